@@ -1,4 +1,4 @@
-//! What all parts of the crate share for the life of the process, in a group or not.
+//! The state that all components of the crate share for the life of the process, whether or not the node is in a group.
 
 use std::future::pending;
 use std::panic::resume_unwind;
@@ -19,14 +19,14 @@ use crate::options::GroupOptions;
 use crate::reports::HeardPeers;
 use crate::view::{GroupView, WriteRoute};
 
-/// How long a call may make no progress. The receiver holds it for at most [`HOLD`].
+/// How long a call may make no progress. The receiver delays its answer for at most [`HOLD`] while it waits for ops.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a node waits for the ops that a call needs. Then it answers, and the caller tries again.
 pub(crate) const HOLD: Duration = Duration::from_secs(1);
 /// A contact, an acknowledgement or an applied entry counts as recent for this long.
 pub(crate) const FRESH: Duration = Duration::from_secs(1);
 
-/// The slowest disk that does not count as hung.
+/// The lowest write rate at which a disk does not count as hung.
 const DISK_BYTES_PER_SECOND: f64 = (2 << 20) as f64;
 /// Larger messages are encoded and decoded on another thread, because the group's thread must send heartbeats.
 const MAX_INLINE_BYTES: usize = 256 << 10;
@@ -66,8 +66,9 @@ impl GroupContext {
         self.random.lock().u64(..)
     }
 
-    /// Whether this node takes no part in a group: it is removed, it yields to a [rival](crate::rules::rivalry), or it has just started
-    /// and may learn of either.
+    /// Whether this node takes no part in a group. That is so if the node is removed, or yields to a
+    /// [rival](crate::rules::rivalry). It is also so just after a start, until the peers have had time to report a
+    /// removal or a rival.
     pub(crate) fn is_suspended(&self) -> bool {
         self.is_suspended.load(Ordering::Relaxed)
     }
@@ -85,7 +86,7 @@ impl GroupContext {
         self.view.borrow().route
     }
 
-    /// Returns what the replica has committed.
+    /// Returns the replica's view as of its last commit.
     pub(crate) fn durable(&self) -> Arc<View> {
         self.replica.borrow().clone()
     }
@@ -156,12 +157,12 @@ pub(crate) async fn compute<T: Send + 'static>(bytes: usize, work: impl FnOnce()
     match spawn_blocking(work).await.map_err(|error| error.try_into_panic()) {
         Ok(result) => result,
         Err(Ok(panic)) => resume_unwind(panic),
-        // The runtime ends.
+        // The task was cancelled, because the runtime is shutting down.
         Err(Err(_)) => pending().await,
     }
 }
 
-/// Returns how long a node may take to write so many bytes.
+/// Returns how long a node may take to write `bytes` to its disk.
 pub(crate) fn disk_timeout(bytes: usize) -> Duration {
     CALL_TIMEOUT + Duration::from_secs_f64(bytes as f64 / DISK_BYTES_PER_SECOND)
 }

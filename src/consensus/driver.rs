@@ -22,8 +22,9 @@ use crate::view::{GroupView, WriteRoute};
 
 const TICK: Duration = Duration::from_millis(100);
 
-/// After its start, a node waits at most so long for the answer of each peer, which may say that the node is removed, or that
-/// its group has a rival. An election takes about as long to begin.
+/// The longest time that a node stays suspended after its start, while it waits for the first answer of each peer. An
+/// answer may say that the node is removed, or that its group has a rival. The wait costs little, because an election
+/// takes about as long to begin.
 const FIRST_ANSWERS: Duration = Duration::from_millis(1_500);
 
 impl ConsensusGroup {
@@ -88,7 +89,8 @@ impl GroupDriver<'_> {
         reports.own.reached.retain(|peer| status.unanswered.is_none_or(|leader| leader.voter.node != *peer));
         reports.own.unanswered_term = status.unanswered.map(|leader| leader.term);
 
-        // A hung disk could not store writes apart either, and the group may be well when it works again.
+        // Time with a hung disk does not count toward writing apart. The disk could not store those writes either, and the node may
+        // find a healthy group when its disk works again.
         let counted = if status.has_hung_disk && !context.options.needs_majority { Duration::ZERO } else { awake };
         let condition = OwnCondition { has_primary: status.has_primary, is_joining: host.is_joining, is_removed };
         reports.own.standing = self.standing.update(counted, condition, &reports);
@@ -114,7 +116,7 @@ impl GroupDriver<'_> {
 
     fn route_apart(&mut self, awake: Duration, reports: &VoterReports<'_>) -> WriteRoute {
         let context = &self.group.context;
-        // The view is read second, so it has the writes that have ended.
+        // Read `is_idle` before the view. If no direct write is running, the view then includes all direct writes.
         let is_idle = self.group.direct.is_idle();
         let durable = context.durable();
         let route = self.side.update(awake, &durable, is_idle, reports);

@@ -26,12 +26,12 @@ use crate::reports::PeerNews;
 use crate::view::{GroupView, WriteRoute};
 use crate::{inbound, submission};
 
-/// A node's part in the group of the ordered databases, also while there is no group.
+/// A node's handle on the consensus group of the ordered databases. The handle also exists while the node is in no group.
 pub struct ConsensusGroup {
     pub(crate) context: Arc<GroupContext>,
     pub(crate) report: Mutex<VoterReport>,
     pub(crate) member: watch::Sender<Option<Arc<RaftMember>>>,
-    /// The state with which the driver should join a group.
+    /// Set when a member has called this node while it was in no group: the initial journal with which the driver should join.
     pub(crate) invitation: Mutex<Option<JournalRecord>>,
     pub(crate) direct: DirectWrites,
     pub(crate) is_stopping: AtomicBool,
@@ -82,7 +82,8 @@ impl ConsensusGroup {
         self.report.lock().voter
     }
 
-    /// Takes a peer's answer and how long it took; `None` if the peer does not answer. Ask each several times a second.
+    /// Records a peer's report and its round-trip time; `None` if the peer did not answer. The caller must poll each
+    /// peer several times a second.
     pub fn hear(&self, link: LinkId, answer: Option<(PeerNews, Duration)>) {
         self.context.peers.lock().hear(link, answer);
     }
@@ -133,14 +134,16 @@ impl ConsensusGroup {
         self.context.wake.notify_one();
     }
 
-    /// Whether a peer may take the role of the primary from this node. Reports are a moment old, so for the first second in which
-    /// this node does not serve, any peer that answers counts.
+    /// Whether a peer may take the role of the primary from this node. The peers' reports are slightly out of date. So
+    /// until a second after this node has stopped serving, any peer that answers counts, even if its report says that
+    /// it is unfit or behind.
     pub fn may_have_successor(&self) -> bool {
         let has_just_served = self.last_served.lock().is_some_and(|at| at.elapsed() < FRESH);
         self.context.peers.lock().answering().any(|peer| has_just_served || (peer.is_fit && peer.is_current))
     }
 
-    /// Returns the weight of the largest write that each peer has the memory for. A member can't refuse a committed op.
+    /// Returns the weight of the largest write that each peer has the memory for. A larger write must be refused before it is
+    /// proposed, because a member can't refuse a committed op.
     pub fn largest_write(&self) -> usize {
         self.context.peers.lock().largest_write()
     }
@@ -168,8 +171,8 @@ impl ConsensusGroup {
             return self.direct.answer(context, vector, *batch).await;
         }
         let member = match self.member() {
-            // The caller's node now has another voter id, or none. The other nodes count the caller as dead, and may have formed
-            // a new group.
+            // Decline the call of a voter whose node now reports another voter id, or none. The other nodes count that voter as
+            // dead, and may have formed a new group.
             Some(_) if context.peers.lock().is_replaced(from) => return None,
             Some(member) => member,
             None => self.join(joining(group?, to, from)).await?,

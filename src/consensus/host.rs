@@ -18,7 +18,7 @@ pub type ReplicaTask = Box<dyn FnOnce(&mut Replica, &dyn KeyStates) + Send>;
 
 /// The node on which the group runs: its replica, its store and its journal file. No method may block.
 pub trait GroupHost: Send + Sync + 'static {
-    /// Returns the views of the replica. They show only durable ops, apart from [writes to caches](View::synced).
+    /// Returns the views of the replica. They show only durable ops, except for [writes to caches](View::synced).
     fn views(&self) -> watch::Receiver<Arc<View>>;
 
     /// Begins a sync of the visible ops.
@@ -57,7 +57,7 @@ pub struct HostCondition {
 
 /// How a batch writes.
 pub enum RunMode {
-    /// Only to drafts of the primary.
+    /// Only to tentative entries, which the primary proposes to the group.
     Proposed(Proposal),
     /// As this node's own ops, which are marked as ordered.
     Direct,

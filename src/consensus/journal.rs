@@ -1,10 +1,11 @@
 //! Keeps a member's [log](crate::log) on its disk, and offers it to the library.
 //!
-//! Changes are made in memory at once. One task writes them, and all that arrive during a write share the next. A write that
-//! fails is repeated for ever, because the library would end at an error. The [watchdog](crate::watchdog) sees the delay.
+//! Changes are made in memory at once. One task writes them to the file; all changes that arrive during one write go
+//! into the next write. The task retries a failed write for ever, because `openraft` would shut down at an error. The
+//! [watchdog](crate::watchdog) sees the delay.
 //!
-//! The library takes what it reads at a start for durable. But the last process may have died before its sync, or that sync may have
-//! failed. So the task first writes the whole file again, and the member answers no call of Raft until then.
+//! `openraft` assumes that the state it reads at a start is durable. But the last process may have died before its sync, or that
+//! sync may have failed. So the task first writes the whole file again, and the member answers no call of Raft until then.
 
 use std::fmt::Debug;
 use std::io;
@@ -26,17 +27,17 @@ use crate::host::{GroupHost, JournalWrite};
 use crate::log::GroupLog;
 use crate::raft::{self, RaftTypes};
 
-/// A file is replaced when it has grown by so much, and has doubled.
+/// The file is rewritten when appends have added this many bytes to it, and have also doubled its size.
 const MAX_GROWTH_BYTES: usize = 4 << 20;
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// An append has no further entry once it has so many bytes.
+/// The primary adds no further entry to an append call once the call's entries have this many bytes.
 const FULL_APPEND_BYTES: usize = 1 << 20;
 
 type WrittenCallback = Box<dyn FnOnce() + Send>;
 
 pub(crate) struct Journal {
     pub(crate) log: Mutex<GroupLog>,
-    /// Changes with each append.
+    /// Notifies its subscribers each time entries are appended to `log`.
     pub(crate) appended: watch::Sender<()>,
     is_rewritten: watch::Sender<bool>,
     writer: Mutex<JournalWriterState>,
@@ -99,7 +100,8 @@ impl Journal {
     }
 
     pub(crate) async fn keep_writing(&self, host: &dyn GroupHost) {
-        // How many more bytes the file may take. The first write replaces it, because its end may be torn.
+        // How many more bytes may be appended to the file. It starts at 0, so that the first write replaces the file,
+        // whose end may be torn.
         let mut room = 0;
         let mut has_failed = false;
         loop {

@@ -4,28 +4,29 @@
 //! [`GroupNetwork`], with tokio's clock. So the simulation runs the same code as a node. The library `openraft` has the
 //! elections and the log; [`raft`] adapts its types.
 //!
-//! A *batch* holds commands of one client. A *bundle* carries several batches to the primary. A *draft* holds the ops of the next
-//! entry, which no reader sees yet. A batch is *declined* if nothing of it has run, and *in doubt* if its node can't tell.
+//! A *batch* holds commands of one client. A *bundle* carries several batches to the primary. The *tentative entry* holds the ops
+//! that the primary will propose next, which no reader sees yet. A batch is *declined* if none of its commands has run, and *in
+//! doubt* if the client's node can't tell whether they have.
 //!
 //! # The way of a write
 //!
 //! ```text
 //! client's node               primary                              other members
-//! submit a batch   ------->   run it on a draft
+//! submit a batch   ------->   run it on the tentative entry
 //!                             propose ops and replies   ------->   store the entry, once its dependencies are stored
 //!                             commit                    <-------
 //! apply, and reply <-------   apply                     ------->   apply
 //! ```
 //!
 //! 1. The client's node names the batch and the term, and sends it to the primary ([`submission`]).
-//! 2. The primary runs it on a private draft, and proposes an entry with the ops and the outcome ([`leadership`], [`proposer`]).
+//! 2. The primary runs the batch on the tentative entry, and proposes the ops and the outcome ([`leadership`], [`proposer`]).
 //! 3. A member stores the entry only when it has all ops that the batch could read ([`inbound`]).
 //! 4. Each member hands the ops of a committed entry to its replica, and waits until they are durable ([`machine`]).
 //! 5. The client's node finds the outcome in that entry. If an entry of a later term comes first, the batch has not run and never
 //!    will, so the node may send it again ([`open_batches`]).
 //!
-//! No replica sees an op before its commit, so nothing merges late. The log is only a short buffer ([`log`], [`journal`]): a
-//! member that is further behind gets the ops by replication.
+//! No replica sees an op before its commit, so the uncommitted ops of a deposed primary never reach the data. The Raft log is only
+//! a short buffer ([`log`], [`journal`]): a member that is further behind gets the ops by replication.
 //!
 //! # Members
 //!

@@ -1,7 +1,7 @@
 //! Joins, founds and leaves groups by the [rule for forming](crate::rules::forming), and ends a member whose Raft has failed.
 //!
-//! After a failure, the journal stays as it is, and the node takes no part in any group until a restart. A bug could hit all voters at
-//! once. If they dropped their journals, they would lose what they have promised.
+//! After a failure, the journal stays as it is, and the node takes no part in any group until a restart. A bug could hit all voters
+//! at once. If they all dropped their journals, they would lose their votes and the entries that they have acknowledged.
 
 use causeway_protocol::format::group::VoterId;
 use causeway_protocol::format::group::calls::{GroupAnswer, GroupCall};
@@ -29,7 +29,8 @@ pub(crate) struct MemberLifecycle<'a> {
     /// The content of the journal after [`Self::give_up_vote`].
     kept_while_removed: Option<JournalRecord>,
     awaited: Option<AwaitedOps>,
-    /// Whether this node's group goes on without the listed nodes. A new group would then be a second one.
+    /// Whether voters that this node does not list could still be a majority of its group. The node then does not leave to form a
+    /// new group, because two groups could take writes.
     is_outlived: bool,
     /// Whether the journal has this node's voter id.
     has_identity: bool,
@@ -94,10 +95,10 @@ impl<'a> MemberLifecycle<'a> {
         }
         if let Some(tasks) = self.tasks.take() {
             self.group.member.send_replace(None);
-            // The stop waits for the disk, and the driver must not.
+            // Stopping waits for the disk. It runs in a task of its own, so that a hung disk does not block the driver.
             tokio::spawn(tasks.stop());
         }
-        // A member that has failed may vote again after a restart.
+        // Keep reporting the last position and voters, because a member that has failed may vote again after a restart.
         MemberStatus { position: reports.own.group, voters: reports.own.voters.clone(), ..MemberStatus::default() }
     }
 
@@ -109,12 +110,12 @@ impl<'a> MemberLifecycle<'a> {
             return;
         }
         self.store_identity(reports).await;
-        let Some(step) = forming::next_step(reports) else { return };
+        let Some(action) = forming::next_action(reports) else { return };
         let awaited = AwaitedOps::of(reports, earlier);
         if let Some(tasks) = &self.tasks {
             self.is_outlived = has_unlisted_majority(&tasks.member, reports).await;
         }
-        match step {
+        match action {
             _ if self.is_outlived => {}
             FormingAction::Leave => self.leave_doomed(false).await,
             _ if !context.durable().includes(&awaited.vector) => self.awaited = Some(awaited),
@@ -161,7 +162,7 @@ impl<'a> MemberLifecycle<'a> {
         self.kept_while_removed = Some(kept);
     }
 
-    /// Call this while the node is not removed.
+    /// Restarts the member that [`Self::give_up_vote`] has stopped, if any. Call this only while the node is not removed.
     pub(crate) async fn return_from_removal(&mut self) {
         if let Some(kept) = self.kept_while_removed.take() {
             self.start_member(kept).await;
@@ -184,7 +185,7 @@ impl<'a> MemberLifecycle<'a> {
         self.leave(applies_rest).await;
     }
 
-    /// Leaves the group, and becomes another voter.
+    /// Leaves the group, and takes a new voter id. With `applies_rest`, first applies the log's entries that were not applied yet.
     async fn leave(&mut self, applies_rest: bool) {
         if let Some(tasks) = self.tasks.take() {
             let rest = tasks.stop().await.entries;

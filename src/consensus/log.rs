@@ -17,7 +17,7 @@ use std::ops::Range;
 use causeway_protocol::format::group::journal::JournalRecord;
 use causeway_protocol::format::group::{Ballot, EntryWrites, GroupEntry, GroupEntryId, GroupSnapshot, VoterId};
 
-/// A node that has entries of so many bytes left to apply takes no more.
+/// A node accepts no more entries while its unapplied entries have this many bytes.
 pub(crate) const MAX_UNAPPLIED_BYTES: usize = 8 << 20;
 
 pub(crate) struct GroupLog {
@@ -85,7 +85,7 @@ impl GroupLog {
         self.entries.back().map(|entry| entry.id).or(self.purged)
     }
 
-    /// Returns the entries of these indexes that the log has.
+    /// Iterates over the entries in a range of indexes. Skips the indexes that the log does not have.
     pub(crate) fn range(&self, indexes: Range<u64>) -> impl DoubleEndedIterator<Item = &GroupEntry> {
         self.entries.range(self.place(indexes.start)..self.place(indexes.end.max(indexes.start)))
     }
@@ -106,7 +106,7 @@ impl GroupLog {
         self.range(id.index..u64::MAX).next().filter(|found| found.id == id)
     }
 
-    /// Whether the log has this entry, or has dropped it.
+    /// Whether the log has the entry `id`, or has already purged its index.
     pub(crate) fn has(&self, id: GroupEntryId) -> bool {
         id.index < next_index(self.purged) || self.get(id).is_some()
     }

@@ -1,4 +1,4 @@
-//! The settings of a node's part in the group.
+//! A node's settings for the consensus group.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! [`Proposal`]: how a batch at the primary hands its steps to the [proposer](crate::proposer).
+//! [`Proposal`]: how a batch at the primary hands its jobs to the [proposer](crate::proposer).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,7 +8,7 @@ use causeway_protocol::format::group::BatchId;
 use causeway_protocol::replica::TentativeEntry;
 use tokio::sync::{mpsc, oneshot};
 
-/// A callback that passes the result of a step to the caller of [`Proposal::run`].
+/// A callback that passes the result of a job to the caller of [`Proposal::run`].
 pub(crate) type JobCompletion = Box<dyn FnOnce() + Send>;
 type EntryWork = Box<dyn FnOnce(&mut TentativeEntry<'_>) -> (Option<BatchOutcome>, JobCompletion) + Send>;
 
@@ -17,7 +17,7 @@ pub(crate) struct EntryJob {
     pub(crate) work: EntryWork,
 }
 
-/// The right of one batch to write to the drafts of one term.
+/// The right of one batch to write to the tentative entries of one term.
 #[derive(Clone)]
 pub struct Proposal {
     /// `None` for a write that has no client.
@@ -31,11 +31,11 @@ impl Proposal {
         Self { batch, jobs, has_outcome: Arc::default() }
     }
 
-    /// Runs `step` on the draft of the next entry, and waits until the entry is applied. Returns `None` if the term ends first.
+    /// Runs `work` as a job on the tentative entry, and waits until the entry is applied. Returns `None` if the term ends first.
     ///
-    /// A step that ends the batch also returns its outcome, which then commits together with the ops. The outcome that
-    /// [`GroupHost::run`](crate::GroupHost::run) returns counts only if no step has had one.
-    /// A step that neither writes nor has an outcome returns at once.
+    /// A job that ends the batch also returns the batch's outcome, which then commits together with the ops. The outcome that
+    /// [`GroupHost::run`](crate::GroupHost::run) returns counts only if no job has returned one. A job that neither writes nor has
+    /// an outcome returns at once.
     pub async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut TentativeEntry<'_>) -> (T, Option<BatchOutcome>) + Send + 'static,

@@ -1,7 +1,7 @@
 //! The primary's loop: computes an entry from the waiting batches, proposes it, and waits until it is applied.
 //!
-//! One entry is under way at a time, and all that arrives meanwhile forms the next. So each draft begins on a replica that has all
-//! earlier entries. The loop begins when the term's blank entry is applied, and ends with the term.
+//! One entry is under way at a time, and the batches that arrive meanwhile form the next. So each tentative entry begins on a
+//! replica that has all earlier entries. The loop begins when the term's blank entry is applied, and ends with the term.
 //!
 //! Even a batch that changes nothing needs an entry: only a commit proves that no other primary has written meanwhile.
 
@@ -22,7 +22,8 @@ use crate::member::RaftMember;
 use crate::proposal::{EntryJob, JobCompletion};
 use crate::state::MemberState;
 
-/// An entry takes no further batch after so many bytes, or so much time. Other writes of the node wait for its draft.
+/// A tentative entry takes no further batch once it has `FULL_BYTES`, or has taken `ENTRY_TIME` to compute. The node's other writes
+/// wait during that computation.
 const FULL_BYTES: usize = 1 << 20;
 const ENTRY_TIME: Duration = Duration::from_millis(10);
 /// Larger replies stay out of the log. The primary keeps them, and the client's node fetches them.
@@ -113,7 +114,7 @@ async fn commit(member: &RaftMember, term: u64, writes: EntryWrites) -> Option<(
     member.state.watchdog.note_proposed(writes.size());
     let writes = SharedWrites(Arc::new(writes));
     loop {
-        // In a later term of this node, other entries may have changed the state on which the draft was computed.
+        // In a later term of this node, other entries may have changed the state on which the tentative entry was computed.
         let only_in_term = WriteOption::expect_leader(term);
         match member.raft.client_write_many([writes.clone()], only_in_term).await.ok()?.next().await?.ok()? {
             Ok(_) => return Some(()),

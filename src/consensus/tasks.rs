@@ -115,7 +115,7 @@ impl MemberTasks {
         Ok(status)
     }
 
-    /// Returns whether this node is the primary, and takes batches.
+    /// Does a leader's work for one tick, if Raft has elected this node. Returns whether this node is the primary and takes batches.
     async fn lead(&mut self, membership: &Membership<'_>, metrics: &RaftMetrics<RaftTypes>) -> bool {
         let state = &self.member.state;
         let is_leader = metrics.state == ServerState::Leader;
@@ -161,7 +161,7 @@ impl MemberTasks {
         let log = state.journal.log.lock();
         let last = log.last().max(log.applied.last);
         let is_doomed = if last.is_none() {
-            // At first, the inviter's report may be older than its call.
+            // Just after this node has joined, the inviter's last report may predate the invitation. Wait until that report has expired.
             self.began.elapsed() > MAX_AGE && forming::is_inviter_lost(membership.reports, log.inviter, state.group)
         } else {
             membership.is_doomed(last)
@@ -169,7 +169,7 @@ impl MemberTasks {
         let is_voter =
             self.voters.contains(&state.own) && metrics.membership_config == metrics.committed_membership_config;
         let term = log.applied.last.map_or(0, |last| last.term);
-        // The library's first metrics after a start have no members.
+        // The first metrics of `openraft` after a start have no members, so fall back on the members in the journal.
         let known = if membership.members.voters.is_empty() { &log.applied.members } else { membership.members };
         let voters = Some(known.voters.clone());
         drop(log);

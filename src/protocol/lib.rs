@@ -1,5 +1,5 @@
 //! The protocol of Causeway, without I/O: causality, data types, the replication state machine, and the formats of
-//! everything stored or sent. ARCHITECTURE.md shows how the parts fit together.
+//! everything stored or sent. ARCHITECTURE.md shows how the modules fit together.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types, clippy::print_stdout, clippy::print_stderr)]
 

@@ -33,7 +33,7 @@ pub(crate) fn rivalry(rival: &RivalGroup) -> String {
     )
 }
 
-/// Returns why a node that is cut off stays so, even if no link has a fault.
+/// Returns why this node would stay without a primary even on a healthy network, if the reports show a reason.
 /// `forgotten` are the [forgotten voters](super::membership::Membership::forgotten_voters) of its group.
 pub(crate) fn obstacle(reports: &VoterReports<'_>, forgotten: &[NodeId]) -> Option<String> {
     let own = &reports.own;

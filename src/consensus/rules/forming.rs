@@ -4,13 +4,15 @@
 //! all listed nodes answer with the same list, and none of them is in a group that is not doomed. Then:
 //!
 //! 1. The members of a doomed group leave it, except for the one with the most advanced log.
-//! 2. That one gets all ops of the others, applies the rest of its log, and leaves, too. The rest may have been acknowledged.
+//! 2. That member gets all ops of the others, applies the *rest* of its log, and leaves, too. The rest consists of the entries that the
+//!    member has not applied yet. Their writes may have been acknowledged to clients.
 //! 3. The node with the lowest id gets all ops of the others, and founds a group of all. They join it at its first call.
 //!
-//! Several doomed groups take these steps one after the other, because the rests of their logs contradict each other. The members of
-//! a [superseded](super::rivalry) one go first, and apply nothing.
+//! Several doomed groups take these steps one after the other, because the rests of their logs contradict each other. The members
+//! of a [superseded](super::rivalry) group leave first, and apply nothing.
 //!
-//! An operator can remove voters that still run. So no node leaves while a majority of the voters answer outside of its list.
+//! An operator can remove voters that still run. So a node does not leave its group while voters that it does not list
+//! could be a majority.
 
 use causeway_protocol::causality::VersionVector;
 use causeway_protocol::format::group::journal::JournalRecord;
@@ -29,7 +31,7 @@ pub(crate) enum FormingAction {
     Found,
 }
 
-pub(crate) fn next_step(reports: &VoterReports<'_>) -> Option<FormingAction> {
+pub(crate) fn next_action(reports: &VoterReports<'_>) -> Option<FormingAction> {
     let own = &reports.own;
     if is_in_living_group(own) {
         return None;
@@ -65,7 +67,7 @@ pub(crate) fn next_step(reports: &VoterReports<'_>) -> Option<FormingAction> {
     }
 }
 
-/// Whether a node that has joined a group, and has not got its members yet, will not get them from the member that invited it.
+/// Whether `inviter` can no longer send the group's membership to this node, which has joined the group and still has an empty log.
 pub(crate) fn is_inviter_lost(reports: &VoterReports<'_>, inviter: VoterId, group: u64) -> bool {
     let has_lost_group = reports.report_of(inviter).is_some_and(|report| !is_in_living_group(report));
     let is_unlisted = reports.own.list.is_some() && !reports.lists(inviter.node);
@@ -89,7 +91,8 @@ impl AwaitedOps {
     }
 }
 
-/// Returns the state of a founder. The first entry of its log is a snapshot, which no node takes without these ops.
+/// Returns the initial journal of a founder. Its log begins with a snapshot, which another node accepts only once it
+/// has the ops of `vector`.
 pub(crate) fn founding(group: u64, reports: &VoterReports<'_>, vector: VersionVector) -> JournalRecord {
     let mut addresses: Vec<_> = reports.all().map(|report| (report.voter, report.address.clone())).collect();
     addresses.sort();

@@ -7,9 +7,9 @@
 //! new group    voters 0 3 4    reported by 0, 3 and 4
 //! ```
 //!
-//! Both groups count on node 0, and its report shows which is the later one. A group is *superseded* if a node that is among the voters
-//! of both reports the other group, and no such node reports this one. A voter that has only become a learner of the other group proves
-//! nothing, because a wiped node joins the first group that calls it.
+//! Node 0 is a voter of both groups, and it reports the later one. Group A is *superseded* by group B if, among the nodes that are
+//! voters of both, at least one reports B and none reports A. A voter of A that has only become a learner of B proves nothing,
+//! because a wiped node joins the first group that calls it.
 //!
 //! A member that *yields* is suspended: it neither votes nor leads. A group is *active* if it has a primary, or if a majority of its
 //! voters answer and are not suspended. The first row that applies counts:
@@ -34,11 +34,11 @@ use causeway_protocol::format::group::reports::{Standing, VoterReport};
 use super::membership::holds_for_majority;
 use crate::reports::{MAX_AGE, VoterReports};
 
-/// A group, as those of its members describe it that answer.
+/// A group, as described by the reports of its reachable members.
 pub(super) struct ReportedGroup<'a> {
     pub(super) id: u64,
     members: Vec<&'a VoterReport>,
-    /// The voters by the most advanced log; `None` if all members run release 0.6.0.
+    /// The voters according to the member with the most advanced log; `None` if all members run release 0.6.0, which reports no voters.
     voters: Option<&'a [Vec<VoterId>]>,
 }
 
@@ -107,7 +107,7 @@ pub(super) fn is_in_living_group(report: &VoterReport) -> bool {
 /// The group to which a member yields.
 #[derive(Debug)]
 pub(crate) struct RivalGroup {
-    /// Its members that answer, in order.
+    /// The rival's members that answer this node, in ascending order.
     pub(crate) nodes: Vec<NodeId>,
     pub(crate) supersedes: bool,
     /// Whether this node should leave its group now, so that the rival can admit it.
@@ -116,9 +116,10 @@ pub(crate) struct RivalGroup {
 
 #[derive(Default)]
 pub(crate) struct RivalryRule {
-    /// The voters of this node's group at the last call; `None` before the first.
+    /// The voters of this node's group at the last call of `update`; `None` before the first call.
     voters: Option<Vec<Vec<VoterId>>>,
-    /// For how long reports may still be older than these voters. Such a report can show a new voter in the group that it has left.
+    /// For how much longer the peers' reports may predate the last change of `voters`. The node does not leave its group during
+    /// that time, because a stale report can show a new voter as still in its former group, which then seems to supersede this one.
     stale_for: Duration,
 }
 

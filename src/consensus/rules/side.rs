@@ -33,7 +33,8 @@ pub(crate) struct SideRule {
     pub(crate) report: Option<SideReport>,
     /// The number of this node's next claim.
     next_number: u64,
-    /// The ops that the supported node had when this one began to support it. A reply would have to wait for them.
+    /// The ops that the claimant had when this node began to support its claim. This node routes no write to the claimant until it
+    /// has these ops, because the reply would have to wait for them.
     awaited: VersionVector,
     /// For how long the node has not been cut off; `None` while it is.
     since_cut_off: Option<Duration>,
@@ -42,7 +43,7 @@ pub(crate) struct SideRule {
 }
 
 impl SideRule {
-    /// Returns the route for a node that writes apart. `is_idle` says that no write runs by the route of an earlier call.
+    /// Returns the route for a node that writes apart. `is_idle` says that all writes that took a route returned earlier have ended.
     pub(crate) fn update(
         &mut self,
         awake: Duration,
@@ -54,7 +55,8 @@ impl SideRule {
         let is_apart = reports.own.standing == Standing::Apart;
         self.support(is_apart.then(|| self.best_claim(durable, reports)).flatten(), reports);
 
-        // A peer that searches may bring a majority. It is cut off, too, within five seconds.
+        // A peer that still searches for a primary may complete a majority, so choose no writer yet, and wait longer before
+        // refusing writes. If that peer finds no primary, it is cut off within five seconds, too.
         let has_searching_peer = reports.peers().any(|peer| peer.standing == Standing::Searching);
         let patience = if has_searching_peer { 2 * CUT_OFF_AFTER } else { CUT_OFF_AFTER };
         let has_changed = std::mem::replace(&mut self.has_searching_peer, has_searching_peer) != has_searching_peer;
@@ -68,15 +70,16 @@ impl SideRule {
         }
     }
 
-    /// Whether this node, as a new primary, should wait for the last writes of its side. It waits only for a moment, because the
-    /// majority must not depend on the others.
+    /// Whether this node, as a new primary, should wait for the last writes that its side has run apart. It waits for at most
+    /// [`MAX_AGE`], because the majority must not depend on nodes outside of it.
     pub(crate) fn awaits_last_writes(&self, durable: &View, reports: &VoterReports<'_>) -> bool {
         let Some(own) = self.report.as_ref().filter(|_| !reports.options.needs_majority) else { return false };
         let is_open = |side: &SideReport| side.has_written || !durable.includes(&side.needed);
         self.since_cut_off.is_none_or(|since| since < MAX_AGE && side_reports(reports).chain([own]).any(is_open))
     }
 
-    /// Begins and ends the report, and notes in it the ops that a writer needs.
+    /// Creates the side report when the node is cut off, and drops it a while after that ends. Records in the report
+    /// the ops that a writer needs.
     fn keep_report(&mut self, awake: Duration, durable: &View, is_idle: bool, standing: Standing) {
         if !matches!(standing, Standing::CutOff | Standing::Apart) {
             let since = self.since_cut_off.unwrap_or_default() + awake;

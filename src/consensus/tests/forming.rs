@@ -11,7 +11,7 @@ use crate::options::GroupOptions;
 use crate::reports::{HeardPeers, PeerNews};
 use crate::rules::diagnosis;
 use crate::rules::forming::FormingAction::{self, ApplyRestAndLeave, Found, Leave};
-use crate::rules::forming::next_step;
+use crate::rules::forming::next_action;
 
 fn new(scene: &mut Scene) -> &mut Scene {
     scene.cut_off().wipe(&[0, 1, 2])
@@ -44,7 +44,7 @@ fn group_forms_only_with_all_listed_nodes() {
         ),
     ];
     for (name, change, expected) in rows {
-        assert_eq!(Scene::with(change).judge(next_step), *expected, "{name}");
+        assert_eq!(Scene::with(change).judge(next_action), *expected, "{name}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! A table for each rule, and the library's own tests of our storage. `tests/crates/consensus` simulates the whole crate.
+//! Table-driven tests of each rule, and `openraft`'s test suite for our storage. `tests/crates/consensus` simulates the whole crate.
 
 #![allow(clippy::unwrap_used)]
 
@@ -38,7 +38,7 @@ type Row<T> = (&'static str, fn(&mut Scene), T);
 /// A cluster as one of its nodes sees it.
 struct Scene {
     own: u32,
-    /// By node id. The own report has this node's list.
+    /// The report of each node, indexed by node id. The list in the report of `own` decides which nodes are its peers.
     nodes: Vec<VoterReport>,
     away: Vec<u32>,
     outsiders: Vec<u32>,
@@ -101,7 +101,7 @@ impl Scene {
         })
     }
 
-    /// These nodes have an empty directory.
+    /// Makes `nodes` report as after the loss of their data directories: a new voter id, and no group.
     fn wipe(&mut self, nodes: &[usize]) -> &mut Self {
         self.change(nodes, |report| {
             report.voter.identity = 1;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{GROUP, Row, Scene, voter};
 use crate::reports::MAX_AGE;
-use crate::rules::forming::{FormingAction, next_step};
+use crate::rules::forming::{FormingAction, next_action};
 use crate::rules::rivalry::RivalryRule;
 
 const OLD: [usize; 2] = [1, 2];
@@ -19,7 +19,8 @@ enum Reaction {
 
 use Reaction::{GoesOn, Leaves, Yields};
 
-/// Node 0 has left the voters 0 to 2, and formed a group with 3 and 4, which has the lower id. Both groups have a primary.
+/// Sets up two groups, as node `own` sees them. Node 0 has left the group of the voters 0 to 2, and formed a new group with 3 and
+/// 4. The new group has the lower id. Both groups have a primary.
 fn seen_by(own: u32, scene: &mut Scene) -> &mut Scene {
     scene.own = own;
     scene.list(&[0, 1, 2, 3, 4], &[0, 1, 2, 3, 4]).nodes[0].voter.identity = 1;
@@ -30,7 +31,7 @@ fn seen_by(own: u32, scene: &mut Scene) -> &mut Scene {
     })
 }
 
-/// Node 0 is away, and these nodes are suspended.
+/// Like `seen_by`, but node 0 is away, so no report shows which group is the later one. Also suspends the nodes in `suspended`.
 fn undecided<'a>(own: u32, suspended: &[usize], scene: &'a mut Scene) -> &'a mut Scene {
     scene.away = vec![0];
     seen_by(own, scene).change(suspended, |report| report.is_suspended = true)
@@ -97,6 +98,6 @@ fn doomed_groups_apply_their_rests_one_at_a_time() {
     for (name, change, expected) in rows {
         let mut scene = Scene::with(change);
         scene.cut_off().nodes.iter_mut().flat_map(|report| &mut report.group).for_each(|at| at.is_doomed = true);
-        assert_eq!(scene.judge(next_step), *expected, "{name}");
+        assert_eq!(scene.judge(next_action), *expected, "{name}");
     }
 }

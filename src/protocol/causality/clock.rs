@@ -33,7 +33,7 @@ impl Hlc {
         Self(wall.0 << LOGICAL_BITS)
     }
 
-    /// The wall-clock part.
+    /// Returns the wall-clock time of this reading.
     pub fn wall(self) -> WallMs {
         WallMs(self.0 >> LOGICAL_BITS)
     }

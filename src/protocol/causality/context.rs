@@ -6,7 +6,7 @@ use super::{Ancestry, Dot, VersionVector};
 /// that its client has seen, but never replaces one that the client has not seen.
 pub const MAX_SEEN_DOTS: usize = 8;
 
-/// The ops that a client has seen, in two parts: it may wait for ops whose values it must not replace.
+/// The ops that a client has seen. There are two fields, because a client may wait for ops whose values it must not replace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CausalContext {
     /// The ops that a state must include before it answers this client.

@@ -77,12 +77,12 @@ impl FromStr for Dot {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let parse = || {
-            let mut parts = text.split('.');
-            let node = NodeId(parts.next()?.parse().ok()?);
-            let incarnation = parts.next().filter(|hex| hex.len() == 16)?;
+            let mut fields = text.split('.');
+            let node = NodeId(fields.next()?.parse().ok()?);
+            let incarnation = fields.next().filter(|hex| hex.len() == 16)?;
             let incarnation = Incarnation(u64::from_str_radix(incarnation, 16).ok()?);
-            let counter = parts.next()?.parse().ok().filter(|counter| *counter > 0)?;
-            parts.next().is_none().then(|| Origin::new(node, incarnation).dot(counter))
+            let counter = fields.next()?.parse().ok().filter(|counter| *counter > 0)?;
+            fields.next().is_none().then(|| Origin::new(node, incarnation).dot(counter))
         };
         // Accept only the canonical spelling: `+1`, leading zeros or capitals would give a dot several names.
         parse().filter(|dot| dot.to_string() == text).ok_or_else(|| ParseDotError(text.to_owned()))

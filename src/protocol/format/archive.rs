@@ -1,7 +1,7 @@
 //! The op files of a continuous backup.
 //!
-//! A file consists of parts: a head, batches, and an end once the next file exists. Each part is a frame. Before it stand its
-//! length and the complement of that length, each in 4 bytes, little endian. So a damaged length does not look like a torn write.
+//! A file consists of frames: a head, batches, and an end once the next file exists. Each frame is preceded by its length and the
+//! complement of that length, each in 4 bytes, little endian. So a damaged length does not look like a torn write.
 
 use minicbor::{Decode, Encode};
 
@@ -16,9 +16,10 @@ pub const PREFIX_BYTES: usize = 8;
 const WHAT: &str = "part of an op file";
 const VERSION: u8 = 1;
 
-/// Ops that are further apart belong to two flushes.
+/// The longest pause between two ops of one `FLUSHDB` or `FLUSHALL`. An op after a longer pause counts as another flush.
 const MAX_FLUSH_PAUSE_MS: u64 = 10_000;
-/// The same limit for ops without a common database. An op of a flush rarely ends with the last key of one.
+/// The longest pause between two ops of one flush that have no database in common. It is shorter, because an op of a `FLUSHALL`
+/// rarely ends exactly with the last key of a database.
 const MAX_PAUSE_BETWEEN_DATABASES_MS: u64 = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -42,7 +43,7 @@ pub struct OpFileHead {
     /// Whether the file continues the ops of the previous file. If not, the archive has a gap here.
     #[n(2)]
     pub follows: bool,
-    /// The length of the previous file without its end; 0 if that is unknown.
+    /// The length of the previous file without its end frame; 0 if that is unknown.
     #[n(3)]
     pub previous_bytes: u64,
     /// The number of the newest finished backup since the last gap.
@@ -54,7 +55,7 @@ pub struct OpFileHead {
 pub struct ArchivedMoment {
     #[n(0)]
     pub vector: VersionVector,
-    /// The cluster time at which a node sent the last of these ops, or had no further one.
+    /// The cluster time at which a node sent the last op of `vector`, or answered that it had no further op.
     #[n(1)]
     pub time: WallMs,
     /// The vector has all ops that a majority of the members had at this time; 0 if no such time is known.
@@ -62,7 +63,7 @@ pub struct ArchivedMoment {
     pub horizon: WallMs,
 }
 
-/// The ops of one answer. A search needs only the fields that are not compressed.
+/// The ops of one answer to `GET /backup/ops`. The other fields describe the ops, so that a search need not decompress them.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ArchivedBatch {
@@ -72,7 +73,7 @@ pub struct ArchivedBatch {
     /// For each origin, the first op and the counter of the last.
     #[n(1)]
     pub ranges: Vec<(Dot, u64)>,
-    /// One for each op that flushes.
+    /// The deletes of each op that belongs to a `FLUSHDB` or `FLUSHALL`.
     #[n(2)]
     pub flushes: Vec<KeyDeletes>,
     /// [`EncodedOps`](super::fetched_ops::EncodedOps), as one frame of Zstandard.
@@ -88,7 +89,7 @@ impl ArchivedBatch {
     }
 }
 
-/// Describes the keys that an op has deleted, or the ops of one flush.
+/// A summary of the keys that were deleted by one op, or by all ops of one flush.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct KeyDeletes {
     /// The first op.
@@ -124,7 +125,8 @@ impl KeyDeletes {
         Self::of(op, |entry| entry.cause == Some(KeyCause::Flush))
     }
 
-    /// Adds the next op of this flush, and returns whether it is one. A flush deletes keys in ascending order.
+    /// Merges `next` into this summary if it continues the same flush, and returns whether it does. A flush deletes keys in
+    /// ascending order, so the keys of `next` must follow all keys so far.
     pub fn extend(&mut self, next: &Self) -> bool {
         let max_pause_ms =
             if self.databases & next.databases == 0 { MAX_PAUSE_BETWEEN_DATABASES_MS } else { MAX_FLUSH_PAUSE_MS };

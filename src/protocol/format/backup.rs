@@ -1,7 +1,7 @@
 //! A backup: a node's whole state as of one commit, in one file.
 //!
-//! A backup consists of parts: a head, the keys in order, an end. Each part is a frame, preceded by its length (4
-//! bytes, little endian). The end has a hash of all bytes before it, which reveals lost, repeated or moved parts.
+//! A backup consists of frames: a head, the keys in order, an end. Each frame is preceded by its length (4 bytes,
+//! little endian). The end has a hash of all bytes before it, which reveals lost, repeated or moved frames.
 
 use std::borrow::Cow;
 
@@ -17,25 +17,26 @@ use crate::types::{Address, Siblings};
 /// The media type of backups.
 pub const CONTENT_TYPE: &str = "application/vnd.causeway.backup";
 
-/// The maximum size of a part. Most are far smaller, but a key is never split.
+/// The maximum size of a frame. Most are far smaller, but a key is never split.
 pub const MAX_PART_BYTES: usize = 1 << 30;
 
-/// The maximum size of a head. Text is refused at once, because its first four bytes would be a greater length.
+/// The maximum size of a head. With this limit, the reader refuses a text file at once: four printable characters, read
+/// as a length, exceed it.
 const MAX_HEAD_BYTES: usize = 0x1fff_ffff;
 
 const WHOLE: &str = "backup";
-const PART: &str = "part of a backup";
+const FRAME: &str = "part of a backup";
 const VERSION: u8 = 1;
 const LENGTH_BYTES: usize = 4;
 const NO_HEAD: &str = "it does not begin with its head";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BackupFrame {
-    /// The first part.
+    /// The first frame.
     Head(Box<BackupHead>),
     /// Records in order: each key, then its elements. At least one.
     Keys(Vec<(Address, Siblings)>),
-    /// The last part.
+    /// The last frame.
     End(BackupEnd),
 }
 
@@ -45,10 +46,10 @@ pub enum BackupFrame {
 pub struct BackupHead {
     #[n(0)]
     pub cluster: String,
-    /// The node that made it.
+    /// The node that made the backup.
     #[n(1)]
     pub node: NodeId,
-    /// When the node made it, in cluster time.
+    /// When the node made the backup, in cluster time.
     #[n(2)]
     pub taken: WallMs,
     #[n(3)]
@@ -83,21 +84,21 @@ struct EndDto {
     hash: ByteArray<16>,
 }
 
-/// Decodes a part, without the length before it.
+/// Decodes a frame, without the length before it.
 pub fn decode_part(bytes: &[u8]) -> Result<BackupFrame, FormatError> {
-    match dto::open(PART, VERSION, bytes)? {
+    match dto::open(FRAME, VERSION, bytes)? {
         BackupFrameDto::Head(head) => Ok(BackupFrame::Head(head.into_owned().into())),
-        BackupFrameDto::Keys(keys) if keys.is_empty() => Err(FormatError::malformed(PART, "it has no keys")),
-        BackupFrameDto::Keys(keys) => read_keys(PART, None, keys).map(BackupFrame::Keys),
+        BackupFrameDto::Keys(keys) if keys.is_empty() => Err(FormatError::malformed(FRAME, "it has no keys")),
+        BackupFrameDto::Keys(keys) => read_keys(FRAME, None, keys).map(BackupFrame::Keys),
         BackupFrameDto::End(EndDto { keys, hash }) => {
             Ok(BackupFrame::End(BackupEnd { keys, hash: u128::from_be_bytes(*hash) }))
         }
     }
 }
 
-/// Encodes a part, without the length before it.
-pub fn encode_part(part: &BackupFrame) -> Vec<u8> {
-    match part {
+/// Encodes a frame, without the length before it.
+pub fn encode_part(frame: &BackupFrame) -> Vec<u8> {
+    match frame {
         BackupFrame::Head(head) => encode_head(head),
         BackupFrame::Keys(keys) => {
             let stored = keys.iter().map(|(key, found)| (key.clone(), siblings::encode(found)));
@@ -117,7 +118,7 @@ fn encode_keys(keys: &[(Address, impl AsRef<[u8]>)]) -> Vec<u8> {
     dto::seal(VERSION, &BackupFrameDto::Keys(write_keys(keys)))
 }
 
-/// Encodes a backup, part by part.
+/// Encodes a backup, frame by frame.
 pub struct BackupWriter {
     hash: Xxh3,
     keys: u64,
@@ -127,7 +128,7 @@ impl BackupWriter {
     /// Begins a backup, and returns its first bytes.
     pub fn begin(head: &BackupHead) -> (Self, Vec<u8>) {
         let mut writer = Self { hash: Xxh3::new(), keys: 0 };
-        // A head with the maximum number of incarnations is still smaller than the limit.
+        // The size needs no check: a head with the maximum number of incarnations is still smaller than `MAX_HEAD_BYTES`.
         let bytes = behind_length(encode_head(head));
         writer.hash.update(&bytes);
         (writer, bytes)
@@ -135,11 +136,11 @@ impl BackupWriter {
 
     /// Encodes the next keys, at least one, each with its siblings as stored (see [`siblings::encode`]).
     pub fn keys(&mut self, keys: &[(Address, impl AsRef<[u8]>)]) -> Result<Vec<u8>, FormatError> {
-        let part = encode_keys(keys);
-        if part.len() > MAX_PART_BYTES {
-            return Err(too_long(part.len()));
+        let frame = encode_keys(keys);
+        if frame.len() > MAX_PART_BYTES {
+            return Err(too_long(frame.len()));
         }
-        let bytes = behind_length(part);
+        let bytes = behind_length(frame);
         self.hash.update(&bytes);
         self.keys += count_keys(keys);
         Ok(bytes)
@@ -156,12 +157,12 @@ pub fn count_keys<T>(records: &[(Address, T)]) -> u64 {
     records.iter().filter(|(address, _)| address.element.is_none()).count() as u64
 }
 
-fn behind_length(part: Vec<u8>) -> Vec<u8> {
-    [&(part.len() as u32).to_le_bytes()[..], &part].concat()
+fn behind_length(frame: Vec<u8>) -> Vec<u8> {
+    [&(frame.len() as u32).to_le_bytes()[..], &frame].concat()
 }
 
 fn too_long(bytes: usize) -> FormatError {
-    FormatError::malformed(PART, format!("it has {bytes} bytes, which exceeds the limit"))
+    FormatError::malformed(FRAME, format!("it has {bytes} bytes, which exceeds the limit"))
 }
 
 /// Decodes a backup while its bytes arrive, and checks it.
@@ -170,7 +171,7 @@ pub struct BackupReader {
     /// Received bytes; those from `start` on are not decoded yet.
     buffer: Vec<u8>,
     start: usize,
-    /// The size of all decoded parts.
+    /// The size of all decoded frames.
     position: u64,
     hash: Xxh3,
     place: ReadPhase,
@@ -193,7 +194,7 @@ impl BackupReader {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// Decodes the next part, or returns `None` if it needs more bytes.
+    /// Decodes the next frame, or returns `None` if it needs more bytes.
     pub fn next_part(&mut self) -> Result<Option<BackupFrame>, FormatError> {
         let rest = &self.buffer[self.start..];
         if self.place == ReadPhase::End && !rest.is_empty() {
@@ -208,21 +209,21 @@ impl BackupReader {
             return Err(too_long(length));
         }
         let Some(bytes) = behind.get(..length) else { return Ok(None) };
-        let part = decode_part(bytes)?;
-        self.check(&part)?;
+        let frame = decode_part(bytes)?;
+        self.check(&frame)?;
         let end = self.start + LENGTH_BYTES + length;
         self.hash.update(&self.buffer[self.start..end]);
         self.position += (end - self.start) as u64;
         self.start = end;
-        Ok(Some(part))
+        Ok(Some(frame))
     }
 
-    /// The size of all decoded parts in bytes.
+    /// The size of all decoded frames in bytes.
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// The number of keys in the decoded parts.
+    /// The number of keys in the decoded frames.
     pub fn keys(&self) -> u64 {
         self.keys
     }
@@ -236,9 +237,9 @@ impl BackupReader {
         }
     }
 
-    fn check(&mut self, part: &BackupFrame) -> Result<(), FormatError> {
+    fn check(&mut self, frame: &BackupFrame) -> Result<(), FormatError> {
         let wrong = |problem: String| Err(FormatError::malformed(WHOLE, problem));
-        match (self.place, part) {
+        match (self.place, frame) {
             (ReadPhase::Start, BackupFrame::Head(_)) => self.place = ReadPhase::Keys,
             (ReadPhase::Start, _) => return wrong(NO_HEAD.to_owned()),
             (_, BackupFrame::Head(_)) => return wrong("it has a second head".to_owned()),

@@ -17,9 +17,9 @@ pub const MAX_CONTEXT_CHARS: usize = 16 * 1024;
 const WHAT: &str = "context";
 const VERSION: u8 = 1;
 
-/// The *seen* part equals the *wait* vector and is left out.
+/// The field *seen* equals the *wait* vector and is left out.
 const SHAPE_STATE: u8 = 0;
-/// The *seen* part follows.
+/// The field *seen* follows.
 const SHAPE_SEEN: u8 = 1;
 
 /// A text that is not an encoded context.

@@ -1,5 +1,5 @@
-//! Reads CBOR in place. A walk reads thousands of records, and the decoders that `minicbor` derives take several times as long for
-//! their few numbers. Rare fields are [left to it](CborCursor::decode).
+//! Reads CBOR in place. A walk reads thousands of records with a few numbers each, and the decoders that `minicbor` derives take
+//! several times as long for that. Rare fields are still [decoded by `minicbor`](CborCursor::decode).
 
 use minicbor::{Decode, Decoder, decode};
 
@@ -29,7 +29,7 @@ pub(super) fn invalid(problem: &str) -> Box<decode::Error> {
 }
 
 impl<'a> CborCursor<'a> {
-    /// Reads the next item of a decoder.
+    /// Runs `read` on a cursor at the position of `decoder`, and advances the decoder past the bytes that were read.
     pub(super) fn within<T>(
         decoder: &mut Decoder<'a>,
         read: impl FnOnce(&mut Self) -> Result<T>,
@@ -78,7 +78,7 @@ impl<'a> CborCursor<'a> {
         self.0.split_off(..length).ok_or_else(|| invalid("it ends too early"))
     }
 
-    /// Begins an array with so many required fields. Returns the number of its further fields.
+    /// Reads the head of an array that must have at least `required` fields. Returns the number of its further fields.
     #[inline(always)]
     pub(super) fn array(&mut self, required: u64) -> Result<u64> {
         self.head(MajorType::Array)?.checked_sub(required).ok_or_else(|| invalid("a field is missing"))
@@ -111,7 +111,7 @@ impl<'a> CborCursor<'a> {
         Ok(())
     }
 
-    /// Accepts any counter; [`check_dot`](super::dto::check_dot) checks it.
+    /// Reads a dot with any counter. The caller must check the counter with [`check_dot`](super::dto::check_dot).
     #[inline(always)]
     pub(super) fn dot(&mut self) -> Result<Dot> {
         let further = self.array(3)?;

@@ -11,7 +11,7 @@ use super::writer::CborWriter;
 use super::{FormatError, MAX_COUNTER, frame};
 use crate::causality::{Dot, Origin, VersionVector};
 
-/// The maximum capacity of a list before its items are read. A list with a false length must not take memory.
+/// The most items for which a list allocates room before it reads them. So a false length in the input can't cause a large allocation.
 const MAX_ROOM_AHEAD: usize = 64;
 
 /// Encodes `value` as CBOR, in a frame of `version`.
@@ -19,7 +19,7 @@ pub(super) fn seal<T: Encode<()>>(version: u8, value: &T) -> Vec<u8> {
     seal_with_room(version, 0, value)
 }
 
-/// Like [`seal`], for a value that has about `more_bytes` more than usual.
+/// Like [`seal`], but allocates `more_bytes` beyond the usual capacity of a frame.
 pub(super) fn seal_with_room<T: Encode<()>>(version: u8, more_bytes: usize, value: &T) -> Vec<u8> {
     frame::seal_with_room(version, more_bytes, |bytes| {
         minicbor::encode(value, Appended(bytes)).expect("writing to memory can't fail")
@@ -28,11 +28,11 @@ pub(super) fn seal_with_room<T: Encode<()>>(version: u8, more_bytes: usize, valu
 
 /// Like [`seal`], for a value that borrows `inner` once. Returns the frame's bytes before and after `inner`, which is not copied.
 pub(super) fn seal_around<T: Encode<()>>(version: u8, value: &T, inner: &[u8]) -> [Vec<u8>; 2] {
-    let mut parts = Surroundings { inner, before: vec![version], after: None };
-    minicbor::encode(value, &mut parts).expect("writing to memory can't fail");
-    let mut after = parts.after.expect("the encoder writes borrowed bytes in one piece");
-    after.extend(frame::checksum(&[&parts.before, inner, &after]));
-    [parts.before, after]
+    let mut around = Surroundings { inner, before: vec![version], after: None };
+    minicbor::encode(value, &mut around).expect("writing to memory can't fail");
+    let mut after = around.after.expect("the encoder writes borrowed bytes in one piece");
+    after.extend(frame::checksum(&[&around.before, inner, &after]));
+    [around.before, after]
 }
 
 struct Surroundings<'a> {
@@ -115,7 +115,7 @@ pub(super) fn read_with<'a, T>(
     if cursor.0.is_empty() { Ok(value) } else { Err(FormatError::malformed(what, "it has trailing bytes")) }
 }
 
-/// Whether `payload` is the encoding of `value` that this program writes. CBOR has many for the same value.
+/// Whether `payload` is the encoding of `value` that this program writes. CBOR allows many encodings of one value.
 pub(super) fn is_written_as<T: Encode<()>>(value: &T, payload: &[u8]) -> bool {
     let mut rest = Expected(payload);
     minicbor::encode(value, &mut rest).is_ok() && rest.0.is_empty()

@@ -18,12 +18,12 @@ pub struct FetchedOps {
     pub cluster: String,
     #[n(1)]
     pub node: NodeId,
-    /// A cluster time at which the node had all these ops.
+    /// A cluster time at which the node had all ops of this answer.
     #[n(2)]
     pub time: WallMs,
     #[n(3)]
     pub supply: OpSupply,
-    /// The client's next version vector. If the node can't continue the last one, this has all of the node's synced ops.
+    /// The version vector for the client's next request. If `supply` is `Trimmed` or `Behind`, it has all of the node's synced ops.
     #[n(4)]
     pub vector: VersionVector,
     /// In causal order.
@@ -44,17 +44,17 @@ pub struct FetchedOps {
     pub ordered_databases: Vec<usize>,
 }
 
-/// What a node has for a version vector.
+/// How far a node can supply the ops that the client's version vector lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum OpSupply {
     /// The answer has all synced ops that the vector lacks.
     #[n(0)]
     All,
-    /// The answer has the first of them.
+    /// The answer has only the first ops that the vector lacks. The client must ask again for the rest.
     #[n(1)]
     Part,
-    /// The log no longer has all of them. That never changes.
+    /// The log no longer has all ops that the vector lacks, so a retry at this node can't succeed.
     #[n(2)]
     Trimmed,
     /// The vector has ops that the node has not synced. These may still arrive.
@@ -88,7 +88,7 @@ impl EncodedOps {
         Encoder::new(&mut self.0).bytes(op).expect("writing to memory can't fail");
     }
 
-    /// The caller must stop at the first error.
+    /// Iterates over the decoded ops. The caller must stop at the first error, because the iterator may not advance past it.
     pub fn decoded(&self) -> impl Iterator<Item = Result<Op, FormatError>> {
         let mut from = Decoder::new(&self.0);
         std::iter::from_fn(move || {

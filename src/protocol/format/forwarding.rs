@@ -41,14 +41,14 @@ pub struct ForwardedBatch {
 impl ForwardedBatch {
     /// Returns about how many bytes the encoding has.
     pub fn size(&self) -> usize {
-        const PART_BYTES: usize = 16;
+        const BYTES_PER_ITEM: usize = 16;
         let commands = self.steps.iter().flat_map(ForwardedStep::commands).chain(&self.scripts).map(|it| it.len());
         let watched = self
             .watched
             .iter()
             .map(|it| it.key.len() + size_of_val(&it.stored[..]) + it.unpacked.as_deref().map_or(0, size_of_val));
         let prefixes = self.rights.iter().flat_map(|rights| rights.prefixes.iter().flatten()).map(String::len);
-        size_of::<Self>() + commands.chain(watched).chain(prefixes).map(|bytes| PART_BYTES + bytes).sum::<usize>()
+        size_of::<Self>() + commands.chain(watched).chain(prefixes).map(|bytes| BYTES_PER_ITEM + bytes).sum::<usize>()
     }
 }
 
@@ -130,7 +130,7 @@ pub enum BatchOutcome {
 }
 
 impl BatchOutcome {
-    /// Returns the bytes of its replies, and of the keys that it waits for.
+    /// Returns the total bytes of the batch's replies, and of the keys that a blocking command waits for.
     pub fn size(&self) -> usize {
         let Self::Ran(replies) = self else { return 0 };
         replies.bytes.len() + replies.awaited.iter().flat_map(|awaited| &awaited.keys).map(String::len).sum::<usize>()

@@ -25,11 +25,11 @@ pub(super) fn seal_with_room(version: u8, more_bytes: usize, write: impl FnOnce(
     bytes
 }
 
-/// Returns the end of the frame that begins with these parts.
-pub(super) fn checksum(parts: &[&[u8]]) -> [u8; CHECKSUM_BYTES] {
+/// Returns the checksum that ends a frame. The frame's other bytes are the concatenation of `pieces`.
+pub(super) fn checksum(pieces: &[&[u8]]) -> [u8; CHECKSUM_BYTES] {
     let mut hasher = crc32fast::Hasher::new();
-    for part in parts {
-        hasher.update(part);
+    for piece in pieces {
+        hasher.update(piece);
     }
     hasher.finalize().to_le_bytes()
 }

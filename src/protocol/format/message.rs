@@ -20,7 +20,8 @@ const PUSH: &str = "push";
 const ANSWER: &str = "answer";
 const REJECTION: &str = "rejection";
 
-/// The frame version, which all versions of the protocol share. They differ only in calls, and in fields that older nodes skip.
+/// The frame version, which all versions of the protocol share. Protocol versions differ only in their calls, and in
+/// fields that older nodes skip.
 const VERSION: u8 = 1;
 
 #[derive(Encode, Decode)]
@@ -38,7 +39,7 @@ pub(super) struct PushDto<'a> {
     echo: Option<EchoDto>,
 }
 
-/// Boot and number.
+/// The fields `boot` and `number` of an [`Echo`].
 #[derive(Encode, Decode)]
 struct EchoDto(#[n(0)] u64, #[n(1)] u64);
 

@@ -132,7 +132,7 @@ impl<'b, C> Decode<'b, C> for Entry {
         let touches = touches.unwrap_or_default();
         let meta = meta.map(Into::into);
         let mut elements = elements.map(List::into_vec).unwrap_or_default();
-        // Most elements have the times of their head, and need no copy of them.
+        // Most elements have the same metadata as their entry, so they share its allocation.
         for element in elements.iter_mut().filter(|element| element.meta == meta) {
             element.meta.clone_from(&meta);
         }
@@ -243,8 +243,8 @@ pub fn encode(op: &Op) -> Vec<u8> {
     dto::seal_with_room(version_of(op), bytes.saturating_sub(USUAL_BYTES), &OpDto::from(op))
 }
 
-/// Returns for each entry where its value ends in the bytes of [`encode()`]. The encoding of a text or of a binary value
-/// ends with the value's own bytes.
+/// Returns for each entry the offset at which its value ends in the bytes of [`encode()`]. The encoding of a text or of a binary
+/// value ends with the value's own bytes, so the caller can locate these from their length.
 pub fn value_ends(op: &Op) -> impl Iterator<Item = usize> {
     let through_entries =
         OpDto { trace: None, idempotency_key: None, request: None, publication: None, is_ordered: false, ..op.into() };
@@ -267,11 +267,12 @@ fn version_of(op: &Op) -> u8 {
     }
 }
 
-/// Decodes an op and checks all rules for ops, so that no later step can fail because of its content.
+/// Decodes an op and checks all rules for ops, so that no later code can fail because of the op's content.
 pub fn decode(bytes: &[u8]) -> Result<Op, FormatError> {
     let (version, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_7, bytes)?;
     let dto: OpDto<'_> = dto::read(WHAT, payload)?;
-    // Refuse other encodings: this node would store and forward such an op with other bytes, and lose a part of it.
+    // Refuse an op whose encoding is not canonical. This node encodes the op again to store and forward it, which would change its
+    // bytes and drop unknown fields.
     let is_exact = dto::is_written_as(&dto, payload);
     let op = Op::from(dto);
     let not_exact = || (!is_exact || version != version_of(&op)).then_some(NOT_EXACT);
@@ -293,7 +294,8 @@ pub fn dot(bytes: &[u8]) -> Result<Dot, FormatError> {
     }
 }
 
-/// The parts of an op that reports and traces show. A whole op with many elements takes many times its bytes in memory.
+/// The fields of an op that reports and traces show. They are decoded alone, because a fully decoded op with many elements takes
+/// many times its encoded size in memory.
 #[derive(Decode)]
 #[cbor(map)]
 pub struct OpOutline<'a> {
@@ -345,7 +347,7 @@ pub fn may_have_idempotency_key(bytes: &[u8]) -> bool {
         [IDEMPOTENCY_KEY, head, ref text @ ..] => usize::from(head) == usize::from(SHORT_TEXT) + text.len(),
         _ => false,
     };
-    // Most ops do not contain this byte, and `contains` finds that out many times faster.
+    // Most tails do not contain the byte `IDEMPOTENCY_KEY`, and `contains` finds that out many times faster than `begins`.
     tail.contains(&IDEMPOTENCY_KEY) && (0..tail.len()).any(begins)
 }
 

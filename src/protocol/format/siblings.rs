@@ -130,7 +130,8 @@ impl<'a> EncodedRecord<'a> {
         if siblings.is_loaded() { Ok(siblings) } else { Err(FormatError::malformed(WHAT, "it lacks a value")) }
     }
 
-    /// Returns `None` if a reader needs all [`siblings`](Self::siblings).
+    /// The fast path for an element: reads a record in place if its only sibling is a string, a member or a score. Returns `None`
+    /// for any other record, for which the caller must decode all [`siblings`](Self::siblings).
     pub fn plain(self) -> Option<PlainRecord<'a>> {
         let mut from = CborCursor(self.payload.strip_prefix(ONLY_SIBLING)?);
         let only = EncodedSibling::read(&mut from).ok()?;
@@ -208,7 +209,7 @@ impl<C> Encode<C> for Sibling {
     }
 }
 
-/// A sibling whose value is still in its place in the record.
+/// A sibling whose value is not decoded yet, and borrows the bytes of the record.
 struct EncodedSibling<'a> {
     dot: Dot,
     hlc: Hlc,

@@ -11,12 +11,13 @@ use crate::types::{CollectionType, Expiry, MAX_KEY_BYTES, Number, SavedKey, Save
 const WHAT: &str = "list of saved keys";
 const VERSION: u8 = 1;
 
-/// All ops that bring keys back belong to this trace, which is not recorded. So an undo can tell them from the ops of clients.
+/// The trace context of all ops that bring keys back. No spans are recorded for it: it only lets an undo tell these ops
+/// from the ops of clients.
 pub const TRACE: TraceContext = TraceContext { trace_id: *b"causeway undo op", span_id: *b"returned", flags: 0 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UndoRequest {
-    /// The client has found no change of these keys among the ops of this vector.
+    /// The ops that `causeway undo` has checked for later changes of `keys`, without finding one.
     pub checked: VersionVector,
     /// No key appears twice.
     pub keys: Vec<SavedKey>,

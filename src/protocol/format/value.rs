@@ -38,9 +38,9 @@ const DECIMAL_PART: u8 = 10;
 /// A number of 128 bits, big endian.
 pub(super) type Wide = ByteArray<16>;
 
-/// Run, total, base, continued string.
+/// The fields `run`, `total`, `base` and `continues` of a [`Part`] with a whole total.
 type PartDto = (u64, Wide, Option<(u64, i64)>, Option<Dot>);
-/// Run, total, base, continued string, whether a float increment wrote the part.
+/// The fields `run`, `total`, `base`, `continues` and `is_float` of a [`Part`] with a decimal total.
 type DecimalPartDto = (u64, Decimal, Option<(u64, Decimal)>, Option<Dot>, bool);
 
 impl<C> Encode<C> for Value {
@@ -74,7 +74,7 @@ impl<'b, C> Decode<'b, C> for Value {
     }
 }
 
-/// A value in its place in a record or an op.
+/// A value that is not decoded yet, and borrows the bytes of a record or an op.
 #[derive(Clone, Copy)]
 pub(super) struct CborValue<'a> {
     /// `None` for a text.
@@ -95,7 +95,8 @@ impl<'a> CborValue<'a> {
         Ok(Self { kind: Some(kind), bytes: from.string(MajorType::Bytes)? })
     }
 
-    /// Returns the [value](crate::types::Element::value) of an element with this one sibling, unless that must be computed.
+    /// Returns the [value](crate::types::Element::value) of an element whose only sibling holds `self`. Returns `None` unless
+    /// `self` is a string, a member or a score, whose stored bytes need no computation.
     pub(super) fn of_element(self) -> Option<&'a [u8]> {
         matches!(self.kind, None | Some(BINARY | MEMBER | SCORE)).then_some(self.bytes)
     }
@@ -174,7 +175,7 @@ impl<'b, C> Decode<'b, C> for Decimal {
     }
 }
 
-/// The total of a reset. An array around it tells a decimal from a whole number.
+/// Encodes a number, such as the total of a reset, in 16 bytes. A decimal is wrapped in an array, which tells it from a whole number.
 impl<C> Encode<C> for Number {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
         match self {

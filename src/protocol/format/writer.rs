@@ -1,10 +1,11 @@
-//! Writes the items of CBOR that a record has dozens of. The bytes are those of `minicbor`, whose own methods are not inlined.
+//! Inlined writers for the most frequent CBOR items: numbers, strings and the heads of arrays. They write the same bytes as the
+//! methods of `minicbor`, which are slower because they are not inlined.
 
 use minicbor::encode::{Encode, Encoder, Error, Write};
 
 use super::cursor::{MajorType, NULL};
 
-/// Returns a head of `N` bytes: its first, and then the number.
+/// Returns a head of `N` bytes: the byte `first`, and then `number` in big endian.
 #[inline(always)]
 fn long_head<const N: usize>(first: u8, number: u64) -> [u8; N] {
     let mut head = [first; N];
@@ -15,7 +16,7 @@ fn long_head<const N: usize>(first: u8, number: u64) -> [u8; N] {
 pub(super) trait CborWriter<W: Write> {
     fn raw(&mut self, bytes: &[u8]) -> Result<&mut Self, Error<W::Error>>;
 
-    /// Writes the next of the `further` fields of an array, if it has one more. `None` is written as null.
+    /// Writes an optional field of an array, with `None` as null. `further` counts the fields that are left; at 0, nothing is written.
     fn optional(&mut self, further: &mut u64, field: Option<impl Encode<()>>) -> Result<&mut Self, Error<W::Error>>;
 
     /// Writes the head of an item: a number, or a length.

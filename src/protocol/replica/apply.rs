@@ -86,9 +86,9 @@ pub struct KeyBefore {
     pub(super) siblings: Siblings,
     /// The record of each element that the entry names.
     pub(super) elements: Vec<Siblings>,
-    /// One for each bulk removal.
+    /// The finished scan of each of the entry's bulk removals.
     scans: Vec<RemovalScan>,
-    /// The changes that the bulk removals make to the score index, apart from the records that they hide.
+    /// The changes that the bulk removals make to the score index, except for the records that they hide.
     rescored: Vec<RecordChange>,
     /// The minimum number of old parts that an increment [packs](Siblings::pack) into a new archive; `None` turns packing off.
     pub(super) least_packed: Option<usize>,
@@ -99,7 +99,7 @@ impl KeyBefore {
         Self { summary, siblings, elements, scans: Vec::new(), rescored: Vec::new(), least_packed: None }
     }
 
-    /// Reads all that an entry needs, however long that takes.
+    /// Reads all records that an entry needs. Scans its bulk removals to their end in this one call, however long that takes.
     pub fn read(
         entry: &Entry,
         records: &dyn KeyStates,
@@ -121,7 +121,7 @@ impl KeyBefore {
         let mut elements = vec![Siblings::default(); entry.elements.len()];
         if !siblings.tally.is_empty() {
             for (element, record) in entry.elements.iter().zip(&mut elements) {
-                *record = needed_part(element, records.element(&entry.key, &element.name)?);
+                *record = needed_siblings(element, records.element(&entry.key, &element.name)?);
                 kept.take(&entry.key, record.size().saturating_sub(RECORD_BYTES))?;
             }
         }
@@ -188,8 +188,9 @@ fn pack_incremented(entry: &Entry, key: &mut Siblings, records: &mut [Siblings],
     }
 }
 
-/// Returns what an entry needs of an element's record: nothing if it leaves the record as it is.
-fn needed_part(element: &ElementEntry, record: Siblings) -> Siblings {
+/// Reduces an element's record to what is needed to apply `element`: drops the long strings that `element` replaces. Returns an
+/// empty record if `element` would not change it.
+fn needed_siblings(element: &ElementEntry, record: Siblings) -> Siblings {
     let is_replaced = |dot| element.replaces.contains(&dot);
     if element.value.is_none() && !record.is_packed() && !record.dots().any(is_replaced) {
         return Siblings::default();

@@ -39,7 +39,7 @@ pub struct CacheAgreement {
     pub confirmed: CacheDatabases,
 }
 
-/// Whether the disk of a node has room for writes to caches. Without room, such writes wait or fail at all nodes that reach this one.
+/// Whether the disk of a node has room for writes to caches. If not, writes to caches wait or fail at all nodes that reach this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CacheRoom {
     #[default]
@@ -50,7 +50,8 @@ pub enum CacheRoom {
 }
 
 impl CacheDatabases {
-    /// Whether the commit of an op may skip its sync. A repeated request must find the op that has its idempotency key.
+    /// Whether the commit of an op may skip its sync. An op with an idempotency key is always synced, because a repeated request
+    /// must find that op even after a power cut.
     pub(super) fn may_lose(self, op: &Op) -> bool {
         !self.is_empty()
             && op.publication.is_none()

@@ -1,8 +1,8 @@
 //! Double pops: consumers at two nodes have taken the same element. No node can prevent that, but each can tell its
 //! operator.
 //!
-//! A node counts one if a peer pops an element that is gone already, from a key that the node itself has popped from. It
-//! remembers keys and not elements, so that it also notices after a long partition. A restart forgets them.
+//! A node counts a double pop if a peer pops an element that is gone already, from a key that the node itself has popped from. The
+//! node remembers keys and not elements, so that its bounded memory also covers a long partition. A restart forgets the keys.
 //! The read of a consumer group is like a pop. It is a *double delivery* if a concurrent read has passed the same entry.
 //!
 //! The count is only a hint. It is too high if an element was gone for another reason, and it misses pops that arrive by state
@@ -16,7 +16,7 @@ use super::effect::Effect;
 use crate::causality::Dot;
 use crate::types::{Entry, Siblings};
 
-/// The node remembers at least so many keys, and at most twice as many.
+/// The capacity of each of the two sets of keys. So the node remembers at least this many recent keys, and at most twice as many.
 const REMEMBERED_KEYS: usize = 16_384;
 
 #[derive(Debug, Default)]

@@ -54,8 +54,8 @@ pub enum Input {
     Write { request: RequestId, write: Write },
     /// A peer sent a push to this node.
     Push { request: RequestId, push: Push },
-    /// The consensus group has committed these ops of a [draft](super::TentativeEntry). There is no answer: the shell feeds
-    /// them again until the view includes them.
+    /// The consensus group has committed these ops of a [tentative entry](super::TentativeEntry). There is no answer: the shell
+    /// feeds the ops again until the view includes them.
     Committed { primary: NodeId, ops: Vec<Arc<Op>> },
     /// A peer answered a push that [`Effect::Send`] requested.
     Answered {
@@ -107,7 +107,7 @@ pub enum Input {
     Hurry,
     /// Time passed. Needed when something is [due](super::Replica::due).
     Tick,
-    /// Do a part of the [deferred work](super::Replica::has_deferred_work). Like a write or a push, this may stage ops.
+    /// Do the next round of the [deferred work](super::Replica::has_deferred_work). Like a write or a push, this may stage ops.
     Resume,
 }
 
@@ -281,7 +281,7 @@ pub enum WriteError {
         "the write would give too many members of '{key}' another score: read the key again, and write with that context"
     )]
     ContextTooOld { key: Key, limit: usize },
-    /// The answer to [`Change::RemoveExpired`] or [`Change::RemoveSpent`] if nothing of it is due any more.
+    /// The answer to [`Change::RemoveExpired`] or [`Change::RemoveSpent`] if the keys no longer have anything that is due for removal.
     #[error("no value is due for removal")]
     NothingExpired,
     #[error("the idempotency key was used before, for the write {dot}, which has other keys or values")]
@@ -356,14 +356,14 @@ pub struct AppliedRemoval {
 }
 
 impl AppliedRemoval {
-    /// Returns the parts of a range that lie outside of the gaps, in ascending order.
+    /// Returns the subranges of `range` that lie outside of the gaps, in ascending order.
     pub(super) fn outside_gaps(&self, range: NameRange) -> Vec<NameRange> {
-        let mut parts = vec![range];
+        let mut subranges = vec![range];
         for gap in &self.gaps {
-            let Some(rest) = parts.pop() else { break };
-            parts.extend(rest.without(&gap.names));
+            let Some(rest) = subranges.pop() else { break };
+            subranges.extend(rest.without(&gap.names));
         }
-        parts
+        subranges
     }
 }
 
@@ -375,7 +375,7 @@ pub struct Gap {
     pub records: u64,
 }
 
-/// The replica's state apart from the keys and the log, as of the last appended op. Every commit stores it.
+/// The replica's state except for the keys and the log, as of the last appended op. Every commit stores it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Checkpoint {
     /// All ops up to `position` of the log.
@@ -465,7 +465,7 @@ pub struct Visible {
     pub received: WallMs,
     /// Whether the op has messages that are [too old](super::ReplicaOptions::max_message_age_ms) to be delivered.
     pub is_late: bool,
-    /// For an ordered op, an earlier one that its writer lacked: [two primaries](super::two_primaries) have written.
+    /// For an ordered op, an earlier ordered op that its writer lacked. If set, [two primaries](super::two_primaries) have written.
     pub concurrent_with: Option<Dot>,
 }
 
@@ -542,7 +542,7 @@ pub struct View {
     pub time: ClusterTime,
     /// The [horizon](super::removal) for the removal of expired values; `None` if it is unknown.
     pub horizon: Option<Horizon>,
-    /// The ops that all peers have stated; `None` if they are unknown.
+    /// The ops that all peers have, according to their statements; `None` if that is unknown.
     pub stable_ops: Option<StableOps>,
     /// From how many keys this node has removed expired values since the start.
     pub expired_keys: u64,
@@ -552,7 +552,7 @@ pub struct View {
     pub late_messages: u64,
     /// How many [double pops](super::double_pops) this node has noticed since the start.
     pub double_pops: u64,
-    /// The same count for the entries that consumer groups have delivered twice.
+    /// How many entries of streams this node has seen a consumer group deliver twice, since the start.
     pub double_deliveries: u64,
     /// How many [lost updates](super::statistics) this node has noticed since the start.
     pub lost_updates: u64,
@@ -588,8 +588,8 @@ pub struct LinkView {
     pub has_answered: bool,
     /// The ops that the peer has on its disk, by its newest statement.
     pub vector: Option<VersionVector>,
-    /// Ops that the peer reported as implied by its vector, the last one of each origin. [`View::lacks`] uses this to
-    /// compute what the peer lacks when it is asked, and not for each view.
+    /// Ops that the peer reported as implied by its vector, the last one of each origin. With them, [`View::lacks`] computes on
+    /// demand what the peer lacks, so the replica need not compute that for each view.
     pub implied: Vec<Dot>,
     /// The protocol versions that the peer speaks, if it was ever heard.
     pub protocol: Option<Protocol>,

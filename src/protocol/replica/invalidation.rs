@@ -14,10 +14,10 @@
 //!
 //! | case | why |
 //! |---|---|
-//! | a peer's invalidation has left a value that was there before | the rule |
+//! | a peer's invalidation has left a value that was there before | the value is concurrent with the delete, so the delete wins |
 //! | a value of this node comes back from a peer, after a power cut or a restore | its invalidation may have come first |
-//! | the key has a [suspect](Suspects) value | a flush names only the keys that it has seen, and a state hides all invalidations |
-//! | a write continues a suspect value | the value would no longer be found by its dot |
+//! | the key has a [suspect](Suspects) value | a flush names only the keys that its node had, and a state transfer has no invalidations |
+//! | a write builds on a suspect value, as an increment does | the result has a new dot, so the search for suspects would miss it |
 //!
 //! The shell finds the keys of the third case with a walk. In the other cases, the clean-up is staged together with its cause, so
 //! one commit has both. The suspects are a part of the checkpoint. So no crash can lose a clean-up that is due.
@@ -26,8 +26,8 @@
 //! A wiped or restored node does not know whether its peers name the cache, too. Two rules say what it does:
 //!
 //! - A client's delete is marked and obeyed in each *undisputed* cache: no member is known to lack it.
-//! - A clean-up that no client has asked for, after a state or when a value comes back, needs a *confirmed* cache: all members have
-//!   named it. In any other cache it is *postponed*. Once that cache is confirmed, all values of this node are suspect.
+//! - A clean-up that no client has asked for, after a state transfer or when a value comes back, needs a *confirmed* cache: all members
+//!   have named it. In any other cache, the clean-up is *postponed*. Once that cache is confirmed, this node's own values are suspect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,9 +51,10 @@ const MAX_KEYS: usize = 256;
 pub struct Suspects {
     /// For each flushed database, all ops that this node had before the flush.
     pub flushed: BTreeMap<usize, VersionVector>,
-    /// The ops after the last installed state, or at the end of a postponement. Of these, only this node's own are suspect.
+    /// All ops that this node had when it last installed a state, or when a postponement ended. Only the values that this node
+    /// itself wrote with these ops are suspect.
     pub merged: Option<VersionVector>,
-    /// The caches in which this node's values become suspect when all members have named them.
+    /// The caches whose clean-up is postponed. When all members have named one of them, the values that this node wrote become suspect.
     pub postponed: CacheDatabases,
 }
 
@@ -76,7 +77,7 @@ impl Suspects {
         }
     }
 
-    /// Forgets the suspects that a walk has looked for. Those that came since stay.
+    /// Forgets the suspects that a finished search has looked for. Suspects that were noted after the search began stay.
     pub(super) fn remove(&mut self, walked: &Self) {
         self.flushed.retain(|database, ops| walked.flushed.get(database) != Some(ops));
         self.merged.take_if(|ops| walked.merged.as_ref() == Some(ops));
@@ -86,14 +87,15 @@ impl Suspects {
         self.postponed = self.postponed.union(caches);
     }
 
-    /// Applies the rules for members that were not heard. `staged` has all ops of this node's log.
+    /// Applies the two rules under "Members that were not heard" at the top of this module. `staged` has all ops of this node's log.
     pub(super) fn adjust(&mut self, caches: CacheAgreement, staged: &VersionVector) {
         let unconfirmed = caches.named.without(caches.confirmed);
         self.flushed.retain(|database, _| caches.undisputed.has(*database));
         self.merged.take_if(|_| caches.named.is_empty());
         self.postponed = self.postponed.common(caches.named);
         if self.merged.is_some() {
-            // The search for these suspects may skip such a cache, even if the cache is confirmed before the search ends.
+            // The search for the `merged` suspects may skip a cache that is unconfirmed now, even if the cache is confirmed before
+            // the search ends. So that cache needs a search of its own later.
             self.postpone(unconfirmed);
         } else if !self.postponed.common(caches.confirmed).is_empty() {
             self.merged = Some(staged.clone());
@@ -156,11 +158,12 @@ impl SuspectSearch<'_> {
         Ok(false)
     }
 
-    /// Whether an entry carries a suspect value on under a new dot.
+    /// Whether an entry builds on a suspect value, as an increment does, so that the stale data would survive under a new dot.
     fn is_continued_by(&self, entry: &Entry, before: &KeyBefore) -> bool {
         let replaces_suspect = |replaced: &[Dot], record: &Siblings| {
             let record = record.unpacked();
-            // The replica does not read a record whose values are all replaced.
+            // The replica does not read a record whose values are all replaced. So if `record` is empty, each replaced
+            // dot counts as a value.
             let is_value = |dot: &&Dot| record.is_empty() || record.deletable().any(|value| value == **dot);
             replaced.iter().filter(is_value).any(|dot| self.is_suspect(&entry.key, *dot))
         };
@@ -179,8 +182,8 @@ impl View {
     /// feeds the keys that it finds, and [`Input::Searched`](super::Input::Searched).
     pub fn suspect_search(&self, own: NodeId) -> Option<SuspectSearch<'_>> {
         let Suspects { flushed, merged, .. } = &self.suspects;
-        // A flush is the next op after its suspects. Without it, the search would also find the keys that the flush deletes, and
-        // the node could remove what clients write to them afterwards.
+        // The search must wait until the flush itself is visible, which is the op right after `before` in the log. An earlier
+        // search would also find the keys that the flush deletes, and the node could remove what clients write to them afterwards.
         let has_flush = |before: &VersionVector| self.includes(before) && self.vector != *before;
         let is_visible = flushed.values().all(has_flush) && merged.iter().all(|ops| self.includes(ops));
         let search =
@@ -219,7 +222,7 @@ impl Replica {
         }
     }
 
-    /// Takes the keys that a search has found, unless they were overwritten meanwhile.
+    /// Marks the keys that a search has found for a clean-up, unless their suspect values were overwritten meanwhile.
     pub(super) fn note_found_keys(&mut self, mut keys: Vec<Key>, states: &dyn KeyStates) {
         let search = self.suspect_search();
         keys.retain(|key| {

@@ -34,7 +34,7 @@ const NEVER: MonoMs = MonoMs(u64::MAX);
 /// delivery buffer is volatile.
 const RESEND_AFTER_MS: u64 = 1_000;
 
-/// Nodes with higher ids wait longer before they forward, in steps of this size, so that few forward at once.
+/// Nodes with higher ids wait longer before they forward, by multiples of this time, so that few forward at once.
 const FORWARD_STAGGER_MS: u64 = 100;
 const MAX_FORWARD_STAGGER_MS: u64 = 1_000;
 
@@ -48,7 +48,7 @@ pub(super) struct Links {
     options: ReplicaOptions,
     /// The time of the last [`Input::Hurry`](super::Input).
     hurried: Option<MonoMs>,
-    /// The caches that the sender of the last push has named. They count only while no link has a report.
+    /// The caches that the sender of the last push has named. They stand in for the peers' cache settings while no link knows any.
     caches_of_sender: Option<CacheDatabases>,
 }
 
@@ -233,11 +233,11 @@ impl Link {
         rest.filter(|range| range.count() > 0).collect()
     }
 
-    /// Returns when the link needs a tick. Only the spacing of pushes needs an exact one.
+    /// Returns when the link needs a tick. The time is rounded up to a multiple of [`TICK_MS`], unless the window is pacing pushes.
     fn due(&self) -> Option<MonoMs> {
         let is_spaced = !self.window.is_empty() || self.window.held_until() == Some(self.due);
-        let step_ms = if is_spaced { 1 } else { TICK_MS };
-        (self.due < NEVER).then(|| MonoMs(self.due.0.next_multiple_of(step_ms)))
+        let resolution_ms = if is_spaced { 1 } else { TICK_MS };
+        (self.due < NEVER).then(|| MonoMs(self.due.0.next_multiple_of(resolution_ms)))
     }
 
     fn make_due(&mut self) {
@@ -251,8 +251,8 @@ impl Link {
         if now < send_at {
             return LinkAction::Wait(send_at);
         }
-        // Only a digest measures a round trip without the peer's commit. Without digests, a busy link to a peer with a slow
-        // disk could count as long for ever.
+        // When a sample is due, send a digest in place of the ops: only a digest measures a round trip without the peer's commit.
+        // Otherwise a busy link to a peer with a slow disk could count as a long link for ever.
         LinkAction::Send(if sample_at <= now { Vec::new() } else { ops })
     }
 
@@ -263,7 +263,7 @@ impl Link {
     }
 
     fn back_off(&mut self, now: MonoMs, random: u64) {
-        // Each pause is shortened by up to a quarter, so that nodes don't retry in step.
+        // Each pause is shortened by up to a quarter, so that nodes don't all retry at the same moment.
         let pause = pause_ms(self.failures);
         let jitter = if pause == 0 { 0 } else { random % (pause / 4) };
         self.retry_at = MonoMs(now.0 + pause - jitter);
@@ -394,7 +394,7 @@ impl Links {
         let is_trimmed = peer_progress::is_trimmed(&wanted, log.floor(), log.ancestry());
         let needs_state = is_trimmed || link.wants_state();
         if !link.window.is_empty() {
-            // A chunk travels alone.
+            // A chunk of the state is sent only when no other message is in flight.
             return if needs_state {
                 LinkAction::Wait(NEVER)
             } else {
@@ -404,7 +404,7 @@ impl Links {
         if needs_state && state_at <= now {
             return LinkAction::State(wanted);
         }
-        // The peer could not deliver ops that follow trimmed ones.
+        // If the peer lacks trimmed ops, send no later ops: the peer could not deliver them.
         let ops = if is_trimmed { Vec::new() } else { link.unsent(wanted) };
         if !ops.is_empty() || link.is_asked || digest_at <= now {
             return LinkAction::Send(ops);
@@ -416,11 +416,12 @@ impl Links {
     fn digest_at(&self, link: &Link) -> MonoMs {
         let Some(last_sent) = link.last_sent else { return MonoMs(0) };
         let ReplicaOptions { digest_interval_ms: interval_ms, digests_per_interval: share, .. } = self.options;
-        // A peer does not report when it has delivered the ops that it had to buffer.
+        // A peer does not report by itself when it has delivered the ops that it had to buffer. So poll it at each beat
+        // while a client waits.
         if !link.sent.is_empty() && self.hurried.is_some_and(|at| last_sent.0 < at.0 + interval_ms) {
             return MonoMs(last_sent.0 + BEAT_MS);
         }
-        // The last message has left before a client began to wait.
+        // The last message left before a client began to wait, and did not ask the peer for a sync. Ask for one at once.
         if link.lacks_sync_request() && self.hurried.is_some_and(|at| last_sent <= at) {
             return MonoMs(0);
         }
@@ -452,7 +453,7 @@ impl Links {
     }
 }
 
-/// Returns the pause after so many failures in a row. The first retry is immediate, on a new connection.
+/// Returns the pause after `failures` failures in a row. The first retry is immediate, on a new connection.
 fn pause_ms(failures: u32) -> u64 {
     match failures {
         0 | 1 => 0,

@@ -9,7 +9,7 @@ use super::invalidation::Suspects;
 use super::op::Op;
 use crate::causality::{Ancestry, Dot, Hlc, NodeId, VersionVector, WallMs};
 
-/// Invariant: `staged` is `applied` and the `pending` ops.
+/// Invariant: `staged` consists of the ops of `applied`, followed by the `pending` ops.
 #[derive(Debug)]
 pub(super) struct LogState {
     /// All ops that have a position in the log.
@@ -83,7 +83,7 @@ impl LogState {
         }
     }
 
-    /// Returns a log that begins with the staged ops of this one.
+    /// Returns a private copy for a tentative entry, in which all ops that are staged here count as applied.
     pub(super) fn fork(&self) -> Self {
         Self {
             staged: self.staged.clone(),
@@ -233,7 +233,7 @@ impl LogState {
 }
 
 impl Totals {
-    /// Adds a key with so many siblings to the counts.
+    /// Adds one key to the counts. `siblings` is the number of its values.
     pub fn add(&mut self, siblings: usize) {
         self.keys += u64::from(siblings > 0);
         self.conflicts += u64::from(siblings > 1);

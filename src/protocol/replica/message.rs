@@ -21,11 +21,12 @@ pub struct Statement {
     pub number: u64,
     /// All ops that are visible on the node.
     pub vector: VersionVector,
-    /// The last incarnation that this process has opened; `None` before its first write, and from release 0.6.0.
+    /// The last incarnation that this process has opened; `None` before its first write, or if the node runs release 0.6.0.
     pub incarnation: Option<Incarnation>,
     /// The protocol versions that the node speaks.
     pub protocol: Protocol,
-    /// Whether the node needs the whole state of a peer: its stored data is damaged, or its disk has no room for the ops.
+    /// Whether the node needs the whole state of a peer: its stored data is damaged, its disk has no room for the ops, or an op
+    /// needs too much memory to be applied.
     pub wants_state: bool,
     /// Whether the node's disk has no room for the ops of its peers, and so none for clients' writes either.
     pub is_full: bool,

@@ -4,7 +4,7 @@
 //! ```text
 //! node a                 node b, concurrently    result   mixture
 //! RENAME {x y} to k      RENAME {y z} to k       x y z    yes
-//! RENAME {x y} to k      RENAME {x y} to k       x y      no: each wrote that
+//! RENAME {x y} to k      RENAME {x y} to k       x y      no: both nodes wrote exactly this result
 //! RENAME {x y} to k      SADD to the old k z     x y z    no: the SADD could have come second
 //! ```
 
@@ -24,7 +24,8 @@ pub(super) fn is_mixture(dot: Dot, entry: &Entry, update: &KeyUpdate, now: WallM
         && !is_written_alike(dot, kind, update)
 }
 
-/// Whether the update removes an element of a head's life. Its writer has then seen that life begin.
+/// Whether the update removes an element that was written in the same life of the key as `head`. The update's writer has then seen
+/// the collection of `head`, so the two are not independent replacements. Any bulk removal that affects records counts, too.
 fn takes_from(head: &Sibling, update: &KeyUpdate) -> bool {
     let takes = |RecordChange { name, before, after }: &RecordChange| {
         let is_taken = |value: &Sibling| value.meta().since == head.meta().since && after.get(value.dot).is_none();

@@ -1,4 +1,4 @@
-//! The replica: one node's part of the protocol, as a pure state machine.
+//! The replica: the replication protocol of one node, as a pure state machine.
 //!
 //! [`Replica::handle`] takes an [`Input`] and its time, and returns [`Effect`]s. The caller (the *shell*) carries them
 //! out in order. The same code runs in production and in tests that simulate a cluster. This module must not use a
@@ -40,9 +40,9 @@
 //! only if the direct path seems broken: the peer lacks these ops and has received none of them for `forward_after_ms`.
 //!
 //! If there are no ops to send, an empty push (a *digest*) asks for a statement every `digest_interval_ms`. In a large
-//! cluster, only peers that are stuck get one so often. The others take turns, `digests_per_interval` in each interval.
-//! So the traffic of idle nodes grows with their number, not with its square. A lost message needs no handling of its
-//! own: the next statement shows what is missing.
+//! cluster, only peers that are stuck get a digest in each interval. The others take turns, `digests_per_interval` at a
+//! time. So the traffic of idle nodes grows with their number, not with its square. A lost message needs no handling of
+//! its own: the next statement shows what is missing.
 //!
 //! # State transfer
 //!
@@ -60,7 +60,7 @@
 //!
 //! An op may carry messages for subscribers, with or without entries. They are delivered when the op becomes
 //! [`Visible`]: once on each node, and after the ops that it depends on. A peer's op that is too old by cluster time becomes
-//! visible without its messages. A state has no messages.
+//! visible without its messages. A state transfer carries no messages.
 //!
 //! # Idempotency
 //!
@@ -69,8 +69,8 @@
 //!
 //! # Ops of the consensus group
 //!
-//! The primary of the ordered databases computes ops in a [`draft`], and stages nothing. Once the group has committed them,
-//! each replica takes them as [`Input::Committed`], or from a peer like the ops of any third node.
+//! The primary of the ordered databases computes ops in a [`TentativeEntry`], and stages nothing. Once the group has committed the
+//! ops, each replica takes them as [`Input::Committed`], or from a peer like the ops of any third node.
 //!
 //! # Caches
 //!
@@ -192,7 +192,7 @@ pub struct ReplicaOptions {
     /// The most siblings of a key. A write with a context is refused if it would add one more.
     pub max_siblings: usize,
     pub removal_budgets: RemovalBudgets,
-    /// The most elements that the trim of a list names. A larger one is a bulk removal.
+    /// The most elements that the op for a list's trim names one by one. A trim of more elements becomes a bulk removal.
     pub max_trimmed_elements: u64,
     /// The least number of parts in an [archive](crate::types::PartArchive); at least 2.
     pub min_packed_parts: usize,
@@ -404,7 +404,7 @@ impl Replica {
         }
     }
 
-    /// Tells the time without another input. The first [view](Self::view) needs this to know cluster time.
+    /// Sets the replica's time without an input. Call it before the first [view](Self::view), which needs cluster time.
     pub fn set_time(&mut self, now: Now) {
         self.now = now;
         self.cluster_clock.read_own(now);

@@ -26,7 +26,7 @@ struct StagedKey {
     position: u64,
     siblings: Siblings,
     elements: BTreeMap<Name, (u64, Siblings)>,
-    /// One for each end of a list or a score index that was read.
+    /// A window for each end of a list or a score index that was read.
     windows: RefCell<Vec<EndWindow>>,
     /// The counts of the stored and staged elements, if they were read since the last commit.
     counts: RefCell<Option<Arc<BlockCounts>>>,
@@ -57,15 +57,15 @@ impl StagedKey {
         if self.removals.is_empty() {
             return stored.elements(key, range);
         }
-        let mut parts = vec![range.clone()];
+        let mut subranges = vec![range.clone()];
         for (_, removal) in self.removals.iter().filter(|_| !range.has_tombstones) {
-            parts = parts.into_iter().flat_map(|part| removal.outside_gaps(part)).collect();
+            subranges = subranges.into_iter().flat_map(|subrange| removal.outside_gaps(subrange)).collect();
         }
         if range.is_reverse {
-            parts.reverse();
+            subranges.reverse();
         }
         let key = Key::from(key);
-        self.all_masked(Box::new(parts.into_iter().flat_map(move |part| stored.elements(&key, &part))))
+        self.all_masked(Box::new(subranges.into_iter().flat_map(move |subrange| stored.elements(&key, &subrange))))
     }
 }
 
@@ -75,7 +75,7 @@ impl StagedKey {
 struct EndWindow {
     /// The whole list or index, from this end.
     range: NameRange,
-    /// All records up to `through`, except those that the range hides: no pop would ever remove those from the window.
+    /// All records up to `through`, except those that the range hides. Hidden records would fill the window, because no pop removes them.
     records: BTreeMap<Name, Siblings>,
     through: Name,
 }
@@ -106,7 +106,7 @@ impl EndWindow {
     }
 }
 
-/// Hashes with bits that clients don't know, so that they can't choose colliding keys.
+/// Hashes with a seed that clients don't know, so that they can't choose colliding keys.
 #[derive(Debug)]
 struct SeededHasher(u64);
 
@@ -119,7 +119,7 @@ impl BuildHasher for SeededHasher {
 }
 
 impl Overlay {
-    /// The capacity that stays after a large commit. Each commit takes time in proportion to it.
+    /// The capacity to which the map shrinks after a large commit, because each commit takes time in proportion to the capacity.
     const KEPT_CAPACITY: usize = 4_096;
     const FEW_ELEMENTS: usize = 64;
 
@@ -149,12 +149,13 @@ impl Overlay {
         }
         let record = |change: &RecordChange| (change.name.clone(), (position, change.after.clone()));
         if update.elements.len() > Self::FEW_ELEMENTS.max(staged.elements.len()) {
-            // The members of a sorted set are in order, so only its score index needs sorting.
+            // `from_iter` sorts the records. The members of a sorted set are in order already, so grouping them leaves
+            // only the score index to sort.
             let members = update.elements.iter().filter(|change| !change.name.is_by_score());
             let index = update.elements.iter().filter(|change| change.name.is_by_score());
             let mut records = Vec::with_capacity(update.elements.len());
             records.extend(members.chain(index).map(record));
-            // Inserts in order would leave the nodes of the map half empty.
+            // Build the B-tree in bulk: inserting sorted records one by one would leave its nodes half empty.
             staged.elements.append(&mut BTreeMap::from_iter(records));
         } else {
             staged.elements.extend(update.elements.iter().map(record));
@@ -166,7 +167,7 @@ impl Overlay {
             if staged.position > through {
                 staged.elements.retain(|_, (last, _)| *last > through);
                 staged.removals.retain(|(position, _)| *position > through);
-                // Only the store splits the blocks that grow.
+                // Read the block counts from the store again after each commit, because only the store splits the blocks that grow.
                 staged.counts.take();
             }
             staged.position > through
@@ -187,7 +188,7 @@ impl Overlay {
     }
 }
 
-/// The state that the next write will meet, as far as the store may not have it yet.
+/// The staged changes, which the store may not have yet, and the time and settings with which the next write runs.
 #[derive(Clone, Copy, Debug)]
 pub struct StagedState<'a> {
     pub(super) overlay: &'a Overlay,
@@ -237,7 +238,7 @@ impl KeyStates for StagedRecords<'_> {
         if staged.is_loaded() {
             return Ok(staged.clone());
         }
-        // A sibling without its value was read from the store, and no op has replaced it since.
+        // A sibling without its value was read from the store, and no op has replaced it since. So the store still has the value.
         let stored = self.stored.siblings(key)?;
         let load = |it: &Sibling| it.with(stored.get(it.dot).unwrap_or(it).value.clone(), it.expiry);
         Ok(staged.with(staged.iter().map(load).collect()))
@@ -287,7 +288,8 @@ impl KeyStates for StagedRecords<'_> {
         for extent in staged.removals.iter().flat_map(|(_, removal)| &removal.extents) {
             counts.forget(extent);
         }
-        // The store may have some of the staged ops already, so only its records tell what differs.
+        // The store's counts may include some of the staged ops already. So correct them by comparing each staged
+        // record with the stored one.
         for (name, record) in staged.select(&NameRange::in_order(kind)) {
             counts.change(&name, &self.stored.element(key, &name)?, &record);
         }

@@ -13,7 +13,7 @@ pub(super) struct OwnOps {
     max_incarnations: usize,
     /// The current incarnation; `None` before the first write after a start.
     origin: Option<Origin>,
-    /// Entries of other nodes that changed since this origin's last op. They become the next op's dependencies.
+    /// The version vector's entries for other nodes that changed since this origin's last op. They become the next op's dependencies.
     changed: BTreeMap<Origin, u64>,
     pub(super) clock: HybridClock,
 }
@@ -27,7 +27,7 @@ impl OwnOps {
         self.origin
     }
 
-    /// Lets the next op depend on this one, if another node has made it.
+    /// Makes the next op depend on the op `dot`, if another node has made that op.
     pub(super) fn note_dependency(&mut self, dot: Dot) {
         if dot.origin.node != self.node {
             self.changed.insert(dot.origin, dot.counter);
@@ -66,7 +66,8 @@ impl OwnOps {
         self.last(log).is_none() && had() >= self.max_incarnations
     }
 
-    /// Returns the next op's dot. If the op opens an incarnation, its parents are all entries of this node.
+    /// Returns the next op's dot and parents. Only an op that opens an incarnation has parents: this node's entries in
+    /// the version vector.
     pub(super) fn next_dot(&mut self, log: &LogState, random: &mut SplitMix64) -> (Dot, Parents) {
         match self.last(log) {
             Some(last) => (last.origin.dot(last.counter + 1), Parents::new()),
@@ -85,8 +86,8 @@ impl OwnOps {
     pub(super) fn take_deps(&mut self, log: &LogState) -> Vec<Dot> {
         let changed = std::mem::take(&mut self.changed);
         let others = changed.into_iter().filter(|(origin, _)| origin.node != self.node);
-        // If an entry is missing because a later incarnation implies it, the entry of that incarnation has changed,
-        // too.
+        // Skip an entry that the version vector has dropped because a later incarnation implies it. The entry of that later
+        // incarnation has changed, too, so the dependency is not lost.
         others
             .filter(|(origin, counter)| log.staged().vector.get(*origin) == *counter)
             .map(|(origin, counter)| origin.dot(counter))

@@ -119,7 +119,7 @@ pub(super) fn has_progressed(lacking: &OpRange, before: &[OpRange]) -> bool {
 }
 
 /// Returns the part of `range` that the peer no longer lacks.
-pub(super) fn acknowledged_part(range: &OpRange, lacks: &[OpRange]) -> Option<OpRange> {
+pub(super) fn acknowledged_range(range: &OpRange, lacks: &[OpRange]) -> Option<OpRange> {
     let last = match range_of(lacks, range.origin) {
         Some(still) => range.last.min(still.first - 1),
         None => range.last,

@@ -1,4 +1,4 @@
-//! Turns the changes of a write into the entries of an op: for the replica's own ops, and for those of a [draft](super::tentative).
+//! Turns the changes of a write into the entries of an op: for the replica's own ops, and for [tentative ops](super::tentative).
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::types::{Change, ClientKnowledge, Entry, EntryWriter, Key, Message, Pr
 pub(super) struct PreparedWrite {
     pub(super) entries: Vec<Entry>,
     pub(super) before: OpBefore,
-    /// For the keys that have bulk removals.
+    /// The notes on the bulk removals of each key that has any.
     pub(super) notes: BTreeMap<Key, RemovalNotes>,
     /// The new sum for each entry that adds.
     pub(super) sums: Vec<i128>,
@@ -30,7 +30,7 @@ pub(super) struct Preparation<'a> {
     pub(super) log: &'a LogState,
     pub(super) own: &'a OwnOps,
     pub(super) keys: &'a StagedKeys,
-    /// For a draft, the replica's keys. `states` includes them.
+    /// For a tentative op, the replica's staged keys, which lie below `keys`. `states` already includes them.
     pub(super) base: Option<&'a StagedKeys>,
     /// The records that the staged records in `keys` take precedence over.
     pub(super) states: &'a dyn KeyStates,
@@ -165,7 +165,7 @@ impl Preparation<'_> {
     }
 
     fn dots(&self, key: &str) -> Result<SiblingDots, Unreadable> {
-        // Only the replica's own keys have a dot cache.
+        // A tentative entry has no dot cache. So for a key that it has not written, ask the replica's staged keys, which have one.
         let base = self.base.filter(|_| self.keys.overlay().get(key).is_none());
         base.unwrap_or(self.keys).dots(key, self.states)
     }

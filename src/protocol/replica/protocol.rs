@@ -24,7 +24,7 @@ pub struct Protocol {
 }
 
 impl Protocol {
-    /// The versions that this program speaks. The oldest is the newest of release 0.6.0.
+    /// The versions that this program speaks. `oldest` is the newest version that release 0.6.0 speaks.
     pub const OWN: Self = Self { oldest: 7, newest: 7 };
 
     /// Whether the two ranges have a version in common.

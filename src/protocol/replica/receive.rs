@@ -129,7 +129,8 @@ impl Replica {
         self.log.has_staged(dot) || self.buffer.contains(dot) || self.deferred.contains(dot)
     }
 
-    /// Takes committed ops of the group like those of a push. An op that is dropped here comes again.
+    /// Takes committed ops of the group like those of a push. An op may be dropped here, because the shell feeds it
+    /// again until it is visible.
     pub(super) fn take_committed(
         &mut self,
         primary: NodeId,
@@ -152,7 +153,8 @@ impl Replica {
         }
     }
 
-    /// Answers the pushes whose ops are durable now, and those without ops.
+    /// Answers the pushes whose ops are committed, and synced if the sender has asked for that. Requests a sync if an
+    /// answer waits only for one.
     pub(super) fn answer_durable(&mut self, effects: &mut Vec<Effect>) {
         let applied = self.log.applied().position;
         let synced = self.log.synced().map_or(applied, |synced| synced.position);

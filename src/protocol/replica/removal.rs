@@ -6,9 +6,10 @@
 //! Collections wait for the horizon of all members, but for at most a day, and not if the disk is low.
 //! They wait because a node behind a partition may have renewed the collection, and should lose no part of it.
 //!
-//! A node whose disk has no room for its peers' ops can't advance its horizon. It asks for the state of a peer that can,
-//! and has removed the values there. If no peer that it reaches can, only a removal ends the deadlock. None of these
-//! nodes accepts renewals any more, so each takes an answer as if it had the peer's ops.
+//! A node whose disk has no room for its peers' ops can't advance its horizon. It asks for the state of a peer that has room, and
+//! so has removed the expired values. If all peers that the node reaches are full, too, there is a deadlock: a removal needs the
+//! horizon, and the horizon needs room. But full nodes accept no renewals any more. So each of them advances its horizon with a
+//! full peer's answer, as if it had that peer's ops.
 //!
 //! The node that wrote a value removes it. The other members follow in the order of their ids, a minute apart. The
 //! shell finds the keys with [`View::due_removals`], and submits [`Change::RemoveExpired`](crate::types::Change).
@@ -23,7 +24,7 @@ use super::message::Statement;
 use crate::causality::{NodeId, Origin, VersionVector, WallMs};
 use crate::types::{Horizon, PeerKnowledge, Removal, StableOps};
 
-/// How long each member waits for the one before it.
+/// How long each member leaves a removal to the member whose turn comes before its own.
 const TURN_MS: u64 = 60_000;
 
 /// What the disk of a node has no room for.
@@ -72,7 +73,7 @@ impl PeerHorizon {
         self.was_full.is_some()
     }
 
-    /// Takes the last answer of a full peer as if this node had its ops.
+    /// If the peer's disk is full, advances the horizon to the peer's last answer, although this node may lack ops of that answer.
     pub(super) fn pass_if_full(&mut self) {
         self.reached = self.reached.max(self.was_full);
     }
@@ -83,7 +84,7 @@ impl PeerKnowledge for Replica {
         horizon(self.links.horizons(), self.now, self.cluster_clock.time(), self.statements.disk_shortage)
     }
 
-    /// Returns `None` if a peer was never heard.
+    /// Returns `None` until, for each peer, this node has had all ops of one of that peer's answers.
     fn stable_ops(&self) -> Option<StableOps> {
         let peers = self.links.horizons().map(|peer| Some(peer.received.as_ref()?.1.clone())).collect::<Option<_>>()?;
         let of_peers = self.links.horizons().filter_map(|peer| peer.received.as_ref()?.0);
@@ -110,7 +111,8 @@ fn horizon<'a>(
 }
 
 impl View {
-    /// Returns, for each node that ever wrote, the latest removals that are the turn of this node, `own`.
+    /// Returns, for each node that ever wrote, the time up to which it is the turn of this node, `own`, to remove that
+    /// writer's expired values.
     pub fn due_removals(&self, own: NodeId) -> Vec<Removal> {
         self.removals_by_turn(|writer| {
             let lower = self.links.iter().filter_map(|link| link.node).filter(|node| *node < own && *node != writer);

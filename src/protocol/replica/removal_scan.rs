@@ -237,8 +237,8 @@ impl RemovalScan {
         let Some(Gap { names, records }) = self.gaps.get(place).filter(|gap| gap.names.contains(name)).cloned() else {
             return;
         };
-        let parts = names.without(&NameRange::inclusive(name.clone(), name.clone()));
-        self.gaps.splice(place..=place, parts.map(|names| Gap { names, records: records / 2 }));
+        let subranges = names.without(&NameRange::inclusive(name.clone(), name.clone()));
+        self.gaps.splice(place..=place, subranges.map(|names| Gap { names, records: records / 2 }));
         self.drop_short_gaps();
     }
 

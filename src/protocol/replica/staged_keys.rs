@@ -22,7 +22,7 @@ impl From<&Siblings> for SiblingDots {
     }
 }
 
-/// Invariant: both parts have seen the same ops.
+/// Invariant: the overlay and the dot cache have seen the same ops.
 #[derive(Debug)]
 pub(super) struct StagedKeys {
     overlay: Overlay,

@@ -16,8 +16,8 @@ use super::overlay::StagedState;
 use super::{KeyStates, Replica, Unreadable};
 use crate::causality::{CausalContext, Dot};
 
-/// One input stages ops with about this much memory, and defers the rest. A whole delivery buffer would hold up clients for
-/// seconds, and take several times its memory until the commit.
+/// When an op unblocks buffered ops, the replica stages ops with about this much memory, and defers the rest. Staging a whole
+/// delivery buffer at once would hold up clients for seconds, and take several times the buffer's memory until the commit.
 const DELIVERED_BYTES: usize = 1 << 20;
 
 impl Replica {
@@ -161,7 +161,7 @@ impl Replica {
         self.deferred.has_tasks() && !self.keeps_too_much()
     }
 
-    /// Whether the ops of peers must wait for the next commit.
+    /// Whether the staged ops [keep](super::apply) more bytes of values than the limit. The ops of peers then wait for the next commit.
     fn keeps_too_much(&self) -> bool {
         self.log.kept_bytes() > self.options.max_kept_bytes
     }

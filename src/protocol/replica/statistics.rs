@@ -1,9 +1,9 @@
 //! What a replica counts for its operator, since the start. No decision depends on it.
 //!
 //! In a *lost update*, a command has computed a value from what its node showed, while another node wrote the same record. Readers
-//! see only one of the two. No node can prevent that, but each can tell its operator. A node counts one if such a write of a peer
-//! leaves a concurrent value in place. Two values that depend on no read are no lost update: the newer one has overwritten the
-//! other, as it would at one node.
+//! see only one of the two values. No node can prevent that, but each can tell its operator. A node counts a lost update if a
+//! peer's read-modify-write leaves a concurrent value in place. Two values that depend on no read are no lost update: the newer one
+//! has overwritten the other, as it would at one node.
 //!
 //! The count covers `APPEND`, `SETRANGE`, `SETBIT`, `BITFIELD`, float increments that write a whole value, `XADD` with an
 //! id that another node has used, too, and [mixtures](super::mixtures). It misses conditional writes, writes that arrive by state
@@ -63,7 +63,8 @@ fn is_lost(element: &ElementEntry, cause: Option<KeyCause>, record: &Siblings) -
     match element.name.kind() {
         _ if !is_string(element.value.as_ref()) => false,
         CollectionType::Hash => cause == Some(KeyCause::HIncrByFloat) && others.next().is_some(),
-        // Each node has checked that the id is new. Only copies of one entry are equal, because an entry names its lane.
+        // `XADD` has read the stream to check that its id is new, so a concurrent entry with that id is a lost update. An equal
+        // value is only a copy of the same entry, because each entry names its lane.
         CollectionType::Stream if !element.name.is_note() => {
             others.any(|other| Some(&other.value) != element.value.as_ref())
         }

@@ -1,12 +1,12 @@
-//! Drafts: ops that the primary computes for the consensus group, on a private layer above its staged state.
+//! The tentative entry: ops that the primary computes for the consensus group, on a private layer above its staged state.
 //!
 //! ```text
-//! draft     n = 12 (op g.8)    n = 13 (op g.9)      only the draft's own writes read this layer
-//! staged    n = 11 (op g.7)
-//! store     n = 10 (op g.6)
+//! tentative   n = 12 (op g.8)    n = 13 (op g.9)      only the entry's own writes read this layer
+//! staged      n = 11 (op g.7)
+//! store       n = 10 (op g.6)
 //! ```
 //!
-//! A draft leaves the replica's keys and log as they are. If its ops are never committed, no node has seen their dots.
+//! A tentative entry leaves the replica's keys and log as they are. If its ops are never committed, no node has seen their dots.
 //! The ops belong to [`NodeId::GROUP`], and each term opens a random incarnation of it. So no dot is used twice, even by a
 //! primary whose disk was rolled back.
 
@@ -24,7 +24,7 @@ use super::{KeyStates, Replica, Seed, SplitMix64};
 use crate::causality::{Dot, Hlc, NodeId, VersionVector};
 use crate::types::Key;
 
-/// Names the ops of one term. A draft may begin only when the ops of the term's earlier drafts are staged.
+/// Names the ops of one term. A tentative entry may begin only when the ops of the term's earlier entries are staged.
 #[derive(Debug)]
 pub struct TermWriter {
     own: OwnOps,
@@ -60,7 +60,7 @@ pub struct TentativeOp {
 }
 
 impl<'a> TentativeEntry<'a> {
-    /// Begins a draft at the replica's [time](Replica::set_time). `stored` is what [`Replica::handle`] would get.
+    /// Begins a tentative entry at the replica's [time](Replica::set_time). `stored` is what [`Replica::handle`] would get.
     pub fn new(replica: &'a mut Replica, stored: &'a dyn KeyStates, writer: &'a mut TermWriter) -> Self {
         writer.own.clock = replica.own.clock.clone();
         let log = replica.log.fork();
@@ -68,12 +68,12 @@ impl<'a> TentativeEntry<'a> {
         Self { replica, stored, writer, log, keys, ops: Vec::new() }
     }
 
-    /// Returns the staged ops, on which the draft is based.
+    /// Returns the staged ops, on which the tentative ops are based.
     pub fn base(&self) -> &VersionVector {
         &self.replica.log.staged().vector
     }
 
-    /// Returns the two layers above the store: the replica's, then the draft's. The next op has the settings of the second.
+    /// Returns the two layers above the store: the staged one, then the tentative one. The next op has the settings of the second.
     pub fn layers(&self) -> [StagedState<'_>; 2] {
         let staged = self.replica.staged();
         [staged, StagedState { overlay: self.keys.overlay(), position: self.writer.ops, ..staged }]

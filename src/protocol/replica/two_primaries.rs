@@ -1,16 +1,16 @@
 //! Notices that two primaries have written to ordered databases.
 //!
-//! While all is well, the writer of each [ordered op](Op::is_ordered) has all earlier ones, also across a handover. So a
-//! node counts each ordered op whose writer lacked one that is already visible here:
+//! While all is well, the writer of each [ordered op](Op::is_ordered) has all earlier ordered ops, also across a handover. So a
+//! node counts each ordered op whose writer lacked an ordered op that is already visible at this node:
 //!
 //! ```text
 //! a1 <- a2             node b was cut off, and wrote apart
 //!   ^-- b1 <- b2       node b counts a2, and the other side counts b1 and b2
 //! ```
 //!
-//! An ordered op names its writer's whole version vector, so the count has no false alarms. But a node counts only ops
-//! that become visible one by one. Of the ops that it found on its disk, or got in a state transfer, it compares them only with those
-//! of the consensus group, which its version vector shows.
+//! An ordered op names its writer's whole version vector, so the count has no false alarms. But the count can be too low. A node
+//! does not count the ops that it found on its disk, or got in a state transfer. Nor does it compare later ops with them, except
+//! for the ops of the consensus group, which it recognizes in its version vector.
 //!
 //! The two ops need not share a key. An op that was written apart does not count if it arrives before any other side has
 //! written. The writes of a node whose standing is `unordered` never count, because they are not ordered ops.
@@ -21,17 +21,17 @@ use super::effect::{MonoMs, Now};
 use super::op::Op;
 use crate::causality::{Ancestry, Dot, NodeId, VersionVector, WallMs};
 
-/// An incident ends when the node has counted no op for so long.
+/// An incident ends when the node has counted no op for this long.
 const INCIDENT_GAP_MS: u64 = 60_000;
 
-/// An incident names so many keys as examples, and none that is longer than so many bytes: each node report has them.
+/// An incident names at most `MAX_KEYS` keys as examples, each of at most `MAX_KEY_BYTES`, because each node report carries them.
 const MAX_KEYS: usize = 5;
 const MAX_KEY_BYTES: usize = 1 << 10;
 
 /// The concurrent ordered ops that a node has counted. All fields but the first describe the latest incident.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TwoPrimaries {
-    /// The count since the start.
+    /// The number of ops that the node has counted since its start.
     pub writes: u64,
     /// The nodes that wrote on any side, without the consensus group.
     pub nodes: BTreeSet<NodeId>,
@@ -46,7 +46,7 @@ pub struct TwoPrimaries {
 
 #[derive(Debug, Default)]
 pub(super) struct OrderedOps {
-    /// The ordered ops on which no other depends. A writer that has these has all.
+    /// The visible ordered ops on which no other ordered op depends. A writer that has the frontier has all visible ordered ops.
     frontier: Vec<Dot>,
     last_counted: MonoMs,
     pub(super) two_primaries: Option<TwoPrimaries>,

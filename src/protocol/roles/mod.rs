@@ -152,7 +152,7 @@ fn is_appointed(node: &RoleReport) -> bool {
     matches!(standing, Some(Standing::Searching | Standing::Led | Standing::CutOff | Standing::Apart))
 }
 
-/// One node's part in the choice. Changes take effect at the next call of [`decide`](Self::decide).
+/// One node's state in the choice. Changes take effect at the next call of [`decide`](Self::decide).
 #[derive(Clone, Debug)]
 pub struct RoleChoice {
     view: RoleView,

@@ -8,7 +8,7 @@ use crate::causality::NodeId;
 use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
 use crate::replica::{LinkId, MonoMs};
 
-const STEP_MS: u64 = 50;
+const ROUND_MS: u64 = 50;
 /// The pause between two calls to a peer, and the silence after which it is away.
 const PAUSE_MS: u64 = 250;
 const SILENCE_MS: u64 = 2_000;
@@ -74,8 +74,8 @@ impl Network {
     pub(super) fn run(&mut self, ms: u64) {
         let size = self.nodes.len();
         let mut calls: Vec<_> = pairs(size).filter(|(from, _)| !self.frozen[*from]).collect();
-        for _ in 0..ms / STEP_MS {
-            self.now += STEP_MS;
+        for _ in 0..ms / ROUND_MS {
+            self.now += ROUND_MS;
             self.random.shuffle(&mut calls);
             calls.iter().for_each(|(from, to)| self.advance_call(*from, *to));
             (0..size).for_each(|node| self.decide(node));

@@ -20,8 +20,8 @@ fn nodes_that_start_together_make_one_claim() {
         let mut network = Network::starting(3, seed);
         let mut claimants = BTreeSet::new();
         let starts = [(); 3].map(|()| network.random.u8(..30));
-        for step in 0..120 {
-            network.fitness = starts.iter().map(|start| if step >= *start { Serving } else { Unfit }).collect();
+        for round in 0..120 {
+            network.fitness = starts.iter().map(|start| if round >= *start { Serving } else { Unfit }).collect();
             network.run(50);
             claimants.extend(network.primaries().into_iter().flatten());
         }
@@ -171,9 +171,9 @@ fn assert_rest(network: &mut Network) {
     }
 }
 
-/// Tries every so many of the ways to cut the links of a network.
-fn check_one_way_cuts(size: usize, step: usize) {
-    for pattern in (0..1 << pairs(size).count()).step_by(step) {
+/// Enumerates the ways to cut the links of a network, and tries one in every `stride`.
+fn check_one_way_cuts(size: usize, stride: usize) {
+    for pattern in (0..1 << pairs(size).count()).step_by(stride) {
         let mut network = Network::new(size, pattern);
         network.cuts = pairs(size).enumerate().filter(|(bit, _)| pattern >> bit & 1 == 1).map(|it| it.1).collect();
         assert_rest(&mut network);

@@ -1,4 +1,4 @@
-//! What a node with ordered databases says about its part in the group: to its peers, and to people.
+//! What a node with ordered databases reports about its state in the group: to its peers, and to operators.
 //!
 //! A *side* is a set of nodes that reach each other. A side *writes apart* if it runs ordered writes without a primary. A
 //! *bundle* is a call that carries batches of clients to the primary.
@@ -81,7 +81,8 @@ pub struct VoterReport {
     /// Whether the node is in a group, or has been in one since it got ordered databases.
     #[n(8)]
     pub was_member: bool,
-    /// The node's ops, if it has no primary and no write runs outside of a group. A new group begins with these ops.
+    /// The node's ops, with which a new group begins. Set only if the node has no primary and may form a group. Unless the node
+    /// writes apart, its writes outside of a group must also have ended.
     #[n(9)]
     pub vector: Option<VersionVector>,
     /// The [weight](crate::types::OpSize::weight) of the largest write that the node has the memory for.
@@ -98,7 +99,8 @@ pub struct VoterReport {
     /// Set while the node is cut off, and for a few seconds afterwards.
     #[n(14)]
     pub side: Option<SideReport>,
-    /// The [voters](super::GroupMembers::voters) of the node's group, by its log. Release 0.6.0 skips this field and the next.
+    /// The [voters](super::GroupMembers::voters) of the node's group, according to the node's log. Release 0.6.0 skips
+    /// this field and the next.
     #[n(15)]
     pub voters: Option<Vec<Vec<VoterId>>>,
     /// Whether the node neither votes nor leads at present: it has just started, is removed, or yields to another group.
@@ -106,7 +108,7 @@ pub struct VoterReport {
     pub is_suspended: bool,
 }
 
-/// A node's part in the choice of the *writer*: the node that runs the writes of a side without a primary.
+/// What a node reports for the choice of the *writer*: the node that runs the writes of a side without a primary.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct SideReport {
     /// The ops that a writer must have. They include all ordered writes that the node has, except for those of the present writer.
@@ -175,7 +177,7 @@ pub struct GroupStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ApartWrites {
-    /// The count since the start.
+    /// The number of writes that the node has run apart since its start.
     #[n(0)]
     pub writes: u64,
     #[n(1)]

@@ -1,4 +1,4 @@
-//! What the members have reported of their caches. A wrong setting of one node must delete nothing.
+//! Tracks which databases each member has reported as caches, so that a wrong setting at one node can't make any node delete data.
 //!
 //! A node can restart with other settings, and its writes can arrive through a third node before any statement does. So a report is
 //! *void* once this node has an incarnation of the peer that the peer's statement lacks.
@@ -35,7 +35,7 @@ impl Links {
     /// Checks whether the report of `node` has become void. Call this when the log has got a new incarnation of that node.
     pub(in crate::replica) fn note_incarnation(&mut self, node: NodeId, log: &LogState) {
         let is_known = node == self.options.node || node == NodeId::GROUP || self.nodes().any(|id| id == Some(node));
-        // A peer of which only the address is known may have any other id.
+        // If `node` is not a known id, it may belong to any peer of which only the address is known. So check those links, too.
         for link in self.links.iter_mut().filter(|link| link.node.map_or(!is_known, |peer| peer == node)) {
             link.update_caches(log);
         }

@@ -168,7 +168,7 @@ impl Links {
         link.stuck = !link.progress.as_ref().is_none_or(is_clear)
             || lacks.iter().any(|range| !peer_progress::has_progressed(range, &before));
         let owned = before.iter().filter(|range| range.origin.node == own);
-        let ops: Vec<OpRange> = owned.filter_map(|range| peer_progress::acknowledged_part(range, &lacks)).collect();
+        let ops: Vec<OpRange> = owned.filter_map(|range| peer_progress::acknowledged_range(range, &lacks)).collect();
         if !ops.is_empty() {
             let by_state = link.in_state_transfer && peer_progress::is_trimmed(&ops, log.floor(), log.ancestry());
             effects.push(Effect::Acknowledged { peer, ops, by_state });

@@ -48,7 +48,7 @@ pub struct IncomingState {
     /// The highest clock reading of the peer's siblings.
     peer_hlc: Hlc,
     through: KeyProgress,
-    /// The last merged key. It is complete when its elements are counted.
+    /// The last merged key. It is emitted only after all its elements, because its tally must count them.
     open: Option<(Key, Siblings)>,
     /// The position up to which this node's log is applied.
     position: u64,
@@ -161,7 +161,7 @@ impl IncomingState {
                     }
                     emit(address, merged)?;
                 }
-                // No valid state has an element without its key.
+                // Drop an element that has no record of its key. No valid state has one.
                 (Some(_), _) => {}
             }
         }

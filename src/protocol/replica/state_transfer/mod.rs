@@ -1,4 +1,4 @@
-//! The replica's part in state transfer. A peer gets this node's whole state if it lacks ops that the log no longer
+//! The replica's role in state transfer. A peer gets this node's whole state if it lacks ops that the log no longer
 //! contains, or if its own state is damaged. After the store has merged a peer's state, the replica continues from the
 //! result.
 //!

@@ -122,7 +122,7 @@ impl Cluster {
         history.with_majority = state.in_majority.iter().filter(|node| conditions.reaches_any_primary(*node)).collect();
         for node in NodeSet::ALL.without(history.with_majority).iter() {
             // A node that returns may still be cut off before it has a primary. Its first answer ends this time.
-            history.apart_until[node] = now() + PRIMARY_WITHIN_MS;
+            history.without_majority_until[node] = now() + PRIMARY_WITHIN_MS;
         }
         if state.in_majority.len() == 0 || self.list.len() == 1 {
             state.probing_since = None;

@@ -19,7 +19,7 @@ use crate::recorder::{Millis, count, count_if, now, say, sleep, violate};
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ClientKind {
     Writer,
-    /// Its write is not in the history.
+    /// A client that only tests whether writes succeed. Its write is not checked for linearizability.
     Probe,
 }
 
@@ -43,7 +43,8 @@ pub(crate) async fn write(process: Arc<Process>, kind: ClientKind) {
                     history.last_answer[process.node] = now();
                 }
                 if history.with_majority.has(process.node) {
-                    history.apart_until[process.node] = history.apart_until[process.node].min(now());
+                    history.without_majority_until[process.node] =
+                        history.without_majority_until[process.node].min(now());
                 }
             }
         }
@@ -67,7 +68,8 @@ pub(crate) async fn write_at_primary(process: Arc<Process>) {
     }
 }
 
-/// Also returns the route and the time of the last attempt. A refusal is `Declined`.
+/// Submits a request, and retries while it is declined, unless the client is impatient. Returns the outcome, and the route and the
+/// time of the last attempt. If the node refuses the request, the outcome is `Declined`.
 async fn submit(process: &Process, request: &Request, is_impatient: bool) -> (BatchOutcome, WriteRoute, Millis) {
     let (group, mut first_term) = (process.group(), None);
     let mut views = group.views();
@@ -110,16 +112,17 @@ fn take_replies(process: &Process, request: &Request, result: usize) {
     history.note_replies(request, &result.replies, |key_set| Some(commands::read(&volume, key_set)));
 }
 
-/// Rule 4: a node closes a connection only for one of four reasons. The simulation knows them from its faults and its network.
+/// Checks the property `no-doubt`: a node may leave a write in doubt only for one of the four reasons below. The simulation knows
+/// from its own faults and its network whether a reason applies.
 fn judge_doubt(process: &Process, number: usize, route: WriteRoute, sent: Millis) {
     let history = process.history.lock();
     let request = &history.requests[number];
-    let was_apart = |node: usize| history.apart_until[node] >= sent;
-    let reason = if was_apart(process.node) || !matches!(route, WriteRoute::Primary(_)) {
+    let lacked_majority = |node: usize| history.without_majority_until[node] >= sent;
+    let reason = if lacked_majority(process.node) || !matches!(route, WriteRoute::Primary(_)) {
         "in doubt: majority lost"
     } else if process.last_snapshot.load(Ordering::Relaxed) + 1_000 >= sent {
         "in doubt: entries skipped"
-    } else if request.has_large_reply && request.runner.is_some_and(was_apart) {
+    } else if request.has_large_reply && request.runner.is_some_and(lacked_majority) {
         "in doubt: large reply lost"
     } else if request.commands.len() > 1 && request.is_proposed {
         "in doubt: half done"

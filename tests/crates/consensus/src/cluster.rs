@@ -29,9 +29,9 @@ use crate::schedule::{MACHINES, NodeSet, Schedule, ScheduleKind, Settings, Step}
 use crate::volume::Volume;
 
 pub(crate) const ROUND_MS: Millis = 10;
-/// How often the conditions are judged between faults.
+/// The interval at which the simulation checks the voters and the availability, in addition to the check after each step.
 const JUDGE_MS: Millis = 50;
-/// Clients are busy so long before and after each step, and otherwise write seldom.
+/// For this long before and after each step, clients write often. At other times they write seldom.
 const BURST_MS: Millis = 120;
 const MAX_WRITERS_OF_NODE: usize = 3;
 /// How long a cluster without faults may take to become whole again.
@@ -84,7 +84,7 @@ fn shared_records(volume: &Volume) -> Vec<(Address, BTreeMap<Dot, Sibling>)> {
     volume.chunk(None, usize::MAX).0.into_iter().map(shared).collect()
 }
 
-/// Whether one op of the group follows all its others.
+/// Whether the group's ops have no fork: one of them descends from all the others.
 fn has_one_line(view: &View) -> bool {
     let of_group: VersionVector = view.vector.entries_of(NodeId::GROUP).collect();
     let is_last = |dot| view.ancestry.includes(&VersionVector::from_iter([dot]), &of_group);
@@ -120,7 +120,8 @@ impl Cluster {
         }
     }
 
-    /// Around each step, each node gets a client in one of `burst_rounds`.
+    /// Plays until all steps are carried out and their faults have ended. Around each step, each node gets a client once in
+    /// `burst_rounds` rounds, on average.
     pub(crate) fn play_steps(&mut self, steps: &[Step], burst_rounds: u32) {
         let mut next = 0;
         while (next < steps.len() || now() < self.healed_at) && !recorder::has_violation() {
@@ -137,7 +138,8 @@ impl Cluster {
         }
     }
 
-    /// Each node gets a client in one of so many rounds, and half as many local writes. A new primary writes at once.
+    /// Starts a client at each node with the probability `1 / rounds`, and a local write with half of that probability. A new
+    /// primary also writes at once, without a client.
     pub(crate) fn send_clients(&mut self, rounds: u32) {
         for machine in self.machines.iter_mut().filter(|machine| !machine.is_frozen()) {
             let Some(running) = &mut machine.running else { continue };
@@ -208,7 +210,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the group of a node whose journal shows it as a voter, with the nodes of the list as the only others.
+    /// Returns the id of a node's group, if the voters in the node's journal include the node itself and equal the operator's list.
     pub(crate) fn group_of_voter(&self, node: usize) -> Option<u64> {
         let files = self.machines[node].disk.files.lock();
         let StoredVoters { group, own, voters } = files.voters.as_ref()?;
@@ -218,7 +220,7 @@ impl Cluster {
         (!voters.is_empty() && voters.iter().all(is_list)).then_some(*group)
     }
 
-    /// Returns the largest set of such voters that share their group.
+    /// Returns the largest set of listed nodes for which [`Self::group_of_voter`] returns the same group.
     pub(crate) fn established_voters(&self) -> NodeSet {
         let groups: [_; MACHINES] = std::array::from_fn(|node| self.group_of_voter(node));
         let members = |group: &u64| self.list.iter().filter(|node| groups[*node] == Some(*group)).collect();
@@ -227,7 +229,7 @@ impl Cluster {
 
     fn note_voters(&mut self) {
         let voters = self.established_voters();
-        // A founder is a voter before any other node has its ops.
+        // A lost disk counts as replaced only when a majority are voters, because a founder is a voter before any other node has its ops.
         if 2 * voters.len() > self.list.len() {
             voters.iter().for_each(|node| self.machines[node].is_lost = false);
         }

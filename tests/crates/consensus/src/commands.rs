@@ -1,4 +1,4 @@
-//! Runs batches on the product's keyspace, as the Redis port does: on a draft at the primary, or as the node's own ops.
+//! Runs batches on the product's keyspace, as the Redis port does: on the primary's tentative entry, or as the node's own ops.
 //!
 //! A batch and its replies travel as numbers that the [history](crate::history) resolves, with padding for their size.
 
@@ -66,7 +66,7 @@ pub(crate) async fn run(process: Arc<Process>, batch: ForwardedBatch, mode: RunM
     let mut result = RunResult::default();
     for command in request.commands.clone() {
         let is_first = result.replies.is_empty();
-        let step = match &mode {
+        let ran = match &mode {
             RunMode::Proposed(proposal) => on_entry(&process, proposal, &request, command).await,
             RunMode::Direct | RunMode::Unordered => {
                 let request = request.clone();
@@ -74,7 +74,7 @@ pub(crate) async fn run(process: Arc<Process>, batch: ForwardedBatch, mode: RunM
                 transact(&process, is_ordered, move |keys| execute(keys, &request, command)).await
             }
         };
-        match step {
+        match ran {
             Ok((reply, local_sum)) => {
                 result.replies.push(reply);
                 result.local_sum = local_sum;
@@ -98,7 +98,8 @@ fn outcome_of(process: &Process, request: &Request, result: RunResult) -> BatchO
     })
 }
 
-/// Like the Redis port's `DraftedSteps`: a command of one op has its outcome in the same entry, and others in a later one.
+/// Runs a command on the tentative entry. As in the Redis port, the outcome of a request with one op commits in the same entry, and
+/// that of a request with several ops in a later entry.
 pub(crate) async fn on_entry(
     process: &Arc<Process>,
     proposal: &Proposal,
@@ -106,7 +107,7 @@ pub(crate) async fn on_entry(
     command: Command,
 ) -> Result<(Reply, u64), BatchOutcome> {
     let (process, request) = (process.clone(), request.clone());
-    let step = move |entry: &mut TentativeEntry<'_>| {
+    let work = move |entry: &mut TentativeEntry<'_>| {
         let volume = process.disk.volume.read();
         let [staged, tentative] = entry.layers();
         edges::judge_time(&process, staged.cluster_time);
@@ -118,12 +119,12 @@ pub(crate) async fn on_entry(
         if !write.is_empty() && (!process.takes_ops() || entry.write(write).is_err()) {
             return (Err(BatchOutcome::Declined), None);
         }
-        say(|| format!("drafts request {}: {command:?} {reply:?}", request.number));
+        say(|| format!("proposes request {}: {command:?} {reply:?}", request.number));
         process.history.lock().note_proposal(request.number);
         let result = RunResult { replies: vec![reply], local_sum };
         (Ok((reply, local_sum)), (request.commands.len() == 1).then(|| outcome_of(&process, &request, result)))
     };
-    proposal.run(step).await.unwrap_or(Err(BatchOutcome::InDoubt))
+    proposal.run(work).await.unwrap_or(Err(BatchOutcome::InDoubt))
 }
 
 /// Makes one op of this node, and returns when that and all that it could read are durable.

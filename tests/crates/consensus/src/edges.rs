@@ -1,11 +1,11 @@
 //! Judges the rules for removed nodes, for writes apart at stale nodes, and for wrong clocks.
-//! What a node owes follows from the faults, and not from what the node reports.
+//! The simulation derives the required behaviour of a node from the injected faults, and not from what the node reports.
 //!
 //! | property | what holds |
 //! |---|---|
 //! | `removed` | A removed node that returns runs no ordered write. No other node leaves the service, or is cut off by one wrong setting. |
-//! | `side` | A write apart runs on all ids that the peers in touch with its node had given out a moment before. |
-//! | `time` | While each majority has a node that has run since a calm start, one wrong clock does not move the time of the primary. |
+//! | `side` | A node that writes apart has all ids that the peers in touch with it had given to clients until a moment before. |
+//! | `time` | While each majority has a node that has run since a start without faults, one wrong clock does not move the primary's time. |
 
 use causeway_checker::linearizability::Reply;
 use causeway_consensus::{RunMode, WriteRoute};
@@ -21,12 +21,13 @@ use crate::schedule::{MACHINES, NodeSet};
 
 /// The time in which nodes without a fault confirm their time.
 const CALM_MS: Millis = 1_000;
-/// After a fault, a call can take two seconds to fail, and a node avoids a primary that has lost a bundle for three more.
+/// How long after a fault two nodes count as *in touch* again. A call can take two seconds to fail, and a node then avoids a
+/// primary that has lost its bundle for three more seconds.
 const IN_TOUCH_AFTER_MS: Millis = 5_500;
-/// The age of a report on a link without a fault.
+/// The greatest age of a peer's report on a link without a fault.
 const REPORT_MS: Millis = 700;
 const TIME_ERROR_MS: u64 = 1_000;
-/// Enough for an election, and for a node to be cut off.
+/// How long the simulation plays after removed nodes return: enough for an election, and for a node to be cut off.
 const RETURN_MS: Millis = 6_500;
 
 #[derive(Default)]
@@ -35,7 +36,7 @@ pub(crate) struct Edges {
     restarted: NodeSet,
     /// The nodes of the last list that the operator removes by mistake.
     pub(crate) removed_for_a_while: NodeSet,
-    /// When each node could last not call each other one.
+    /// For each pair of nodes, the last time at which one of them could not call the other.
     last_parted: [[Millis; MACHINES]; MACHINES],
 }
 
@@ -106,7 +107,7 @@ impl Cluster {
         going.iter().for_each(|node| self.machines[node].starts_at = Some(now() + fastrand::u64(20..500)));
         self.play_for(RETURN_MS);
         if fastrand::u32(..4) == 0 {
-            // Only the disks of the removed nodes know of it.
+            // Stop the listed nodes and restart the removed ones, which then know of their removal only from their own disks.
             self.list.iter().for_each(|node| self.machines[node].crash(RETURN_MS));
             going.iter().for_each(|node| self.machines[node].crash(20));
             self.play_for(RETURN_MS);
@@ -137,7 +138,7 @@ pub(crate) fn judge_route(process: &Process, route: WriteRoute) {
     }
 }
 
-/// Call this when a batch begins to run.
+/// Checks the properties `removed` and `side`. Call this when a batch begins to run.
 pub(crate) fn judge_run(process: &Process, mode: &RunMode) {
     let history = process.history.lock();
     if history.returned.has(process.node) {
@@ -161,7 +162,7 @@ fn lacking_id(process: &Process, giver: &Process) -> Option<AnsweredId> {
     (commands::read(&process.disk.volume.read(), last.key_set).last_id < last.id).then_some(last)
 }
 
-/// Call this with the time by which a draft sets and ends expiries.
+/// Checks the property `time`. `cluster_time` is the time by which a tentative entry sets expiries and hides expired values.
 pub(crate) fn judge_time(process: &Process, cluster_time: WallMs) {
     if process.history.lock().owes_right_time {
         count_if(process.views.borrow().time.own_skew_ms.abs() > 2_000, "time judged at a primary with a wrong clock");

@@ -1,4 +1,4 @@
-//! Faults that chance seldom lines up.
+//! Episodes: scripted combinations of faults, which random schedules would seldom produce.
 
 use fastrand::Rng;
 
@@ -7,7 +7,8 @@ use crate::network::LinkFault;
 use crate::recorder::Millis;
 use crate::schedule::{Action, CutShape, Loss, NodeSet, Settings, Step, Target, pick};
 
-/// Returns one episode for a cluster that is well. No later fault changes the term, which would hide a stuck primary or client.
+/// Returns one episode for a healthy cluster, as the whole schedule. A later fault could change the term, and so hide a
+/// stuck primary or client.
 pub(crate) fn lone_episode(rng: &mut Rng, list: NodeSet) -> Vec<Step> {
     use LinkFault::{Answers, Calls, Large, Packets, Pushes, Refused};
     let start = rng.u64(1_500..2_000);
@@ -38,7 +39,7 @@ pub(crate) fn lone_episode(rng: &mut Rng, list: NodeSet) -> Vec<Step> {
         }
         // A primary that starts again before an election.
         4 => vec![at_primary(0, 300, Action::Busy), at_primary(rng.u64(..400), rng.u64(20..500), Action::Crash)],
-        // A primary that comes back with work of its earlier term, or gets its late bundles.
+        // A node that becomes the primary again while it has work of its earlier term, or gets delayed bundles of that term.
         5 => vec![
             at_primary(0, 600, Action::Busy),
             at_primary(100, 800, Action::Drain),
@@ -64,7 +65,7 @@ pub(crate) fn lone_episode(rng: &mut Rng, list: NodeSet) -> Vec<Step> {
     }
 }
 
-/// A node lacks what the others have, and then those fail that have most of it.
+/// Returns an episode in which the latest writes reach only some nodes. Then the primary fails, and in half of the cases a follower, too.
 pub(crate) fn narrow_majority(rng: &mut Rng, at: Millis, list: NodeSet) -> Vec<Step> {
     let choice = rng.usize(..60);
     let (partner, bystander) = (Target::Follower(choice), Target::Follower(choice + 1));
@@ -95,12 +96,12 @@ pub(crate) fn narrow_majority(rng: &mut Rng, at: Millis, list: NodeSet) -> Vec<S
     steps
 }
 
-/// Within the minute in which clocks agree, and far beyond it.
+/// Returns an action that sets a clock wrong: either within the minute in which clocks count as agreeing, or far beyond it.
 pub(crate) fn wrong_clock(rng: &mut Rng) -> Action {
     Action::SetClock { error_ms: pick(rng, &[5_000, 50_000, 3_600_000]) * pick(rng, &[-1, 1]) }
 }
 
-/// Returns an episode for rules 7 to 9, in a cluster of at least three nodes that is well.
+/// Returns an episode for the properties of [`edges`](crate::edges), in a healthy cluster of at least three nodes.
 pub(crate) fn edge_episode(rng: &mut Rng, settings: &mut Settings) -> Vec<Step> {
     let start = rng.u64(2_000..2_500);
     let step = |after, lasts, node, action| Step { at: start + after, lasts, target: Target::Node(node), action };
@@ -110,7 +111,7 @@ pub(crate) fn edge_episode(rng: &mut Rng, settings: &mut Settings) -> Vec<Step> 
     let (rest_of_majority, minority) = nodes[1..].split_at(nodes.len() / 2);
     let mut steps = Vec::new();
     match rng.u32(..3) {
-        // A node with a wrong CAUSEWAY_REMOVED is offered the role.
+        // All other nodes drain, so a node with a wrong CAUSEWAY_REMOVED is offered the role of the primary.
         0 => {
             steps.push(step(0, 9_000, odd, Action::WronglyRemove(nodes[1])));
             steps.extend(nodes[1..].iter().map(|node| step(1_500, 1_000, *node, Action::Drain)));
@@ -123,7 +124,7 @@ pub(crate) fn edge_episode(rng: &mut Rng, settings: &mut Settings) -> Vec<Step> 
             steps.push(step(0, pick(rng, &[100, 1_500]), odd, Action::Crash));
             steps.extend(minority.iter().map(|node| step(rng.u64(500..1_000), behind, *node, Action::Crash)));
         }
-        // The majority needs a node that restarts with a wrong clock, and offers it the role.
+        // The majority needs a node that restarts with a wrong clock, and offers it the role of the primary.
         _ => {
             steps.extend(minority.iter().map(|node| step(0, 7_000, *node, Action::Crash)));
             steps.push(step(0, 0, odd, wrong_clock(rng)));

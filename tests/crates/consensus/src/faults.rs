@@ -16,7 +16,8 @@ impl Cluster {
         (0..MACHINES).filter(|node| self.machines[*node].starts_at.is_some()).collect()
     }
 
-    /// Only aims a fault, so it may trust the nodes.
+    /// Returns the node that `target` stands for at present. It may ask the nodes which is the primary, because no
+    /// verdict depends on the answer.
     pub(crate) fn resolve(&self, target: Target) -> usize {
         let led_term = |node: &usize| self.machines[*node].process()?.led_term();
         let primary = self.used().iter().max_by_key(led_term).unwrap_or(self.previous_target);
@@ -83,7 +84,8 @@ impl Cluster {
         self.availability.note_fault();
     }
 
-    /// Returns how many more disks may be lost: with the nodes that go, at most half of the first and of the last list.
+    /// Returns how many more disks may be lost. The lost disks and the nodes that the operator removes may together be at most half
+    /// of the first list, and at most half of the last list.
     fn spare_disks(&self) -> usize {
         let (first, last) = (self.settings.first_list, self.settings.last_list);
         let lost = self.machines.iter().filter(|machine| machine.is_lost).count();
@@ -97,7 +99,8 @@ impl Cluster {
     }
 
     fn lose(&mut self, node: usize, loss: Loss, lasts: Millis) {
-        // A new node that reaches only a node without the setting can't know of the group, and writes locally.
+        // Lose no disk while a node runs without ordered databases. A wiped node that reaches only that node can't know of the
+        // group, and would write locally.
         let is_any_off = self.machines.iter().any(|machine| machine.is_lost && machine.unordered_until > 0);
         let is_any_lost = self.machines.iter().any(|machine| machine.is_lost);
         let is_steady = self.is_formed && self.list == self.settings.last_list && !is_any_lost;
@@ -125,13 +128,13 @@ impl Cluster {
         }
     }
 
-    /// A backup has no journal.
+    /// Restores all nodes from their backups. A backup has no journal, so the nodes must form a new group.
     fn restore_all(&mut self, is_fresh: bool, lasts: Millis) {
         // Restored nodes know of no group, so they write locally beside a node without the setting.
         self.history.lock().may_write_unordered |= self.machines.iter().any(|machine| machine.unordered_until > now());
         count("all nodes restored");
         self.machines.iter_mut().for_each(|machine| machine.crash(fastrand::u64(..=lasts)));
-        // The only store with an answered write may be one that was lost, while the journals of the others have it.
+        // After a lost disk, even fresh backups may lack an answered write: the other nodes may have that write only in their journals.
         let has_all = is_fresh && !self.has_lost_disk;
         if is_fresh {
             self.back_up();

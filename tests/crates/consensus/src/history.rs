@@ -18,17 +18,18 @@ const MAX_WITHOUT_REPLY: usize = 4;
 pub(crate) struct Request {
     pub(crate) number: usize,
     pub(crate) key_set: usize,
-    /// Several stand for one command that takes several ops.
+    /// Usually one command. Several commands here simulate one Redis command that takes several ops.
     pub(crate) commands: Vec<Command>,
     /// Whether the batch and its op need more than one packet.
     pub(crate) is_large: bool,
     pub(crate) has_large_reply: bool,
     /// What the client has read of the local counter.
     pub(crate) local_sum: u64,
-    /// The place of its first command in the history of its key set; `None` if it has no effect on those keys.
+    /// The index of the request's first command in the history of its key set; `None` for a probe, which is not in that history.
     place: Option<usize>,
-    /// The node that has last begun to run it, and whether a part of it has been in a draft.
+    /// The node that has last begun to run the request.
     pub(crate) runner: Option<usize>,
+    /// Whether a command of the request has run on a tentative entry.
     pub(crate) is_proposed: bool,
 }
 
@@ -42,7 +43,7 @@ pub(crate) struct RunResult {
 #[derive(Default)]
 struct KeySet {
     operations: Vec<Operation>,
-    /// Whether one of its writes ran where the design promises no order.
+    /// Whether the checker skips this key set, because one of its writes ran where the design promises no order.
     is_excused: bool,
 }
 
@@ -51,12 +52,12 @@ pub(crate) struct History {
     pub(crate) requests: Vec<Request>,
     pub(crate) results: Vec<RunResult>,
     key_sets: Vec<KeySet>,
-    /// Earlier key sets have ended with a restore of older backups.
+    /// The first key set that may get new writes. The earlier sets have [ended](Self::end_key_sets).
     first_open_set: usize,
     ticks: Tick,
     pub(crate) large_replies_percent: u32,
     pub(crate) may_write_apart: bool,
-    /// Whether the setting is turned on node by node, and no group has answered a write yet.
+    /// Whether the operator turns ordered databases on node by node, and no group has answered a write yet.
     pub(crate) may_write_unordered: bool,
     /// Whether a fault has occurred that the design does not cover.
     pub(crate) is_uncovered: bool,
@@ -65,7 +66,7 @@ pub(crate) struct History {
     /// For each node, when the last write was sent that has got its replies.
     pub(crate) last_success: [Millis; MACHINES],
     /// For each node, until when it does not count as [with the majority](crate::availability).
-    pub(crate) apart_until: [Millis; MACHINES],
+    pub(crate) without_majority_until: [Millis; MACHINES],
     /// The nodes that are with the majority at present.
     pub(crate) with_majority: NodeSet,
     /// The nodes that were removed, and have been started again.
@@ -148,7 +149,8 @@ impl History {
         request.runner = Some(process.node);
         let is_allowed = match mode {
             RunMode::Proposed(_) if let Some(lost) = &mut self.lost_group => {
-                // A client of a lost host may still wait with keys that have ended.
+                // A write is excused if the lost group runs it, or if its key set has ended. A client of a lost host may still be
+                // waiting with a request for an ended key set.
                 if !lost.judge_run(process) && request.key_set >= self.first_open_set {
                     return request.clone();
                 }

@@ -49,7 +49,7 @@ mod recorder;
 mod returns;
 mod schedule;
 
-// These come from the other simulation. As a dependency, all of it would be built again with this package's flags.
+// These modules come from `tests/crates/simulation`. As a dependency, that whole crate would be built again with this package's flags.
 #[allow(dead_code, unreachable_pub)]
 #[path = "../../simulation/src/records.rs"]
 mod records;
@@ -75,7 +75,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// The unit of time in [`volume`].
 type Micros = u64;
 
-/// One of so many seeds is played twice, and both runs must be equal.
+/// Each seed that is a multiple of this number is played twice, and both runs must be equal.
 const REPEATED_SEEDS: u64 = 25;
 
 /// Simulates clusters with ordered databases, each from one seed, and checks what their clients saw.
@@ -147,7 +147,8 @@ fn main() -> ExitCode {
     if succeeds { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// `only` has the numbers of the faults to play. The operator's steps always stay, because the end is judged by them.
+/// Plays one seed. `only` has the numbers of the faults to play. The operator's steps are always played, because the final checks
+/// expect the operator's last configuration.
 fn play(kind: ScheduleKind, seed: u64, only: Option<&[usize]>, is_traced: bool) -> Record {
     let mut schedule = schedule::generate(kind, seed);
     let mut numbers = 0..;

@@ -19,14 +19,15 @@ use crate::coverage::{self, LOGGED};
 /// Milliseconds since the run began.
 pub(crate) type Millis = u64;
 
-/// The product logs an error with one of these words only if it has a bug, or if a disk has lied. No simulated disk does.
+/// The product logs an error with one of these words only if it has a bug, or if a disk has lost or changed synced data. No
+/// simulated disk does that.
 const BUG_WORDS: [&str; 2] = ["Raft has ended", "DAMAGED"];
 
 #[derive(Default)]
 pub(crate) struct Record {
     /// `None` unless the run is traced.
     pub(crate) trace: Option<String>,
-    /// Covers the time and the bytes of each call and each write of a journal.
+    /// A hash of the time and the bytes of each call and each write of a journal. Two runs of one seed must have the same hash.
     pub(crate) digest: DefaultHasher,
     pub(crate) coverage: BTreeMap<&'static str, u64>,
     pub(crate) violation: Option<Violation>,
@@ -61,7 +62,7 @@ pub(crate) fn end() -> Record {
     RECORD.take()
 }
 
-/// Sets the time that holds outside of processes.
+/// Sets the time that [`now`] returns while no process is running.
 pub(crate) fn set_time(now: Millis) {
     RECORD.with_borrow_mut(|record| record.length = now);
 }
@@ -123,7 +124,8 @@ pub(crate) fn has_violation() -> bool {
     RECORD.with_borrow(|record| record.violation.is_some())
 }
 
-/// A voter that forgets its promises breaks what `openraft` asserts. The operator then removes the journal.
+/// Whether this run has rolled a data directory back. That voter forgets its votes and entries, which can fail assertions of
+/// `openraft`. A failure of Raft is then no violation, and the operator removes the journal.
 pub(crate) fn has_rolled_back() -> bool {
     RECORD.with_borrow(|record| record.coverage.contains_key("directory rolled back"))
 }
@@ -134,7 +136,8 @@ impl Record {
     }
 }
 
-/// Makes violations of all panics, because tokio would hide those of tasks. Also takes the log, with that of `openraft` if asked.
+/// Installs a panic hook that records panics as violations, because tokio would hide the panics of tasks. Also subscribes to the
+/// product's log, and with `shows_library` to that of `openraft`.
 pub(crate) fn install(shows_library: bool) {
     std::panic::set_hook(Box::new(|panic| {
         if has_rolled_back() && panic.location().is_some_and(|place| place.file().contains("/openraft-")) {

@@ -6,7 +6,7 @@
 //! | `superseded` | A node of the old group runs no batch while it is in touch with a node that has gone on to the new group. The new group remains. |
 //! | `one-group` | Once all nodes are in touch, only one group runs batches. |
 //!
-//! `linearizable` skips the keys that the old group writes after its loss. An undone removal excuses nothing.
+//! `linearizable` skips the keys that the old group writes after its loss. An undone removal makes it skip no keys.
 
 use fastrand::Rng;
 
@@ -20,9 +20,10 @@ use crate::schedule::{
 };
 use crate::volume::Volume;
 
-/// A request for a report can take a second to fail, and a primary can hold a bundle for another.
+/// How long two nodes must be in touch before each must act on the other's group. A request for a report can take a second to fail,
+/// and a primary can hold a bundle for another second.
 const NOTICED_MS: Millis = 2_500;
-/// The number of nodes that stay, that come and that are lost. The first takes the least time to simulate.
+/// Each row has the numbers of nodes that stay, that come and that are lost. The first row takes the least time to simulate.
 const LOSSES: [[usize; 3]; 3] = [[1, 1, 2], [1, 2, 2], [2, 0, 3]];
 const TOTAL_LOSSES: [[usize; 3]; 4] = [[0, 2, 2], [0, 2, 3], [0, 3, 2], [0, 3, 3]];
 
@@ -30,7 +31,7 @@ const TOTAL_LOSSES: [[usize; 3]; 4] = [[0, 2, 2], [0, 2, 3], [0, 3, 2], [0, 3, 3
 #[derive(Default)]
 pub(crate) struct LostGroup {
     id: u64,
-    /// Its nodes that have become voters of the new group.
+    /// The nodes of the lost group that have become voters of the new group.
     survivors: NodeSet,
     /// The nodes that must know of a survivor's new group.
     informed: NodeSet,
@@ -39,7 +40,8 @@ pub(crate) struct LostGroup {
     writing_group: Option<u64>,
 }
 
-/// The last list of the settings is the one before the removed nodes return.
+/// Generates a schedule in which removed nodes return. `last_list` in its settings is the list before that return, except for an
+/// undone removal, where it includes the node that is removed by mistake.
 pub(crate) fn generate(kind: ScheduleKind, seed: u64) -> Schedule {
     let rng = &mut schedule::rng_of(seed);
     let [staying, coming, going] = match kind {
@@ -144,7 +146,8 @@ impl Cluster {
         self.recover();
     }
 
-    /// Returns the lost hosts. Some schedules let them run on behind a partition.
+    /// Forms a group, loses most or all of its hosts, and forms a new group of the last list. Returns the lost hosts. Some
+    /// schedules let them run on behind a partition.
     fn lose_hosts_and_recover(&mut self) -> NodeSet {
         self.play_until_formed();
         let lost = self.list.without(self.settings.last_list);
@@ -240,7 +243,8 @@ impl Cluster {
         }
     }
 
-    /// `last_parted` says when each node could last not call each other one.
+    /// Updates which nodes must know of the new group by now. `last_parted` has, for each pair of nodes, the last time at which one
+    /// of them could not call the other.
     pub(crate) fn note_lost_group(&self, last_parted: &[[Millis; MACHINES]; MACHINES]) {
         let Some(lost) = &mut self.history.lock().lost_group else { return };
         let has_noticed = |node: usize, peer: usize| now() >= last_parted[node][peer] + NOTICED_MS;
@@ -258,7 +262,8 @@ impl Cluster {
 }
 
 impl LostGroup {
-    /// Call this when a primary begins to run a batch. Returns whether that node belongs to this group.
+    /// Checks the properties `superseded` and `one-group` when a primary begins to run a batch. Returns whether that primary
+    /// belongs to the lost group.
     pub(crate) fn judge_run(&mut self, process: &Process) -> bool {
         let Some(group) = group_of(process) else { return false };
         count_if(group == self.id, "lost group writes");

@@ -65,7 +65,7 @@ impl fmt::Debug for NodeSet {
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) first_list: NodeSet,
-    /// Differs from the first if the operator changes the members.
+    /// Differs from `first_list` if the operator changes the members.
     pub(crate) last_list: NodeSet,
     /// Whether the new configuration names the nodes that go as removed.
     pub(crate) names_removed: bool,
@@ -75,7 +75,7 @@ pub(crate) struct Settings {
     pub(crate) lists_ids: bool,
     pub(crate) log_period: Duration,
     pub(crate) log_bytes: usize,
-    /// The most that a message and a write to a disk take without a fault.
+    /// The longest time that a message (`link_ms`) and a write to a disk (`disk_ms`) take without a fault.
     pub(crate) link_ms: Millis,
     pub(crate) disk_ms: Millis,
     pub(crate) large_replies_percent: u32,
@@ -86,7 +86,7 @@ pub(crate) struct Settings {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Target {
     Primary,
-    /// The number chooses among the other nodes.
+    /// A node that is not the primary. The number is an index into those nodes, modulo their count.
     Follower(usize),
     /// The node of the step before.
     Previous,
@@ -101,18 +101,18 @@ pub(crate) enum CutShape {
     Inbound,
     /// Between the target and these nodes.
     Toward(NodeSet),
-    /// Between the target with these nodes, and the rest.
+    /// A partition, with the target and these nodes on one side, and all other nodes on the other.
     Sides(NodeSet),
     /// For each node, the nodes to which it can't send.
     Any([NodeSet; MACHINES]),
 }
 
-/// What a node has when it starts again. In each case it has lost its journal.
+/// How a node loses its state before it starts again. In each case it loses its journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Loss {
     Wiped,
     Restored,
-    /// It runs without ordered databases for a while.
+    /// The node keeps its keys, and runs without ordered databases for a while.
     SettingOff,
 }
 
@@ -126,17 +126,17 @@ pub(crate) enum Action {
     /// The replica takes no input, as during a long script.
     Busy,
     Disk(DiskFault),
-    /// For good. A schedule has at most one.
+    /// Sets the target's clock wrong for the rest of the run. A schedule does that at most once.
     SetClock {
         error_ms: i64,
     },
-    /// Restarts the target with this node moved from its list to its removed nodes, and corrects that later.
+    /// Restarts the target with the given node moved from its peers to its removed nodes, and corrects that later.
     WronglyRemove(usize),
     Cut(LinkFault, CutShape),
-    /// Only a crash, if the design does not cover one more lost disk.
+    /// Crashes the target, which loses its state. If the design does not cover one more lost disk, the target only crashes.
     Lose(Loss),
     BackUp,
-    /// From the last backups, or from backups of this moment.
+    /// Restores all nodes from their last backups, or with `is_fresh` from backups of this moment.
     RestoreAll {
         is_fresh: bool,
     },
@@ -148,7 +148,7 @@ pub(crate) enum Action {
     },
     /// Stops the target for good.
     Retire,
-    /// Replaces the directory by its older copy. The design promises only convergence after this, and after the next.
+    /// Replaces the target's directory by its older copy. After `RollBack` or `WipeMost`, the design promises only convergence.
     RollBack,
     WipeMost,
 }
@@ -307,7 +307,7 @@ fn faults(rng: &mut Rng, list: NodeSet) -> Vec<Step> {
     steps
 }
 
-/// The three kinds end before an election, before a node is cut off, and after that.
+/// Draws the duration of a fault from three ranges: the fault ends before an election, before a node is cut off, or after that.
 fn length(rng: &mut Rng) -> Millis {
     let [least, most] = pick(rng, &[[20, 800], [20, 800], [1_000, 4_000], [1_000, 4_000], [5_500, 8_000]]);
     rng.u64(least..most)
