@@ -38,7 +38,8 @@ unsafe impl GlobalAlloc for NodeAllocator {
     }
 }
 
-/// The number of `mi_option_purge_delay` in mimalloc.h.
+/// The number of `mi_option_purge_delay` in mimalloc.h. An update of mimalloc could give that number to another option. Then the test
+/// `allocator_frees_soon_…` fails, because it sets the option by its name, and the node logs what it reads by this number.
 const PURGE_DELAY: c_int = 15;
 const PURGE_DELAY_MS: c_long = 10;
 const DELAYS_PER_FORCED_PURGE: u32 = 10;

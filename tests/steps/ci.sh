@@ -81,11 +81,13 @@ step_python() {
 }
 
 check_python() ( # check_python DIRECTORY [TESTS...]: checks style and types, and runs the tests
+  local deadline=${python_test_seconds:-900}
   cd "$1" || exit
   ruff check
   ruff format --check
   mypy
-  timeout --verbose "${pytest_seconds:-3600}" pytest --durations 5 -rfEs --junit-xml "$scratch/pytest.xml" "${@:2}"
+  # Each test has the deadline. The outer limit is for a hang between tests, or at the exit.
+  timeout --verbose $((6 * deadline)) pytest --timeout "$deadline" --durations 5 -rfEs --junit-xml "$scratch/pytest.xml" "${@:2}"
   if grep --quiet '<skipped type="pytest.skip"\|<skipped message="collection skipped"' "$scratch/pytest.xml"; then
     leave_out "the tests in $1 that pytest has skipped"
   fi

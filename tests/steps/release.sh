@@ -7,9 +7,13 @@
 # they compute, so the other steps run beside them. The first series locks the directory of the tests' build, so it starts while the
 # static binary is built, when no other step needs that directory.
 release_steps=(
-  tools build 'docs client planted small_models install&' conformance 'benches upgrade cliffs static removals caches moves openapi&'
+  tools build 'docs client planted small_models install&' binary 'benches upgrade cliffs static removals caches moves openapi&'
   readme compose swarm dockerfile licences kubernetes images artefacts metrics generated console redis pods
 )
+
+step_binary() {
+  need_static_binary
+}
 
 step_licences() {
   need_python licences tests/tools/cargo-deny.txt
@@ -38,7 +42,8 @@ step_docs() {
 # The Rust client without TLS.
 step_client() {
   cargo clippy --locked --package causeway-client --no-default-features --all-targets -- -D warnings
-  cargo test --locked --package causeway-client --no-default-features --lib
+  need_nextest
+  cargo nextest run --locked --package causeway-client --no-default-features --lib
 }
 
 # Installs the program from its source packages, outside the checkout.
@@ -80,7 +85,7 @@ install_commands() { # install_commands HEADING: prints the first block of comma
 
 install_and_check() { # install_and_check OPTION...: options of `cargo install`
   CARGO_PROFILE_DEV_OPT_LEVEL=0 cargo install --debug --locked --force --root "$scratch/installed" --target-dir "$target/tmp/unoptimized" "$@"
-  check_conformance "$scratch/installed/bin/causeway"
+  CAUSEWAY_TEST_BINARY=$scratch/installed/bin/causeway run_ignored 'test(/^cluster::scenarios::/)'
 }
 
 # All tests without a step of their own, also the ignored ones: kills, floods, disk faults, wrong clocks, Redis.
@@ -91,21 +96,6 @@ step_static() {
   need_build
   CAUSEWAY_TEST_KILLS=100 CAUSEWAY_TEST_DISK_FAULTS=25 \
     cargo nextest run --locked "${test_programs[@]}" --run-ignored all --filterset "not ($others | $(without_shared))"
-}
-
-step_conformance() {
-  need_static_binary
-  check_conformance "$binary"
-}
-
-check_conformance() { # check_conformance BINARY: runs the reference's own script for its scenarios
-  local script=$shared/conformance/seed-scenarios.sh
-  if [ -e "$script" ]; then
-    timeout --verbose 600 bash "$script" "$1"
-  else
-    leave_out "$script, which is missing; the project's own scenarios replace it"
-    CAUSEWAY_TEST_BINARY=$1 run_ignored 'test(/^cluster::scenarios::/)'
-  fi
 }
 
 step_metrics() {
@@ -247,9 +237,11 @@ run_capped() { # run_capped FILTER: the image has a name of its own, so that oth
 }
 
 step_small_models() {
-  timeout --verbose 3600 cargo test --locked --test model -- --include-ignored --skip endurance_
+  need_nextest
+  cargo nextest run --locked --test model --run-ignored all --filterset "not $endurance"
 }
 
+# Its tests share one build of the simulators, so they run in one process, without cargo-nextest.
 step_planted() {
   timeout --verbose 3600 cargo test --locked --test planted -- --include-ignored
 }

@@ -32,6 +32,7 @@ step_consensus() {
 }
 
 step_endurance() {
+  PATH=$PATH:$(tests/tools/valkey)
   run_capped "$endurance"
 }
 
@@ -60,7 +61,7 @@ step_many_groups() {
 }
 
 step_many_jobs() {
-  pytest_seconds=10800 CAUSEWAY_TEST_PERCENT=${CAUSEWAY_TEST_PERCENT:-100} step_redis
+  python_test_seconds=3600 CAUSEWAY_TEST_PERCENT=${CAUSEWAY_TEST_PERCENT:-100} step_redis
 }
 
 step_many_readmes() {
