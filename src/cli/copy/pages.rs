@@ -121,7 +121,7 @@ impl Page {
     }
 
     /// Splits the elements into chunks that fit one transaction each.
-    pub(super) fn parts(&self) -> Vec<&[Vec<u8>]> {
+    pub(super) fn chunks(&self) -> Vec<&[Vec<u8>]> {
         let element_words = self.key_type.writer().1;
         let mut chunks = Vec::new();
         let mut begin = 0;

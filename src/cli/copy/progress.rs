@@ -1,13 +1,16 @@
-//! What `causeway copy` prints: a bar on a terminal, a line for all that it leaves out, and a summary.
+//! What `causeway copy` prints: a bar on a terminal, a line for each omission, and a summary.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
+
+use bytesize::ByteSize;
 
 use crate::failure::CliError;
 use crate::output::{self, counted};
 
 const BAR_WIDTH: u64 = 24;
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 const CLEAR_LINE: &str = "\r\x1b[K";
 
 pub(super) struct Progress {
@@ -22,6 +25,14 @@ pub(super) struct Progress {
     is_terminal: bool,
     /// When the bar was drawn, if it is on the screen.
     drawn: Option<Instant>,
+    /// Only `--follow` works in rounds.
+    round: Option<RoundProgress>,
+}
+
+/// `--follow` reports its state between two rounds. A large key can make a round take minutes, so a long round reports itself.
+struct RoundProgress {
+    bytes: u64,
+    next_report: Instant,
 }
 
 impl Progress {
@@ -36,6 +47,7 @@ impl Progress {
             began: Instant::now(),
             is_terminal,
             drawn: None,
+            round: None,
         }
     }
 
@@ -44,6 +56,21 @@ impl Progress {
         let mut progress = Self::new(None);
         progress.is_terminal = false;
         progress
+    }
+
+    pub(super) fn begin_round(&mut self) {
+        self.round = Some(RoundProgress { bytes: 0, next_report: Instant::now() + REPORT_INTERVAL });
+    }
+
+    /// Counts a reply of the source: a page of a large key, or the first pages of a batch.
+    pub(super) fn count_read(&mut self, bytes: usize) {
+        self.show();
+        let Some(round) = &mut self.round else { return };
+        round.bytes += bytes as u64;
+        if round.next_report <= Instant::now() {
+            output::note(format_args!("busy with large keys or many changes: {} so far", ByteSize(round.bytes)));
+            round.next_report = Instant::now() + REPORT_INTERVAL;
+        }
     }
 
     pub(super) fn count_key(&mut self, is_copied: bool) {
@@ -70,7 +97,7 @@ impl Progress {
         }
     }
 
-    pub(super) fn show(&mut self) {
+    fn show(&mut self) {
         if !self.is_terminal || self.drawn.is_some_and(|drawn| drawn.elapsed() < REDRAW_INTERVAL) {
             return;
         }

@@ -77,6 +77,12 @@ impl CopySide {
         }
         self.client.require(&[b"EXEC"]).await.map(|_| true)
     }
+
+    /// Selects a database, and fails if the server refuses it.
+    pub(super) async fn require_database(&mut self, index: u64) -> Result<(), CliError> {
+        let selected = self.select(index).await?;
+        selected.map_err(|why| CliError::Failed(format!("{} refuses database {index}: {why}", self.name())))
+    }
 }
 
 pub(super) fn now_ms() -> u64 {

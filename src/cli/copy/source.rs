@@ -12,7 +12,7 @@ use crate::output::{self, counted, shown};
 /// No Redis has a database with this number.
 const NO_DATABASE: u64 = i32::MAX as u64;
 
-/// Replicas, monitors and operators send these to any Redis.
+/// Commands that give no warning although a node lacks them, because replicas, monitors and operators send them to any Redis.
 const ADMINISTRATION: &str = "acl bgrewriteaof bgsave cluster commandlog debug failover lastsave latency module monitor \
     psync replconf replicaof save slaveof sync";
 
@@ -25,7 +25,7 @@ pub(super) struct Database {
     pub(super) with_field_expiry: u64,
 }
 
-/// Returns the databases that have keys: of all, or of the one that the URL names. It also works for a target.
+/// Returns the databases that have keys. If the URL has `named` a database, only that one counts. It also works for a target.
 pub(super) async fn databases(
     source: &mut CopySide,
     info: &ServerInfo,
@@ -57,7 +57,7 @@ pub(super) async fn databases(
     Ok(found)
 }
 
-/// Returns what is left out of so many hashes whose fields have expiries, and why.
+/// Returns the omission and its reason if any hashes have fields with expiries, which the copy drops.
 pub(super) fn field_expiries(database: u64, hashes: u64) -> Option<(String, String)> {
     let what = format!("the expiries of single fields in database {database}");
     (hashes > 0).then(|| (what, format!("copied {} without them", counted(hashes, "key"))))
@@ -87,10 +87,7 @@ async fn has_database(source: &mut CopySide, index: u64) -> Result<bool, CliErro
 
 /// Returns the database unless it is empty. A scan decides that, because some servers only estimate `DBSIZE`.
 async fn inspect(source: &mut CopySide, index: u64) -> Result<Option<Database>, CliError> {
-    source
-        .select(index)
-        .await?
-        .map_err(|why| CliError::Failed(format!("{} refuses database {index}: {why}", source.name())))?;
+    source.require_database(index).await?;
     let keys = source.try_command(&[b"DBSIZE"]).await?.ok().and_then(|reply| number(&reply.concat()));
     let is_empty = keys.unwrap_or(0) == 0 && first_page(source).await? == [b"0"];
     Ok((!is_empty).then_some(Database { index, keys, with_field_expiry: 0 }))

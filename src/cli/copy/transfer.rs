@@ -21,10 +21,10 @@ pub(super) const MAX_SCAN_COUNT: usize = 2_048;
 /// The budget for a single element: a field and a value of the greatest size that Redis allows.
 pub(super) const ELEMENT_REPLY_BYTES: usize = (1 << 30) + REPLY_BYTES;
 
-/// A key is *large* if it has more bytes, or is copied alone.
+/// A key is *large* if it has more bytes than this, or is copied alone.
 const LARGE_BYTES: usize = 64 << 10;
 
-/// Why a key is left out, if it is.
+/// The error says why the key is left out of the copy.
 pub(super) type KeyOutcome<T> = Result<T, String>;
 
 pub(super) struct Transfer {
@@ -99,7 +99,7 @@ impl KeyScan {
         Ok(None)
     }
 
-    /// Adapts the next batch to the size that the last one has needed.
+    /// Sets the number of keys in the next batch, after a batch whose replies had `bytes`.
     pub(super) fn resize(&mut self, bytes: usize) {
         self.count = resized(self.count, bytes).min(MAX_SCAN_COUNT);
     }
@@ -142,7 +142,7 @@ impl Transfer {
         Ok(())
     }
 
-    /// Adds each key to `copied`. Returns the size of the first pages.
+    /// Copies the keys, and adds the outcome of each to `copied`. Returns the size of the first pages.
     pub(super) async fn copy_batch<'a>(
         &mut self,
         keys: &'a [Vec<u8>],
@@ -174,7 +174,7 @@ impl Transfer {
             let page = self.take_page(request, &mut replies);
             let before = writes.count;
             if let Ok(Some((page, end))) = page
-                && let (&[whole], None) = (&page.parts()[..], page.next)
+                && let (&[whole], None) = (&page.chunks()[..], page.next)
             {
                 self.push_write(page.write(key, whole, true, end), &mut writes);
                 written.push((key, writes.count - before, whole.iter().map(Vec::len).sum::<usize>()));
@@ -183,6 +183,7 @@ impl Transfer {
             }
         }
         let bytes = self.source.reply_bytes;
+        self.progress.count_read(bytes);
         let mut replies = self.target.call(writes).await?.into_iter();
         for (key, commands, size) in written {
             let took = (size > LARGE_BYTES).then(|| began.elapsed().mul_f64(size as f64 / bytes as f64));
@@ -229,9 +230,9 @@ impl Transfer {
                 }
                 outcome => return Ok(outcome.map(|_| false)),
             };
-            for part in page.parts() {
+            for chunk in page.chunks() {
                 let mut write = Commands::default();
-                self.push_write(page.write(key, part, !*has_written, end), &mut write);
+                self.push_write(page.write(key, chunk, !*has_written, end), &mut write);
                 if let Err(why) = first_error(self.target.call(write).await?.into_iter()) {
                     return Ok(Err(why));
                 }
@@ -239,11 +240,11 @@ impl Transfer {
             }
             let Some(position) = page.next else { return Ok(Ok(*has_written)) };
             request = next_request(request, position, self.source.reply_bytes);
-            self.progress.show();
+            self.progress.count_read(self.source.reply_bytes);
         }
     }
 
-    /// Adds two commands. The expiry is read last, so that it also tells whether the key has gone meanwhile.
+    /// Adds the commands that read a page and the expiry. The expiry is read last, so that it also tells whether the key has gone meanwhile.
     fn push_read(&self, key: &[u8], request: PageRequest, commands: &mut Commands) {
         request.push(key, commands);
         commands.push(&[self.source.expiry_command(), key]);
@@ -285,7 +286,7 @@ pub(super) fn next_request(last: PageRequest, position: u64, bytes: usize) -> Pa
     PageRequest { position, count: resized(last.count, bytes).min(most), ..last }
 }
 
-/// Takes all replies.
+/// Returns the first error. It consumes all replies, also those after the error.
 pub(super) fn first_error(replies: impl Iterator<Item = Reply>) -> KeyOutcome<()> {
     replies.map(|reply| reply.map(drop)).reduce(Result::and).unwrap_or(Ok(()))
 }

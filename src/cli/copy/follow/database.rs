@@ -9,7 +9,7 @@ use super::compare::{ComparedKey, ask_each, differences, stream_states};
 use crate::copy::transfer::{CopiedKey, FIRST_BATCH_KEYS, MAX_SCAN_COUNT, Transfer, first_error, resized};
 use crate::failure::CliError;
 
-/// A large key is copied again when it has not changed for so many times as long as its last copy took. So a busy one
+/// A large key is copied again after a rest without changes: the time of its last copy, times this factor. So a busy key
 /// waits for the end, when it must be copied in any case.
 const REST_FACTOR: u32 = 20;
 const MIN_REST: Duration = Duration::from_secs(1);
@@ -33,7 +33,7 @@ pub(super) struct FollowedDatabase {
     pub(super) with_field_expiry: u64,
     /// Whether the source has had any followed key here.
     pub(super) has_met_keys: bool,
-    /// The first small keys that were copied.
+    /// The first small keys that were copied. The ending compares them again, to notice other writers at the target.
     pub(super) samples: Vec<Vec<u8>>,
     batch_keys: Option<usize>,
 }
@@ -44,7 +44,7 @@ impl FollowedDatabase {
         (self.postponed.len(), self.postponed.keys().filter_map(|key| self.large.get(key)).sum())
     }
 
-    /// Takes keys that may have changed.
+    /// Compares and copies the keys that the source has announced. Large keys and streams are postponed.
     pub(super) async fn update(&mut self, transfer: &mut Transfer, mut keys: Vec<Vec<u8>>) -> Result<(), CliError> {
         // The state of a stream may lack its expiry, so an announced stream always gets a copy.
         for key in
@@ -124,7 +124,7 @@ impl FollowedDatabase {
         Ok(())
     }
 
-    /// Returns the size of the first pages.
+    /// Returns the size of the replies, from which the caller chooses the size of the next batch.
     async fn equalize_batch(&mut self, transfer: &mut Transfer, keys: &[Vec<u8>]) -> Result<usize, CliError> {
         let (found, compared_bytes) = differences(transfer, keys, |key| !self.postponed.contains_key(key)).await?;
         let mut lacking = Vec::new();

@@ -33,7 +33,7 @@ pub(super) struct TargetMirror<'a> {
     scans: VecDeque<DatabaseScan>,
     scanned_at_target: u64,
     scanned_at_source: u64,
-    /// What the source last said of the calls of `SWAPDB`, which it does not announce.
+    /// The source's last statistics of `SWAPDB`. It announces no swap, so only a change of this text shows one.
     swaps: Option<String>,
     next_search: Instant,
     search_time: Duration,
@@ -200,8 +200,9 @@ impl<'a> TargetMirror<'a> {
         Ok(streams)
     }
 
-    /// Gives each kind of work a turn.
+    /// Runs one round: copies announced changes, looks for others, copies large keys, and continues the comparison of all keys.
     pub(super) async fn advance(&mut self) -> Result<(), CliError> {
+        self.transfer.progress.begin_round();
         self.copy_changes().await?;
         if self.next_search <= Instant::now() {
             self.search().await?;

@@ -19,6 +19,7 @@ use self::changes::SourceChanges;
 use self::mirror::TargetMirror;
 use super::connection::RedisClient;
 use super::info::ServerInfo;
+use super::progress::REPORT_INTERVAL;
 use super::selection::KeySelection;
 use super::side::CopySide;
 use super::transfer::{KeyScan, key_name};
@@ -29,7 +30,6 @@ use crate::stop::StopSignals;
 
 /// Changes of a key within this time share one copy.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
-const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 const RECONNECT_PAUSE: Duration = Duration::from_secs(2);
 
 /// When the user has told the command to end.
@@ -38,7 +38,7 @@ type EndRequest = Cell<Option<Instant>>;
 pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliError> {
     let (mut servers, announcements) = open(job, None).await?;
     check_handed_over(job, &mut servers, arguments.take_over).await?;
-    // A node loses nothing in a restart.
+    // A Redis can restart empty, so its process must stay the same. A node loses nothing in a restart.
     let run_id = servers.source_info.get("run_id").filter(|_| !servers.source_info.is_node()).map(str::to_owned);
     if servers.target_info.is_node() && !servers.source_info.is_node() {
         source::warn_of_differences(&mut servers.source, &servers.source_info, &mut servers.target).await?;
@@ -67,7 +67,7 @@ pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliEr
     }
 }
 
-/// Connects to both sides, and checks that they suit. Also returns the connection for the source's announcements.
+/// Connects to both sides, and checks that `--follow` can work with them. Also returns the connection for the source's announcements.
 /// `run_id` names the process that the source must still be.
 async fn open(job: &CopyJob, run_id: Option<&str>) -> Result<(CopyServers, RedisClient), CliError> {
     let mut servers = job.connect().await?;
@@ -86,11 +86,8 @@ async fn open(job: &CopyJob, run_id: Option<&str>) -> Result<(CopyServers, Redis
     }
     let announcements = changes::subscribe(source, job.selection.as_ref().map(KeySelection::text)).await?;
     let database = job.from.database.unwrap_or(0);
-    for (side, number) in [(&mut *source, database), (&mut *target, job.to.database.unwrap_or(database))] {
-        side.select(number)
-            .await?
-            .map_err(|why| CliError::Failed(format!("{} refuses database {number}: {why}", side.name())))?;
-    }
+    source.require_database(database).await?;
+    target.require_database(job.to.database.unwrap_or(database)).await?;
     separation::check(*relation, source, target, target_info.is_node()).await?;
     if source_info.get("run_id").is_some_and(|id| target_info.has("run_id", id)) {
         return Err(CliError::Usage(
@@ -137,7 +134,7 @@ async fn any_key(
     Ok(None)
 }
 
-/// Follows until the user ends it, or a connection fails. Returns why the target may not have it all.
+/// Follows until the user ends it, or a connection fails. Returns the reasons why the target may lack data.
 async fn follow(
     job: &CopyJob,
     arguments: &CopyArgs,
@@ -190,7 +187,7 @@ fn report(problems: &[String], end: &EndRequest) -> Result<(), CliError> {
         let seconds = end.get().map_or(0.0, |asked| asked.elapsed().as_secs_f64());
         return output::line(format_args!("FROM was quiet, and TO has it all; the end took {seconds:.1} s"));
     }
-    // The exit code must tell, even if the output is closed.
+    // The exit code must show the failure, even if the output is closed.
     let _ = output::line(problems.join("\n"));
     let count = counted(problems.len() as u64, "problem");
     Err(CliError::Negative(format!("the copy is incomplete: {count}; to try again, add --take-over")))

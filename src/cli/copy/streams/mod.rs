@@ -136,7 +136,7 @@ impl Transfer {
             first_error(self.target.call(writer.take_commands()).await?.into_iter())?;
             start = next;
             count = resized(count, self.source.reply_bytes).min(MAX_SCAN_COUNT);
-            self.progress.show();
+            self.progress.count_read(self.source.reply_bytes);
         }
         let stream = SourceStream::parse(&self.read_info(&[b"XINFO", b"STREAM", key]).await?)?;
         first_error(self.target.call(writer.finish(&stream, &groups)).await?.into_iter())?;

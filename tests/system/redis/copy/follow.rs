@@ -94,8 +94,7 @@ fn assert_equal(server: &RealRedis, node: u16, spare: &RealRedis) {
     assert_eq!(digest(spare), digest(server));
 }
 
-async fn moves_in_and_back(server: RealRedis, spare: RealRedis) {
-    let keys = scaled(1_000_000);
+async fn moves_in_and_back(server: RealRedis, spare: RealRedis, keys: usize) {
     let (_cluster, ports) = layout_cluster().await;
     fill_source(&mut server.client(), keys);
     move_under_load(server.port, server.port, ports[0], keys).await;
@@ -105,20 +104,40 @@ async fn moves_in_and_back(server: RealRedis, spare: RealRedis) {
     assert_equal(&server, ports[2], &spare);
 }
 
+async fn valkey() -> RealRedis {
+    RealRedis::start_program("valkey-server", &DEBUG).await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs redis-server 7.2, and takes minutes"]
 async fn long_move_from_redis_and_back_loses_nothing() {
-    moves_in_and_back(RealRedis::start(&DEBUG).await, RealRedis::start(&DEBUG).await).await;
+    moves_in_and_back(RealRedis::start(&DEBUG).await, RealRedis::start(&DEBUG).await, 100_000).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs valkey-server, and takes minutes"]
 async fn long_move_from_valkey_and_back_loses_nothing() {
-    moves_in_and_back(
-        RealRedis::start_program("valkey-server", &DEBUG).await,
-        RealRedis::start_program("valkey-server", &DEBUG).await,
-    )
-    .await;
+    moves_in_and_back(valkey().await, valkey().await, 100_000).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs redis-server 7.2 and valkey-server, and takes half an hour"]
+async fn endurance_moves_of_a_million_keys_lose_nothing() {
+    let keys = scaled(1_000_000);
+    moves_in_and_back(RealRedis::start(&DEBUG).await, RealRedis::start(&DEBUG).await, keys).await;
+    moves_in_and_back(valkey().await, valkey().await, keys).await;
+}
+
+/// The key has more than 30 pages, and each takes a round trip. So its copy lasts longer than the five seconds between two reports.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs redis-server 7.2"]
+async fn slow_copy_of_one_key_reports_progress() {
+    let (source, target) = (RealRedis::start(&[]).await, RealRedis::start(&[]).await);
+    fill(&mut source.client(), "SADD large", "m#", 70_000);
+    let link = Link::distant(source.port, Duration::from_millis(100)).await;
+    let command = follow(&[&url(link.port), &url(target.port)]).await;
+    assert!(command.notes().contains("busy with large keys"), "{}", command.notes());
+    end_following(command).await;
 }
 
 #[tokio::test]
