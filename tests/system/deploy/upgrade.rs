@@ -6,6 +6,7 @@
 
 mod backlog;
 mod databases;
+mod going_back;
 mod kinds;
 mod streams;
 
