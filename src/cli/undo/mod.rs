@@ -20,7 +20,7 @@ use causeway_protocol::format::fetched_ops::FetchedOps;
 use causeway_protocol::types::key_name::DATABASES;
 use causeway_protocol::types::{Key, Keyspace, KeyspaceLimits};
 use causeway_storage::Snapshot;
-use causeway_storage::backup::archive::{Archive, RestorePoint};
+use causeway_storage::backup::archive::Archive;
 use clap::Args;
 
 use self::fates::{KeyFate, KeyFates};
@@ -74,8 +74,7 @@ pub(super) async fn run(undo: &UndoArgs) -> Result<(), CliError> {
     wait_for_archive(&undo.archive, &cluster).await?;
 
     let archive = Archive::open(&undo.archive)?;
-    let chains =
-        undo.dots.iter().map(|dot| archive.chain_to(RestorePoint::Before(*dot))).collect::<Result<Vec<_>, _>>()?;
+    let chains = archive.chains_before(&undo.dots)?;
     let chain = chains.iter().min_by_key(|chain| (chain.place, chain.number)).expect("there is a dot");
     let left_out = (0..DATABASES.len()).filter(|database| undo.exclusion(*database, &cluster).is_some());
     let mut history = UndoHistory::new(node, KeyFates::new(&undo.dots, left_out), chain.place);

@@ -32,6 +32,16 @@ pub struct ArchiveChain {
 impl Archive {
     /// Finds the newest chain that leads to a point. An older chain can replace a damaged backup, unless a gap lies between them.
     pub fn chain_to(&self, point: RestorePoint) -> Result<ArchiveChain, BackupError> {
+        self.find_chain(point, &mut BTreeSet::new())
+    }
+
+    /// Finds a chain to the moment before each dot, and reads each intact backup only once.
+    pub fn chains_before(&self, dots: &[Dot]) -> Result<Vec<ArchiveChain>, BackupError> {
+        let mut intact_backups = BTreeSet::new();
+        dots.iter().map(|dot| self.find_chain(RestorePoint::Before(*dot), &mut intact_backups)).collect()
+    }
+
+    fn find_chain(&self, point: RestorePoint, intact_backups: &mut BTreeSet<u64>) -> Result<ArchiveChain, BackupError> {
         let mut faults = Vec::new();
         // The number of the newest damaged backup. An older chain can replace it only if that chain reaches the op file with this number.
         let mut needed_file = 0;
@@ -50,11 +60,15 @@ impl Archive {
             if place.file < needed_file {
                 break;
             }
-            match self.backup_head(number).and_then(|_| check(&self.path(number, BACKUP))) {
-                Ok(_) => return Ok(ArchiveChain { number, point, place, bypassed: faults }),
-                Err(fault) => faults.push(fault),
+            if !intact_backups.contains(&number)
+                && let Err(fault) = self.backup_head(number).and_then(|_| check(&self.path(number, BACKUP)))
+            {
+                faults.push(fault);
+                needed_file = needed_file.max(number);
+                continue;
             }
-            needed_file = needed_file.max(number);
+            intact_backups.insert(number);
+            return Ok(ArchiveChain { number, point, place, bypassed: faults });
         }
         Err(faults.pop().unwrap_or_else(|| self.lacks(point)))
     }
