@@ -43,7 +43,7 @@ impl NodeHandle {
                 vector = after;
             }
         }
-        // An idle node without peers publishes no views, so the horizon of its view gets stale. No ops can come from other nodes,
+        // An idle node without peers renews the horizon of its view only once a second. No ops can come from other nodes,
         // so the time of this request serves as the horizon.
         let horizon = if view.links.is_empty() { Some(Horizon { majority: asked, all: asked }) } else { view.horizon };
         let peers = self.members().addresses.iter().zip(&view.links);
@@ -130,7 +130,7 @@ fn read_lacking(
         take(stored);
     }
     let lacking: u64 = ranges.iter().map(OpRange::count).sum();
-    Ok(if ops.len() as u64 == lacking { OpSupply::All } else { OpSupply::Part })
+    Ok(if ops.len() as u64 == lacking { OpSupply::All } else { OpSupply::Partial })
 }
 
 /// Keys that no op has changed between a version vector and a position of the log. If the log lacks an op of that range, any key
@@ -145,8 +145,8 @@ impl UnchangedKeys {
     fn since(node: NodeHandle, mut checked: VersionVector, keys: BTreeSet<Key>) -> Result<Self, StorageError> {
         let view = node.view();
         let mut unchanged = Self { node: node.clone(), keys, position: view.position };
-        let mut supply = OpSupply::Part;
-        while supply == OpSupply::Part {
+        let mut supply = OpSupply::Partial;
+        while supply == OpSupply::Partial {
             supply = read_lacking(node.disk(), &view, &view.vector, &mut checked, |stored| unchanged.note(stored))?;
         }
         if !supply.continues() {

@@ -192,7 +192,7 @@ impl NodeHandle {
         Ok(self.shared.writes.reserve(bytes)?)
     }
 
-    /// Writes, and returns once the write is durable and visible on this node.
+    /// Writes, and returns once the write is visible on this node. It is durable by then, unless it may skip the sync.
     pub async fn write(&self, write: Write) -> Result<AcceptedWrite, SubmitError> {
         self.versions().wait_for_versions(&write).await;
         self.versions().check_peers_can_read(&write)?;

@@ -2,7 +2,7 @@
 //!
 //! The *owner* takes commands, passes them to the replica and carries out its effects; it waits for the disk only to read
 //! key states. The *committer* makes staged writes durable. Two threads, the [`writers`], take turns in both roles. Writes
-//! that arrive during one commit go into the next, so commits grow with load and need no timer. The owner sends replies in
+//! that arrive during one commit go into the next, so commits grow with the load. The owner sends replies in
 //! one batch to each thread that serves requests ([`deliver_replies`]). `http`, `redis` and `replication` use the node
 //! through [`NodeHandle`] and the components that it hands out; telemetry and metrics watch it through [`Observer`].
 //!

@@ -34,7 +34,7 @@ use super::tombstones::TombstoneQueue;
 use super::trimming::{CHECK_INTERVAL, TrimPolicy};
 use super::versions::PeerVersions;
 use super::waiters::KeyWaiters;
-use super::writers::TURN_TIME;
+use super::writers::ROUND_TIME;
 use super::{views, wall_now};
 
 pub(super) struct Owner {
@@ -91,7 +91,7 @@ struct Installation {
 
 impl Owner {
     /// Carries out commands. Returns the next change of the store, unless one is under way.
-    pub(super) fn run_turn(&mut self, commands: impl Iterator<Item = Command>) -> Option<Work> {
+    pub(super) fn run_round(&mut self, commands: impl Iterator<Item = Command>) -> Option<Work> {
         for command in commands {
             if self.must_hold(&command) { self.state.backlog.hold(command) } else { self.take(command) }
         }
@@ -127,7 +127,7 @@ impl Owner {
     fn release(&mut self) {
         let began = Instant::now();
         while self.may_stage()
-            && began.elapsed() < TURN_TIME
+            && began.elapsed() < ROUND_TIME
             && let Some(command) = self.state.backlog.release()
         {
             self.take(command);
@@ -147,7 +147,7 @@ impl Owner {
         self.state.stopping && !self.state.committing && self.state.staged.is_empty()
     }
 
-    /// Returns how long a writer may sleep before the owner's next turn. Even without commands, the owner checks the log and the
+    /// Returns how long a writer may sleep before the owner's next round. Even without commands, the owner checks the log and the
     /// store for damage.
     pub(super) fn timeout(&self) -> Duration {
         if self.may_resume() || self.may_release() {

@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 
 use self::gated::{FREE_BYTES, GatedStorage};
 use super::*;
-use crate::writers::TURN_TIME;
+use crate::writers::ROUND_TIME;
 
 type AnyError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -356,7 +356,7 @@ async fn other_commands_overtake_slow_transactions() {
         let runs = runs.clone();
         node.transact(1, None, move |reader| {
             let _ = queueing.lock().unwrap().recv();
-            std::thread::sleep(TURN_TIME);
+            std::thread::sleep(ROUND_TIME);
             let sees_write = reader.with_records(|records| !records.siblings("k").unwrap().is_empty());
             runs.lock().unwrap().push((number, sees_write));
             Ok::<_, AnyError>(((), Write::new(Vec::new())))

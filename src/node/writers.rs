@@ -14,8 +14,8 @@ use super::committer::Committer;
 use super::inbox::{Inbox, InboxClosed};
 use super::owner::Owner;
 
-/// After this time, the owner begins no further transaction in its turn, so that pushes and commits can go on.
-pub(super) const TURN_TIME: Duration = Duration::from_millis(10);
+/// After this time, the owner begins no further transaction in its round, so that pushes and commits can go on.
+pub(super) const ROUND_TIME: Duration = Duration::from_millis(10);
 /// The stack size of a thread that runs transactions. It is large, because the compiler of scripts recurses. Only the pages in
 /// use take memory.
 pub const TRANSACTION_STACK_BYTES: usize = 16 << 20;
@@ -64,9 +64,9 @@ impl Writers {
         let mut first_transaction = None;
         let is_due = |(command, _): &mut (Command, usize)| {
             !matches!(command, Command::Transaction(..))
-                || first_transaction.get_or_insert_with(Instant::now).elapsed() < TURN_TIME
+                || first_transaction.get_or_insert_with(Instant::now).elapsed() < ROUND_TIME
         };
-        let work = owner.run_turn(commands.extract_if(.., is_due).map(|(command, _)| command));
+        let work = owner.run_round(commands.extract_if(.., is_due).map(|(command, _)| command));
         if !commands.is_empty() {
             self.inbox.put_back(commands)?;
         }

@@ -111,7 +111,7 @@ pub fn stored(input: &[u8]) {
         }
         1 => same(&bytes, checkpoint::decode, checkpoint::encode),
         2 => same(&bytes, identity::decode, identity::encode),
-        254 => same(&bytes, backup::decode_part, backup::encode_part),
+        254 => same(&bytes, backup::decode_frame, backup::encode_frame),
         255 => same(&bytes, base::decode, base::encode),
         _ => {
             let origin = Origin::new(NodeId(0), Incarnation((*kind).into()));
@@ -155,7 +155,7 @@ fn parts_of(file: &[u8]) -> (Vec<backup::BackupFrame>, bool) {
     for chunk in file.chunks(7) {
         reader.add(chunk);
         loop {
-            match reader.next_part() {
+            match reader.next_frame() {
                 Ok(Some(part)) => parts.push(part),
                 Ok(None) => break,
                 Err(_) => return (parts, false),

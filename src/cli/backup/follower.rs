@@ -90,7 +90,7 @@ pub(super) async fn run(arguments: &BackupArgs) -> Result<(), CliError> {
     let mut reported_at = now;
     loop {
         let (state, pause) = match follower.run_round().await {
-            Ok(offer) if offer.answer.supply == OpSupply::Part => (offer.describe(), Duration::ZERO),
+            Ok(offer) if offer.answer.supply == OpSupply::Partial => (offer.describe(), Duration::ZERO),
             Ok(offer) => (offer.describe(), FETCH_PAUSE),
             Err(error) if follower.time.load(Relaxed) == 0 && is_refusal(&error) => return Err(error),
             Err(error) => (format!("the archive stands still: {error}"), RETRY_PAUSE),

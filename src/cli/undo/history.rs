@@ -137,7 +137,7 @@ impl UndoHistory {
                 OpSupply::Trimmed => {
                     return Err(CliError::Failed("this command has fallen behind the node's log".to_owned()));
                 }
-                OpSupply::All | OpSupply::Part => {
+                OpSupply::All | OpSupply::Partial => {
                     for op in answer.ops.decoded() {
                         self.fates.note(&op.map_err(|error| CliError::Failed(error.to_string()))?);
                     }

@@ -18,7 +18,7 @@ use crate::types::{Address, Siblings};
 pub const CONTENT_TYPE: &str = "application/vnd.causeway.backup";
 
 /// The maximum size of a frame. Most are far smaller, but a key is never split.
-pub const MAX_PART_BYTES: usize = 1 << 30;
+pub const MAX_FRAME_BYTES: usize = 1 << 30;
 
 /// The maximum size of a head. With this limit, the reader refuses a text file at once: four printable characters, read
 /// as a length, exceed it.
@@ -85,7 +85,7 @@ struct EndDto {
 }
 
 /// Decodes a frame, without the length before it.
-pub fn decode_part(bytes: &[u8]) -> Result<BackupFrame, FormatError> {
+pub fn decode_frame(bytes: &[u8]) -> Result<BackupFrame, FormatError> {
     match dto::open(FRAME, VERSION, bytes)? {
         BackupFrameDto::Head(head) => Ok(BackupFrame::Head(head.into_owned().into())),
         BackupFrameDto::Keys(keys) if keys.is_empty() => Err(FormatError::malformed(FRAME, "it has no keys")),
@@ -97,7 +97,7 @@ pub fn decode_part(bytes: &[u8]) -> Result<BackupFrame, FormatError> {
 }
 
 /// Encodes a frame, without the length before it.
-pub fn encode_part(frame: &BackupFrame) -> Vec<u8> {
+pub fn encode_frame(frame: &BackupFrame) -> Vec<u8> {
     match frame {
         BackupFrame::Head(head) => encode_head(head),
         BackupFrame::Keys(keys) => {
@@ -137,7 +137,7 @@ impl BackupWriter {
     /// Encodes the next keys, at least one, each with its siblings as stored (see [`siblings::encode`]).
     pub fn keys(&mut self, keys: &[(Address, impl AsRef<[u8]>)]) -> Result<Vec<u8>, FormatError> {
         let frame = encode_keys(keys);
-        if frame.len() > MAX_PART_BYTES {
+        if frame.len() > MAX_FRAME_BYTES {
             return Err(too_long(frame.len()));
         }
         let bytes = behind_length(frame);
@@ -148,7 +148,7 @@ impl BackupWriter {
 
     /// Returns the last bytes.
     pub fn end(self) -> Vec<u8> {
-        behind_length(encode_part(&BackupFrame::End(BackupEnd { keys: self.keys, hash: self.hash.digest128() })))
+        behind_length(encode_frame(&BackupFrame::End(BackupEnd { keys: self.keys, hash: self.hash.digest128() })))
     }
 }
 
@@ -195,7 +195,7 @@ impl BackupReader {
     }
 
     /// Decodes the next frame, or returns `None` if it needs more bytes.
-    pub fn next_part(&mut self) -> Result<Option<BackupFrame>, FormatError> {
+    pub fn next_frame(&mut self) -> Result<Option<BackupFrame>, FormatError> {
         let rest = &self.buffer[self.start..];
         if self.place == ReadPhase::End && !rest.is_empty() {
             return Err(FormatError::malformed(WHOLE, "it has trailing bytes"));
@@ -205,11 +205,11 @@ impl BackupReader {
         if self.place == ReadPhase::Start && length > MAX_HEAD_BYTES {
             return Err(FormatError::malformed(WHOLE, NO_HEAD));
         }
-        if length > MAX_PART_BYTES {
+        if length > MAX_FRAME_BYTES {
             return Err(too_long(length));
         }
         let Some(bytes) = behind.get(..length) else { return Ok(None) };
-        let frame = decode_part(bytes)?;
+        let frame = decode_frame(bytes)?;
         self.check(&frame)?;
         let end = self.start + LENGTH_BYTES + length;
         self.hash.update(&self.buffer[self.start..end]);

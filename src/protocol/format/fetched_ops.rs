@@ -53,7 +53,7 @@ pub enum OpSupply {
     All,
     /// The answer has only the first ops that the vector lacks. The client must ask again for the rest.
     #[n(1)]
-    Part,
+    Partial,
     /// The log no longer has all ops that the vector lacks, so a retry at this node can't succeed.
     #[n(2)]
     Trimmed,
@@ -64,7 +64,7 @@ pub enum OpSupply {
 
 impl OpSupply {
     pub fn continues(self) -> bool {
-        matches!(self, Self::All | Self::Part)
+        matches!(self, Self::All | Self::Partial)
     }
 }
 

@@ -184,7 +184,7 @@ impl BackupCheck {
         mut found: impl FnMut(BackupFrame) -> Result<(), BackupError>,
     ) -> Result<(), BackupError> {
         self.reader.add(bytes);
-        while let Some(frame) = self.reader.next_part().map_err(|problem| self.damaged(problem))? {
+        while let Some(frame) = self.reader.next_frame().map_err(|problem| self.damaged(problem))? {
             if let BackupFrame::Head(head) = &frame {
                 self.head = Some(head.clone());
             }

@@ -39,7 +39,7 @@ async fn backup_is_a_snapshot_at_request_time() {
     node.set("", json!({"key00": null, "key59": "changed"}), &[]).await;
     let (mut head, mut keys) = (None, Vec::new());
     loop {
-        while let Some(part) = reader.next_part().unwrap() {
+        while let Some(part) = reader.next_frame().unwrap() {
             match part {
                 BackupFrame::Head(found) => head = Some(found),
                 BackupFrame::Keys(found) => keys.extend(found),
@@ -103,7 +103,7 @@ async fn a_node_that_stops_does_not_wait_for_a_backup() {
     if let Ok(bytes) = ended.await.unwrap() {
         let mut reader = BackupReader::default();
         reader.add(&bytes);
-        while reader.next_part().unwrap().is_some() {}
+        while reader.next_frame().unwrap().is_some() {}
         reader.check_whole().unwrap();
     }
 }

@@ -49,7 +49,7 @@ fn keys(file: &Path) -> BTreeSet<String> {
     let mut reader = BackupReader::default();
     reader.add(&fs::read(file).unwrap());
     let mut keys = BTreeSet::new();
-    while let Some(part) = reader.next_part().unwrap() {
+    while let Some(part) = reader.next_frame().unwrap() {
         if let BackupFrame::Keys(found) = part {
             keys.extend(found.into_iter().map(|(address, _)| address.key.to_string()));
         }

@@ -97,7 +97,7 @@ impl Keyspace<'_> {
             Edit::Elements(draft) if let Some(pushed) = draft.pushed_at(end) => Some(pushed),
             _ => self.elements(key, List, &NameRange::of(List).read_from(end))?.next().transpose()?,
         };
-        let position = self.next_step(end).beyond(outermost.as_ref(), end);
+        let position = self.next_level(end).beyond(outermost.as_ref(), end);
         self.put_at(key, &position, value, Some(Cause::Push(end)))
     }
 
@@ -105,7 +105,7 @@ impl Keyspace<'_> {
     pub fn insert(&mut self, key: &str, pivot: &Element, side: End, value: &[u8]) -> Result<()> {
         let outwards = NameRange::of(List).read_from(side).reversed().after(pivot.address.clone());
         let neighbour = self.elements(key, List, &outwards)?.next().transpose()?;
-        let level = self.next_step(side);
+        let level = self.next_level(side);
         let position = match (neighbour, side) {
             (None, _) => Some(level.beyond(Some(pivot), side)),
             (Some(before), End::First) => between(&before.name, &pivot.name, level),
@@ -178,7 +178,7 @@ impl Keyspace<'_> {
 
     /// Returns a level for a new position towards one end, at the present time. No other position has the same op and index, even
     /// in another list, because `COPY` and `RENAME` bring the positions of different lists together.
-    fn next_step(&mut self, end: End) -> PathLevel {
+    fn next_level(&mut self, end: End) -> PathLevel {
         let elapsed = self.now().0.saturating_mul(TICKS_PER_MS).min(MIDDLE / 2);
         let earlier = self.positions;
         self.positions += 1;

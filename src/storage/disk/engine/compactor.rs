@@ -8,6 +8,8 @@
 //!
 //! Another program can fill the disk, or use up a quota, in the middle of a flush or a compaction. That is no failure of the
 //! thread, which tries again each second. A writer that needs the result waits for one more try, and then gets the error.
+//!
+//! Most reads wait while the engine syncs its list of tables. A compaction that hangs counts as a stall only once writers wait for it.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};

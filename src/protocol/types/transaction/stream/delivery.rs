@@ -115,7 +115,7 @@ impl Keyspace<'_> {
         for open in open.iter().filter(|open| open.next <= reached) {
             group.positions.raise(open.position_at(reached));
         }
-        self.count_read(at.key, &mut group, &delivery.entries)?;
+        self.count_delivered(at.key, &mut group, &delivery.entries)?;
         self.put_group(at, group)?;
         Ok(delivery)
     }

@@ -11,6 +11,8 @@
 //! a2   XGROUP DESTROY s g     a1                        b1, which does not count
 //! a3   XGROUP CREATE s g 0    a1, a2         a3: 4      b1; a3: creation 4, no positions
 //! ```
+//!
+//! Only the entries of the concurrent read can be pending in the new group.
 
 use super::decoded;
 use crate::types::record::CollectionType::Stream;

@@ -81,7 +81,7 @@ impl Keyspace<'_> {
     }
 
     /// Updates the group's `entries_read` and `last_id` after it has delivered these entries.
-    pub(super) fn count_read(&self, key: &str, group: &mut ConsumerGroup, entries: &[Element]) -> Result<()> {
+    pub(super) fn count_delivered(&self, key: &str, group: &mut ConsumerGroup, entries: &[Element]) -> Result<()> {
         if entries.is_empty() {
             return Ok(());
         }

@@ -47,7 +47,7 @@ pub(super) fn fetched_ops() -> FetchedOps {
         cluster: "c".into(),
         node: NodeId(1),
         time: WallMs(9),
-        supply: OpSupply::Part,
+        supply: OpSupply::Partial,
         vector: vector(),
         ops,
         horizon: WallMs(8),

@@ -1,8 +1,8 @@
 //! Backups are read as written, however their bytes arrive. Damaged ones are refused.
 
 use causeway_protocol::format::backup::{
-    BackupEnd, BackupFrame, BackupHead, BackupReader, BackupWriter, MAX_PART_BYTES, count_keys, decode_part,
-    encode_part,
+    BackupEnd, BackupFrame, BackupHead, BackupReader, BackupWriter, MAX_FRAME_BYTES, count_keys, decode_frame,
+    encode_frame,
 };
 use causeway_protocol::format::op::MAX_KEY_BYTES;
 use causeway_protocol::format::{FormatError, siblings};
@@ -32,7 +32,7 @@ pub(super) fn read(bytes: &[u8], at_a_time: usize) -> Result<(BackupHead, Keys),
     let (mut head, mut found) = (None, Vec::new());
     for chunk in bytes.chunks(at_a_time) {
         reader.add(chunk);
-        while let Some(frame) = reader.next_part()? {
+        while let Some(frame) = reader.next_frame()? {
             match frame {
                 BackupFrame::Head(first) => head = Some(*first),
                 BackupFrame::Keys(keys) => found.extend(keys),
@@ -59,7 +59,7 @@ proptest! {
         let mut frames = vec![BackupFrame::Head(Box::new(head)), BackupFrame::End(BackupEnd { keys: keys.len() as u64, hash })];
         frames.extend((!keys.is_empty()).then_some(BackupFrame::Keys(keys)));
         for frame in frames {
-            prop_assert_eq!(decode_part(&encode_part(&frame)), Ok(frame));
+            prop_assert_eq!(decode_frame(&encode_frame(&frame)), Ok(frame));
         }
     }
 
@@ -122,7 +122,7 @@ fn backup_errors_name_the_defect() {
 /// A false length must not take memory.
 #[test]
 fn oversized_frame_is_refused_by_its_length() {
-    let too_long = (MAX_PART_BYTES as u32 + 1).to_le_bytes();
+    let too_long = (MAX_FRAME_BYTES as u32 + 1).to_le_bytes();
     let (head, keys) = examples::backup();
     let first = &frames(&head, &keys, 1)[0];
     assert_eq!(refusal(&[too_long.to_vec()]), "backup is malformed: it does not begin with its head");
@@ -137,7 +137,7 @@ fn invalid_backup_keys_are_refused() {
     let problem_of = |change: &dyn Fn(&mut Keys)| {
         let (_, mut keys) = examples::backup();
         change(&mut keys);
-        malformed(decode_part(&encode_part(&BackupFrame::Keys(keys))))
+        malformed(decode_frame(&encode_frame(&BackupFrame::Keys(keys))))
     };
     assert_eq!(problem_of(&|keys| keys.reverse()), "its keys are not in order");
     assert_eq!(problem_of(&|keys| keys[1] = keys[0].clone()), "its keys are not in order");

@@ -48,7 +48,7 @@ const DECODERS: [(&str, Decode); 17] = [
     ("call to a member of the group", |bytes| format::group::calls::decode_request(bytes).map(drop)),
     ("answer of a member of the group", |bytes| format::group::calls::decode_answer(bytes).map(drop)),
     ("chunk of a state", |bytes| format::state_transfer::decode_chunk(bytes).map(drop)),
-    ("part of a backup", |bytes| format::backup::decode_part(bytes).map(drop)),
+    ("part of a backup", |bytes| format::backup::decode_frame(bytes).map(drop)),
     ("answer to a chunk", |bytes| format::state_transfer::decode_answer(bytes).map(drop)),
 ];
 

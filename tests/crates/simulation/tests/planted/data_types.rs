@@ -95,13 +95,13 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     bug("pushes-of-an-op-interleave", LIST).replace("«other.op_id != self.op_id»", "true"),
     bug("insert-ignores-the-next-element", LIST).replace("«low == high»", "false"),
     bug("lists-of-an-op-share-positions", LIST).replace(
-        "«self.next_step(end)».beyond",
+        "«self.next_level(end)».beyond",
         "{
             let earlier = self.positions;
             if let super::draft::Edit::Nothing = self.edit_of(key) {
                 self.positions = 0;
             }
-            let step = self.next_step(end);
+            let step = self.next_level(end);
             self.positions = earlier + 1;
             step
         }",
