@@ -51,9 +51,8 @@ refusals!(Refusals: query::REFUSALS, session::REFUSALS, write::REFUSALS, problem
 /// Delete the keys with a prefix
 ///
 /// One request deletes as many keys as one write may have. Repeat it while `more` is true. `Idempotency-Key` is refused. The keys
-/// of an ordered database stay, unless `database` or the prefix names that database. Keys of database 0 never stay.
-/// With `database`, a prefix that no key of that
-/// database can have is refused: the keys of database 2 begin with `db2/`.
+/// of an ordered database stay, unless `database` or the prefix names that database. Database 0 has no such protection.
+/// With `database`, a prefix that no key of that database can have is refused: the keys of database 2 begin with `db2/`.
 #[utoipa::path(
     delete, path = "/keys", operation_id = "delete_prefix", tag = "data",
     params(
