@@ -60,7 +60,7 @@ fn as_text(survey: &ArchiveSurvey, depth: SurveyDepth<'_>) -> String {
         SurveyDepth::Deletes(_) => Table::new(&["DELETED AT", "DATABASES", "KEYS", "NODE", "DOT"]),
     };
     for delete in &survey.deletes {
-        let node = node_of(delete).map_or("unknown".to_owned(), |node| node.to_string());
+        let node = node_of(delete).map_or("primary".to_owned(), |node| node.to_string());
         let cells = [
             shown(delete.times.0),
             databases_of(delete).join(","),

@@ -61,7 +61,7 @@ impl UndoArgs {
         } else if self.database.contains(&(database as u8)) {
             None
         } else if cluster.ordered_databases.contains(&database) {
-            Some(format!("it is ordered; stop its clients, and add --database {database}"))
+            Some(format!("it is ordered; stop its clients, and undo it separately with --database {database}"))
         } else {
             (!self.database.is_empty()).then(|| "--database does not name it".to_owned())
         }

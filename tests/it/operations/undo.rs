@@ -140,7 +140,7 @@ async fn caches_are_left_out_and_ordered_databases_unless_named() {
     let flush = follower.last_flush().await;
     let expected = "\
         left out database 1 with 1 key: it is a cache\n\
-        left out database 2 with 1 key: it is ordered; stop its clients, and add --database 2\n\
+        left out database 2 with 1 key: it is ordered; stop its clients, and undo it separately with --database 2\n\
         brought back 1 key; 0 changed since, 0 expired\n";
     assert_eq!(follower.undo(&[&flush]).printed(), expected);
     let read = "GET k; SELECT 1; GET k; SELECT 2; GET k";

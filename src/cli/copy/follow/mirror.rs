@@ -249,7 +249,7 @@ impl<'a> TargetMirror<'a> {
             format!("copying: {} so far; let the writers go on", counted(self.scanned_at_source, "key"))
         } else if self.wait_for_target_peers(2 * TURN).await? {
             format!(
-                "following: {behind} behind; for a pause of about {} s, stop the writers and press Ctrl-C",
+                "following: {behind} behind; to finish, stop the writers and press Ctrl-C; the rest takes about {} s",
                 work.as_secs() + 2
             )
         } else {
