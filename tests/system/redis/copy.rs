@@ -201,7 +201,7 @@ async fn the_page_moves_a_redis_in_and_back() {
     }
     assert_eq!(contents(&redis), before);
     assert_eq!(screen.matches(&format!("\r\x1b[Kcopied {keys} keys")).count(), 1, "{screen}");
-    assert!(screen.contains(&format!("[{}]   0 %  1 of {keys} keys", "-".repeat(24))), "{screen}");
+    assert!(screen.contains(&format!("[{}]   0 %  0 of {keys} keys", "-".repeat(24))), "{screen}");
 }
 
 #[tokio::test]
