@@ -1,8 +1,5 @@
 //! A flush or a compaction that finds the disk full is repeated, and leaves no file behind.
 
-use std::thread;
-use std::time::Duration;
-
 use super::full_compaction::put;
 use super::*;
 
@@ -19,14 +16,10 @@ fn assert_full(outcome: Result<(), StorageError>) {
 }
 
 fn until_only_listed_tables_exist(store: &DiskStorage) {
-    for _ in 0..3_000 {
+    until("the unfinished tables stay", || {
         store.trim(0).unwrap();
-        if !keys(store).engine().has_unlisted_tables() {
-            return;
-        }
-        thread::sleep(Duration::from_millis(20));
-    }
-    panic!("the unfinished tables stay");
+        !keys(store).engine().has_unlisted_tables()
+    });
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Write buffers and tables together behave like one sorted map with snapshots.
 
+use std::sync::Weak;
+
 use super::engine::CommitChanges;
 use super::record::Section;
 use super::*;
@@ -83,6 +85,11 @@ fn index_of_a_table_stays_on_the_disk_and_ranges_cross_its_partitions() {
     }
 }
 
+/// The thread that compacts holds all write buffers while it plans, so a buffer can outlive its flush for a moment.
+fn until_freed<T>(buffer: &Weak<T>) {
+    until("the write buffer stays", || buffer.strong_count() == 0);
+}
+
 /// A backup reads one snapshot for a long time.
 #[test]
 fn old_snapshot_pins_only_its_own_write_buffer() {
@@ -90,11 +97,13 @@ fn old_snapshot_pins_only_its_own_write_buffer() {
     store.write(OWN, &[("k", Some("v"))]);
     let keys = keys(&store);
     let _old = store.snapshot().unwrap();
-    for round in 0..4 {
+    let buffers = [0, 1, 2, 3].map(|round| {
         let buffer = Arc::downgrade(&keys.engine().buffer());
         keys.engine().plant(b"k", vec![round]);
-        assert_eq!(buffer.upgrade().is_some(), round == 0);
-    }
+        buffer
+    });
+    buffers[1..].iter().for_each(until_freed);
+    assert!(buffers[0].upgrade().is_some());
 }
 
 #[test]
@@ -108,7 +117,8 @@ fn snapshot_after_a_flush_pins_no_full_buffer_and_no_empty_one() {
     let snapshot = store.snapshot().unwrap();
     let empty = Arc::downgrade(&keys.engine().buffer());
     keys.engine().plant(b"later", Vec::new());
-    assert!(full.upgrade().is_none() && empty.upgrade().is_none());
+    until_freed(&full);
+    until_freed(&empty);
     assert_eq!(snapshot.siblings("k").unwrap().len(), 1);
 }
 
