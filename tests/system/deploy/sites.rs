@@ -59,7 +59,7 @@ fn documented_application_works_at_three_sites_through_a_partition() {
 
 #[test]
 #[ignore = "takes ten minutes; needs root, systemd, rsync, iproute2, curl, and Python with its index of packages"]
-fn long_run_of_the_application_gives_no_finding() {
+fn endurance_run_of_the_application_gives_no_finding() {
     let directory = installed_shop();
     fs::write(directory.path().join("seconds"), scaled(600).to_string()).unwrap();
     run_on_hosts(directory.path(), include_str!("sites/healthy.sh"));

@@ -34,7 +34,7 @@ async fn three_nodes_are_exact_through_each_kind_of_fault() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root"]
-async fn long_three_nodes_are_exact() {
+async fn endurance_three_nodes_are_exact() {
     run(&THREE, &EXACT, scaled(LONG_RUN_FAULTS)).await;
 }
 

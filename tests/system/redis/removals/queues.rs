@@ -124,6 +124,6 @@ async fn endurance_trim_is_exact_and_frees_the_disk() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
-async fn long_trim_at_a_cut_off_node_is_exact_and_frees_the_disk() {
+async fn endurance_trim_at_a_cut_off_node_is_exact_and_frees_the_disk() {
     check_removal("LTRIM q 0 9", 10, Remover::CutOff).await;
 }
