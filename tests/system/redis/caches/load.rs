@@ -5,7 +5,7 @@ use std::path::Path;
 use causeway_testkit::redis::caches::{CACHE, connect, size, until_size};
 use causeway_testkit::redis::{Client, RealRedis, SHORT_LOG, cluster, info};
 use causeway_testkit::usage::memory;
-use causeway_testkit::{Random, scaled, tree, until};
+use causeway_testkit::{Random, scaled, tree, until_done};
 use itertools::Itertools;
 
 const VALUE_BYTES: usize = 8_000;
@@ -130,6 +130,7 @@ async fn long_stream_of_counters_leaves_disk_and_memory_flat() {
         assert!(last <= earlier + earlier / 4, "{usage:?}");
     }
     client.call("FLUSHDB");
-    let is_empty = async || (cluster.api(0).get("/fingerprint").await.json()["fingerprint"] == empty).then_some(());
-    until(is_empty, async || "tombstones stay".into()).await;
+    // The fingerprint covers tombstones, so it changes for as long as the node removes them.
+    let fingerprint = async || cluster.api(0).get("/fingerprint").await.json()["fingerprint"].clone();
+    until_done(fingerprint, |fingerprint| *fingerprint == empty).await;
 }
