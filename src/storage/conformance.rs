@@ -7,10 +7,11 @@ mod state_transfer;
 mod trimming;
 
 use std::collections::{BTreeMap, BinaryHeap};
-use std::fs;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
+use std::{fs, thread};
 
 use causeway_protocol::causality::{Ancestry, Dot, Hlc, Incarnation, NodeId, Origin, Parents, VersionVector};
 use causeway_protocol::format;
@@ -44,6 +45,17 @@ impl OnDisk {
     pub(super) fn open(&self) -> (DiskStorage, Recovered) {
         DiskStorage::open_with(&self.0.path().join("data"), &identity(), self.1).unwrap()
     }
+}
+
+/// Waits for a background thread of the store. Panics with `problem` if the condition does not hold within a minute.
+pub(super) fn until(problem: &str, mut condition: impl FnMut() -> bool) {
+    for _ in 0..30_000 {
+        if condition() {
+            return;
+        }
+        thread::sleep(Duration::from_millis(2));
+    }
+    panic!("{problem}");
 }
 
 fn file_per_commit() -> DiskOptions {

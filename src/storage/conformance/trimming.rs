@@ -1,25 +1,20 @@
 //! Trimming removes ops from the log only, and no ops that are still needed.
 
-use std::time::{Duration, Instant};
-
 use causeway_protocol::causality::Hlc;
 
 use super::{
     ALL, Checkpoint, DiskOptions, DiskStorage, LogSection, LogSize, OWN, Storage, StoredOp, TestStore, VersionVector,
-    origin, range,
+    origin, range, until,
 };
 
 /// Trims until the store has dropped all that it may. It may have to flush keys first, which happens in the background.
 pub(super) fn trim(store: &DiskStorage, through: u64, held: u64) -> VersionVector {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        let floor = store.trim(through).unwrap();
-        if store.log_sections().first().is_none_or(|section| section.last > through.min(held)) {
-            return floor;
-        }
-        assert!(Instant::now() < deadline, "it is not trimmed: {:?}", store.log_sections());
-        std::thread::yield_now();
-    }
+    let mut floor = VersionVector::default();
+    until("the log is not trimmed", || {
+        floor = store.trim(through).unwrap();
+        store.log_sections().first().is_none_or(|section| section.last > through.min(held))
+    });
+    floor
 }
 
 /// A store with some commits of two origins, and its expected content.

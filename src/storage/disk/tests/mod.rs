@@ -23,9 +23,8 @@ mod value_files;
 mod write_buffer;
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
-use std::{fs, thread};
 
 use causeway_protocol::causality::{Ancestry, NodeId};
 use causeway_protocol::format::frame;
@@ -35,7 +34,7 @@ use itertools::Itertools;
 
 use super::record::RecordKey;
 use super::*;
-use crate::conformance::{ALL, OWN, OnDisk, TestStore, flip_bit, identity, origin, range, sorted, values};
+use crate::conformance::{ALL, OWN, OnDisk, TestStore, flip_bit, identity, origin, range, sorted, until, values};
 
 /// Each write is flushed at once, and each commit has its own log file.
 const IN_CHUNKS: DiskOptions = DiskOptions {
@@ -49,17 +48,6 @@ const IN_CHUNKS: DiskOptions = DiskOptions {
     tail_bytes: 0,
     segment_bytes: 1,
 };
-
-/// Waits for a background thread of the store. Panics with `problem` if the condition does not hold within a minute.
-fn until(problem: &str, condition: impl Fn() -> bool) {
-    for _ in 0..3_000 {
-        if condition() {
-            return;
-        }
-        thread::sleep(Duration::from_millis(20));
-    }
-    panic!("{problem}");
-}
 
 fn path(directory: &OnDisk) -> PathBuf {
     directory.0.path().join("data")
