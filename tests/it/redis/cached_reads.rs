@@ -19,8 +19,6 @@ use self::ElementChange::{Append, Delete, Expire, Fill, Overwrite, RemoveFirst, 
 const SIZES: [usize; 3] = [10, 100, 2_000];
 const EXPIRY_MS: u64 = 50;
 const MAX_READER_ROUNDS: usize = 1_000_000;
-/// On a busy machine, a transaction of 8,000 elements can outlast the default limit.
-const NO_TIME_LIMIT: (&str, &str) = ("CAUSEWAY_MAX_SCRIPT_MS", "60000");
 /// Each entry is one transaction. Some keep the length of the collections, so that a cache can't detect a change by the length.
 const TRANSACTIONS: [&[ElementChange]; 10] = [
     &[Fill],
@@ -221,19 +219,19 @@ async fn check_all_transactions(write_port: u16, read_port: u16, peers: usize) {
 
 #[tokio::test]
 async fn cached_reads_follow_own_writes_and_removals() {
-    let node = RedisNode::start(&[NO_TIME_LIMIT]).await;
+    let node = RedisNode::start(&[]).await;
     check_all_transactions(node.port, node.port, 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cached_reads_follow_pushes() {
-    let (_cluster, ports) = cluster(&[NO_TIME_LIMIT]).await;
+    let (_cluster, ports) = cluster(&[]).await;
     check_all_transactions(ports[0], ports[2], 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cached_reads_follow_a_state_transfer() {
-    let (cluster, ports) = cluster(&[SHORT_LOG, NO_TIME_LIMIT]).await;
+    let (cluster, ports) = cluster(&[SHORT_LOG]).await;
     let mut all = SIZES.map(|size| ReadCollections::start(ports[0], ports[2], size));
     for collections in &mut all {
         collections.write(&[Fill], 2);

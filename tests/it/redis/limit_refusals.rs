@@ -154,7 +154,7 @@ async fn replies_inside_a_script_count_as_its_memory() {
 async fn push_follows_a_raised_limit_and_a_peer_without_it_gets_a_state_transfer() {
     let (cluster, ports) = cluster_with(|id, launch| match id {
         2 => launch,
-        _ => launch.with(RESULT, "268435456").with("CAUSEWAY_MAX_SCRIPT_MS", "60000"),
+        _ => launch.with(RESULT, "268435456"),
     })
     .await;
     let script = "local value = ('v'):rep(1e6) for i = 1, 140 do redis.call('SET', i, value) end return 1";

@@ -11,7 +11,7 @@ const TRANSFERS: &str = "causeway_state_transfer_adoptions_total";
 /// Node 2 writes up to 20 MiB itself, and has the memory for ops of 35 MiB.
 async fn unequal_nodes(settings: &[(&str, &str)]) -> (Cluster, [u16; 3]) {
     let change = |id, launch: Launch| {
-        let launch = with_all(launch, settings).with("CAUSEWAY_MAX_SCRIPT_MS", "60000");
+        let launch = with_all(launch, settings);
         if id == 2 { launch.with(SETTING, "256Mi") } else { launch }
     };
     cluster_with(change).await

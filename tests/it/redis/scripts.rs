@@ -9,8 +9,6 @@ use causeway_testkit::redis::{Client, LAYOUT, RedisNode, assert_error, cluster, 
 use serde_json::{Value, json};
 
 const MIB: usize = 1 << 20;
-/// A busy machine must not end a script that should reach another limit, or none.
-const ENOUGH_TIME: (&str, &str) = ("CAUSEWAY_MAX_SCRIPT_MS", "5000");
 /// Takes longer than a trial, on any machine.
 const SLOW: &str = "for _ = 1, 3e5 do end";
 
@@ -56,7 +54,7 @@ async fn an_error_keeps_earlier_writes_and_a_refusal_keeps_none() {
 
 #[tokio::test]
 async fn slow_scripts_write_once_in_pipelines_and_transactions() {
-    let node = RedisNode::start(&[ENOUGH_TIME]).await;
+    let node = RedisNode::start(&[]).await;
     let mut client = node.client();
     let slow = client.loaded(&format!("local n = redis.call('INCR', 'n') {SLOW} return n"));
     client.expect(&format!("INCR n; {slow}; {slow}; INCR n; {slow}"), json!([1, 2, 3, 4, 5]));

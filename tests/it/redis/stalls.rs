@@ -7,12 +7,10 @@ use causeway_testkit::redis::{
 use causeway_testkit::until;
 use serde_json::json;
 
-const NO_TIME_LIMIT: (&str, &str) = ("CAUSEWAY_MAX_SCRIPT_MS", "60000");
-
 #[tokio::test]
 async fn endless_reads_in_pipelines_with_writes_hold_nobody_up() {
     const READERS: usize = 8;
-    let node = RedisNode::start(&[NO_TIME_LIMIT]).await;
+    let node = RedisNode::start(&[]).await;
     let mut client = node.client();
     fill(&mut client, "SADD s", "#", 10_000);
     let endless = format!("SINTERCARD 50000{}", " s".repeat(50_000));
@@ -97,7 +95,7 @@ async fn transaction_over_its_time_runs_once_at_the_primary() {
 
 #[tokio::test]
 async fn scan_in_a_script_sees_the_keys_that_it_has_changed() {
-    let node = RedisNode::start(&[NO_TIME_LIMIT]).await;
+    let node = RedisNode::start(&[]).await;
     let mut client = node.client();
     fill(&mut client, "MSET", "cache:# v", 3_000);
     let changes =
@@ -108,7 +106,7 @@ async fn scan_in_a_script_sees_the_keys_that_it_has_changed() {
 
 #[tokio::test]
 async fn unread_large_reply_keeps_out_no_smaller_ones() {
-    let node = RedisNode::start(&[NO_TIME_LIMIT]).await;
+    let node = RedisNode::start(&[]).await;
     let [mut client, mut stalled, mut next] = [(); 3].map(|()| node.client());
     client.call(&format!("SET v {}", "v".repeat(1 << 20)));
     let read = |mebibytes| encode(&format!("MGET{}", " v".repeat(mebibytes)));

@@ -14,6 +14,14 @@ use crate::api::Api;
 use crate::command::succeed;
 use crate::{HANG_TIMEOUT, build_directory, free_port, until, usage};
 
+/// What a node of a test gets, unless the test sets something else.
+const TUNING: &[(&str, &str)] = &[
+    // The tests may run in a container with any limit.
+    ("CAUSEWAY_MEMORY_BYTES", "1Gi"),
+    // On a busy machine, a large script or transaction can outlast the default.
+    ("CAUSEWAY_MAX_SCRIPT_MS", "60000"),
+];
+
 /// How to start a node; can be used repeatedly.
 #[derive(Clone, Debug, Default)]
 pub struct Launch {
@@ -93,7 +101,7 @@ impl Launch {
         self
     }
 
-    /// Leaves the memory at its default, so that the node runs as it does for users.
+    /// Leaves all settings at their defaults, so that the node runs as it does for users.
     pub fn untuned(mut self) -> Self {
         self.is_untuned = true;
         self
@@ -132,12 +140,10 @@ impl Launch {
         let log = OpenOptions::new().create(true).append(true).open(&log_path).unwrap();
         let earlier_log_bytes = log.metadata().unwrap().len() as usize;
         let program = self.program.as_ref().map_or_else(under_test, |program| program.into());
-        // Set a fixed memory size, because the tests may run in a container with any limit. Another program does not get the
-        // setting, because earlier releases don't know it.
-        let usual_memory = self.program.is_none().then_some(("CAUSEWAY_MEMORY_BYTES", "1Gi"));
-        let tuning = usual_memory.filter(|_| !self.is_untuned);
+        // Another program does not get these settings, because earlier releases don't know all of them.
+        let tuning = if self.program.is_none() && !self.is_untuned { TUNING } else { &[] };
         let child = command_under(program, &self.wrapper)
-            .envs(tuning)
+            .envs(tuning.iter().copied())
             .args(&self.arguments)
             .envs(self.environment.iter().map(|(name, value)| (name, value)))
             .current_dir(&self.directory)

@@ -3,11 +3,11 @@
 use causeway_testkit::redis::{RedisNode, assert_error};
 use serde_json::json;
 
-use super::{ENOUGH_TIME, MIB};
+use super::MIB;
 
 #[tokio::test]
 async fn forms_that_luau_lacks_run() {
-    let node = RedisNode::start(&[ENOUGH_TIME]).await;
+    let node = RedisNode::start(&[]).await;
     let mut client = node.client();
     assert_eq!(client.script("return {(function(...) return unpack(arg) end)(1, 2)}"), json!([1, 2]));
     assert_eq!(client.script(r"return 'App\user'"), "Appuser");
@@ -17,7 +17,7 @@ async fn forms_that_luau_lacks_run() {
 
 #[tokio::test]
 async fn syntax_of_luau_runs_up_to_64_kib() {
-    let node = RedisNode::start(&[ENOUGH_TIME]).await;
+    let node = RedisNode::start(&[]).await;
     let script = |length| padded("local n = 1 n += 1 return n", length);
     assert_eq!(node.client().script(&script(64 << 10)), 2);
     assert_error(&node.client().script(&script((64 << 10) + 1)), "user_script:1: '=' expected near '+'");
@@ -25,7 +25,7 @@ async fn syntax_of_luau_runs_up_to_64_kib() {
 
 #[tokio::test]
 async fn each_kind_of_line_break_counts_once() {
-    let node = RedisNode::start(&[ENOUGH_TIME]).await;
+    let node = RedisNode::start(&[]).await;
     let lines =
         ["-- a", "local s = [[", "b", "]] ..", "'c\\", "' --[[", "]]", "return {s, pcall(function() error('x') end)}"];
     for line_break in ["\n", "\r", "\r\n", "\n\r"] {
@@ -35,7 +35,7 @@ async fn each_kind_of_line_break_counts_once() {
 
 #[tokio::test]
 async fn chains_have_no_limit_beside_200_locals() {
-    let node = RedisNode::start(&[ENOUGH_TIME]).await;
+    let node = RedisNode::start(&[]).await;
     let mut client = node.client();
     let locals =
         format!("{} local t = {{n = 0}} t.t = t function t:f() t.n = t.n + 1 return t end", "local a = 1 ".repeat(199));
@@ -62,7 +62,7 @@ fn padded(script: &str, length: usize) -> String {
 
 #[tokio::test]
 async fn a_script_may_have_one_mib() {
-    let node = RedisNode::start(&[ENOUGH_TIME]).await;
+    let node = RedisNode::start(&[]).await;
     let mut client = node.client();
     let line = "counts['queue:' .. name] = (counts['queue:' .. name] or 0) + tonumber('1')\n";
     let lines = MIB / line.len() - 1;
@@ -78,7 +78,7 @@ async fn a_script_may_have_one_mib() {
 #[tokio::test]
 #[ignore = "takes long"]
 async fn a_translation_may_have_four_mib() {
-    let node = RedisNode::start(&[ENOUGH_TIME]).await;
+    let node = RedisNode::start(&[]).await;
     let operators = format!("{}__len,", "#".repeat(100));
     let script = |count| format!("return 1 or {{{}}}", operators.repeat(count));
     assert_eq!(node.client().script(&script(3_200)), 1);

@@ -10,7 +10,6 @@ use causeway_testkit::{Random, sized};
 use mlua::VmState;
 use serde_json::json;
 
-use super::ENOUGH_TIME;
 use crate::repo::corpus::libraries::libraries;
 
 #[test]
@@ -81,7 +80,7 @@ async fn endless_library_calls_end_the_script() {
 
 #[tokio::test]
 async fn library_calls_with_huge_results_end_the_script() {
-    let node = RedisNode::start(&[ENOUGH_TIME, ("CAUSEWAY_MAX_SCRIPT_BYTES", "6000000")]).await;
+    let node = RedisNode::start(&[("CAUSEWAY_MAX_SCRIPT_BYTES", "6000000")]).await;
     let setup = "local long, many = ('x'):rep(2^20), {} for i = 1, 7900 do many[i] = long end";
     for call in [
         "string.rep, long, 1000",
@@ -103,7 +102,7 @@ async fn library_calls_with_huge_results_end_the_script() {
 
 #[tokio::test]
 async fn library_calls_with_huge_arguments_return_or_fail_at_once() {
-    let node = RedisNode::start(&[ENOUGH_TIME]).await;
+    let node = RedisNode::start(&[]).await;
     let mut client = node.client();
     for function in ["find", "match", "gmatch", "gsub"] {
         let script = format!("return string.{function}(('a'):rep(2^20), '[' .. ('b'):rep(2^20) .. 'a]*')");
@@ -119,7 +118,7 @@ async fn library_calls_with_huge_arguments_return_or_fail_at_once() {
 
 #[tokio::test]
 async fn deep_data_overflows_no_stack() {
-    let node = RedisNode::start(&[ENOUGH_TIME]).await;
+    let node = RedisNode::start(&[]).await;
     for (call, error) in [
         ("cjson.decode(('['):rep(n) .. (']'):rep(n))", "too many nested"),
         (r#"cjson.decode(('{"a":'):rep(n) .. 1 .. ('}'):rep(n))"#, "too many nested"),
@@ -140,7 +139,7 @@ async fn deep_data_overflows_no_stack() {
 
 #[tokio::test]
 async fn functions_of_luau_that_redis_lacks_are_missing() {
-    let node = RedisNode::start(&[ENOUGH_TIME]).await;
+    let node = RedisNode::start(&[]).await;
     let calls = "vector.create(1,2,3) bit32.band(1) buffer.create(1) utf8.len('') os.clock() debug.traceback() typeof(1) \
         rawlen({}) table.unpack({}) table.move({},1,1,1) table.create(1) table.freeze({}) ('a'):split() math.round(1) \
         math.clamp(1,1,1) math.sign(1) math.lerp(1,1,1) math.isnan(1) getfenv() newproxy() require('a')";
@@ -154,7 +153,7 @@ async fn functions_of_luau_that_redis_lacks_are_missing() {
 
 #[tokio::test]
 async fn seed_and_settings_end_with_their_script() {
-    let node = RedisNode::start(&[ENOUGH_TIME]).await;
+    let node = RedisNode::start(&[]).await;
     let mut client = node.client();
     let results = "return {math.random(1e9) .. ' ' .. math.random(1e9), cjson.encode(1 / 3)}";
     let change = "math.randomseed(1) cjson.encode_number_precision(2)";

@@ -6,7 +6,7 @@ use std::time::Instant;
 use causeway_testkit::redis::{Client, RedisNode, assert_error, cluster, encode, info, is_error};
 use serde_json::{Value, json};
 
-use super::{ENOUGH_TIME, MIB, read_only};
+use super::{MIB, read_only};
 
 const ENDLESS: &str = "while true do end";
 const TIME: &str = "CAUSEWAY_MAX_SCRIPT_MS";
@@ -86,7 +86,7 @@ async fn the_scripts_of_a_transaction_share_the_time_limit() {
 
 #[tokio::test]
 async fn garbage_does_not_count_as_memory() {
-    let node = RedisNode::start(&[ENOUGH_TIME]).await;
+    let node = RedisNode::start(&[]).await;
     assert_eq!(node.client().script("for i = 1, 100 do local s = ('a'):rep(2e6 + i) end return 1"), 1);
 }
 
@@ -103,7 +103,7 @@ async fn a_client_that_asks_for_the_debugger_writes_nothing() {
 
 #[tokio::test]
 async fn no_script_catches_the_memory_limit() {
-    let node = RedisNode::start(&[ENOUGH_TIME, (MEMORY, "1048576")]).await;
+    let node = RedisNode::start(&[(MEMORY, "1048576")]).await;
     let mut client = node.client();
     client.call(&format!("SET large {}", "v".repeat(200_000)));
     for bomb in BOMBS {
@@ -126,7 +126,7 @@ async fn no_script_catches_the_memory_limit() {
 
 #[tokio::test]
 async fn deep_code_and_deep_data_overflow_no_stack() {
-    let node = RedisNode::start(&[ENOUGH_TIME]).await;
+    let node = RedisNode::start(&[]).await;
     let mut client = node.client();
     for script in RECURSIONS {
         let reply = client.script(script);

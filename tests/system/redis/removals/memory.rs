@@ -72,8 +72,7 @@ async fn check_memory_of(
     read: &str,
     expected: usize,
 ) {
-    // On a busy machine, a transaction can take longer than its default limit.
-    let (mut cluster, ports) = cluster(&[SMALL_CACHE, ("CAUSEWAY_MAX_SCRIPT_MS", "60000")]).await;
+    let (mut cluster, ports) = cluster(&[SMALL_CACHE]).await;
     cluster.nodes[2].crash();
     write_large_elements(&mut Client::connect(ports[0]), write, count, (REPLACED_MIB << 20) / count, 1);
     // The peak of a new process does not include the writes.
