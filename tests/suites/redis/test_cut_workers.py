@@ -76,7 +76,9 @@ def bullmq(nodes: list[Node]) -> JobQueue:
 
 
 def rq(nodes: list[Node]) -> JobQueue:
-    return QUEUES["rq"]
+    """An idle worker writes only when its pop times out, which is 15 seconds before the end of its TTL."""
+    queue = QUEUES["rq"]
+    return queue._replace(worker=["env", "WORKER_TTL=16", *queue.worker])
 
 
 @pytest.fixture

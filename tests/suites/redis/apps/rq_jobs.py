@@ -5,6 +5,7 @@ import sys
 
 from redis import Redis
 from rq import Queue, SimpleWorker
+from rq.defaults import DEFAULT_WORKER_TTL
 
 # Results expire, so a producer must not fall far behind.
 BATCH = 100
@@ -29,5 +30,6 @@ if __name__ == "__main__":
     if sys.argv[1:]:
         produce(Queue(connection=connection), sys.argv[1:])
     else:
+        worker_ttl = int(os.environ.get("WORKER_TTL", DEFAULT_WORKER_TTL))
         # The default worker forks for each job, which would take most of the test's time.
-        SimpleWorker(["default"], connection=connection).work()
+        SimpleWorker(["default"], connection=connection, worker_ttl=worker_ttl).work()
