@@ -21,7 +21,7 @@ use super::effect::{MonoMs, Now, View};
 use super::log::LogState;
 use super::members::majority;
 use super::message::Statement;
-use crate::causality::{NodeId, Origin, VersionVector, WallMs};
+use crate::causality::{NodeId, WallMs};
 use crate::types::{Horizon, PeerKnowledge, Removal, StableOps};
 
 /// How long each member leaves a removal to the member whose turn comes before its own.
@@ -40,8 +40,8 @@ pub enum DiskShortage {
 #[derive(Clone, Debug, Default)]
 pub(super) struct PeerHorizon {
     reached: Option<MonoMs>,
-    /// The peer's origin and version vector, from the last answer whose ops have all arrived at this node.
-    received: Option<(Option<Origin>, VersionVector)>,
+    /// The newest statement in an answer whose ops have all arrived at this node.
+    received: Option<Statement>,
     /// A statement with ops that this node lacks, and when it was asked for. Newer statements don't replace it: under
     /// load, the newest is always ahead of this node.
     awaited: Option<(MonoMs, Statement)>,
@@ -56,16 +56,24 @@ impl PeerHorizon {
         self.was_full = statement.is_full.then_some(sent);
         if has_all(statement) {
             (self.reached, self.awaited) = (Some(sent), None);
-            self.received = Some((statement.origin(), statement.vector.clone()));
+            self.receive(statement.clone());
             return;
         }
         if let Some((asked, awaited)) = self.awaited.take_if(|(_, awaited)| has_all(awaited)) {
-            self.received = Some((awaited.origin(), awaited.vector));
+            self.receive(awaited);
             self.reached = self.reached.max(Some(asked));
         }
         // A restarted peer may have lost the awaited ops.
         if self.awaited.as_ref().is_none_or(|(_, awaited)| awaited.boot != statement.boot) {
             self.awaited = Some((sent, statement.clone()));
+        }
+    }
+
+    /// Answers come in the order of their pushes. If a push has overtaken another, the later answer has the older statement.
+    fn receive(&mut self, statement: Statement) {
+        let is_newer = |known: &Statement| known.boot == statement.boot && known.number > statement.number;
+        if !self.received.as_ref().is_some_and(is_newer) {
+            self.received = Some(statement);
         }
     }
 
@@ -86,9 +94,9 @@ impl PeerKnowledge for Replica {
 
     /// Returns `None` until, for each peer, this node has had all ops of one of that peer's answers.
     fn stable_ops(&self) -> Option<StableOps> {
-        let peers = self.links.horizons().map(|peer| Some(peer.received.as_ref()?.1.clone())).collect::<Option<_>>()?;
-        let of_peers = self.links.horizons().filter_map(|peer| peer.received.as_ref()?.0);
-        let writers = of_peers.chain(self.own.origin()).collect();
+        let statements = self.links.horizons().map(|peer| peer.received.as_ref()).collect::<Option<Vec<_>>>()?;
+        let peers = statements.iter().map(|statement| statement.vector.clone()).collect();
+        let writers = statements.iter().filter_map(|statement| statement.origin()).chain(self.own.origin()).collect();
         Some(StableOps { peers, writers, ancestry: self.log.ancestry().clone() })
     }
 }

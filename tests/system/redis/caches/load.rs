@@ -129,7 +129,7 @@ async fn long_stream_of_counters_leaves_disk_and_memory_flat() {
         let [earlier, last] = [&usage[..15], &usage[15..]].map(|part| part.iter().map(|it| it[kind]).max().unwrap());
         assert!(last <= earlier + earlier / 4, "{usage:?}");
     }
-    client.call("FLUSHDB");
+    client.expect("FLUSHDB; DBSIZE", serde_json::json!(["+OK", 0]));
     // The fingerprint covers tombstones, so it changes for as long as the node removes them.
     let fingerprint = async || cluster.api(0).get("/fingerprint").await.json()["fingerprint"].clone();
     until_done(fingerprint, |fingerprint| *fingerprint == empty).await;

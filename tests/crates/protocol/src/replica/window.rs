@@ -224,6 +224,21 @@ fn horizon_is_the_send_time_of_the_answered_push() {
     }
 }
 
+/// The second push has overtaken the first, so its answer has the older statement.
+#[test]
+fn op_stays_stable_until_a_later_process_lacks_it() {
+    let mut link = DelayedLink::new(40);
+    (0..3).for_each(|_| link.commit_later(1));
+    let second = link.single.log[1].dot;
+    let mut is_stable_after = |answer| {
+        link.single.answered(answer);
+        link.single.replica.view().stable_ops.unwrap().has(second)
+    };
+    assert!(is_stable_after(statement(PEER, 7, 3, &[second])));
+    assert!(is_stable_after(statement(PEER, 7, 2, &[])));
+    assert!(!is_stable_after(statement(PEER, 8, 1, &[])));
+}
+
 #[test]
 fn questions_share_a_digest_and_respect_pauses() {
     let mut link = DelayedLink::new(1);
