@@ -57,9 +57,18 @@ fn disk_mib(directory: &Path) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "writes 2.5 GiB to three nodes, and needs valkey-server"]
+#[ignore = "writes 640 MiB to three nodes, and needs valkey-server"]
 async fn long_cache_stays_flat_through_faults_and_hits_like_valkey() {
-    let limit = scaled(256 << 20);
+    check_cache(64 << 20).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "writes 2.5 GiB to three nodes, and needs valkey-server"]
+async fn endurance_cache_stays_flat_through_faults_and_hits_like_valkey() {
+    check_cache(scaled(256 << 20)).await;
+}
+
+async fn check_cache(limit: usize) {
     let (mut cluster, ports) = cluster(&[CACHE, ("CAUSEWAY_REDIS_CACHE_MAX_BYTES", &limit.to_string())]).await;
     let (cached_keys, mut random) = (limit / (VALUE_BYTES + 20), Random::new(64));
     let value = String::from_iter((0..VALUE_BYTES / 16).map(|it| format!("{:016x}", Random::new(it as u64).number())));
