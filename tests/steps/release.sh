@@ -4,11 +4,13 @@
 # A release builds the product five times: for the tests, the static binary, the release before, an image, and an installation.
 #
 # Steps that use the names and ports of docker-compose.yml, or install Debian packages, must run one after another. They wait more than
-# they compute, so the other steps run beside them. The first series locks the directory of the tests' build, so it starts while the
-# static binary is built, when no other step needs that directory.
+# they compute, so the other steps run beside them.
+#
+# `pods` and `redis` come first, while the other series mostly compiles: their programs have timeouts that a crowded machine exceeds,
+# and they don't need the tests' build. `install` has a low priority, so it takes the time that the other steps leave.
 release_steps=(
-  tools build 'docs client planted small_models install&' binary 'benches upgrade cliffs static removals caches moves openapi&'
-  readme compose swarm dockerfile licences kubernetes images artefacts metrics generated console redis pods
+  tools 'build docs client planted small_models benches upgrade openapi moves static cliffs removals caches&'
+  binary 'install&' pods redis licences kubernetes images artefacts metrics generated console readme compose swarm dockerfile
 )
 
 step_binary() {
