@@ -64,6 +64,9 @@ async fn time_limit_of_a_script_holds_inside_a_command() {
     }
 }
 
+/// A node of a test has a minute, which is longer than its client waits.
+const FIVE_SECONDS: (&str, &str) = ("CAUSEWAY_MAX_SCRIPT_MS", "5000");
+
 /// Sends writes, and a transaction that does not end in time, as one pipeline. Each may run only once.
 fn expect_one_overdue_transaction(mut client: Client, mut primary: Client, before: &str) {
     fill(&mut client, "SADD s", "#", 10_000);
@@ -79,7 +82,7 @@ fn expect_one_overdue_transaction(mut client: Client, mut primary: Client, befor
 #[tokio::test]
 #[ignore = "takes long"]
 async fn transaction_over_its_time_runs_once_in_a_pipeline() {
-    let node = RedisNode::start(&[]).await;
+    let node = RedisNode::start(&[FIVE_SECONDS]).await;
     expect_one_overdue_transaction(node.client(), node.client(), "INCR n");
 }
 
@@ -88,7 +91,7 @@ async fn transaction_over_its_time_runs_once_in_a_pipeline() {
 async fn transaction_over_its_time_runs_once_at_the_primary() {
     // A long reply ends the first op, so the transaction follows along in the same entry.
     for before in ["INCR n".to_owned(), format!("INCR n; SET long {} GET; GETEX long", "v".repeat(17_000))] {
-        let nodes = OrderedNodes::start(&[ALL]).await;
+        let nodes = OrderedNodes::start(&[ALL, FIVE_SECONDS]).await;
         expect_one_overdue_transaction(nodes.follower(), Client::connect(nodes.ports[nodes.primary]), &before);
     }
 }
