@@ -64,7 +64,7 @@ async fn time_limit_of_a_script_holds_inside_a_command() {
     }
 }
 
-/// A node of a test has a minute, which is longer than its client waits.
+/// The kit sets this limit to a minute, and the client would give up before the node refuses the transaction.
 const FIVE_SECONDS: (&str, &str) = ("CAUSEWAY_MAX_SCRIPT_MS", "5000");
 
 /// Sends writes, and a transaction that does not end in time, as one pipeline. Each may run only once.
