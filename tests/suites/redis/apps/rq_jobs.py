@@ -12,6 +12,18 @@ BATCH = 100
 RESULT_TIMEOUT_SECONDS = 300
 
 
+class PromptWorker(SimpleWorker):  # type: ignore[misc]  # mypy's environment has no RQ
+    """A worker whose exit does not depend on a race between its two threads.
+
+    RQ sends `UNSUBSCRIBE`, and then stops its subscriber thread. If that thread reads the reply first, it begins
+    another wait of 60 s, and redis-py's `stop` waits for it. That also happens with a real Redis.
+    """
+
+    def unsubscribe(self) -> None:
+        self.pubsub_thread.stop(timeout=0)
+        super().unsubscribe()
+
+
 def record(name: str) -> str:
     with open("runs", "a") as runs:
         runs.write(f"{name}\n")
@@ -32,4 +44,4 @@ if __name__ == "__main__":
     else:
         worker_ttl = int(os.environ.get("WORKER_TTL", DEFAULT_WORKER_TTL))
         # The default worker forks for each job, which would take most of the test's time.
-        SimpleWorker(["default"], connection=connection, worker_ttl=worker_ttl).work()
+        PromptWorker(["default"], connection=connection, worker_ttl=worker_ttl).work()
