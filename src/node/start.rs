@@ -202,7 +202,7 @@ fn components(
         ordering: OrderedWrites::new(views.clone(), health.clone(), roles.clone()),
         transfer_receiver: Arc::new(TransferReceiver::new(transfers.clone())),
         events: Arc::new(KeyspaceEvents::new(storage.clone(), views.clone(), messages.clone())),
-        caches: Arc::new(Caches::new(options.replica.caches, views.clone())),
+        caches: Arc::new(Caches::new(own, peers.len() + 1, options.replica.caches, views.clone())),
         waiters: Arc::default(),
         tombstones: Arc::default(),
         key_counter: KeyCounter { storage: storage.clone(), views: views.clone() },

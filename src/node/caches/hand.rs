@@ -38,7 +38,6 @@ pub(super) struct Victim {
     pub(super) key: Key,
     /// The dots of the siblings that the hand saw. If the key is written afterwards, it is not evicted.
     pub(super) dots: Vec<Dot>,
-    pub(super) bytes: u64,
     pub(super) has_expired: bool,
 }
 
@@ -85,11 +84,10 @@ impl Hand {
                 self.note_spared(last_use);
                 continue;
             }
-            let own_bytes = estimated_bytes(&key, &siblings, keys.snapshot.records())?.cast_unsigned();
-            bytes += own_bytes;
+            bytes += estimated_bytes(&key, &siblings, keys.snapshot.records())?.cast_unsigned();
             records += 1 + siblings.tally.records();
             key_bytes += key.len();
-            victims.push(Victim { dots: siblings.dots().collect(), key, bytes: own_bytes, has_expired });
+            victims.push(Victim { dots: siblings.dots().collect(), key, has_expired });
             self.idle_laps = 0;
         }
         self.next_database(keys.databases);

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | above 1,000 | the node with the lowest id evicts, of those that reach each other |
 //! | above 1,040 | every node evicts, because that one may be slow, drained or read-only |
-//! | above 1,080 | writes that add wait. Each round of evictions lets them add half of what it has freed |
+//! | above 1,080 | writes that add wait, unless evictions have left an [`allowance`] |
 //!
 //! Deleted keys give their disk space back only later, and a compaction takes space first. So caches keep a *headroom* free above the
 //! disk reserve. When the free space nears the headroom, the limit falls. Within the headroom, writes to caches wait, here and at
@@ -18,6 +18,7 @@
 //!
 //! `INFO` and `CONFIG GET` give the eviction policy of the selected database, because Sidekiq and BullMQ expect `noeviction` in theirs.
 
+mod allowance;
 mod clean_up;
 mod endings;
 mod excess;
@@ -30,6 +31,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::report::CacheReport;
 use causeway_protocol::replica::{CacheDatabases, CacheRoom, CacheSettings, Op, Write};
 use causeway_protocol::types::{Change, Key};
@@ -38,6 +40,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
+use self::allowance::Allowance;
 use self::recent_reads::RecentReads;
 use self::size::CacheSize;
 pub use self::upkeep::keep_caches;
@@ -58,6 +61,7 @@ pub enum CacheFull {
 }
 
 pub struct Caches {
+    own: NodeId,
     configured: CacheDatabases,
     views: Arc<Views>,
     size: CacheSize,
@@ -66,8 +70,7 @@ pub struct Caches {
     next_position: AtomicU64,
     /// [`max_bytes`](Self::max_bytes), or less while the disk is nearly full.
     limit: AtomicU64,
-    /// Writes wait while the caches have more bytes.
-    ceiling: AtomicU64,
+    allowance: Allowance,
     is_near_headroom: AtomicBool,
     /// The room for caches on this node's disk.
     room: Mutex<CacheRoom>,
@@ -92,18 +95,19 @@ fn hard_limit(limit: u64) -> u64 {
 }
 
 impl Caches {
-    pub(super) fn new(settings: CacheSettings, views: Arc<Views>) -> Self {
+    pub(super) fn new(own: NodeId, members: usize, settings: CacheSettings, views: Arc<Views>) -> Self {
         let view = views.latest().clone();
         let configured = settings.databases;
         let max_bytes = view.max_cache_bytes;
         Self {
+            own,
             configured,
             next_position: (view.position + 1).into(),
             views,
             size: CacheSize::default(),
             reads: RecentReads::new(if configured.is_empty() { 0 } else { max_bytes }),
             limit: max_bytes.into(),
-            ceiling: hard_limit(max_bytes).into(),
+            allowance: Allowance::new(members),
             is_near_headroom: false.into(),
             room: Mutex::default(),
             has_waited_in_vain: false.into(),
@@ -161,8 +165,14 @@ impl Caches {
 
     pub async fn until_room(&self) -> Result<(), CacheFull> {
         let is_hopeless = || self.least_room() == CacheRoom::Exhausted || self.has_waited_in_vain.load(Relaxed);
-        self.until(WRITE_PATIENCE, || self.check_room().is_ok() || is_hopeless()).await;
-        self.check_room().inspect_err(|_| self.has_waited_in_vain.store(true, Relaxed))
+        // The check that ends the wait decides. At a later one, another write may have taken the room.
+        let mut room = Ok(());
+        let is_decided = || {
+            room = self.check_room();
+            room.is_ok() || is_hopeless()
+        };
+        self.until(WRITE_PATIENCE, is_decided).await;
+        room.inspect_err(|_| self.has_waited_in_vain.store(true, Relaxed))
     }
 
     /// Slows down a peer's writes to caches while this node frees space for them.
@@ -174,7 +184,7 @@ impl Caches {
         }
     }
 
-    async fn until(&self, patience: Duration, condition: impl Fn() -> bool) {
+    async fn until(&self, patience: Duration, mut condition: impl FnMut() -> bool) {
         let waiting = async {
             loop {
                 let changed = self.changed.notified();
@@ -194,10 +204,15 @@ impl Caches {
         view.links.iter().filter(|link| link.away_since.is_none()).map(|link| link.cache_room).fold(own, Ord::max)
     }
 
+    /// Returns the bytes above the hard limit.
+    fn excess(&self) -> u64 {
+        self.size.bytes().saturating_sub(hard_limit(self.max_bytes()))
+    }
+
     fn check_room(&self) -> Result<(), CacheFull> {
         if self.least_room() != CacheRoom::Free {
             Err(CacheFull::NearReserve)
-        } else if self.size.bytes() > self.ceiling.load(Relaxed) {
+        } else if self.excess() > 0 && !self.allowance.is_left() {
             Err(CacheFull::OverLimit)
         } else {
             Ok(())
@@ -224,7 +239,8 @@ impl Caches {
         if self.configured.is_empty() || !updates.any(|update| self.configured.has_key(&update.key)) {
             return commit();
         }
-        self.size.follow_commit(batch.appends(), storage, commit)?;
+        let turnover = self.size.follow_commit(self.own, batch.appends(), storage, commit)?;
+        self.allowance.note(turnover, self.excess());
         for append in batch.appends() {
             // A touch leaves the position of its siblings as it is.
             for entry in append.op.entries.iter().filter(|entry| entry.is_touch()) {

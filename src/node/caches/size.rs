@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, Ordering::Relaxed};
 
-use causeway_protocol::causality::WallMs;
+use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::replica::{Append, CacheDatabases, KeyUpdate};
 use causeway_protocol::types::key_name::{DATABASES, database_of};
 use causeway_protocol::types::{KeyStates, Name, NameRange, Siblings, Unreadable};
@@ -43,6 +43,15 @@ impl SizeChange {
         self.bytes += other.bytes;
         self.endings.add(&other.endings);
     }
+}
+
+/// The bytes by which a commit has changed the keys of the caches.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Turnover {
+    /// Of the keys that have shrunk, through the ops of any node.
+    pub(super) freed: i64,
+    /// Of the keys that have grown, and that this node has written.
+    pub(super) added_here: i64,
 }
 
 impl CacheSize {
@@ -104,53 +113,66 @@ impl CacheSize {
     /// Calls `commit`, which must store these appends, and adds their difference.
     pub(super) fn follow_commit(
         &self,
+        own: NodeId,
         appends: &[Append],
         storage: &dyn Storage,
         commit: impl FnOnce() -> Result<(), StorageError>,
-    ) -> Result<(), StorageError> {
+    ) -> Result<Turnover, StorageError> {
         let mut growth_since_count = self.growth_since_count.lock();
         let before = storage.disk().snapshot()?;
         commit()?;
         let after = storage.disk().snapshot()?;
         // A damaged record leaves the size unchanged. The store reports the damage.
-        let growth = self.growth(appends, before.records(), after.records()).unwrap_or_default();
+        let (growth, turnover) = self.growth(own, appends, before.records(), after.records()).unwrap_or_default();
         if let Some(since_count) = &mut *growth_since_count {
             since_count.add(&growth);
         }
         self.endings.lock().add(&growth.endings);
         self.bytes.fetch_add(growth.bytes, Relaxed);
-        Ok(())
+        Ok(turnover)
     }
 
     fn growth(
         &self,
+        own: NodeId,
         appends: &[Append],
         before: &dyn KeyStates,
         after: &dyn KeyStates,
-    ) -> Result<SizeChange, Unreadable> {
+    ) -> Result<(SizeChange, Turnover), Unreadable> {
         let databases = self.databases();
-        let mut by_key = HashMap::<&str, Vec<&KeyUpdate>>::new();
-        for update in appends.iter().flat_map(|append| &append.states).filter(|it| databases.has_key(&it.key)) {
-            by_key.entry(&update.key).or_default().push(update);
+        let mut by_key = HashMap::<&str, (Vec<&KeyUpdate>, bool)>::new();
+        for append in appends {
+            for update in append.states.iter().filter(|update| databases.has_key(&update.key)) {
+                let (updates, is_written_here) = by_key.entry(&update.key).or_default();
+                updates.push(update);
+                *is_written_here |= append.op.dot.origin.node == own;
+            }
         }
         let mut growth = SizeChange::default();
-        for (key, updates) in by_key {
+        let mut turnover = Turnover::default();
+        for (key, (updates, is_written_here)) in by_key {
             let old = if updates[0].before.values == 0 { Siblings::default() } else { before.siblings_in_line(key)? };
             let new = &updates[updates.len() - 1].siblings;
             let old_bytes = own_bytes(key, &old, before)?;
             let new_bytes = own_bytes(key, new, after)?;
             growth.endings.count(&old, old_bytes, -1);
             growth.endings.count(new, new_bytes, 1);
-            if updates.iter().all(|update| update.removals.is_empty()) {
-                growth.bytes += new_bytes - old_bytes + growth_of_elements(key, &updates, before)?;
+            let bytes = if updates.iter().all(|update| update.removals.is_empty()) {
+                new_bytes - old_bytes + growth_of_elements(key, &updates, before)?
             } else {
-                growth.bytes += estimated_bytes(key, new, after)? - estimated_bytes(key, &old, before)?;
                 if old.tally.records().max(new.tally.records()) > SAMPLED_ELEMENTS as u64 {
                     self.doubt();
                 }
+                estimated_bytes(key, new, after)? - estimated_bytes(key, &old, before)?
+            };
+            growth.bytes += bytes;
+            if bytes < 0 {
+                turnover.freed -= bytes;
+            } else if is_written_here {
+                turnover.added_here += bytes;
             }
         }
-        Ok(growth)
+        Ok((growth, turnover))
     }
 }
 

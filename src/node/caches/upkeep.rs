@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use super::clean_up::keep_cleaning_up;
 use super::excess::ExcessLog;
 use super::hand::{CacheKeys, Hand, Victim};
-use super::{hard_limit, shared_limit};
+use super::shared_limit;
 use crate::{Growth, KeyReader, NodeHandle, SubmitError, TransactionWrite};
 
 /// With the time that a sync takes, a power cut loses less than a second of writes.
@@ -122,7 +122,6 @@ async fn keep_evicting(node: &NodeHandle) {
         let limit = caches.limit.load(Relaxed);
         let own_limit = if evicts_first(node) { limit } else { shared_limit(limit) };
         if caches.size.bytes() <= own_limit {
-            caches.ceiling.store(hard_limit(caches.max_bytes()), Relaxed);
             let _ = timeout(CHECK_INTERVAL, caches.over_limit.notified()).await;
             continue;
         }
@@ -132,17 +131,14 @@ async fn keep_evicting(node: &NodeHandle) {
         let round = move || (find_victims(&searching, &mut hand, own_limit, spares_live_keys), hand);
         let Ok((victims, moved)) = spawn_blocking(round).await else { return };
         hand = moved;
-        let freed = match victims {
+        let has_evicted = match victims {
             Ok(victims) if victims.is_empty() => continue,
-            Ok(victims) => evict(node, victims).await.ok(),
-            Err(_) => None,
+            Ok(victims) => evict(node, victims).await.is_ok(),
+            Err(_) => false,
         };
-        match freed {
-            Some(freed) => {
-                caches.ceiling.store(hard_limit(caches.max_bytes()).max(caches.size.bytes() + freed / 2), Relaxed)
-            }
+        if !has_evicted {
             // The node is drained, read-only or damaged. The others evict meanwhile.
-            None => sleep(CHECK_INTERVAL).await,
+            sleep(CHECK_INTERVAL).await;
         }
         caches.changed.notify_waiters();
     }
@@ -179,28 +175,26 @@ fn find_victims(
     hand.round(&keys, bytes - limit + limit / 128)
 }
 
-/// Deletes the victims that were not written meanwhile. Returns their bytes.
-async fn evict(node: &NodeHandle, mut victims: Vec<Victim>) -> Result<u64, EvictionFailure> {
+/// Deletes the victims that were not written meanwhile.
+async fn evict(node: &NodeHandle, mut victims: Vec<Victim>) -> Result<(), EvictionFailure> {
     // Evictions must come first in an op. The removal of an expired key does not count as an eviction.
     victims.sort_by_key(|victim| victim.has_expired);
     let key_bytes = victims.iter().map(|victim| victim.key.len()).sum();
     let decide = move |reader: &KeyReader<'_>| {
         let mut entries = Vec::with_capacity(victims.len());
-        let mut freed = 0;
-        for Victim { key, dots, bytes, has_expired } in victims {
+        for Victim { key, dots, has_expired } in victims {
             let siblings =
                 reader.with_records(|records| records.siblings_in_line(&key)).map_err(|_| EvictionFailure)?;
             let is_renewed = has_expired && siblings.last_expiry().is_some_and(|expiry| expiry.at > reader.now);
             if siblings.dots().eq(dots) && !is_renewed {
                 let eviction = || Change::Caused(KeyCause::Evict, Change::Delete.into());
                 entries.push((key, if has_expired { Change::Delete } else { eviction() }));
-                freed += bytes;
             }
         }
         let write = Write { may_skip_sync: true, ..Write::new(entries) };
-        Ok((freed, TransactionWrite { write, growth: Growth::None }))
+        Ok(((), TransactionWrite { write, growth: Growth::None }))
     };
-    node.transact(key_bytes, None, decide).await.map(|(freed, _)| freed)
+    node.transact(key_bytes, None, decide).await.map(drop)
 }
 
 /// An eviction has failed. The error has no details, because the node reports the cause elsewhere.

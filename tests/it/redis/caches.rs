@@ -57,6 +57,30 @@ async fn a_full_cache_evicts_the_keys_that_were_not_used_lately() {
     node.client().expect("GET session; SELECT 10; GET k00100", json!(["1", "+OK", "1"]));
 }
 
+/// Each write adds several times the keys that a round of evictions takes.
+#[tokio::test]
+async fn writes_of_many_keys_exceed_the_limit_by_at_most_one_write_of_each_client() {
+    const CLIENTS: usize = 4;
+    const KEYS: usize = 1_000;
+    const VALUE: &str = "vvvvvvvvvvvvvvvvvvvv";
+    let node = RedisNode::start(&SMALL_CACHE).await;
+    let port = node.port;
+    node.process.api.until_status(|status| status["caches"]["databases"] == json!([1])).await;
+    let largest_size = move |client_number| {
+        let mut client = connect(port);
+        let write_and_measure = |first| {
+            let pairs = (first..first + KEYS).map(|number| format!("k{client_number}-{number:05} {VALUE}")).join(" ");
+            assert_eq!(client.call(&format!("MSET {pairs}")), "+OK");
+            size(&mut client)
+        };
+        (0..20 * KEYS).step_by(KEYS).map(write_and_measure).max().unwrap()
+    };
+    let writers = Vec::from_iter((0..CLIENTS).map(|number| std::thread::spawn(move || largest_size(number))));
+    let largest = writers.into_iter().map(|writer| writer.join().unwrap()).max().unwrap();
+    let write_bytes = KEYS * ("db1/k0-00000".len() + VALUE.len());
+    assert!((LIMIT..=LIMIT / 10 * 11 + CLIENTS * write_bytes).contains(&largest), "{largest} bytes");
+}
+
 #[tokio::test]
 async fn a_collection_is_evicted_as_a_whole() {
     let node = RedisNode::start(&SMALL_CACHE).await;

@@ -14,6 +14,7 @@ const KEYS_FACTOR: f64 = 100.0;
 const KEYS_PER_REQUEST: usize = 16;
 /// About what a counter with its key counts in the size of a cache.
 const COUNTER_BYTES: usize = 150;
+const COUNTERS_PER_PIPELINE: usize = 500;
 
 /// Returns a key whose chance is inverse to its rank. Its name says nothing of that rank.
 fn zipf_key(random: &mut Random, cached_keys: usize) -> String {
@@ -126,9 +127,12 @@ async fn long_stream_of_counters_leaves_disk_and_memory_flat() {
     let mut counters = 0..;
     let mut usage = Vec::new();
     for fills in 1..=30 {
-        for _ in 0..limit / COUNTER_BYTES / 500 {
-            client.call(&counters.by_ref().take(500).map(|number| format!("INCR counter{number:09}")).join("; "));
+        for _ in 0..limit / COUNTER_BYTES / COUNTERS_PER_PIPELINE {
+            let numbers = counters.by_ref().take(COUNTERS_PER_PIPELINE);
+            client.call(&numbers.map(|number| format!("INCR counter{number:09}")).join("; "));
         }
+        let bytes = size(&mut client);
+        assert!(bytes <= limit / 10 * 11 + COUNTERS_PER_PIPELINE * COUNTER_BYTES, "the caches have {bytes} bytes");
         let disk = (0..3).map(|id| disk_mib(&cluster.launches[id].data_dir(id as u32))).max().unwrap();
         let resident = cluster.nodes.iter().map(|node| memory(node.id()).unwrap().resident >> 20).max().unwrap();
         println!("{fills} times the limit written: {disk} MiB of disk, {resident} MiB of memory");
