@@ -37,6 +37,8 @@ impl Sentinels {
         // A node that first hears a peer after a client has asked for `primary` closes its connections.
         for node in 0..3 {
             sentinels.until_listed(node, "sentinel").await;
+            // With ordered databases, a node catches up until it has joined their group.
+            sentinels.cluster.api(node).until_status(|status| status["state"] == "serving").await;
         }
         sentinels
     }
