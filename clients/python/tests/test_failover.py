@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from causeway_client import AsyncClient, Client, ContextNotReached, OutcomeUnknown, Unavailable, Unreachable
-from nodes import Cluster, Relay, free_ports, until
+from nodes import WAIT_LIMIT_SECONDS, Cluster, Relay, free_ports, until
 
 
 def test_a_session_goes_on_when_its_node_is_killed(own: Cluster) -> None:
@@ -46,7 +46,7 @@ def test_a_session_goes_on_when_its_node_is_killed(own: Cluster) -> None:
 def test_context_of_a_dead_node_can_be_deferred(own: Cluster) -> None:
     with Client(own.urls, wait=0.1) as client:
         session = client.session()
-        session.set({"k": "old"}, acks="all")
+        assert session.set({"k": "old"}, acks="all", wait=WAIT_LIMIT_SECONDS).enough
         with own.without(0):
             session.set({"k": "new"})
             own.nodes[0].kill()
@@ -133,7 +133,7 @@ def test_an_add_whose_answer_was_lost_counts_once(own: Cluster) -> None:
 def test_silent_node_causes_failover(shared: Cluster, relay: Relay, key: str) -> None:
     with Client([relay.url, shared.urls[1]], attempt_timeout=0.2, wait=0.1) as client:
         session = client.session()
-        session.set({key: "v"}, acks="all")
+        assert session.set({key: "v"}, acks="all", wait=WAIT_LIMIT_SECONDS).enough
         relay.cut()
         assert session.read(key).value == "v"
 
