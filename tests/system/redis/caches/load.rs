@@ -138,8 +138,9 @@ async fn long_stream_of_counters_leaves_disk_and_memory_flat() {
         println!("{fills} times the limit written: {disk} MiB of disk, {resident} MiB of memory");
         usage.push([disk, resident]);
     }
+    // Compactions move so small a disk by a third, so this compares sums, and not peaks.
     for kind in 0..2 {
-        let [earlier, last] = [&usage[..15], &usage[15..]].map(|part| part.iter().map(|it| it[kind]).max().unwrap());
+        let [earlier, last] = [&usage[10..20], &usage[20..]].map(|part| part.iter().map(|it| it[kind]).sum::<u64>());
         assert!(last <= earlier + earlier / 4, "{usage:?}");
     }
     client.expect("FLUSHDB; DBSIZE", serde_json::json!(["+OK", 0]));
