@@ -1,7 +1,8 @@
 //! What this node's clients may add to caches that are above their hard limit.
 //!
 //! Caches can be far above it, as after a partition. Writes don't wait until all of that excess is evicted: the members together may
-//! add half of what is freed. A write that adds more than is allowed leaves a debt, so the size falls however large the writes are.
+//! add half of what is freed. A write that adds more than is allowed leaves a debt, so the excess ends however large the writes are.
+//! The size may rise in between, because a node can spend at once what it has saved while it had no writers.
 
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
@@ -22,12 +23,12 @@ impl Allowance {
         self.bytes.load(Relaxed) > 0
     }
 
-    /// Counts a commit that has left the caches `excess` bytes above their hard limit.
-    pub(super) fn note(&self, turnover: Turnover, excess: u64) {
-        if excess == 0 {
+    /// Counts a commit that has left the caches so many bytes above their hard limit.
+    pub(super) fn note(&self, turnover: Turnover, above_hard_limit: u64) {
+        if above_hard_limit == 0 {
             self.bytes.store(0, Relaxed);
         } else {
-            let spent = turnover.added_here.min(excess.cast_signed());
+            let spent = turnover.added_here.min(above_hard_limit.cast_signed());
             self.bytes.fetch_add(turnover.freed / (2 * self.members) - spent, Relaxed);
         }
     }
@@ -56,6 +57,16 @@ mod tests {
         assert!(allowance.is_left());
         allowance.note(added(1), FAR_ABOVE);
         assert!(!allowance.is_left());
+    }
+
+    #[test]
+    fn a_write_that_crosses_the_hard_limit_owes_only_the_bytes_above_it() {
+        let allowance = Allowance::new(1);
+        allowance.note(added(1_000), 10);
+        allowance.note(freed(20), FAR_ABOVE);
+        assert!(!allowance.is_left());
+        allowance.note(freed(2), FAR_ABOVE);
+        assert!(allowance.is_left());
     }
 
     #[test]

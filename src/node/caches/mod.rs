@@ -204,15 +204,15 @@ impl Caches {
         view.links.iter().filter(|link| link.away_since.is_none()).map(|link| link.cache_room).fold(own, Ord::max)
     }
 
-    /// Returns the bytes above the hard limit.
-    fn excess(&self) -> u64 {
+    /// Returns the bytes by which the caches exceed the size from which writes wait.
+    fn above_hard_limit(&self) -> u64 {
         self.size.bytes().saturating_sub(hard_limit(self.max_bytes()))
     }
 
     fn check_room(&self) -> Result<(), CacheFull> {
         if self.least_room() != CacheRoom::Free {
             Err(CacheFull::NearReserve)
-        } else if self.excess() > 0 && !self.allowance.is_left() {
+        } else if self.above_hard_limit() > 0 && !self.allowance.is_left() {
             Err(CacheFull::OverLimit)
         } else {
             Ok(())
@@ -240,7 +240,7 @@ impl Caches {
             return commit();
         }
         let turnover = self.size.follow_commit(self.own, batch.appends(), storage, commit)?;
-        self.allowance.note(turnover, self.excess());
+        self.allowance.note(turnover, self.above_hard_limit());
         for append in batch.appends() {
             // A touch leaves the position of its siblings as it is.
             for entry in append.op.entries.iter().filter(|entry| entry.is_touch()) {
