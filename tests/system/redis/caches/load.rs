@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use causeway_testkit::redis::caches::{CACHE, connect, size, until_size};
-use causeway_testkit::redis::{Client, RealRedis, SHORT_LOG, cluster, info};
+use causeway_testkit::redis::{Client, RealRedis, SHORT_LOG, SHORT_LOG_BYTES, cluster, info};
 use causeway_testkit::usage::memory;
 use causeway_testkit::{Random, scaled, tree, until_done};
 use itertools::Itertools;
@@ -125,7 +125,8 @@ async fn long_stream_of_counters_leaves_disk_and_memory_flat() {
     let empty = cluster.api(0).get("/fingerprint").await.json()["fingerprint"].clone();
     let mut client = connect(ports[1]);
     let mut counters = 0..;
-    let mut usage = Vec::new();
+    let mut residents = Vec::new();
+    let disk = || (0..3).map(|id| disk_mib(&cluster.launches[id].data_dir(id as u32))).max().unwrap();
     for fills in 1..=30 {
         for _ in 0..limit / COUNTER_BYTES / COUNTERS_PER_PIPELINE {
             let numbers = counters.by_ref().take(COUNTERS_PER_PIPELINE);
@@ -133,16 +134,15 @@ async fn long_stream_of_counters_leaves_disk_and_memory_flat() {
         }
         let bytes = size(&mut client);
         assert!(bytes <= limit / 10 * 11 + COUNTERS_PER_PIPELINE * COUNTER_BYTES, "the caches have {bytes} bytes");
-        let disk = (0..3).map(|id| disk_mib(&cluster.launches[id].data_dir(id as u32))).max().unwrap();
         let resident = cluster.nodes.iter().map(|node| memory(node.id()).unwrap().resident >> 20).max().unwrap();
-        println!("{fills} times the limit written: {disk} MiB of disk, {resident} MiB of memory");
-        usage.push([disk, resident]);
+        println!("{fills} times the limit written: {} MiB of disk, {resident} MiB of memory", disk());
+        residents.push(resident);
     }
-    // Compactions move so small a disk by a third, so this compares sums, and not peaks.
-    for kind in 0..2 {
-        let [earlier, last] = [&usage[10..20], &usage[20..]].map(|part| part.iter().map(|it| it[kind]).sum::<u64>());
-        assert!(last <= earlier + earlier / 4, "{usage:?}");
-    }
+    let [earlier, last] = [&residents[10..20], &residents[20..]].map(|part| part.iter().sum::<u64>());
+    assert!(last <= earlier + earlier / 4, "{residents:?}");
+    // Under load, the disk also has the garbage of the last seconds, which grows with the machine's speed. So this checks the
+    // disk at rest. Resets that stayed would take twenty times the limit.
+    until_done(async || disk(), |mib| *mib <= (2 * (limit as u64 + SHORT_LOG_BYTES)) >> 20).await;
     client.expect("FLUSHDB; DBSIZE", serde_json::json!(["+OK", 0]));
     // The fingerprint covers tombstones, so it changes for as long as the node removes them.
     let fingerprint = async || cluster.api(0).get("/fingerprint").await.json()["fingerprint"].clone();
