@@ -248,7 +248,9 @@ impl Caches {
             }
             self.next_position.store(append.position + 1, Relaxed);
         }
-        let evicted: usize = batch.appends().iter().map(|append| append.op.evicted_keys()).sum();
+        // Several nodes can evict the same key. Only the first eviction finds a value.
+        let evictions = batch.appends().iter().flat_map(|append| append.states.iter().take(append.op.evicted_keys()));
+        let evicted = evictions.filter(|update| update.before.values > 0).count();
         self.evicted_keys.fetch_add(evicted as u64, Relaxed);
         if self.size.bytes() > self.limit.load(Relaxed) {
             self.over_limit.notify_one();

@@ -11,7 +11,7 @@ use causeway_testkit::redis::{
     Client, Generator, RedisNode, assert_error, cluster, cluster_with, info, next_message, start_with_full_disk,
     strings, with_all,
 };
-use causeway_testkit::{Random, send_ok, sized, until};
+use causeway_testkit::{Random, send_ok, sized, until, until_done};
 use itertools::Itertools;
 use reqwest::Method;
 use serde_json::json;
@@ -208,6 +208,27 @@ async fn nodes_evict_while_they_catch_up() {
         assert!(evicted_keys(&mut connect(port)) > 0);
     }
     cluster.until_converged().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_that_two_nodes_evict_counts_once() {
+    let (cluster, ports) = cluster(&SMALL_CACHE).await;
+    write(&mut connect(ports[0]), 0..1_000);
+    cluster.until_converged().await;
+    cluster.cut_off(2);
+    for (port, numbers) in [(ports[0], 1_000..1_300), (ports[2], 1_300..1_600)] {
+        write(&mut connect(port), numbers);
+        until_size(port, |bytes| bytes <= LIMIT).await;
+    }
+    cluster.heal();
+    cluster.until_converged().await;
+    for port in ports {
+        let all_keys = async || {
+            let mut client = connect(port);
+            evicted_keys(&mut client) + client.call("DBSIZE").as_u64().unwrap() as usize
+        };
+        until_done(all_keys, |keys| *keys == 1_600).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
