@@ -303,6 +303,7 @@ fn node_options(config: &Config) -> Result<NodeOptions, StartError> {
             max_waiting_bytes: config.replication.delivery_buffer_bytes,
             dot_cache_bytes: config.cache_bytes / 3,
             forward_after_ms: config.replication.forward_after_ms,
+            removal_waits: config.replication.removal_waits,
             max_message_age_ms: config.replication.max_message_age_ms,
             caches: CacheSettings {
                 databases: config.caches,

@@ -8,9 +8,9 @@ use causeway_protocol::causality::{Dot, VersionVector};
 use causeway_protocol::format::fetched_ops::{EncodedOps, FetchedOps, OpSupply};
 use causeway_protocol::format::op;
 use causeway_protocol::format::undo::{self, UndoRequest};
-use causeway_protocol::replica::{LinkView, OpRange, View, Write};
+use causeway_protocol::replica::{Horizon, LinkView, OpRange, View, Write};
 use causeway_protocol::types::key_name::DATABASES;
-use causeway_protocol::types::{Horizon, Key, Keyspace, KeyspaceError, KeyspaceLimits, SavedKey};
+use causeway_protocol::types::{Key, Keyspace, KeyspaceError, KeyspaceLimits, SavedKey};
 use causeway_storage::{BatchLimit, DiskStorage, StorageError, StoredOp};
 use tokio::task::spawn_blocking;
 

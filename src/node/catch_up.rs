@@ -1,10 +1,11 @@
 //! Whether a node has caught up, since its start, with the peers that it reaches.
 //!
-//! The node has caught up with a peer when it has all ops that the peer's *first* answer named. Later answers don't
-//! move that target: under steady writes, the newest is always ahead. The node does not wait for a peer that is away
-//! before its first answer, or that stops pushing.
+//! The node has caught up with a peer when it has its first [horizon](PeerContact) for it: it has all ops that the peer's *first*
+//! answer named. The node does not wait for a peer that is away, or that stops pushing. But if that answer comes late, the node
+//! catches up again.
 //!
-//! [`CatchUp::Done`] is final. Otherwise a partition that heals would take the nodes of both sides out of service.
+//! Once the node has caught up with a peer, that is final. Otherwise a partition that heals would take the nodes of both sides out
+//! of service.
 //!
 //! A node is *new* until it has caught up once, in any start on its data directory. It may lack all data, so two rules are
 //! stricter. It does not serve while it is [stalled](CatchUp::Stalled). And empty peers, which may be new themselves, prove
@@ -14,12 +15,13 @@
 #[cfg(test)]
 mod tests;
 
-use causeway_protocol::causality::NodeId;
-use causeway_protocol::replica::{Input, LinkView, MonoMs, Statement, View};
+use causeway_protocol::causality::{NodeId, VersionVector};
+use causeway_protocol::replica::{LinkView, MonoMs, PeerContact, PeerFlow, SILENCE_MS};
 use tokio::sync::watch;
 
-/// A peer that pushes nothing for this long can't reach this node. A peer aborts a stalled push after 2 s.
-const SILENCE_MS: u64 = 5_000;
+/// In a busy cluster, each answer names a few ops that are just on their way. If a late first answer names no others, a node
+/// that serves must not send its clients away.
+const IN_FLIGHT_MS: u64 = 500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CatchUp {
@@ -54,32 +56,23 @@ pub struct StalledJoin {
 #[derive(Clone, Copy)]
 pub(super) struct CatchUpStatus {
     pub(super) state: CatchUp,
-    /// Whether the node had never caught up before this start.
+    /// Whether the node has never caught up.
     pub(super) is_new: bool,
 }
 
-/// What is known of one peer since the start.
-#[derive(Clone)]
-enum PeerTarget {
-    Unanswered,
-    Awaited { statement: Statement, last_push: MonoMs, last_answer: MonoMs },
-    Reached { was_empty: bool },
-}
-
-/// Follows the owner's inputs and views, and publishes the node's [`CatchUp`].
+/// Follows the owner's views, and publishes the node's [`CatchUp`].
 pub(super) struct CatchUpTracker {
-    own: NodeId,
     has_joined: bool,
-    /// One for each link; empty once the node has caught up.
-    targets: Vec<PeerTarget>,
+    /// For each link with whose peer the node has caught up, whether the peer was empty then.
+    was_empty: Vec<Option<bool>>,
     status: watch::Sender<CatchUpStatus>,
 }
 
 impl CatchUpTracker {
-    pub(super) fn new(own: NodeId, peers: usize, is_new: bool) -> Self {
+    pub(super) fn new(peers: usize, is_new: bool) -> Self {
         let state = if peers == 0 { CatchUp::Done } else { CatchUp::UnderWay };
         let status = watch::Sender::new(CatchUpStatus { state, is_new });
-        Self { own, has_joined: false, targets: vec![PeerTarget::Unanswered; peers], status }
+        Self { has_joined: false, was_empty: vec![None; peers], status }
     }
 
     pub(super) fn subscribe(&self) -> watch::Receiver<CatchUpStatus> {
@@ -91,93 +84,59 @@ impl CatchUpTracker {
         std::mem::take(&mut self.has_joined)
     }
 
-    pub(super) fn note_input(&mut self, now: MonoMs, input: &Input) {
-        match input {
-            Input::Answered { link, answer, .. } | Input::ChunkAnswered { link, answer, .. } => {
-                self.answered(now, link.0, &answer.receiver);
-            }
-            Input::Push { push, .. } => self.pushed(now, push.sender.node),
-            _ => {}
-        }
-    }
-
-    fn answered(&mut self, now: MonoMs, link: usize, answer: &Statement) {
-        let Some(target) = self.targets.get_mut(link).filter(|_| answer.node != self.own) else { return };
-        match target {
-            PeerTarget::Awaited { statement, last_answer, .. } if statement.boot == answer.boot => *last_answer = now,
-            // The first answer sets the target. A restarted peer may have lost the awaited ops, so its answer sets a new target.
-            PeerTarget::Unanswered | PeerTarget::Awaited { .. } => {
-                *target = PeerTarget::Awaited { statement: answer.clone(), last_push: now, last_answer: now };
-            }
-            PeerTarget::Reached { .. } => {}
-        }
-    }
-
-    /// Notes that `sender` is still sending. The owner also calls this while it installs the state of that peer, because the peer
-    /// sends nothing until it gets the answer.
-    pub(super) fn pushed(&mut self, now: MonoMs, sender: NodeId) {
-        for target in &mut self.targets {
-            if let PeerTarget::Awaited { statement, last_push, .. } = target
-                && statement.node == sender
-            {
-                *last_push = now;
-            }
-        }
-    }
-
-    /// Updates the status from a view. The view must be published already, so that a node never reports that it has caught up
-    /// before readers can see the ops.
-    pub(super) fn note_view(&mut self, now: MonoMs, view: &View) {
-        if self.targets.is_empty() {
+    /// Updates the status from the links of a view. The view must be published already, so that a node never reports that it has
+    /// caught up before readers can see the ops.
+    pub(super) fn note_links(&mut self, now: MonoMs, links: &[LinkView]) {
+        if self.has_reached_all() {
             return;
         }
-        for target in &mut self.targets {
-            if let PeerTarget::Awaited { statement, .. } = target
-                && view.ancestry.includes(&view.vector, &statement.vector)
-            {
-                *target = PeerTarget::Reached { was_empty: statement.vector.is_empty() };
-            }
+        for (was_empty, link) in self.was_empty.iter_mut().zip(links).filter(|(_, link)| link.contact.has_caught_up) {
+            was_empty.get_or_insert_with(|| link.vector.as_ref().is_some_and(VersionVector::is_empty));
         }
-        let is_new = self.status.borrow().is_new;
-        let state = self.state_at(now, &view.links, is_new);
-        if state == CatchUp::Done {
-            self.targets.clear();
-            self.has_joined = is_new;
+        let before = *self.status.borrow();
+        let state = self.state_at(now, links, before);
+        if state == before.state {
+            return;
         }
-        if self.status.send_if_modified(|before| std::mem::replace(&mut before.state, state) != state) {
-            match state {
-                CatchUp::UnderWay => tracing::info!("this node is catching up with its peers"),
-                CatchUp::Stalled(peer) if is_new => tracing::warn!("{}", StalledJoin { peer }),
-                CatchUp::Stalled(peer) => {
-                    tracing::warn!("this node can't catch up: node {peer} answers, but sends nothing");
-                }
-                CatchUp::CutOff => tracing::info!("this node waits for its peers, and serves clients meanwhile"),
-                CatchUp::Done => tracing::info!(after_ms = now.0, "this node has caught up with its peers"),
+        let is_done = state == CatchUp::Done;
+        self.has_joined |= is_done && before.is_new;
+        self.status.send_replace(CatchUpStatus { state, is_new: before.is_new && !is_done });
+        match state {
+            CatchUp::UnderWay => tracing::info!("this node is catching up with its peers"),
+            CatchUp::Stalled(peer) if before.is_new => tracing::warn!("{}", StalledJoin { peer }),
+            CatchUp::Stalled(peer) => {
+                tracing::warn!("this node can't catch up: node {peer} answers, but sends nothing")
             }
+            CatchUp::CutOff => tracing::info!("this node waits for its peers, and serves clients meanwhile"),
+            CatchUp::Done => tracing::info!(after_ms = now.0, "this node has caught up with its peers"),
         }
     }
 
-    fn state_at(&self, now: MonoMs, links: &[LinkView], is_new: bool) -> CatchUp {
+    fn has_reached_all(&self) -> bool {
+        self.was_empty.iter().all(Option::is_some)
+    }
+
+    fn state_at(&self, now: MonoMs, links: &[LinkView], before: CatchUpStatus) -> CatchUp {
+        let is_new = before.is_new;
         let mut stalling_peer = None;
-        let mut has_reached_one = false;
-        let has_reached_all = self.targets.iter().all(|target| matches!(target, PeerTarget::Reached { .. }));
-        for (target, link) in self.targets.iter().zip(links) {
-            let is_away = link.away_since.is_some();
-            match target {
-                PeerTarget::Unanswered if is_away => {}
-                PeerTarget::Awaited { statement, last_push, last_answer } if now.since(*last_push) >= SILENCE_MS => {
-                    // A new node stays stalled for a while after the peer's last answer, because the peer may be restarting with
-                    // this node in its list of peers.
-                    let may_return = is_new && now.since(*last_answer) < SILENCE_MS;
-                    if !is_away || may_return {
-                        stalling_peer = stalling_peer.or(Some(statement.node));
-                    }
-                }
-                PeerTarget::Unanswered | PeerTarget::Awaited { .. } => return CatchUp::UnderWay,
-                PeerTarget::Reached { was_empty: true } if is_new && !has_reached_all => {}
-                PeerTarget::Reached { .. } => has_reached_one = true,
+        for link in links.iter().filter(|link| !link.contact.has_caught_up) {
+            let PeerContact { awaits_since, answered, .. } = link.contact;
+            if before.state == CatchUp::Done && awaits_since.is_none_or(|since| now.since(since) < IN_FLIGHT_MS) {
+                continue;
+            }
+            // A new node stays stalled for a while after the peer's last answer, because the peer may be restarting with this
+            // node in its list of peers.
+            let may_return = is_new && answered.is_some_and(|answered| now.since(answered) < SILENCE_MS);
+            match link.contact.flow(now) {
+                PeerFlow::Sending => return CatchUp::UnderWay,
+                PeerFlow::Unknown if link.away_since.is_none() => return CatchUp::UnderWay,
+                PeerFlow::Stalled => stalling_peer = stalling_peer.or(link.node),
+                PeerFlow::Away if may_return => stalling_peer = stalling_peer.or(link.node),
+                PeerFlow::Current | PeerFlow::Away | PeerFlow::Unknown => {}
             }
         }
+        let needs_data = is_new && !self.has_reached_all();
+        let has_reached_one = self.was_empty.iter().flatten().any(|was_empty| !(needs_data && *was_empty));
         match stalling_peer {
             Some(peer) => CatchUp::Stalled(peer),
             None if has_reached_one => CatchUp::Done,

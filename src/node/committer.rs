@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Instant;
 
-use causeway_protocol::format::identity::StoredRemovals;
+use causeway_protocol::format::identity::{StoredRemovals, StoredWait};
 use causeway_protocol::replica::{CacheSettings, Checkpoint};
 use causeway_storage::{CommitBatch, StateBuilder, Storage, StorageError};
 use parking_lot::Mutex;
@@ -42,6 +42,7 @@ pub(super) enum IdentityChange {
     /// What the peers last reported of their caches.
     PeerCaches(BTreeMap<String, CacheSettings>),
     AgreedRemovals(StoredRemovals),
+    RemovalWait(StoredWait),
     /// The node has caught up for the first time.
     Joined,
 }
@@ -103,6 +104,7 @@ impl Committer {
             IdentityChange::PeerVersions(peers) => disk.store_peer_versions(peers),
             IdentityChange::PeerCaches(peers) => disk.store_peer_caches(peers),
             IdentityChange::AgreedRemovals(removals) => disk.store_agreed_removals(removals),
+            IdentityChange::RemovalWait(wait) => disk.store_removal_wait(wait),
             IdentityChange::Joined => disk.note_joined(),
         })
     }

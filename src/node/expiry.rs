@@ -8,7 +8,7 @@ use std::time::Duration;
 use causeway_consensus::{ConsensusGroup, Proposal};
 use causeway_protocol::replica::{Write, WriteError};
 use causeway_protocol::types::key_name::database_of;
-use causeway_protocol::types::{Change, DueGarbage, Horizon, Key, KeyStates, Name, NameRange, Unreadable};
+use causeway_protocol::types::{Change, DueGarbage, Key, KeyStates, Name, NameRange, RemovalHorizon, Unreadable};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
@@ -29,7 +29,7 @@ const MAX_READ_BYTES: usize = 16 << 20;
 /// meanwhile, and writes would wait while the store deletes them all at the end.
 struct GarbageSearch {
     node: NodeHandle,
-    horizon: Horizon,
+    horizon: RemovalHorizon,
     keys: VecDeque<Key>,
     /// Whether more keys may be due.
     is_full: bool,
@@ -125,7 +125,7 @@ async fn remove(node: &NodeHandle, proposal: Option<&Proposal>, write: Write) ->
 
 fn begin_search(node: &NodeHandle, is_ordered: bool) -> Result<Option<GarbageSearch>, Unreadable> {
     let view = node.view();
-    let Some(horizon) = view.horizon.filter(|_| node.versions().may_hold_expiries()) else {
+    let Some(horizon) = view.removal_horizon.filter(|_| node.versions().may_hold_expiries()) else {
         return Ok(None);
     };
     let ordered = node.ordering().removed_by_primary();

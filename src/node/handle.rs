@@ -261,6 +261,11 @@ impl NodeHandle {
         self.shared.inbox.feed(Input::SendFailed { link, rejection });
     }
 
+    /// Reports that a push or a chunk has been under way for a while, so that its sender does not count as stalled.
+    pub fn note_slow_push(&self) {
+        self.shared.inbox.feed(Input::SlowPush);
+    }
+
     /// Begins or ends the draining of this node. If a drain begins again, the peers must also get the ops that arrived meanwhile.
     pub fn set_draining(&self, draining: bool) {
         self.shared.gate.set_closed(draining);

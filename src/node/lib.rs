@@ -39,6 +39,7 @@ mod observer;
 mod ordering;
 mod owner;
 mod peer_reports;
+mod removal_wait;
 mod removed_nodes;
 mod replies;
 mod roles;

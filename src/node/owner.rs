@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use causeway_protocol::causality::{Dot, NodeId};
+use causeway_protocol::format::identity::StoredWait;
 use causeway_protocol::replica::{
     Effect, Input, InstalledState, MonoMs, Now, OpRange, PushAnswer, Rejection, Replica, SendOrder, View, Visible,
     Write,
@@ -27,6 +28,7 @@ use super::key_warnings::{KeyWarnings, warn_of_resets};
 use super::keyspace_events::KeyspaceEvents;
 use super::messages::MessageOutlet;
 use super::observer::Observer;
+use super::removal_wait::WaitRecorder;
 use super::removed_nodes::RemovedNodes;
 use super::replies::ReplyBatches;
 use super::state_transfer::{TransferProgress, TransferReceiver};
@@ -52,6 +54,7 @@ pub(super) struct Owner {
     pub(super) peer_versions: PeerVersions,
     pub(super) catch_up: CatchUpTracker,
     pub(super) removed_nodes: RemovedNodes,
+    pub(super) waits: WaitRecorder,
     pub(super) orders: Vec<mpsc::Sender<SendOrder>>,
     pub(super) messages: Arc<MessageOutlet>,
     pub(super) events: Arc<KeyspaceEvents>,
@@ -77,6 +80,7 @@ pub(super) struct OwnerState {
     /// The known damage of the store at the last check.
     damage: Damage,
     is_directory_check_due: bool,
+    unstored_wait: Option<StoredWait>,
     writes: OpenRequests<WriteReply>,
     pushes: OpenRequests<Result<PushAnswer, Rejection>>,
     batches: ReplyBatches,
@@ -325,7 +329,6 @@ impl Owner {
                 | Input::CacheRoom(_)
                 | Input::RoundTrip { .. }
         );
-        self.catch_up.note_input(now.mono, &input);
         let effects = self.replica.handle(now, input, &*self.storage);
         let publish = publish || effects.iter().any(|effect| matches!(effect, Effect::DuplicateId { .. }));
         if publish {
@@ -345,11 +348,7 @@ impl Owner {
         let before = self.view.send_replace(view.clone());
         debug_assert!(before.position <= view.position, "a view never goes back");
         self.peer_versions.note(&before, &view);
-        let now = self.now().mono;
-        if let Some(installation) = &self.state.installation {
-            self.catch_up.pushed(now, installation.progress.peer);
-        }
-        self.catch_up.note_view(now, &view);
+        self.catch_up.note_links(self.now().mono, &view.links);
         self.storage
             .disk()
             .set_cut_off(!view.links.is_empty() && view.links.iter().all(|link| link.away_since.is_some()));

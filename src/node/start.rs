@@ -27,6 +27,7 @@ use super::key_warnings::KeyWarnings;
 use super::observer::Observer;
 use super::owner::{Owner, OwnerState};
 use super::peer_reports::{MAX_REPORT_REQUESTS, PeerReports, PendingReport};
+use super::removal_wait::WaitRecorder;
 use super::removed_nodes::RemovedNodes;
 use super::state_transfer::{TransferReceiver, Transfers};
 use super::trimming::TrimPolicy;
@@ -108,17 +109,20 @@ pub fn start(
     let own = options.replica.node;
     let (request_senders, report_requests) = channel_per_peer(&options.replica, MAX_REPORT_REQUESTS);
     let (order_senders, orders) = channel_per_peer(&options.replica, options.replica.max_in_flight);
+    let addresses: Arc<[String]> = options.addresses.clone().into();
     let stored = storage.disk().peer_caches();
-    let caches_of_peers = options.addresses.iter().map(|address| stored.get(address).copied());
-    let removed_nodes = RemovedNodes::at_start(options.addresses.clone().into(), storage.disk().agreed_removals());
+    let caches_of_peers = addresses.iter().map(|address| stored.get(address).copied());
+    let removed_nodes = RemovedNodes::at_start(addresses.clone(), storage.disk().agreed_removals());
+    let waits = WaitRecorder::at_start(addresses.clone(), options.replica.removal_waits, storage.disk().removal_wait());
     let replica_options = ReplicaOptions {
         caches_of_peers: caches_of_peers.collect(),
         agreed_removals: removed_nodes.stored.clone(),
+        wait_progress: waits.stored.clone(),
         ..options.replica.clone()
     };
     let (replica, epoch) = start_replica(replica_options, options.seed, recovered);
     let (view, published) = watch::channel(Arc::new(replica.view()));
-    let catch_up = CatchUpTracker::new(own, orders.len(), storage.disk().is_new());
+    let catch_up = CatchUpTracker::new(orders.len(), storage.disk().is_new());
     let components = components(&options, storage.clone(), published, epoch, &catch_up, request_senders);
     let committer = Committer {
         storage: storage.clone(),
@@ -130,7 +134,7 @@ pub fn start(
     let owner = Owner {
         own,
         replica,
-        peer_versions: PeerVersions::new(components.members.addresses.clone(), storage.disk().versions()),
+        peer_versions: PeerVersions::new(addresses, storage.disk().versions()),
         storage,
         observer,
         started: epoch,
@@ -142,6 +146,7 @@ pub fn start(
         sync_requests: components.views.sync_requests.clone(),
         catch_up,
         removed_nodes,
+        waits,
         orders: order_senders,
         messages: components.messages.clone(),
         events: components.events.clone(),
@@ -208,7 +213,7 @@ fn components(
         key_counter: KeyCounter { storage: storage.clone(), views: views.clone() },
         contacts: Contacts::new(options.seed.boot, peers.len()),
         reports: PeerReports::new(report_requests),
-        findings: FindingSources::new(options.shared_settings.clone()),
+        findings: FindingSources::new(options.shared_settings.clone(), options.replica.removal_waits),
         incidents: Arc::new(Incidents::new(own, options.incident_lifetime)),
         usage: OnceLock::new(),
         inbox,

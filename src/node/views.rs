@@ -85,6 +85,15 @@ impl Views {
         self.latest().time.at(self.mono_time())
     }
 
+    /// Returns cluster time, or an earlier time while this node [may be behind](View::present).
+    pub(super) fn present(&self) -> WallMs {
+        self.latest().present(self.mono_time())
+    }
+
+    pub(super) fn may_be_behind(&self) -> bool {
+        self.latest().may_be_behind(self.mono_time())
+    }
+
     /// Returns how much longer requests may wait for the peers.
     pub(super) fn start_wait_left(&self) -> Option<Duration> {
         START_WAIT.checked_sub(self.epoch.elapsed())

@@ -1,6 +1,7 @@
 //! The replication endpoint: takes pushes, chunks of state transfers, and calls of the group.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,7 +10,7 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER};
 use axum::http::{HeaderMap, StatusCode};
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use causeway_net::security::guard::{self, PeerGuard};
@@ -44,6 +45,9 @@ const COPIES: usize = 4;
 /// so that the sender gives up first and reports it.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// How often the node hears of a push that is still under way.
+const SLOW_PUSH_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The size limit of a short body. A longer body is decoded on a blocking thread. A short body needs no room in the budget, so
 /// digests, heartbeats and votes never wait behind large ops. The limit of connections bounds the memory of short bodies.
 const SHORT_BYTES: usize = 32 << 10;
@@ -71,6 +75,7 @@ pub fn router(node: NodeHandle, guard: PeerGuard, max_op_bytes: usize) -> Router
     let report = Router::new().route(REPORT_CALL, post(reports::answer)).with_state(ReportEndpoint::new(node.clone()));
     let role = Router::new().route(ROLE_CALL, post(roles::answer)).with_state(node.clone());
     let calls = Router::new().route(CALL, post(push)).route(TRANSFER_CALL, post(chunk));
+    let calls = calls.route_layer(from_fn_with_state(node.clone(), report_if_slow));
     let counting = from_fn_with_state(node.clone(), traffic::count_call);
     let endpoint = Endpoint { node, max_push_bytes, max_body_bytes, room, logged: Arc::default() };
     let group_endpoint = Endpoint { room: room_of_group, ..endpoint.clone() };
@@ -81,6 +86,17 @@ pub fn router(node: NodeHandle, guard: PeerGuard, max_op_bytes: usize) -> Router
         .route(HELLO_CALL, post(guard::hello))
         .route_layer(from_fn_with_state(guard, guard::guard))
         .route_layer(counting)
+}
+
+/// On a narrow link, or while a state is installed, one call can take minutes. Its sender sends nothing else meanwhile.
+async fn report_if_slow(State(node): State<NodeHandle>, request: Request, next: Next) -> Response {
+    let mut call = pin!(next.run(request));
+    loop {
+        match timeout(SLOW_PUSH_INTERVAL, &mut call).await {
+            Ok(response) => return response,
+            Err(_) => node.note_slow_push(),
+        }
+    }
 }
 
 async fn push(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {

@@ -40,7 +40,7 @@ step_test() {
   timeout --verbose 1200 cargo test --locked
 }
 
-# The ignored tests that kill nodes and fill disks, as far as two minutes allow. The step `processes` has the others, too.
+# The ignored tests that kill nodes, fill disks and bring old states back, as far as two minutes allow. The step `processes` has the others, too.
 step_faults() {
   local filter='none()' name names=(
     kills_lose_no_large_value kill_during_state_transfer_loses_nothing large_delete_is_exact_after_a_kill
@@ -48,6 +48,8 @@ step_faults() {
     node_recovers_from_full_disk_at_commit node_recovers_from_full_disk_at_flush full_disk_refuses_writes_and_recovers_without_restart
     node_survives_a_disk_that_another_program_fills_completely full_nodes_do_not_block_each_other
     flush_goes_on_after_a_full_disk_or_quota hung_sync_of_a_commit_is_a_stall
+    renewals_behind_a_backlog_survive_the_return_of_a_majority returning_node_evicts_no_hot_keys_by_its_old_state
+    restarted_node_announces_no_expiry_that_its_backlog_renews removal_and_eviction_go_on_beside_a_dead_member
   )
   unset CAUSEWAY_TEST_FULL_SIZE
   for name in "${names[@]}"; do

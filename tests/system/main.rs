@@ -17,6 +17,7 @@ mod cluster {
         mod change;
         mod traffic;
     }
+    mod outages;
     mod replication {
         mod jaeger;
     }

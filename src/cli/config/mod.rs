@@ -29,7 +29,7 @@ use causeway_net::security::tls::TlsMaterial;
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::op::MAX_KEY_BYTES;
 use causeway_protocol::format::role::OrderedSettings;
-use causeway_protocol::replica::CacheDatabases;
+use causeway_protocol::replica::{CacheDatabases, RemovalWaits};
 use causeway_protocol::types::EventFlags;
 pub use changes::ConfigWatch;
 use ipnet::IpNet;
@@ -133,6 +133,8 @@ impl Config {
             ("max_result_bytes", self.max_result_bytes),
             ("max_entries", self.limits.entries),
             ("max_siblings", self.limits.siblings),
+            ("expiry_wait_ms", self.replication.removal_waits.silent_ms as usize),
+            ("expiry_max_wait_ms", self.replication.removal_waits.stalled_ms as usize),
         ];
         if !self.caches.is_empty() {
             limits.push(("redis_cache_max_bytes", self.redis_cache_max_bytes as usize));
@@ -221,6 +223,7 @@ pub struct AdmissionBounds {
 pub struct Replication {
     /// If a peer receives no ops of a third node for this long, this node forwards them.
     pub forward_after_ms: u64,
+    pub removal_waits: RemovalWaits,
     /// How often this node asks an idle peer which ops it has.
     pub digest_interval_ms: u64,
     /// How many ops may wait in the delivery buffer.
@@ -416,6 +419,10 @@ fn take_waiting(values: &mut MergedValues, memory: Memory) -> AdmissionBounds {
 fn take_replication(values: &mut MergedValues, memory: Memory) -> Replication {
     Replication {
         forward_after_ms: values.limit("forward_after_ms", 1..=600_000),
+        removal_waits: RemovalWaits {
+            silent_ms: values.limit("expiry_wait_ms", 1_000..=2_592_000_000),
+            stalled_ms: values.limit("expiry_max_wait_ms", 1_000..=2_592_000_000),
+        },
         digest_interval_ms: values.limit("digest_interval_ms", 10..=600_000),
         max_message_age_ms: values.limit("max_message_age_ms", 1..=86_400_000),
         delivery_buffer_ops: values.limit("max_delivery_buffer_ops", 1..=100_000_000) as usize,

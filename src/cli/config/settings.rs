@@ -163,6 +163,16 @@ pub(crate) const SETTINGS: &[Setting] = &[
     setting("state_max_bytes_per_second", Some("67108864"), "Speed limit of each state transfer; 0: none"),
     setting("peer_compression", Some("1"), "0: this node never compresses what it sends to its peers"),
     setting("max_message_age_ms", Some("60000"), "A message of another node is dropped if it arrives later than this"),
+    setting(
+        "expiry_wait_ms",
+        Some("600000"),
+        "How long the removal of expired values waits for a member that is silent",
+    ),
+    setting(
+        "expiry_max_wait_ms",
+        Some("86400000"),
+        "How long that removal waits for a member that runs, but whose writes don't arrive",
+    ),
     setting("forward_after_ms", Some("500"), "Delay before forwarding a third node's writes that a peer lacks"),
     setting(
         "digest_interval_ms",

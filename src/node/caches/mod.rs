@@ -15,6 +15,8 @@
 //! the peers. The 4.5 GiB that the manual adds to a cache's disk are for the log, compactions, the disk reserve and the headroom.
 //!
 //! An eviction is an ordinary delete, so a concurrent write survives it. During a partition, each side evicts for itself.
+//! A node that [may be behind](causeway_protocol::replica::View::may_be_behind) would take hot keys for old ones. It leaves eviction to
+//! its peers, unless its own clients wait for room or its own disk is nearly full.
 //!
 //! `INFO` and `CONFIG GET` give the eviction policy of the selected database, because Sidekiq and BullMQ expect `noeviction` in theirs.
 
@@ -76,6 +78,8 @@ pub struct Caches {
     room: Mutex<CacheRoom>,
     /// Whether a write has waited in vain, and there was no room since. Further writes then fail at once.
     has_waited_in_vain: AtomicBool,
+    /// Whether a write has waited for room, and there was none since.
+    has_waiting_write: AtomicBool,
     over_limit: Notify,
     /// Is notified whenever there may be room again.
     changed: Notify,
@@ -111,6 +115,7 @@ impl Caches {
             is_near_headroom: false.into(),
             room: Mutex::default(),
             has_waited_in_vain: false.into(),
+            has_waiting_write: false.into(),
             over_limit: Notify::new(),
             changed: Notify::new(),
             hits: 0.into(),
@@ -169,6 +174,7 @@ impl Caches {
         let mut room = Ok(());
         let is_decided = || {
             room = self.check_room();
+            self.has_waiting_write.fetch_or(room.is_err(), Relaxed);
             room.is_ok() || is_hopeless()
         };
         self.until(WRITE_PATIENCE, is_decided).await;

@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use super::clean_up::keep_cleaning_up;
 use super::excess::ExcessLog;
 use super::hand::{CacheKeys, Hand, Victim};
-use super::shared_limit;
+use super::{hard_limit, shared_limit};
 use crate::{Growth, KeyReader, NodeHandle, SubmitError, TransactionWrite};
 
 /// With the time that a sync takes, a power cut loses less than a second of writes.
@@ -87,6 +87,7 @@ async fn keep_checking_disk(node: &NodeHandle) {
         }
         if caches.check_room().is_ok() {
             caches.has_waited_in_vain.store(false, Relaxed);
+            caches.has_waiting_write.store(false, Relaxed);
         }
         // A peer's disk may have room again, too.
         caches.changed.notify_waiters();
@@ -118,9 +119,9 @@ async fn keep_evicting(node: &NodeHandle) {
     let mut excess_log = ExcessLog::default();
     loop {
         excess_log.note(node);
-        let expired_bytes = caches.size.expired_bytes(node.cluster_time());
+        let expired_bytes = caches.size.expired_bytes(node.views().present());
         let limit = caches.limit.load(Relaxed);
-        let own_limit = if evicts_first(node) { limit } else { shared_limit(limit) };
+        let own_limit = own_limit(node, limit);
         if caches.size.bytes() <= own_limit {
             let _ = timeout(CHECK_INTERVAL, caches.over_limit.notified()).await;
             continue;
@@ -141,6 +142,18 @@ async fn keep_evicting(node: &NodeHandle) {
             sleep(CHECK_INTERVAL).await;
         }
         caches.changed.notify_waiters();
+    }
+}
+
+/// Returns the size above which this node evicts.
+fn own_limit(node: &NodeHandle, limit: u64) -> u64 {
+    let caches = node.caches();
+    if node.views().may_be_behind() && !caches.is_limited_by_disk() {
+        if caches.has_waiting_write.load(Relaxed) { hard_limit(limit) } else { u64::MAX }
+    } else if evicts_first(node) {
+        limit
+    } else {
+        shared_limit(limit)
     }
 }
 
@@ -168,7 +181,7 @@ fn find_victims(
         snapshot: &*snapshot,
         databases: node.view().caches,
         reads: &caches.reads,
-        now: node.cluster_time(),
+        now: node.views().present(),
         spares_live_keys,
     };
     // A little more than the excess, so that each op evicts many keys.

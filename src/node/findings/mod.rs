@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use causeway_protocol::format::report::{NodeReport, Symptom};
+use causeway_protocol::replica::RemovalWaits;
 use causeway_storage::StorageError;
 use parking_lot::Mutex;
 
@@ -92,14 +93,21 @@ fn add_key(keys: &mut Vec<String>, key: &str) {
 /// What a node keeps for its findings, besides its incidents.
 pub(super) struct FindingSources {
     pub(super) shared_settings: BTreeMap<String, String>,
+    removal_waits: RemovalWaits,
     checked: Mutex<Vec<Symptom>>,
     conflicts: Mutex<ConflictCounter>,
     last_kinds: Mutex<Vec<FindingKind>>,
 }
 
 impl FindingSources {
-    pub(super) fn new(shared_settings: BTreeMap<String, String>) -> Self {
-        Self { shared_settings, checked: Mutex::default(), conflicts: Mutex::default(), last_kinds: Mutex::default() }
+    pub(super) fn new(shared_settings: BTreeMap<String, String>, removal_waits: RemovalWaits) -> Self {
+        Self {
+            shared_settings,
+            removal_waits,
+            checked: Mutex::default(),
+            conflicts: Mutex::default(),
+            last_kinds: Mutex::default(),
+        }
     }
 }
 

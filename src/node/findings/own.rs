@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use causeway_protocol::format::report::Symptom;
-use causeway_protocol::replica::{CLOCK_AGREEMENT_MS, LinkId, View};
+use causeway_protocol::replica::{CLOCK_AGREEMENT_MS, LinkId, PeerContact, PeerFlow, View};
 use causeway_storage::{DiskSpace, MAX_DISK_WAIT};
 
 use super::FindingKind;
@@ -45,6 +45,7 @@ pub(super) fn symptoms(node: &NodeHandle, data_bytes: u64) -> Vec<Symptom> {
         let text = format!("writes are missing, because node {peer} answers but sends nothing");
         symptoms.push(FindingKind::CatchUpStalled.at(own, text));
     }
+    symptoms.extend(delayed_removals(node, &view));
     for (index, link) in view.links.iter().enumerate() {
         if let Some(peer) = link.node
             && node.contacts().restarts_often(LinkId(index), node.incidents().lifetime())
@@ -53,6 +54,21 @@ pub(super) fn symptoms(node: &NodeHandle, data_bytes: u64) -> Vec<Symptom> {
         }
     }
     symptoms
+}
+
+/// Returns a symptom for each peer that is heard, but whose ops this node has awaited for as long as it would wait for a silent peer.
+fn delayed_removals(node: &NodeHandle, view: &View) -> Vec<Symptom> {
+    let now = node.views().mono_time();
+    let wait_ms = node.shared.findings.removal_waits.silent_ms;
+    let is_overdue = |contact: PeerContact| {
+        let is_heard = matches!(contact.flow(now), PeerFlow::Sending | PeerFlow::Stalled);
+        is_heard && contact.awaits_since.is_some_and(|since| now.since(since) >= wait_ms)
+    };
+    let symptom = |peer| {
+        let text = format!("expired values are kept, because node {peer} runs but its writes don't arrive");
+        FindingKind::ExpiryWaits.at(node.members().own.0, text)
+    };
+    view.links.iter().filter(|link| is_overdue(link.contact)).filter_map(|link| link.node).map(symptom).collect()
 }
 
 /// Returns a symptom if this node is removed. The text names only the peers that still refuse this node, because the other peers

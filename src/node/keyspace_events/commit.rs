@@ -13,6 +13,8 @@ pub(super) struct CommitEvents<'a> {
     pub(super) after: &'a dyn KeyStates,
     /// Cluster time; not before that of the schedule.
     pub(super) now: WallMs,
+    /// Before `now` if the node may be behind. A later op may then renew a key that ended in between.
+    pub(super) present: WallMs,
     pub(super) schedule: &'a mut ExpirySchedule,
     /// The keys that earlier entries of the commit have written.
     pub(super) written: HashMap<&'a str, &'a Siblings>,
@@ -22,14 +24,14 @@ impl<'a> CommitEvents<'a> {
     /// Returns the events of the next entry, and corrects the schedule.
     ///
     /// Subscribers hear of each end once. The schedule announces it, unless an entry replaces the value first, or arrives
-    /// when the schedule has passed its end.
+    /// when the schedule and the present have passed its end.
     pub(super) fn of_entry(
         &mut self,
         op: &Op,
         entry: &Entry,
         update: &'a KeyUpdate,
     ) -> Result<Vec<KeyEvent>, Unreadable> {
-        let Self { before, after, now, .. } = *self;
+        let Self { before, after, now, present, .. } = *self;
         let key = &update.key;
         let earlier = self.written.insert(key, &update.siblings);
         let previous = || match earlier {
@@ -41,10 +43,11 @@ impl<'a> CommitEvents<'a> {
             None => previous().and_then(|(siblings, records)| siblings.last_end(key, records))?,
         };
         let new_end = update.siblings.last_end(key, after)?;
+        let is_unannounced = old_end <= now && old_end != new_end && !self.schedule.was_taken(old_end, key);
         self.schedule.change(key, old_end, new_end);
 
-        let is_unannounced = old_end <= now && old_end != new_end && !self.schedule.was_taken(old_end, key);
-        let had_value = old_end > now || (is_unannounced && entry.is_touch());
+        let came_in_time = entry.is_touch() || (old_end > present && op.hlc.wall() < old_end);
+        let had_value = old_end > now || (is_unannounced && came_in_time);
         let writes_nothing = entry.is_delete() || (!had_value && (entry.is_touch() || old_end == new_end));
         // A value that has ended already, as after a partition, gets the events that it had on its own node.
         let has_value = new_end > now || (new_end > WallMs(0) && !writes_nothing);
@@ -61,7 +64,11 @@ impl<'a> CommitEvents<'a> {
             events.insert(0, KeyEvent::EXPIRED);
         }
         if has_value && self.schedule.was_taken(new_end, key) {
-            events.push(KeyEvent::EXPIRED);
+            if new_end <= present {
+                events.push(KeyEvent::EXPIRED);
+            } else {
+                self.schedule.add_late((new_end, key.clone()));
+            }
         }
         Ok(events)
     }

@@ -4,6 +4,9 @@
 //! leave just before its messages. A task announces the keys that expire, from a [`schedule`]. Its events join the same
 //! queue, so the events of a key keep their order.
 //!
+//! A node that may be behind announces only the ends before its [present](causeway_protocol::replica::View::present), because
+//! renewals of the other keys may be on their way.
+//!
 //! The committer and that task also send invalidations to the clients that track keys. Invalidations need no order, so they skip
 //! the queue.
 
@@ -15,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering::SeqCst};
 use std::time::Duration;
 
-use causeway_protocol::causality::{Dot, WallMs};
+use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::{Append, Checkpoint, MonoMs};
 use causeway_protocol::types::key_name::{database_of, name_of};
 use causeway_protocol::types::{EventFlags, Key, KeyCause, KeyEvent, Message, Siblings, Unreadable};
@@ -37,6 +40,8 @@ const BATCH_PAUSE: Duration = Duration::from_millis(1);
 /// If cluster time goes back by more than this, the schedule is rebuilt: expired keys are visible again, so their expiry must be
 /// announced again.
 const MAX_CLOCK_STEP_BACK_MS: u64 = 1_000;
+/// How often all tracked keys are invalidated while the node holds back the announcement of keys that it already hides.
+const FLUSH_INTERVAL_MS: u64 = 1_000;
 
 pub struct KeyspaceEvents {
     flags: AtomicU16,
@@ -52,12 +57,14 @@ struct EventState {
     before_commit: Option<Arc<dyn Snapshot>>,
     /// Events, each with the op that must be visible first. Events from the schedule have no op, and wait only for earlier events.
     queue: VecDeque<(Option<Dot>, Key, KeyEvent)>,
+    /// When all tracked keys were last invalidated because of keys that are held back.
+    flushed: MonoMs,
 }
 
 impl KeyspaceEvents {
     pub(super) fn new(storage: Arc<dyn Storage>, views: Arc<Views>, outlet: Arc<MessageOutlet>) -> Self {
         let schedule = ExpirySchedule::new(views.latest().time.at(MonoMs(0)), MAX_BYTES);
-        let state = EventState { schedule, before_commit: None, queue: VecDeque::new() };
+        let state = EventState { schedule, before_commit: None, queue: VecDeque::new(), flushed: MonoMs(0) };
         Self { flags: AtomicU16::new(0), storage, views, outlet, state: state.into() }
     }
 
@@ -117,12 +124,12 @@ impl KeyspaceEvents {
         // so it needs the events.
         let flags = self.wanted();
         let trackers = self.trackers();
-        let now = || self.views.cluster_time();
         if !self.needs_schedule() {
             state.schedule.clear();
         }
         if (flags.has_channels() || trackers.is_some())
-            && let Err(error) = state.derive(batch.appends(), [&*before, &*disk.snapshot()?], flags, trackers, now())
+            && let Err(error) =
+                state.derive(batch.appends(), [&*before, &*disk.snapshot()?], flags, trackers, &self.views)
         {
             tracing::warn!(%error, "keyspace notifications are missing, so subscribers are disconnected");
             state.schedule.clear();
@@ -162,10 +169,17 @@ impl KeyspaceEvents {
             state.schedule = ExpirySchedule::new(now, MAX_BYTES);
             return false;
         }
-        let keys = state.schedule.take_ended(now, BATCH_KEYS);
+        let keys = state.schedule.take_ended(self.views.present(), BATCH_KEYS);
         let is_full = keys.len() == BATCH_KEYS;
-        if let Some(trackers) = self.trackers().filter(|_| !keys.is_empty()) {
-            trackers.invalidate(KeyChanges::Expired(&keys));
+        if let Some(trackers) = self.trackers() {
+            if !keys.is_empty() {
+                trackers.invalidate(KeyChanges::Expired(&keys));
+            }
+            let holds_back = state.schedule.has_ended(now) && self.views.may_be_behind();
+            if holds_back && self.views.mono_time().since(state.flushed) >= FLUSH_INTERVAL_MS {
+                state.flushed = self.views.mono_time();
+                trackers.invalidate(KeyChanges::All);
+            }
         }
         if self.wanted().sends(KeyEvent::EXPIRED) {
             state.queue.extend(keys.into_iter().map(|key| (None, key, KeyEvent::EXPIRED)));
@@ -207,11 +221,13 @@ impl EventState {
         states: [&dyn Snapshot; 2],
         flags: EventFlags,
         trackers: Option<&dyn MessageSink>,
-        now: WallMs,
+        views: &Views,
     ) -> Result<(), Unreadable> {
         let [before, after] = states.map(Snapshot::records);
-        let now = now.max(self.schedule.time());
-        let mut commit = CommitEvents { before, after, now, schedule: &mut self.schedule, written: HashMap::new() };
+        let now = views.cluster_time().max(self.schedule.time());
+        let present = if views.may_be_behind() { views.present().min(now) } else { now };
+        let schedule = &mut self.schedule;
+        let mut commit = CommitEvents { before, after, now, present, schedule, written: HashMap::new() };
         for Append { op, states, .. } in appends {
             let mut changed = Vec::new();
             for (entry, update) in op.entries.iter().zip(states) {

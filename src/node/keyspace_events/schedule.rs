@@ -3,8 +3,8 @@
 //! A walk over all keys fills the schedule, and each commit corrects it. If there is no room for all keys, it keeps the
 //! earliest, and another walk finds the next ones before they are due.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::types::Key;
@@ -36,13 +36,26 @@ pub(super) struct ExpirySchedule {
     /// No key before this bound is missing once the walk has ended.
     known: Deadline,
     is_walking: bool,
+    /// The keys before `taken` that are still to be taken, because their ops came late.
+    late: BTreeSet<Deadline>,
+    late_bytes: usize,
 }
 
 impl ExpirySchedule {
     /// Returns a schedule for the keys that end after `now`. It needs a walk.
     pub(super) fn new(now: WallMs, max_bytes: usize) -> Self {
         let [taken, complete, known] = [now; 3].map(bound_after);
-        Self { counts: BTreeMap::new(), bytes: 0, max_bytes, taken, complete, known, is_walking: false }
+        Self {
+            counts: BTreeMap::new(),
+            bytes: 0,
+            max_bytes,
+            taken,
+            complete,
+            known,
+            is_walking: false,
+            late: BTreeSet::new(),
+            late_bytes: 0,
+        }
     }
 
     /// Forgets all keys, and ends a walk.
@@ -52,6 +65,8 @@ impl ExpirySchedule {
             (self.complete, self.known) = (self.taken.clone(), self.taken.clone());
         }
         (self.bytes, self.is_walking) = (0, false);
+        self.late.clear();
+        self.late_bytes = 0;
     }
 
     /// Returns the time up to which all keys were taken.
@@ -60,13 +75,31 @@ impl ExpirySchedule {
     }
 
     pub(super) fn was_taken(&self, end: WallMs, key: &str) -> bool {
-        (end, key) < (self.taken.0, &*self.taken.1)
+        let is_late = || !self.late.is_empty() && self.late.contains(&(end, key.into()));
+        (end, key) < (self.taken.0, &*self.taken.1) && !is_late()
+    }
+
+    /// Whether a key has ended, and was not taken yet.
+    pub(super) fn has_ended(&self, now: WallMs) -> bool {
+        self.counts.first_key_value().is_some_and(|((end, _), _)| *end <= now)
+    }
+
+    /// Adds a key whose end the schedule has already passed.
+    pub(super) fn add_late(&mut self, deadline: Deadline) {
+        let bytes = size_of(&deadline);
+        if self.late.insert(deadline) {
+            self.late_bytes += bytes;
+        }
     }
 
     /// Notes that a commit gave a key another end.
     pub(super) fn change(&mut self, key: &Key, old: WallMs, new: WallMs) {
         if old != new {
-            self.count((old, key.clone()), -1);
+            let old = (old, key.clone());
+            if self.late.remove(&old) {
+                self.late_bytes -= size_of(&old);
+            }
+            self.count(old, -1);
             self.count((new, key.clone()), 1);
         }
     }
@@ -100,7 +133,7 @@ impl ExpirySchedule {
     pub(super) fn take_ended(&mut self, now: WallMs, limit: usize) -> Vec<Key> {
         debug_assert!(self.taken <= self.complete && self.complete <= self.known);
         let bound = bound_after(now).clamp(self.taken.clone(), self.complete.clone());
-        let mut keys = Vec::new();
+        let mut keys = self.take_late(now, limit);
         while let Some(first) = self.counts.first_entry().filter(|first| *first.key() < bound) {
             if keys.len() == limit {
                 self.taken = first.key().clone();
@@ -112,6 +145,20 @@ impl ExpirySchedule {
             keys.extend((count > 0).then_some(deadline.1));
         }
         self.taken = bound;
+        keys
+    }
+
+    /// Without room for all late keys, it also takes the earliest of those that end after `now`. A backlog arrives in about
+    /// the order of time, so these are the least likely to be renewed.
+    fn take_late(&mut self, now: WallMs, limit: usize) -> Vec<Key> {
+        let mut keys = Vec::new();
+        while keys.len() < limit
+            && self.late.first().is_some_and(|(end, _)| *end <= now || self.late_bytes > self.max_bytes)
+            && let Some(first) = self.late.pop_first()
+        {
+            self.late_bytes -= size_of(&first);
+            keys.push(first.1);
+        }
         keys
     }
 
@@ -221,6 +268,27 @@ mod tests {
             }
             model.take_all(WallMs(now.0 + 5));
         }
+    }
+
+    #[test]
+    fn late_key_is_taken_once_unless_it_is_renewed() {
+        let mut schedule = ExpirySchedule::new(WallMs(100), MAX_BYTES);
+        let [renewed, ended] = ["renewed", "ended"].map(Key::from);
+        schedule.add_late((WallMs(10), renewed.clone()));
+        schedule.add_late((WallMs(20), ended.clone()));
+        assert!(!schedule.was_taken(WallMs(10), &renewed) && schedule.take_ended(WallMs(9), 10).is_empty());
+        schedule.change(&renewed, WallMs(10), WallMs::NEVER);
+        assert_eq!(schedule.take_ended(WallMs(100), 10), ["ended".into()]);
+        assert!(schedule.was_taken(WallMs(20), &ended) && schedule.late_bytes == 0);
+    }
+
+    #[test]
+    fn late_keys_beyond_the_limit_are_taken_early() {
+        let mut schedule = ExpirySchedule::new(WallMs(100), 2 * (ENTRY_BYTES + 1));
+        (1..=2).for_each(|end| schedule.add_late((WallMs(end), end.to_string().into())));
+        assert!(schedule.take_ended(WallMs(0), 10).is_empty());
+        schedule.add_late((WallMs(3), "3".into()));
+        assert_eq!(schedule.take_ended(WallMs(0), 10), [Key::from("1")]);
     }
 
     #[test]

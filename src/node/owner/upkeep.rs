@@ -24,6 +24,9 @@ impl Owner {
         if let Some(removals) = self.removed_nodes.take_changed(&self.view.borrow().agreed_removals) {
             return Some(IdentityChange::AgreedRemovals(removals));
         }
+        if let Some(wait) = self.state.unstored_wait.take() {
+            return Some(IdentityChange::RemovalWait(wait));
+        }
         if let Some(peers) = self.peer_versions.take_changed_caches(&self.view) {
             return Some(IdentityChange::PeerCaches(peers));
         }
@@ -79,6 +82,7 @@ impl Owner {
             return None;
         }
         self.state.is_directory_check_due = true;
+        self.state.unstored_wait = self.waits.take_due(self.now().mono, &view, self.replica.wait_progress());
         if self.state.damage.log {
             return Some(Work::DropDamagedLog);
         }

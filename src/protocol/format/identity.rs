@@ -7,6 +7,7 @@ use minicbor::{Decode, Encode};
 
 use super::{FormatError, dto};
 use crate::causality::NodeId;
+use crate::replica::MajorityTime;
 
 const WHAT: &str = "identity";
 const VERSION: u8 = 1;
@@ -46,6 +47,19 @@ pub struct StoredIdentity {
     /// For the address of each peer that has reported a limit for its caches, that limit in bytes.
     #[cbor(n(10), skip_if = "BTreeMap::is_empty")]
     pub peer_cache_bytes: BTreeMap<String, u64>,
+    /// Releases before 0.8.0 drop this field, and the waits then begin anew.
+    #[n(11)]
+    pub removal_wait: Option<StoredWait>,
+}
+
+/// The [progress](crate::replica::WaitProgress) of a removal's wait for the peers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub struct StoredWait {
+    #[n(0)]
+    pub majority_time: MajorityTime,
+    /// For the address of each peer, the majority time since it was last heard.
+    #[n(1)]
+    pub silent_ms: BTreeMap<String, u64>,
 }
 
 /// The [agreed removals](crate::replica::AgreedRemovals) of nodes.

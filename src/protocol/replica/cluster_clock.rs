@@ -40,11 +40,19 @@ pub struct ClusterTime {
     pub is_confirmed: bool,
     /// How far this node's wall clock is ahead of the median of all members that it has heard, itself included.
     pub own_skew_ms: i64,
+    /// When cluster time last leapt forward. The monotonic clock stands still while a host is suspended, so an earlier moment may be
+    /// hours older than it seems.
+    pub(super) steady_since: MonoMs,
 }
 
 impl ClusterTime {
     pub fn at(self, mono: MonoMs) -> WallMs {
         WallMs(mono.0.saturating_add_signed(self.offset_ms))
+    }
+
+    /// Returns the cluster time of a past moment; `None` if cluster time has leapt forward since.
+    pub(super) fn of_past(self, mono: MonoMs) -> Option<WallMs> {
+        (mono >= self.steady_since).then(|| self.at(mono))
     }
 }
 
@@ -67,6 +75,8 @@ pub(super) struct ClusterClock {
     own: Option<i64>,
     peers: Vec<Option<PeerClock>>,
     time: ClusterTime,
+    /// The monotonic time at the last reading of the own clock.
+    now: MonoMs,
 }
 
 /// The range in which the offset of a peer's clock lies. It is a range because the exact age of the reading is unknown.
@@ -91,7 +101,7 @@ impl PeerClock {
 
 impl ClusterClock {
     pub(super) fn new(peers: usize) -> Self {
-        Self { own: None, peers: vec![None; peers], time: ClusterTime::default() }
+        Self { own: None, peers: vec![None; peers], time: ClusterTime::default(), now: MonoMs(0) }
     }
 
     pub(super) fn time(&self) -> ClusterTime {
@@ -105,6 +115,7 @@ impl ClusterClock {
     }
 
     pub(super) fn read_own(&mut self, now: Now) {
+        self.now = now.mono;
         let offset_ms = offset(now.wall, now.mono);
         if self.own.is_none_or(|own| own.abs_diff(offset_ms) > NOISE_MS) {
             self.own = Some(offset_ms);
@@ -130,8 +141,15 @@ impl ClusterClock {
     /// own reading, which has no network delay. So errors don't add up from one restart to the next.
     fn adopt(&mut self, offset_ms: i64) {
         let own = self.own.filter(|own| own.abs_diff(offset_ms) <= PRECISION_MS.unsigned_abs());
-        self.time =
-            ClusterTime { offset_ms: own.unwrap_or(offset_ms), is_agreed: true, is_confirmed: true, ..self.time };
+        self.set_offset(own.unwrap_or(offset_ms));
+        self.time = ClusterTime { is_agreed: true, is_confirmed: true, ..self.time };
+    }
+
+    fn set_offset(&mut self, offset_ms: i64) {
+        if offset_ms > self.time.offset_ms.saturating_add(PRECISION_MS) {
+            self.time.steady_since = self.now;
+        }
+        self.time.offset_ms = offset_ms;
     }
 
     /// Takes the clock reading in a peer's push, unless the peer has answered. The age of a push is unknown: it may
@@ -163,7 +181,7 @@ impl ClusterClock {
         let majority = majority(self.peers.len() + 1);
         if agreeing.len() < majority {
             if !self.time.is_agreed {
-                self.time.offset_ms = own;
+                self.set_offset(own);
             }
             return;
         }
@@ -174,7 +192,7 @@ impl ClusterClock {
             agreeing[(agreeing.len() - 1) / 2]
         };
         if wanted_ms.abs_diff(self.time.offset_ms) > NOISE_MS {
-            self.time.offset_ms = wanted_ms;
+            self.set_offset(wanted_ms);
         }
         self.time.is_agreed = true;
         self.time.is_confirmed = self.time.is_confirmed || self.is_bounded_by(majority, own);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::Unreadable;
 use super::caches::{CacheAgreement, CacheRoom, CacheSettings, SyncedOps};
 use super::cluster_clock::ClusterTime;
+use super::horizon::{Horizon, PeerContact};
 use super::idempotency::KeyedOps;
 use super::invalidation::Suspects;
 use super::members::AgreedRemovals;
@@ -15,8 +16,8 @@ use super::protocol::Protocol;
 use super::two_primaries::TwoPrimaries;
 use crate::causality::{Ancestry, CausalContext, Dot, Hlc, NodeId, Origin, VersionVector, WallMs};
 use crate::types::{
-    CacheDatabases, Change, ChangeError, Entry, Horizon, Key, KeySummary, Message, NameRange, Number, RecordChange,
-    RemovalMask, Siblings, StableOps,
+    CacheDatabases, Change, ChangeError, Entry, Key, KeySummary, Message, NameRange, Number, RecordChange,
+    RemovalHorizon, RemovalMask, Siblings, StableOps,
 };
 
 /// Milliseconds since the process started; never goes back. The code around the replica supplies it.
@@ -105,6 +106,8 @@ pub enum Input {
     /// A client waits until peers have this node's ops. For [two beats](super::HURRY_MS), no link holds a push back.
     /// For one digest interval, a peer that has buffered ops gets digests more often.
     Hurry,
+    /// A push or a chunk of some peer is under way, and has been for a while. So no peer is [stalled](super::PeerFlow::Stalled).
+    SlowPush,
     /// Time passed. Needed when something is [due](super::Replica::due).
     Tick,
     /// Do the next round of the [deferred work](super::Replica::has_deferred_work). Like a write or a push, this may stage ops.
@@ -540,8 +543,10 @@ pub struct View {
     pub unknown_members: BTreeMap<NodeId, WallMs>,
     pub agreed_removals: AgreedRemovals,
     pub time: ClusterTime,
-    /// The [horizon](super::removal) for the removal of expired values; `None` if it is unknown.
+    /// `None` if it is unknown.
     pub horizon: Option<Horizon>,
+    /// `None` if this node must not [remove](super::removal) anything.
+    pub removal_horizon: Option<RemovalHorizon>,
     /// The ops that all peers have, according to their statements; `None` if that is unknown.
     pub stable_ops: Option<StableOps>,
     /// From how many keys this node has removed expired values since the start.
@@ -584,6 +589,7 @@ pub struct LinkView {
     pub away_since: Option<WallMs>,
     /// When the peer last answered or pushed.
     pub heard: Option<WallMs>,
+    pub contact: PeerContact,
     /// Whether the peer's present process has answered a push of this process.
     pub has_answered: bool,
     /// The ops that the peer has on its disk, by its newest statement.

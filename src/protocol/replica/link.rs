@@ -14,10 +14,10 @@ use std::sync::Arc;
 
 use super::caches::CacheSettings;
 use super::effect::{Effect, LinkId, LinkView, MonoMs, Now, OpRange, SendOrder};
+use super::horizon::{PeerContact, PeerHorizon};
 use super::log::LogState;
 use super::message::{Echo, Push, Statement};
 use super::peer_progress::{self, PeerProgress};
-use super::removal::PeerHorizon;
 use super::window::{BEAT_MS, HURRY_MS, InFlight, PushPayload, SendWindow};
 use super::{ReplicaOptions, TICK_MS};
 use crate::causality::{Ancestry, Dot, NodeId, Origin, WallMs};
@@ -120,7 +120,7 @@ enum LinkAction {
 }
 
 impl Link {
-    fn view(&self) -> LinkView {
+    fn view(&self, contact: PeerContact) -> LinkView {
         let progress = self.progress.as_ref();
         let statement = progress.map(|progress| &progress.statement);
         // The peer may have the implied ops only through an incarnation that it has not synced, so the view leaves them out.
@@ -129,6 +129,7 @@ impl Link {
             node: self.node,
             away_since: self.away.map(|since| since.wall),
             heard: self.heard,
+            contact,
             has_answered: progress.is_some_and(|progress| progress.answered),
             vector: statement.map(|statement| statement.synced.as_ref().unwrap_or(&statement.vector).clone()),
             implied: implied.unwrap_or_default(),
@@ -289,8 +290,9 @@ impl Links {
         self.links.iter().filter_map(|link| Some(&link.progress.as_ref()?.statement))
     }
 
-    pub(super) fn views(&self) -> Vec<LinkView> {
-        self.links.iter().map(Link::view).collect()
+    pub(super) fn views(&self, steady_since: MonoMs) -> Vec<LinkView> {
+        let period_ms = self.digest_period_ms();
+        self.links.iter().map(|link| link.view(link.horizon.contact(period_ms, steady_since))).collect()
     }
 
     pub(super) fn due(&self) -> Option<MonoMs> {
@@ -301,11 +303,17 @@ impl Links {
         self.links.iter().map(|link| &link.horizon)
     }
 
-    /// Ends the [deadlock of full disks](super::removal), if all peers that answer are full.
-    pub(super) fn pass_full_peers(&mut self) {
-        if self.links.iter().all(|link| link.horizon.was_full() || link.away.is_some()) {
-            self.links.iter_mut().for_each(|link| link.horizon.pass_if_full());
-        }
+    pub(super) fn are_full_or_away(&self) -> bool {
+        self.links.iter().all(|link| link.horizon.was_full.is_some() || link.away.is_some())
+    }
+
+    pub(super) fn note_slow_push(&mut self, now: MonoMs) {
+        self.links.iter_mut().for_each(|link| link.horizon.note_slow_push(now));
+    }
+
+    /// Advances the horizons, because ops have become visible.
+    pub(super) fn note_ops(&mut self, log: &LogState) {
+        self.links.iter_mut().for_each(|link| link.horizon.note_ops(log));
     }
 
     /// Notes that ops of these origins are visible now and may have to be sent.
@@ -415,7 +423,7 @@ impl Links {
     /// Returns when to ask an answering peer for a new statement, if nothing else is sent to it.
     fn digest_at(&self, link: &Link) -> MonoMs {
         let Some(last_sent) = link.last_sent else { return MonoMs(0) };
-        let ReplicaOptions { digest_interval_ms: interval_ms, digests_per_interval: share, .. } = self.options;
+        let interval_ms = self.options.digest_interval_ms;
         // A peer does not report by itself when it has delivered the ops that it had to buffer. So poll it at each beat
         // while a client waits.
         if !link.sent.is_empty() && self.hurried.is_some_and(|at| last_sent.0 < at.0 + interval_ms) {
@@ -428,8 +436,14 @@ impl Links {
         if link.stuck {
             return MonoMs(last_sent.0 + interval_ms);
         }
+        MonoMs(last_sent.0 + self.digest_period_ms())
+    }
+
+    /// Returns the time between two digests to an idle peer.
+    pub(super) fn digest_period_ms(&self) -> u64 {
+        let share = self.options.digests_per_interval;
         let answering = self.links.iter().filter(|link| link.failures == 0).count();
-        MonoMs(last_sent.0 + interval_ms * answering.max(share) as u64 / share as u64)
+        self.options.digest_interval_ms * answering.max(share) as u64 / share as u64
     }
 
     fn send(&mut self, id: LinkId, now: MonoMs, ops: Vec<OpRange>, state: bool, sender: Statement) -> Effect {

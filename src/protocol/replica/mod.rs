@@ -54,7 +54,8 @@
 //!
 //! An op carries the moment at which its values expire, in *cluster time* ([`cluster_clock`]). Applying an op never
 //! depends on a clock, so nodes with the same ops store the same siblings. Readers hide expired siblings, and a later
-//! delete removes them ([`removal`]). The module [`types`](crate::types) says what values mean.
+//! delete removes them ([`removal`]), but not while the node may be behind ([`horizon`]). The module
+//! [`types`](crate::types) says what values mean.
 //!
 //! # Messages
 //!
@@ -103,10 +104,12 @@ mod dot_cache;
 mod double_pops;
 mod duplicate_ids;
 mod effect;
+mod horizon;
 mod idempotency;
 mod invalidation;
 mod link;
 mod log;
+mod majority_time;
 mod members;
 mod message;
 mod mixtures;
@@ -145,11 +148,13 @@ pub use effect::{
     KeyUpdate, LinkId, LinkView, MonoMs, Now, OpRange, PeerChange, Recovered, Replaces, RequestId, SendOrder, Totals,
     View, Visible, Write, WriteError, WriteResults,
 };
+pub use horizon::{Horizon, PeerContact, PeerFlow, SILENCE_MS};
 use idempotency::IdempotencyCache;
 pub use idempotency::{IDEMPOTENCY_TTL_MS, KeyedOps, MAX_IDEMPOTENCY_KEY_BYTES};
 pub use invalidation::{SuspectSearch, Suspects};
 use link::Links;
 use log::LogState;
+pub use majority_time::MajorityTime;
 use members::UnknownMembers;
 pub use members::{AgreedRemovals, majority};
 pub use message::{Echo, Push, PushAnswer, Rejection, Statement};
@@ -158,7 +163,8 @@ pub use overlay::{StagedRecords, StagedState};
 use own_ops::OwnOps;
 pub use protocol::{COMMON_OP_BYTES, Protocol};
 use receive::PendingAnswer;
-pub use removal::DiskShortage;
+use removal::RemovalState;
+pub use removal::{DiskShortage, RemovalWaits, WaitProgress};
 use staged_keys::StagedKeys;
 pub use state_transfer::{IncomingState, InvalidState, LEAP, PeerState, StateMerge};
 use statements::OwnStatements;
@@ -224,6 +230,9 @@ pub struct ReplicaOptions {
     pub caches: CacheSettings,
     /// For each peer, its [`LinkView::caches`] before this start. Items may be missing at the end.
     pub caches_of_peers: Vec<Option<CacheSettings>>,
+    pub removal_waits: RemovalWaits,
+    /// A [`Replica::wait_progress`] from before this start.
+    pub wait_progress: WaitProgress,
 }
 
 impl ReplicaOptions {
@@ -253,6 +262,8 @@ impl ReplicaOptions {
             max_message_age_ms: 60_000,
             caches: CacheSettings::default(),
             caches_of_peers: Vec::new(),
+            removal_waits: RemovalWaits::default(),
+            wait_progress: WaitProgress::default(),
         }
     }
 }
@@ -286,6 +297,7 @@ pub struct Replica {
     answers: VecDeque<PendingAnswer>,
     statements: OwnStatements,
     links: Links,
+    removal: RemovalState,
     unknown_members: UnknownMembers,
     agreed_removals: AgreedRemovals,
     duplicate_ids: DuplicateIds,
@@ -311,6 +323,7 @@ impl Replica {
             answers: VecDeque::new(),
             statements: OwnStatements::new(&options, seed.boot),
             links: Links::new(options.clone()),
+            removal: RemovalState::new(&options),
             unknown_members: UnknownMembers::default(),
             agreed_removals: AgreedRemovals::at_start(&options),
             duplicate_ids: DuplicateIds::new(options.node, seed.boot),
@@ -369,6 +382,7 @@ impl Replica {
             Input::RoundTrip { link, took_ms } => self.links.note_round_trip(link, took_ms),
             Input::Ask { link } => self.links.ask(link),
             Input::Hurry => self.links.hurry(now.mono),
+            Input::SlowPush => self.links.note_slow_push(now.mono),
             Input::Tick => {}
             Input::Resume => self.resume(states, &mut effects),
         }
@@ -397,6 +411,7 @@ impl Replica {
         let duplicate_ms = answer.duplicate_ms;
         let sent = self.links.answered(self.now, link, carried, answer, &self.log, effects);
         self.cluster_clock.read_answer(link, times, sent, self.now.mono);
+        self.count_answer(link);
         self.agreed_removals.refusing_peers.remove(&link);
         self.agreed_removals.count_peers(&self.options, &self.links);
         if let Some(age_ms) = duplicate_ms {
@@ -420,7 +435,7 @@ impl Replica {
     pub fn set_disk_shortage(&mut self, shortage: DiskShortage) {
         self.statements.disk_shortage = shortage;
         if shortage == DiskShortage::PeerOps {
-            self.links.pass_full_peers();
+            self.pass_full_peers();
         }
     }
 
@@ -459,7 +474,7 @@ impl Replica {
             suspects: self.log.suspects().clone(),
             ancestry: self.log.ancestry().clone(),
             floor: self.log.floor().clone(),
-            links: self.links.views(),
+            links: self.links.views(self.cluster_clock.time().steady_since),
             totals: self.log.applied().totals,
             read_only: self.log.is_read_only(),
             out_of_incarnations: self.own.is_out_of_incarnations(&self.log),
@@ -477,6 +492,7 @@ impl Replica {
             agreed_removals: self.agreed_removals.clone(),
             time: self.cluster_clock.time(),
             horizon: self.horizon(),
+            removal_horizon: self.removal_horizon(),
             stable_ops: self.stable_ops(),
             expired_keys: self.statistics.expired_keys,
             stale_keys: self.statistics.stale_keys,

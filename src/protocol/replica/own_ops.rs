@@ -40,13 +40,14 @@ impl OwnOps {
     }
 
     /// Describes the next op, and changes nothing.
-    pub(super) fn next_op(&self, log: &LogState, wall: WallMs, cluster_time: WallMs) -> NextOp {
+    pub(super) fn next_op(&self, log: &LogState, wall: WallMs, cluster_time: WallMs, resets_end: WallMs) -> NextOp {
         let last = self.last(log);
         NextOp {
             origin: last.map(|last| last.origin),
             counter: last.map_or(1, |last| last.counter + 1),
             hlc: self.clock.next(wall),
             now: cluster_time,
+            resets_end,
         }
     }
 

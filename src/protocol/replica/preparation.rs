@@ -98,7 +98,12 @@ impl Preparation<'_> {
         }
         let context = if let Replaces::Seen(context) = replaced { Some(context) } else { None };
         let mut writer = EntryWriter {
-            next: self.own.next_op(self.log, self.replica.now.wall, self.replica.cluster_time()),
+            next: self.own.next_op(
+                self.log,
+                self.replica.now.wall,
+                self.replica.cluster_time(),
+                self.replica.resets_end(),
+            ),
             records: &self.keys.over(self.states),
             seen: ClientKnowledge { context, held: &self.log.staged().vector, ancestry: self.log.ancestry() },
             budgets: self.replica.options.removal_budgets,

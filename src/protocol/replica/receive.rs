@@ -59,7 +59,9 @@ impl Replica {
             self.links.note_sender(push.sender.caches);
             self.unknown_members.note(self.now.wall, sender, &self.links, effects);
         }
+        self.links.note_push_of_peer(self.now.mono, &push, self.statements.next_echo(), &self.log);
         self.links.heard_from(self.now, push.sender, &self.log, &mut self.cluster_clock, effects);
+        self.count_push(sender);
         self.agreed_removals.count_peers(&self.options, &self.links);
         // Usually one effect for each op. Without this, the growing vector would be copied repeatedly.
         effects.reserve(push.ops.len());

@@ -1,28 +1,37 @@
 //! Which node removes an expired value, and when.
 //!
-//! A removal is an ordinary delete, so it wins against a renewal that the remover did not have. A node therefore removes
-//! only values whose grace period ended before its *horizon*: the last moment of which it knows that it has all ops
-//! that a majority had then. The horizon of a node that is cut off stands still, and a restarted node has none.
-//! Collections wait for the horizon of all members, but for at most a day, and not if the disk is low.
-//! They wait because a node behind a partition may have renewed the collection, and should lose no part of it.
+//! A removal is an ordinary delete, so it wins against a renewal that the remover did not have. A node therefore removes only
+//! values whose grace period ended before its [horizon](super::horizon) for *every* member. Tombstones and resets follow the same rule.
+//!
+//! A member can be gone for good, so the node stops waiting for it in the end. Both waits count only [`MajorityTime`], from the end
+//! of the value's grace period on:
+//!
+//! | the member | the node waits for |
+//! |---|---|
+//! | neither answers nor pushes | [`RemovalWaits::silent_ms`], ten minutes by default |
+//! | is heard, but its ops don't arrive | [`RemovalWaits::stalled_ms`], a day by default |
+//!
+//! So two nodes that return after a week remove nothing of that week in their first ten minutes, and nothing while the third
+//! node's backlog arrives. The shell stores the [`WaitProgress`], so that frequent restarts don't begin the waits anew.
+//!
+//! No wait replaces the horizon of a majority: a node that is cut off removes nothing. Collections also wait for the horizon of all
+//! members, silent or not, but for at most a day, and not if the disk is low. A late renewal would otherwise leave half a collection.
 //!
 //! A node whose disk has no room for its peers' ops can't advance its horizon. It asks for the state of a peer that has room, and
 //! so has removed the expired values. If all peers that the node reaches are full, too, there is a deadlock: a removal needs the
-//! horizon, and the horizon needs room. But full nodes accept no renewals any more. So each of them advances its horizon with a
-//! full peer's answer, as if it had that peer's ops.
+//! horizon, and the horizon needs room. But full nodes soon accept no renewals any more. So each of them *passes* the full
+//! peers, as if it had their ops.
 //!
 //! The node that wrote a value removes it. The other members follow in the order of their ids, a minute apart. The
 //! shell finds the keys with [`View::due_removals`], and submits [`Change::RemoveExpired`](crate::types::Change).
 //! In an ordered database, only the primary removes, because another node's removal could overtake a committed renewal.
 
-use super::Replica;
-use super::cluster_clock::ClusterTime;
-use super::effect::{MonoMs, Now, View};
-use super::log::LogState;
-use super::members::majority;
-use super::message::Statement;
+use super::effect::{LinkId, MonoMs, View};
+use super::horizon::{Horizon, SILENCE_MS, of_majority};
+use super::majority_time::MajorityTime;
+use super::{Replica, ReplicaOptions};
 use crate::causality::{NodeId, WallMs};
-use crate::types::{Horizon, PeerKnowledge, Removal, StableOps};
+use crate::types::{PeerKnowledge, Removal, RemovalHorizon, StableOps};
 
 /// How long each member leaves a removal to the member whose turn comes before its own.
 const TURN_MS: u64 = 60_000;
@@ -36,86 +45,130 @@ pub enum DiskShortage {
     PeerOps,
 }
 
-/// Tracks up to which moment this node has all ops of one peer.
-#[derive(Clone, Debug, Default)]
-pub(super) struct PeerHorizon {
-    reached: Option<MonoMs>,
-    /// The newest statement in an answer whose ops have all arrived at this node.
-    received: Option<Statement>,
-    /// A statement with ops that this node lacks, and when it was asked for. Newer statements don't replace it: under
-    /// load, the newest is always ahead of this node.
-    awaited: Option<(MonoMs, Statement)>,
-    /// When this node asked for the last statement, if that statement said that the peer's disk is full.
-    was_full: Option<MonoMs>,
+/// How long a removal waits for the ops of a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RemovalWaits {
+    pub silent_ms: u64,
+    /// If it is shorter than `silent_ms`, that one applies.
+    pub stalled_ms: u64,
 }
 
-impl PeerHorizon {
-    /// Takes the statement in the answer to a push that was sent at `sent`.
-    pub(super) fn answered(&mut self, sent: MonoMs, statement: &Statement, log: &LogState) {
-        let has_all = |statement: &Statement| log.ancestry().includes(&log.applied().vector, &statement.vector);
-        self.was_full = statement.is_full.then_some(sent);
-        if has_all(statement) {
-            (self.reached, self.awaited) = (Some(sent), None);
-            self.receive(statement.clone());
-            return;
+impl Default for RemovalWaits {
+    fn default() -> Self {
+        Self { silent_ms: 10 * 60_000, stalled_ms: 24 * 60 * 60_000 }
+    }
+}
+
+/// How long a node has waited for its peers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WaitProgress {
+    pub majority_time: MajorityTime,
+    /// For each link, the majority time since the peer last answered or pushed.
+    pub silent_ms: Vec<u64>,
+}
+
+#[derive(Debug)]
+pub(super) struct RemovalState {
+    progress: WaitProgress,
+    /// For each link, the moment up to which this node has passed the peer, because both were full.
+    passed: Vec<Option<MonoMs>>,
+    /// [`RemovalHorizon::values`] as of the last answer or push. Writes need it, and are too frequent to compute it.
+    resets_end: WallMs,
+}
+
+impl RemovalState {
+    pub(super) fn new(options: &ReplicaOptions) -> Self {
+        let mut progress = options.wait_progress.clone();
+        progress.silent_ms.resize(options.peers.len(), 0);
+        let resets_end = if options.peers.is_empty() { WallMs::NEVER } else { WallMs(0) };
+        Self { progress, passed: vec![None; options.peers.len()], resets_end }
+    }
+}
+
+impl Replica {
+    /// Returns what the shell stores for [`ReplicaOptions::wait_progress`].
+    pub fn wait_progress(&self) -> &WaitProgress {
+        &self.removal.progress
+    }
+
+    /// Counts the majority time up to this answer. Call it when the link and the clock have taken the answer.
+    pub(super) fn count_answer(&mut self, link: LinkId) {
+        let time = self.cluster_clock.time();
+        let max_pause_ms = self.max_pause_ms();
+        let progress = &mut self.removal.progress;
+        let answers = self.links.horizons().map(|peer| peer.answered.and_then(|moment| time.of_past(moment)));
+        let mut members = Vec::from_iter(answers.chain([Some(time.at(self.now.mono))]));
+        if let Some(moment) = of_majority(&mut members).filter(|_| time.is_agreed) {
+            let added_ms = progress.majority_time.advance(moment, max_pause_ms);
+            progress.silent_ms.iter_mut().for_each(|silent_ms| *silent_ms = silent_ms.saturating_add(added_ms));
         }
-        if let Some((asked, awaited)) = self.awaited.take_if(|(_, awaited)| has_all(awaited)) {
-            self.receive(awaited);
-            self.reached = self.reached.max(Some(asked));
+        progress.silent_ms[link.0] = 0;
+        self.update_resets_end();
+    }
+
+    /// Returns the longest pause between two answers that still counts as majority time.
+    fn max_pause_ms(&self) -> u64 {
+        self.links.digest_period_ms() + SILENCE_MS
+    }
+
+    /// Ends the silence of a member that has pushed. If no link has its id, it may be any peer of which only the address is known.
+    pub(super) fn count_push(&mut self, sender: NodeId) {
+        let id_of_link = Some(sender).filter(|_| self.links.nodes().any(|node| node == Some(sender)));
+        for (node, silent_ms) in self.links.nodes().zip(&mut self.removal.progress.silent_ms) {
+            if node == id_of_link {
+                *silent_ms = 0;
+            }
         }
-        // A restarted peer may have lost the awaited ops.
-        if self.awaited.as_ref().is_none_or(|(_, awaited)| awaited.boot != statement.boot) {
-            self.awaited = Some((sent, statement.clone()));
+        self.update_resets_end();
+    }
+
+    /// Ends the deadlock of full disks, if all peers that answer are full.
+    pub(super) fn pass_full_peers(&mut self) {
+        if self.links.are_full_or_away() {
+            for (peer, passed) in self.links.horizons().zip(&mut self.removal.passed) {
+                *passed = peer.was_full.max(*passed);
+            }
         }
     }
 
-    /// Answers come in the order of their pushes. If a push has overtaken another, the later answer has the older statement.
-    fn receive(&mut self, statement: Statement) {
-        let is_newer = |known: &Statement| known.boot == statement.boot && known.number > statement.number;
-        if !self.received.as_ref().is_some_and(is_newer) {
-            self.received = Some(statement);
+    fn update_resets_end(&mut self) {
+        if !self.options.peers.is_empty() {
+            self.removal.resets_end = self.removal_horizon().map_or(WallMs(0), |horizon| horizon.values);
         }
     }
 
-    pub(super) fn was_full(&self) -> bool {
-        self.was_full.is_some()
-    }
-
-    /// If the peer's disk is full, advances the horizon to the peer's last answer, although this node may lack ops of that answer.
-    pub(super) fn pass_if_full(&mut self) {
-        self.reached = self.reached.max(self.was_full);
+    /// Returns the time up to which a write may drop the resets whose week is over.
+    pub(super) fn resets_end(&self) -> WallMs {
+        self.removal.resets_end.min(self.cluster_time())
     }
 }
 
 impl PeerKnowledge for Replica {
-    fn horizon(&self) -> Option<Horizon> {
-        horizon(self.links.horizons(), self.now, self.cluster_clock.time(), self.statements.disk_shortage)
+    fn removal_horizon(&self) -> Option<RemovalHorizon> {
+        let time = self.cluster_clock.time();
+        let RemovalState { progress, passed, .. } = &self.removal;
+        let horizons =
+            || self.links.horizons().zip(passed).map(|(peer, passed)| time.of_past(peer.reached.max(*passed)?));
+        let known = Horizon::of_members(self.cluster_time(), horizons(), self.statements.disk_shortage)?;
+        let waits = self.options.removal_waits;
+        // A silence can include the pause in which the member was last heard.
+        let least_silence_ms = waits.silent_ms + self.max_pause_ms();
+        let mut values = known.majority;
+        for (horizon, silent_ms) in horizons().zip(&progress.silent_ms) {
+            let is_silent = *silent_ms >= least_silence_ms;
+            let wait_ms = if is_silent { waits.silent_ms } else { waits.stalled_ms.max(waits.silent_ms) };
+            values = values.min(horizon.max(progress.majority_time.before(wait_ms))?);
+        }
+        time.is_agreed.then_some(RemovalHorizon { values, collections: known.all.min(values) })
     }
 
-    /// Returns `None` until, for each peer, this node has had all ops of one of that peer's answers.
+    /// Returns `None` until, for each peer, this node has had all ops of one of that peer's statements.
     fn stable_ops(&self) -> Option<StableOps> {
         let statements = self.links.horizons().map(|peer| peer.received.as_ref()).collect::<Option<Vec<_>>>()?;
         let peers = statements.iter().map(|statement| statement.vector.clone()).collect();
         let writers = statements.iter().filter_map(|statement| statement.origin()).chain(self.own.origin()).collect();
         Some(StableOps { peers, writers, ancestry: self.log.ancestry().clone() })
     }
-}
-
-/// Returns the horizon in cluster time; `None` if this node must not remove anything.
-fn horizon<'a>(
-    peers: impl ExactSizeIterator<Item = &'a PeerHorizon>,
-    now: Now,
-    time: ClusterTime,
-    shortage: DiskShortage,
-) -> Option<Horizon> {
-    let members = peers.len() + 1;
-    let mut moments: Vec<MonoMs> = peers.filter_map(|peer| peer.reached).collect();
-    moments.push(now.mono);
-    moments.sort_unstable();
-    let moment = moments.iter().rev().nth(majority(members) - 1)?;
-    let all = moments.first().filter(|_| moments.len() == members);
-    let all = if shortage == DiskShortage::Nothing { all } else { Some(moment) };
-    time.is_agreed.then(|| Horizon::new(time.at(*moment), all.map(|moment| time.at(*moment))))
 }
 
 impl View {
@@ -134,7 +187,7 @@ impl View {
     }
 
     fn removals_by_turn(&self, turn_for: impl Fn(NodeId) -> u64) -> Vec<Removal> {
-        let Some(horizon) = self.horizon else { return Vec::new() };
+        let Some(horizon) = self.removal_horizon else { return Vec::new() };
         let mut writers: Vec<NodeId> = self.vector.entries().map(|last| last.origin.node).collect();
         writers.dedup();
         let due = |writer: NodeId| {

@@ -223,6 +223,7 @@ impl Replica {
         self.keys.note_durable(through);
         self.idempotency.answer_repeats(self.log.applied().position, effects);
         self.links.note_own_keys(own_keys);
+        self.links.note_ops(&self.log);
         self.links.make_due_for(&origins);
         self.answer_durable(effects);
     }

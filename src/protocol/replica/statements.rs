@@ -8,7 +8,7 @@ use super::cluster_clock::ClusterTime;
 use super::deferred::DeferredWork;
 use super::effect::Now;
 use super::log::LogState;
-use super::message::Statement;
+use super::message::{Echo, Statement};
 use super::own_ops::OwnOps;
 use super::removal::DiskShortage;
 use crate::causality::NodeId;
@@ -38,6 +38,11 @@ impl OwnStatements {
             removed: options.removed.clone(),
             cache_room: CacheRoom::Free,
         }
+    }
+
+    /// Returns the name that the next statement gets.
+    pub(super) fn next_echo(&self) -> Echo {
+        Echo { boot: self.boot, number: self.count + 1 }
     }
 
     pub(super) fn next(

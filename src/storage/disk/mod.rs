@@ -36,7 +36,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use arc_swap::ArcSwap;
 use causeway_protocol::causality::VersionVector;
-use causeway_protocol::format::identity::StoredRemovals;
+use causeway_protocol::format::identity::{StoredRemovals, StoredWait};
 use causeway_protocol::replica::{Checkpoint, InstalledState, KeyStates, OpRange, Recovered, Unreadable};
 use causeway_protocol::types::{BlockCounts, CollectionType, ElementRecords, Name, NameRange, ResetNeed, Siblings};
 pub use indexes::census::CountedKeys;
@@ -322,6 +322,16 @@ impl DiskStorage {
     /// Replaces the [`agreed_removals`](Self::agreed_removals), durably.
     pub fn store_agreed_removals(&self, removals: StoredRemovals) -> Result<(), StorageError> {
         Ok(self.generations.directory.update(|identity| identity.removals = removals)?)
+    }
+
+    /// Returns how long removals of expired values had waited for the peers.
+    pub fn removal_wait(&self) -> StoredWait {
+        self.generations.directory.identity.lock().removal_wait.clone().unwrap_or_default()
+    }
+
+    /// Replaces the [`removal_wait`](Self::removal_wait), durably.
+    pub fn store_removal_wait(&self, wait: StoredWait) -> Result<(), StorageError> {
+        Ok(self.generations.directory.update(|identity| identity.removal_wait = Some(wait))?)
     }
 
     pub fn log_id(&self) -> LogId {

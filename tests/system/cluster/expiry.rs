@@ -10,7 +10,8 @@ const HOUR: i64 = 3_600;
 const REMOVED: &str = "causeway_expired_keys_total";
 
 async fn start(clocks: &Clocks) -> Cluster {
-    let cluster = Cluster::linked_with(|node, launch| clocks.attach(node, launch)).await;
+    let cluster =
+        Cluster::linked_with(|node, launch| clocks.attach(node, launch).with("CAUSEWAY_EXPIRY_WAIT_MS", "1000")).await;
     cluster.until_acknowledged().await;
     cluster
 }
@@ -156,13 +157,10 @@ async fn isolated_start_does_not_remove_renewed_values() {
     cluster.until_converged().await;
     cluster.cut_off(0);
     cluster.api(1).write(json!({"touch": ["renewed"], "ttl": 24 * HOUR})).await;
-    // The horizon of node 2 is a moment old, so it needs the renewal before hours pass in that moment.
-    cluster.api(1).set("mark", "renewed").await;
-    cluster.api(2).until_reads("mark", "renewed").await;
     cluster.nodes[0].crash();
     clocks.set_all(3 * HOUR);
     cluster.restart(0).await;
-    until_stored(&cluster.nodes[1..], 2).await;
+    until_stored(&cluster.nodes[1..], 1).await;
 
     until_removal_ran(cluster.api(0)).await;
     assert_eq!(cluster.api(0).read("renewed").await, None);

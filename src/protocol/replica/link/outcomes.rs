@@ -6,7 +6,7 @@ use crate::replica::ReplicaOptions;
 use crate::replica::cluster_clock::ClusterClock;
 use crate::replica::effect::{Effect, LinkId, MonoMs, Now, OpRange, PeerChange};
 use crate::replica::log::LogState;
-use crate::replica::message::{Echo, PushAnswer, Rejection, Statement};
+use crate::replica::message::{Echo, Push, PushAnswer, Rejection, Statement};
 use crate::replica::peer_progress::{self, PeerProgress};
 use crate::replica::window::PushPayload;
 
@@ -45,9 +45,11 @@ impl Links {
         log: &LogState,
         effects: &mut Vec<Effect>,
     ) -> MonoMs {
+        let period_ms = self.digest_period_ms();
         let link = &mut self.links[id.0];
         let message = link.window.answered(now.mono, carried);
-        link.horizon.answered(message.sent, &answer.receiver, log);
+        link.horizon.note_answer(message.sent, now.mono, period_ms);
+        link.horizon.note_statement(message.sent, now.mono, &answer.receiver, log);
         self.ended(id, 0);
         let link = &mut self.links[id.0];
         link.note_push(&message, !carried.is_empty());
@@ -116,6 +118,20 @@ impl Links {
         if (link.failures >= 2 || silent) && link.away.is_none() {
             link.away = Some(now);
             effects.push(Effect::Peer { link: id, node: link.node, change: PeerChange::Away });
+        }
+        if link.away.is_some() {
+            link.horizon.note_failure(message.sent);
+        }
+    }
+
+    /// Notes a peer's push for its horizon. `next` names the next statement of this node. Only an answer proves which process is
+    /// at the peer's address, so the statement in a push counts only while no answers come.
+    pub(in crate::replica) fn note_push_of_peer(&mut self, now: MonoMs, push: &Push, next: Echo, log: &LogState) {
+        let Some(link) = self.links.iter_mut().find(|link| link.node == Some(push.sender.node)) else { return };
+        if let Some(asked) = link.horizon.note_push(now, push.echo, next)
+            && link.away.is_some()
+        {
+            link.horizon.note_statement(asked, now, &push.sender, log);
         }
     }
 

@@ -29,6 +29,7 @@ impl Replica {
         for node in restarted {
             self.links.note_incarnation(node, &self.log);
         }
+        self.links.note_ops(&self.log);
         self.statistics.installations += 1;
         self.keys.clear();
         self.deferred.restart();

@@ -34,29 +34,24 @@ pub struct Expiry {
 /// When the first sibling of a key may be removed, and which node wrote it. Stores keep an index in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Removal {
-    /// Whether it is due by the [horizon](Horizon) of all members, and not of a majority.
+    /// Whether it is due by the [horizon](RemovalHorizon) for collections, which waits longer for silent members.
     pub waits_for_all: bool,
     pub writer: NodeId,
     pub at: WallMs,
 }
 
-/// The cluster times up to which a node has all ops of other members.
+/// The cluster times up to which a node may remove garbage, because it waits for no renewal from before them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Horizon {
-    pub majority: WallMs,
-    /// Never so far behind `majority` that a removal waits for more than a day.
-    pub all: WallMs,
+pub struct RemovalHorizon {
+    /// For strings, counters, tombstones and resets.
+    pub values: WallMs,
+    /// Never after `values`.
+    pub collections: WallMs,
 }
 
-impl Horizon {
-    /// `all` is `None` if a member was never heard.
-    pub(crate) fn new(majority: WallMs, all: Option<WallMs>) -> Self {
-        let least = WallMs(majority.0.saturating_sub(DAY_MS - MIN_GRACE_MS));
-        Self { majority, all: all.map_or(least, |all| all.max(least)) }
-    }
-
+impl RemovalHorizon {
     pub(crate) fn of(self, waits_for_all: bool) -> WallMs {
-        if waits_for_all { self.all } else { self.majority }
+        if waits_for_all { self.collections } else { self.values }
     }
 }
 

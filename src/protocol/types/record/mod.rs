@@ -35,7 +35,7 @@ pub use compact_bytes::CompactBytes;
 pub use data_type::{CollectionType, DataType};
 pub use entry::{BulkRemoval, Cause, ElementEntry, Entry, Invalidation, KeyCause};
 pub(super) use expiry::MIN_GRACE_MS;
-pub use expiry::{Expiry, Horizon, MAX_TTL_MS, Removal, Ttl};
+pub use expiry::{Expiry, MAX_TTL_MS, Removal, RemovalHorizon, Ttl};
 pub use hyperloglog::{HyperLogLog, HyperLogLogError, Registers};
 pub(crate) use legacy::Field;
 pub use legacy::{LegacyValue, Map};

@@ -10,7 +10,7 @@ use super::shown::{KeyValue, Port};
 use super::{counter, heads, values};
 use crate::causality::{Dot, WallMs};
 use crate::types::record::{
-    CollectionType, Horizon, MIN_GRACE_MS, Name, RecordClass, RecordGroup, Removal, Sibling, Siblings, Tally,
+    CollectionType, MIN_GRACE_MS, Name, RecordClass, RecordGroup, Removal, RemovalHorizon, Sibling, Siblings, Tally,
 };
 
 #[derive(Clone, Copy, PartialEq)]
@@ -77,7 +77,7 @@ pub(super) fn first_removal(key: &Siblings) -> Option<Removal> {
 pub struct DueGarbage(Vec<Garbage>);
 
 impl DueGarbage {
-    pub(super) fn of(key: &Siblings, horizon: Horizon) -> Self {
+    pub(super) fn of(key: &Siblings, horizon: RemovalHorizon) -> Self {
         let mut due = Vec::new();
         for (at, garbage) in GarbageSchedule::of(key).items {
             if at <= horizon.of(garbage.waits_for_all()) {

@@ -7,7 +7,7 @@ use super::{heads, legacy, values};
 use crate::causality::{Dot, WallMs};
 use crate::types::record::key_name::DATABASES;
 use crate::types::record::{
-    Horizon, KeyStates, Number, Precision, Removal, Sibling, Siblings, StringDigest, Unreadable,
+    KeyStates, Number, Precision, Removal, RemovalHorizon, Sibling, Siblings, StringDigest, Unreadable,
 };
 
 /// What totals and indexes need to know about a key.
@@ -127,7 +127,7 @@ impl Siblings {
     }
 
     /// Returns what may be removed from the key.
-    pub fn garbage(&self, horizon: Horizon) -> DueGarbage {
+    pub fn garbage(&self, horizon: RemovalHorizon) -> DueGarbage {
         DueGarbage::of(self, horizon)
     }
 

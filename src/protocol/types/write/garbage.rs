@@ -5,7 +5,7 @@ use super::next_op::Replacement;
 use super::{legacy, removal};
 use crate::causality::Dot;
 use crate::types::record::{
-    CollectionType, Horizon, KeyCause, Name, RecordClass, Sibling, Siblings, Unreadable, Value,
+    CollectionType, KeyCause, Name, RecordClass, RemovalHorizon, Sibling, Siblings, Unreadable, Value,
 };
 use crate::types::view::legacy::needs_tombstones;
 use crate::types::view::{DueGarbage, StableOps};
@@ -15,7 +15,7 @@ use crate::types::view::{DueGarbage, StableOps};
 pub(super) fn remove(
     mut entry: EntryBuilder<'_>,
     mut names: Vec<Name>,
-    horizon: Horizon,
+    horizon: RemovalHorizon,
 ) -> Result<Option<PreparedEntry>, Unreadable> {
     let key = entry.siblings;
     let garbage = key.garbage(horizon);
@@ -49,7 +49,7 @@ pub(super) fn remove(
     let is_garbage = |sibling: &Sibling| garbage.takes_from_key(key, sibling, &tally) && !waits(sibling);
     let mut replacement = entry.next.discard(key, |sibling| is_spent(sibling) || is_garbage(sibling));
     // Resets expire by the horizon, as their tombstone did, and not by cluster time.
-    replacement.resets.retain(|reset| reset.kept_until() > horizon.majority || key.has_part_of(reset));
+    replacement.resets.retain(|reset| reset.kept_until() > horizon.values || key.has_part_of(reset));
     if replacement.dots.is_empty() && !takes_elements {
         return Ok(None);
     }

@@ -24,6 +24,8 @@ pub(crate) struct NextOp {
     pub(crate) hlc: Hlc,
     /// Cluster time.
     pub(crate) now: WallMs,
+    /// The op drops the resets whose week ended before this time. It is earlier than `now` while increments may be on their way.
+    pub(crate) resets_end: WallMs,
 }
 
 impl NextOp {
@@ -103,7 +105,7 @@ impl NextOp {
             // Most records have one sibling, and a large write has such a vector for each element.
             dots.reserve_exact(record.unpacked_len() - dots.len());
             for reset in &replaced.meta().resets {
-                if self.now < reset.kept_until() || record.has_part_of(reset) {
+                if self.resets_end < reset.kept_until() || record.has_part_of(reset) {
                     resets.push(*reset);
                 }
             }

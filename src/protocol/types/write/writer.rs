@@ -6,12 +6,12 @@ use super::next_op::NextOp;
 use super::removal::RemovalBudgets;
 use super::seen::ClientKnowledge;
 use super::{collection, counter, garbage, key};
-use crate::types::record::{Horizon, Key, KeyStates, Siblings};
+use crate::types::record::{Key, KeyStates, RemovalHorizon, Siblings};
 use crate::types::view::StableOps;
 
 /// What a node knows of the ops that its peers have. Only removals of garbage need this knowledge.
 pub(crate) trait PeerKnowledge {
-    fn horizon(&self) -> Option<Horizon>;
+    fn removal_horizon(&self) -> Option<RemovalHorizon>;
 
     fn stable_ops(&self) -> Option<StableOps>;
 }
@@ -62,7 +62,7 @@ impl EntryWriter<'_> {
             Change::Elements(changes, None) => collection::empty(entry, *changes)?,
             Change::Caused(..) | Change::Invalidating(..) => unreachable!("the caller has taken the marks"),
             Change::RemoveExpired(names) => {
-                let Some(horizon) = peers.horizon() else { return Ok(None) };
+                let Some(horizon) = peers.removal_horizon() else { return Ok(None) };
                 return Ok(garbage::remove(entry, names, horizon)?);
             }
             Change::RemoveSpent(names) => {

@@ -203,6 +203,7 @@ fn begin(path: &Path, identity: &StoreIdentity) -> io::Result<StoredIdentity> {
         peer_caches: BTreeMap::new(),
         peer_cache_bytes: BTreeMap::new(),
         removals: StoredRemovals::default(),
+        removal_wait: None,
     };
     write_identity(path, &stored)?;
     Ok(stored)

@@ -80,6 +80,7 @@ fn identity_of_format(format: u32) -> StoredIdentity {
         peer_caches: Default::default(),
         peer_cache_bytes: Default::default(),
         removals: Default::default(),
+        removal_wait: None,
     }
 }
 

@@ -7,7 +7,7 @@
 //!
 //! [`values`] checks expiries and counters, which takes a view into the nodes. [`data_types`] judges what nodes show
 //! of strings, counters, hashes and sets. [`linearizability`] judges the replies that clients get from ordered databases.
-//! [`streams`] judges a stream and its consumer groups, and [`invalidations`] the deletes in a cache.
+//! [`streams`] judges a stream and its consumer groups, [`invalidations`] the deletes in a cache, and [`renewals`] an outage.
 
 mod build;
 pub mod data_types;
@@ -20,6 +20,7 @@ mod model;
 mod nodes;
 mod origins;
 mod properties;
+pub mod renewals;
 mod replaced;
 mod replay;
 mod report;

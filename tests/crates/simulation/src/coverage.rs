@@ -215,9 +215,18 @@ pub struct Coverage(BTreeMap<&'static str, u64>);
 impl Coverage {
     pub fn count(&mut self, what: &'static str) {
         debug_assert!(
-            [TYPES, streams::SITUATIONS, mixed::CACHE_SITUATIONS, EXPECTED, EXTENDED, MESSAGES, CACHES]
-                .iter()
-                .any(|list| list.contains(&what)),
+            [
+                TYPES,
+                streams::SITUATIONS,
+                mixed::CACHE_SITUATIONS,
+                mixed::SITUATIONS,
+                EXPECTED,
+                EXTENDED,
+                MESSAGES,
+                CACHES
+            ]
+            .iter()
+            .any(|list| list.contains(&what)),
             "'{what}' is not in the list"
         );
         *self.0.entry(what).or_default() += 1;

@@ -139,7 +139,7 @@ impl Volume {
 
     /// Returns the removals that are the turn of a node, with the elements that are garbage.
     pub fn due_removals(&self, view: &View, node: NodeId) -> Vec<(Key, Change)> {
-        let Some(horizon) = view.horizon else { return Vec::new() };
+        let Some(horizon) = view.removal_horizon else { return Vec::new() };
         let due = view.due_removals(node);
         let is_due = |it: Removal| {
             due.iter()

@@ -349,14 +349,11 @@ async fn expired_collection_waits_for_no_member_on_a_low_disk() {
         return;
     }
     let clocks = Clocks::install();
-    let mut small = SmallCluster::start([32; 3], 64, |node, launch| clocks.attach(node, launch)).await;
+    let with_short_wait = |node, launch| clocks.attach(node, launch).with("CAUSEWAY_EXPIRY_WAIT_MS", "1000");
+    let small = SmallCluster::start([32; 3], 64, with_short_wait).await;
     small.client(0).call("HSET hash a 1; EXPIRE hash 60; SET string v EX 60");
     small.cluster.until_converged().await;
     small.cluster.cut_off(2);
-    // A jump of the clocks also moves the moment at which a member was last heard. A restart forgets that moment.
-    for node in [0, 1] {
-        small.cluster.restart(node).await;
-    }
     clocks.set_all(HOUR);
     let api = small.cluster.api(0);
     api.until_metric("causeway_keys", |keys| keys < 2.0).await;

@@ -7,7 +7,7 @@ use causeway_protocol::causality::{
 };
 use causeway_protocol::format::backup::BackupHead;
 use causeway_protocol::format::base::Base;
-use causeway_protocol::format::identity::StoredIdentity;
+use causeway_protocol::format::identity::{StoredIdentity, StoredWait};
 use causeway_protocol::format::report::{
     CacheReport, DamageReport, LatencyReport, LinkReport, MembersReport, NodeReport, ReportRequest, TransferReport,
     TwoPrimariesReport, UnknownMember, WriteReceipt,
@@ -126,6 +126,7 @@ pub(super) fn identity() -> StoredIdentity {
         peer_caches: Default::default(),
         peer_cache_bytes: Default::default(),
         removals: Default::default(),
+        removal_wait: None,
     }
 }
 
@@ -368,6 +369,14 @@ pub(super) fn report_with_caches() -> NodeReport {
 
 pub(super) fn identity_with_caches() -> StoredIdentity {
     StoredIdentity { format: 10, peer_caches: [("http://a".to_owned(), 6)].into(), ..identity() }
+}
+
+pub(super) fn identity_with_wait() -> StoredIdentity {
+    let mut wait = StoredWait { silent_ms: [("http://a".to_owned(), 9)].into(), ..StoredWait::default() };
+    for moment in [100, 105, 200, 204] {
+        wait.majority_time.advance(WallMs(moment), 5);
+    }
+    StoredIdentity { format: 11, removal_wait: Some(wait), ..identity() }
 }
 
 pub(super) fn eviction() -> Op {

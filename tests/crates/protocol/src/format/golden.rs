@@ -122,6 +122,7 @@ golden!(
     checkpoint::encode,
     checkpoint::decode
 );
+golden!(identity_with_wait, "directory11", examples::identity_with_wait(), identity::encode, identity::decode);
 golden!(invalidations, "protocol7", added::invalidations(), op::encode, op::decode);
 golden!(counter_with_archive, "directory11", added::counter_with_archive(), siblings::encode, siblings::decode);
 golden!(journal_record, "directory10", sixth::journal_record(), journal::encode, journal::decode);

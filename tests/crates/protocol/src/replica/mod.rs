@@ -3,6 +3,7 @@
 mod crowd;
 mod duplicate_ids;
 mod faults;
+mod horizons;
 mod members;
 mod mesh;
 mod messages;

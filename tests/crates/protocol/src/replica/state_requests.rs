@@ -77,7 +77,7 @@ fn may_remove(shortage: DiskShortage, peer_is_full: bool) -> bool {
     single.answered(answer);
     single.replica.set_disk_shortage(shortage);
     single.feed(Input::Tick);
-    single.replica.view().horizon.is_some()
+    single.replica.view().removal_horizon.is_some()
 }
 
 #[test]

@@ -3,7 +3,9 @@
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::replica::{Input, Replaces, RequestId, Write};
 use causeway_protocol::types::CollectionType::{Hash, Set, SortedSet, Stream};
-use causeway_protocol::types::{Change, Entry, ExpiryChange, Horizon, Keyspace, Name, NewId, Score, StreamId, Ttl};
+use causeway_protocol::types::{
+    Change, Entry, ExpiryChange, Keyspace, Name, NewId, RemovalHorizon, Score, StreamId, Ttl,
+};
 
 use super::node::{KEY, TestNode, exchange, pair};
 use crate::builders::{at, options};
@@ -26,7 +28,7 @@ fn removal_among(node: &TestNode, found: Vec<Name>) -> Option<Entry> {
 fn removal_at(time: WallMs, node: &TestNode, found: Vec<Name>) -> Option<Entry> {
     let mut copy = TestNode { now: at(time.0), ..TestNode::on(node.image(), options(2, 0), 0) };
     copy.feed(Input::Tick);
-    assert_eq!(copy.replica.view().horizon, Some(Horizon { majority: time, all: time }));
+    assert_eq!(copy.replica.view().removal_horizon, Some(RemovalHorizon { values: time, collections: time }));
     let write = Write::new(vec![(KEY.into(), Change::RemoveExpired(found))]);
     copy.feed(Input::Write { request: RequestId(0), write });
     Some(copy.staged.first()?.op.entries[0].clone())

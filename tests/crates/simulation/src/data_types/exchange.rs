@@ -110,7 +110,7 @@ impl SmallCluster {
     }
 
     /// Lets a peer answer a node's digest. The digest that waits may be old, so the peer answers the next one, too.
-    fn hear(&mut self, node: usize, peer: usize) {
+    pub(super) fn hear(&mut self, node: usize, peer: usize) {
         let link = self.nodes[node].link_to(peer);
         // A busy link holds its next push back until a tick, and a scenario has no timers.
         if let Some((_, false)) = self.nodes[node].pushes[link.0] {

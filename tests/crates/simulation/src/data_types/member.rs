@@ -24,7 +24,7 @@ pub(super) struct SimulatedMember {
     running: Option<RunningCommit>,
     /// The volume and the ops that a power cut would leave; `None` if all commits are synced.
     pub(super) synced: Option<(Volume, OpMask)>,
-    /// Whether the volume was replaced since the last start, so that it lacks the peers' reports of their caches.
+    /// Whether the volume was replaced since the last start, so that it lacks what the node had stored of its peers.
     is_replaced: bool,
     /// For each link, the replica's last push, and whether it waits for the answer.
     pub(super) pushes: Vec<Option<(SendOrder, bool)>>,
@@ -81,6 +81,7 @@ impl SimulatedMember {
         let mut options = options(self.id, layout, seed);
         if !std::mem::take(&mut self.is_replaced) {
             options.caches_of_peers = self.replica.view().links.iter().map(|link| link.caches).collect();
+            options.wait_progress = self.replica.wait_progress().clone();
         }
         self.replica = Replica::new(options, seed, self.volume.recover());
         self.synced = None;
@@ -162,6 +163,7 @@ fn options(id: NodeId, layout: Layout, seed: Seed) -> ReplicaOptions {
     // The scenario decides when a peer answers, so a digest must always be under way.
     options.digest_interval_ms = 0;
     options.dot_cache_bytes = (seed.random % 2) << 18;
+    options.removal_waits = layout.removal_waits;
     options.caches = layout.caches.settings_of(id);
     options
 }

@@ -8,10 +8,12 @@ mod moves;
 mod ranked;
 
 use causeway_checker::data_types::{FOREVER, Millis, NAMES, RedisCommand, Release, Scalar, ValueKind};
+use causeway_protocol::replica::RemovalWaits;
 use fastrand::Rng;
 pub use moves::{KeyCall, KeyCommand, Move};
 use ranked::RankedClients;
 
+use crate::machine::NO_WAITS;
 use crate::schedule::{CacheNodes, other_than, pick};
 
 const MINUTE: Millis = 60_000;
@@ -46,11 +48,20 @@ pub struct Layout {
     pub caches: CacheNodes,
     /// Whether each node has other limits: they grow with its id.
     pub has_uneven_limits: bool,
+    pub removal_waits: RemovalWaits,
 }
 
 impl Default for Layout {
     fn default() -> Self {
-        Self { nodes: 2, keys: 2, size_limit: 2, forms: Forms::New, caches: CacheNodes::None, has_uneven_limits: false }
+        Self {
+            nodes: 2,
+            keys: 2,
+            size_limit: 2,
+            forms: Forms::New,
+            caches: CacheNodes::None,
+            has_uneven_limits: false,
+            removal_waits: NO_WAITS,
+        }
     }
 }
 

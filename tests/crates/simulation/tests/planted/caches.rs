@@ -1,6 +1,7 @@
 //! The planted bugs that only mixed schedules, or those with caches, can find.
 
 use crate::bugs::{Bug, WRITE, bug};
+use crate::extended::REMOVAL;
 
 const CACHES: &str = "src/protocol/replica/caches.rs";
 const CAUSES: &str = "src/protocol/types/transaction/causes.rs";
@@ -10,6 +11,7 @@ const INVALIDATION: &str = "src/protocol/replica/invalidation.rs";
 const LINK: &str = "src/protocol/replica/link.rs";
 const LINK_CACHES: &str = "src/protocol/replica/link/caches.rs";
 const LOG: &str = "src/protocol/replica/log.rs";
+const MAJORITY_TIME: &str = "src/protocol/replica/majority_time.rs";
 const STABLE: &str = "src/protocol/types/view/stable.rs";
 
 pub(crate) const CACHE_BUGS: &[Bug] = &[
@@ -50,5 +52,10 @@ pub(crate) const MIXED_BUGS: &[Bug] = &[
     bug("unheard-member-disputes-a-cache", LINK_CACHES)
         .replace("«of_heard_peers.unwrap_or(named)»", "if self.links.iter().all(|link| link.progress.is_some()) { of_heard_peers.unwrap_or(named) } else { self.common_caches() }"),
     bug("postponed-clean-up-is-dropped", INVALIDATION).replace("«self.postponed.union(caches)»", "self.postponed"),
+    bug("majority-knows-the-present", REMOVAL)
+        .replace("«horizon.max(progress.majority_time.before(wait_ms))?»", "known.majority"),
+    bug("outage-counts-as-a-wait", MAJORITY_TIME).replace("«moment <= last.end().plus(max_pause_ms)»", "true"),
+    bug("slow-backlog-counts-as-silence", REMOVAL).replace("«*silent_ms >= least_silence_ms»", "true"),
+    bug("push-does-not-end-a-silence", REMOVAL).replace("«node == id_of_link»", "false"),
     bug("new-disk-speaks-for-the-old-one", STABLE).replace("«self.writers.contains(&reset.part.origin)»", "true"),
 ];

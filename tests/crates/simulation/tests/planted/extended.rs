@@ -5,9 +5,10 @@ use crate::bugs::{Bug, IDEMPOTENCY, INCOMING_STATE, OWN_OPS, SIBLINGS, STATE_MER
 pub(crate) const BUILDER: &str = "src/protocol/types/write/builder.rs";
 const CLUSTER_CLOCK: &str = "src/protocol/replica/cluster_clock.rs";
 const EXPIRY: &str = "src/protocol/types/record/expiry.rs";
+const HORIZON: &str = "src/protocol/replica/horizon.rs";
 pub(crate) const KEY_WRITE: &str = "src/protocol/types/write/key.rs";
 pub(crate) const NEXT_OP: &str = "src/protocol/types/write/next_op.rs";
-const REMOVAL: &str = "src/protocol/replica/removal.rs";
+pub(crate) const REMOVAL: &str = "src/protocol/replica/removal.rs";
 
 pub(crate) const EXTENDED_BUGS: &[Bug] = &[
     // Cluster time.
@@ -15,15 +16,18 @@ pub(crate) const EXTENDED_BUGS: &[Bug] = &[
     bug("time-by-the-median-of-two", CLUSTER_CLOCK).replace("«largest_agreeing_group(&clocks)»", "&clocks[..]"),
     bug("time-by-the-median-of-two", CLUSTER_CLOCK).replace("«agreeing[(agreeing.len() - 1) / 2]»", "median"),
     bug("end-by-the-own-clock", OWN_OPS).replace("now: «cluster_time»", "wall"),
-    bug("removal-by-the-own-clock", REMOVAL)
-        .replace("Horizon::new(«time.at(*moment)»,", "WallMs(now.wall.0 - now.mono.since(*moment))"),
-    bug("removal-before-clocks-agree", REMOVAL).replace("«time.is_agreed».then", "true"),
+    bug("removal-by-the-own-clock", REMOVAL).replace(
+        "then_some(«RemovalHorizon { values, collections: known.all.min(values) }»)",
+        "{ let values = WallMs((self.now.wall.0 + values.0).saturating_sub(self.cluster_time().0)); RemovalHorizon { values, collections: known.all.min(values) } }",
+    ),
+    bug("removal-before-clocks-agree", REMOVAL).replace("«time.is_agreed».then_some", "true"),
+    bug("removal-before-clocks-agree", REMOVAL).replace("filter(|_| «time.is_agreed»)", "true"),
     // Removal.
     bug("removal-at-once", EXPIRY).replace("«self.ttl_ms.clamp(MIN_GRACE_MS, MAX_GRACE_MS)»", "0"),
-    bug("removal-by-a-node-that-is-cut-off", REMOVAL).replace("Horizon::new(«time.at(*moment)»,", "time.at(now.mono)"),
-    bug("removal-by-a-restored-node", REMOVAL)
-        .replace("if «has_all(statement)» {", "self.reached.is_none() || has_all(statement)"),
-    bug("removal-before-awaited-ops-came", REMOVAL).replace("«has_all(awaited)»", "true"),
+    bug("removal-by-a-node-that-is-cut-off", REMOVAL).replace("«time.of_past(peer.reached.max(*passed)?)»", "peer.reached.max(*passed).map(|_| self.cluster_time())"),
+    bug("removal-by-a-restored-node", HORIZON)
+        .replace("if «has_all(log, statement)» {", "self.reached.is_none() || has_all(log, statement)"),
+    bug("removal-before-awaited-ops-came", HORIZON).replace("«has_all(log, &awaited.statement)»", "true"),
     bug("values-of-one-writer-only-removed", REMOVAL).replace("«writers.dedup()»", "writers.truncate(1)"),
     // Renewals.
     bug("renewal-writes-the-value-again", KEY_WRITE).replace(

@@ -1,20 +1,23 @@
 //! Plays scenarios that mix the data types with a cache, with settings that differ between nodes, and with lost disks.
 //!
 //! The keys of the data types keep their oracle, which judges each state. The cache has keys and an oracle of its own, which judges
-//! what stays when all nodes have met.
+//! what stays when all nodes have met. So has the [`outage`] with which some scenarios end.
 
 mod cache_commands;
+mod outage;
 mod scenario;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cache_commands::{CACHED_KEYS, COUNTER, CacheCommand, HASH, KEYS, MAX_TOKENS, execute, tokens, tokens_of_value};
 use causeway_checker::invalidations::{CacheOracle, CacheRequest, Token};
+use causeway_checker::renewals::RenewalOracle;
 use causeway_checker::{Report, Violation};
 use causeway_protocol::causality::NodeId;
-use causeway_protocol::replica::{Input, RequestId, Suspects, Write};
+use causeway_protocol::replica::{Input, RemovalWaits, RequestId, Suspects, Write};
 use causeway_protocol::types::key_name::database_of;
 use causeway_protocol::types::{Change, Key, KeyCause};
+use outage::RenewedKey;
 use scenario::MixedMove;
 pub use scenario::{MixedScenario, generate, generate_invalidations};
 
@@ -39,8 +42,14 @@ pub const CACHE_SITUATIONS: &[&str] = &[
 ];
 
 /// The further situations that must occur in mixed scenarios.
-pub const SITUATIONS: &[&str] =
-    &["all unsynced commits lost", "spent tombstone removed", "states with conflicts merged", "double pop"];
+pub const SITUATIONS: &[&str] = &[
+    "all unsynced commits lost",
+    "spent tombstone removed",
+    "states with conflicts merged",
+    "double pop",
+    "renewal outlives an outage",
+    "renewal lost after the wait",
+];
 
 /// Plays a scenario until its first violation. `only` has the indices of the moves to play; without it, all are played.
 pub fn play(scenario: &MixedScenario, only: Option<&[usize]>, traced: bool) -> (Record, Report) {
@@ -63,6 +72,8 @@ struct MixedRun {
     writers: Vec<usize>,
     /// By node, the result of a search that its replica has not got yet.
     searches: BTreeMap<usize, (Vec<Key>, Suspects)>,
+    renewals: RenewalOracle,
+    renewed: Vec<RenewedKey>,
 }
 
 impl MixedRun {
@@ -74,7 +85,17 @@ impl MixedRun {
         }
         let disputing_node = (layout.caches == CacheNodes::AllButFirst).then_some(0);
         let oracle = CacheOracle { disputing_node, ..CacheOracle::default() };
-        Self { cluster, oracle, requests: Vec::new(), writers: Vec::new(), searches: BTreeMap::new() }
+        let RemovalWaits { silent_ms, stalled_ms } = layout.removal_waits;
+        let renewals = RenewalOracle { nodes: layout.nodes, silent_ms, stalled_ms, periods: Vec::new() };
+        Self {
+            cluster,
+            oracle,
+            requests: Vec::new(),
+            writers: Vec::new(),
+            searches: BTreeMap::new(),
+            renewals,
+            renewed: Vec::new(),
+        }
     }
 
     fn play(&mut self, scenario: &MixedScenario, only: Option<&[usize]>) -> Judgement {
@@ -108,6 +129,7 @@ impl MixedRun {
                 self.search(one)?;
                 self.search(other)
             }
+            MixedMove::Outage(ref next) => self.make_in_outage(next),
             MixedMove::Search(node) => self.search(node),
             MixedMove::Wipe(node) => {
                 // A wipe restores an empty volume. The real copy is kept: a later move may restore it, and bring back ops that

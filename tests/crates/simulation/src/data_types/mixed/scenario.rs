@@ -4,6 +4,7 @@ use causeway_checker::data_types::Millis;
 use fastrand::Rng;
 
 use super::cache_commands::{CacheCommand, KEYS, any_commands};
+use super::outage::{self, OutageMove};
 use crate::data_types::scenario::{Forms, Layout, Move, Types, TypesScenario, generate_with};
 use crate::schedule::{CacheNodes, pick};
 
@@ -40,6 +41,7 @@ pub(super) enum MixedMove {
     Wipe(usize),
     /// The node loses the commits that it has not synced.
     PowerCut(usize),
+    Outage(OutageMove),
 }
 
 struct Features {
@@ -69,7 +71,15 @@ pub fn generate(seed: u64) -> MixedScenario {
         has_early_searches: false,
         replaced_disks: rng.usize(0..4),
     };
-    Mixer::new(features, rng).mix(seed)
+    let mut scenario = Mixer::new(features, rng).mix(seed);
+    // With a wrong clock, the oracle could not tell whether a renewal was made in time.
+    let sets_clock = |(_, next): &(Millis, MixedMove)| matches!(next, MixedMove::Cluster(Move::Clock(..)));
+    if seed % 2 == 1 && !scenario.moves.iter().any(sets_clock) {
+        let (waits, moves) = outage::generate(&mut Rng::with_seed(seed), scenario.layout.nodes);
+        scenario.layout.removal_waits = waits;
+        scenario.moves.extend(moves);
+    }
+    scenario
 }
 
 /// Generates a scenario whose clients use only a cache, on which all nodes agree.

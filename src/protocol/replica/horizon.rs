@@ -1,0 +1,258 @@
+//! Whether this node *may be behind*: whether another member may have ops that this node lacks.
+//!
+//! Writes need no majority, so a majority does not know the present. Only each member knows its own. A node's *horizon* for a peer
+//! is the last moment of which it knows that it has all ops that the peer had then. The node may be behind for all that happened later.
+//!
+//! | time | event | horizon |
+//! |---|---|---|
+//! | 10 | this node sends a push | none, as after each start |
+//! | 11 | the answer names ops that this node lacks; it *awaits* them | none |
+//! | 40 | the last of them arrives | 10 |
+//! | 41 | it sends a push, and has all ops that the answer names | 41 |
+//!
+//! The horizon of a healthy peer is less than a second old. An older one means that this node waits for the peer, but no node waits
+//! for ever. How long it waits depends on the harm of a mistake:
+//!
+//! - What must be done in time, such as an eviction, waits only while the peer may still send ([`PeerFlow`], [`View::present`]).
+//! - What can lose acknowledged writes waits for minutes or a day ([`removal`](super::removal)).
+
+use super::Replica;
+use super::effect::{MonoMs, View};
+use super::log::LogState;
+use super::members::majority;
+use super::message::{Echo, Statement};
+use super::removal::DiskShortage;
+use crate::causality::WallMs;
+
+/// How much older than the interval of digests the horizon of a healthy peer may be. A peer aborts a stalled push after 2 s.
+const LAG_MS: u64 = 2_000;
+
+/// A peer that pushes nothing for this long can't reach this node.
+pub const SILENCE_MS: u64 = 5_000;
+
+/// How far [`Horizon::all`] is behind [`Horizon::majority`] at most. With its grace period of a minute, a collection waits for a day.
+const MAX_LEAD_MS: u64 = (24 * 60 - 1) * 60_000;
+
+/// The cluster times up to which a node has all ops of other members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Horizon {
+    pub majority: WallMs,
+    /// Never more than a day behind `majority`, and equal to it while the disk is low.
+    pub all: WallMs,
+}
+
+impl Horizon {
+    /// Combines the horizons for all peers. Returns `None` if too few are known for a majority.
+    pub(super) fn of_members(
+        now: WallMs,
+        peers: impl Iterator<Item = Option<WallMs>>,
+        shortage: DiskShortage,
+    ) -> Option<Self> {
+        let mut members = Vec::from_iter(peers.chain([Some(now)]));
+        let majority = of_majority(&mut members)?;
+        let least = WallMs(majority.0.saturating_sub(MAX_LEAD_MS));
+        let all = members.into_iter().min().flatten().map_or(least, |all| all.max(least));
+        Some(Self { majority, all: if shortage == DiskShortage::Nothing { all } else { majority } })
+    }
+}
+
+/// Returns the latest moment that a majority of the members has reached.
+pub(super) fn of_majority<T: Copy + Ord>(members: &mut [Option<T>]) -> Option<T> {
+    *members.select_nth_unstable(members.len() - majority(members.len())).1
+}
+
+/// Whether a peer has ops for this node, as far as this node can tell.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerFlow {
+    /// This node has all that the peer had a moment ago.
+    Current,
+    /// The peer may be sending ops that this node lacks.
+    Sending,
+    /// The peer answers, but does not send what this node lacks: it can't reach this node, or does not list it.
+    Stalled,
+    Away,
+    /// This node has not tried the peer lately, as after a start or a freeze.
+    Unknown,
+}
+
+/// When this node last learned something of a peer. The moments age by themselves, so a view from before a freeze proves nothing after it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PeerContact {
+    /// Whether this node has had all ops of one of the peer's statements since its start.
+    pub has_caught_up: bool,
+    /// `None` also if cluster time has leapt since, as after a suspension of the host.
+    pub horizon: Option<MonoMs>,
+    /// Since when this node knows of ops of the peer that it still awaits.
+    pub awaits_since: Option<MonoMs>,
+    /// When the peer last pushed, or answered for the first time after a pause.
+    pub pushed: Option<MonoMs>,
+    /// When this node sent the last push that the peer answered.
+    pub answered: Option<MonoMs>,
+    /// When this node sent the last push that failed, if the peer is away and was not heard since.
+    pub failed: Option<MonoMs>,
+    /// The interval at which this node asks the peer for a statement.
+    pub interval_ms: u64,
+}
+
+impl PeerContact {
+    pub fn flow(&self, now: MonoMs) -> PeerFlow {
+        let is_within = |moment: Option<MonoMs>, ms| moment.is_some_and(|moment| now.since(moment) < ms);
+        let may_send = self.awaits_since.is_some() || self.failed.is_none();
+        if is_within(self.horizon, self.interval_ms + LAG_MS) {
+            PeerFlow::Current
+        } else if may_send && is_within(self.pushed, SILENCE_MS) {
+            PeerFlow::Sending
+        } else if is_within(self.failed, 2 * SILENCE_MS) {
+            PeerFlow::Away
+        } else if is_within(self.answered, self.interval_ms + SILENCE_MS) {
+            PeerFlow::Stalled
+        } else {
+            PeerFlow::Unknown
+        }
+    }
+}
+
+impl View {
+    /// Returns the cluster time up to which this node has the ops of all peers, except those that are away or stalled. That is the
+    /// time `now`, unless the node [may be behind](Self::may_be_behind).
+    pub fn present(&self, now: MonoMs) -> WallMs {
+        let horizons =
+            self.awaited_peers(now).map(|peer| peer.horizon.map_or(WallMs(0), |moment| self.time.at(moment)));
+        horizons.fold(self.time.at(now), Ord::min)
+    }
+
+    /// Whether ops that are more than a moment old may be on their way to this node.
+    pub fn may_be_behind(&self, now: MonoMs) -> bool {
+        self.awaited_peers(now).next().is_some()
+    }
+
+    fn awaited_peers(&self, now: MonoMs) -> impl Iterator<Item = &PeerContact> {
+        let peers = self.links.iter().map(|link| &link.contact);
+        peers.filter(move |peer| matches!(peer.flow(now), PeerFlow::Sending | PeerFlow::Unknown))
+    }
+}
+
+impl Replica {
+    /// Returns the horizon that backups and metrics report; `None` while the clocks don't agree.
+    pub(super) fn horizon(&self) -> Option<Horizon> {
+        let time = self.cluster_clock.time();
+        let peers = self.links.horizons().map(|peer| Some(time.at(peer.reached?)));
+        Horizon::of_members(self.cluster_time(), peers, self.statements.disk_shortage).filter(|_| time.is_agreed)
+    }
+}
+
+/// A statement with ops that this node lacks.
+#[derive(Clone, Debug)]
+struct AwaitedStatement {
+    statement: Statement,
+    /// The peer made the statement at this moment, or later.
+    asked: MonoMs,
+    arrived: MonoMs,
+}
+
+/// Tracks the horizon for one peer.
+#[derive(Clone, Debug, Default)]
+pub(super) struct PeerHorizon {
+    pub(super) reached: Option<MonoMs>,
+    /// The newest statement whose ops have all arrived at this node.
+    pub(super) received: Option<Statement>,
+    /// Newer statements don't replace it: under load, the newest is always ahead of this node.
+    awaited: Option<AwaitedStatement>,
+    /// When this node asked for the last statement, if that statement said that the peer's disk is full.
+    pub(super) was_full: Option<MonoMs>,
+    /// This node's next statement after a push of the peer, and when that push arrived.
+    next_echo: Option<(Echo, MonoMs)>,
+    pushed: Option<MonoMs>,
+    pub(super) answered: Option<MonoMs>,
+    failed: Option<MonoMs>,
+}
+
+impl PeerHorizon {
+    pub(super) fn contact(&self, interval_ms: u64, steady_since: MonoMs) -> PeerContact {
+        PeerContact {
+            has_caught_up: self.reached.is_some(),
+            horizon: self.reached.filter(|reached| *reached >= steady_since),
+            awaits_since: self.awaited.as_ref().map(|awaited| awaited.arrived),
+            pushed: self.pushed,
+            answered: self.answered,
+            failed: self.failed,
+            interval_ms,
+        }
+    }
+
+    /// Notes the answer to a push that was sent at `sent`. After a pause, the peer gets time to begin with its own pushes.
+    pub(super) fn note_answer(&mut self, sent: MonoMs, now: MonoMs, interval_ms: u64) {
+        let has_paused = self.answered.is_none_or(|answered| now.since(answered) >= interval_ms + SILENCE_MS);
+        if self.failed.take().is_some() || has_paused {
+            self.pushed = Some(now);
+        }
+        self.answered = self.answered.max(Some(sent));
+    }
+
+    /// Notes that a push that was sent at `sent` has failed, and that the peer is away.
+    pub(super) fn note_failure(&mut self, sent: MonoMs) {
+        self.failed = Some(sent);
+    }
+
+    /// Notes a push of the peer. `next` names the next statement of this node.
+    ///
+    /// The age of a push is unknown: it may have waited in the network for hours. But if it echoes an answer of this node, it is
+    /// younger than that answer. Returns such a moment before the push, if there is one.
+    pub(super) fn note_push(&mut self, now: MonoMs, echo: Option<Echo>, next: Echo) -> Option<MonoMs> {
+        self.pushed = Some(now);
+        self.failed = None;
+        let is_echoed = |(wanted, _): &mut (Echo, MonoMs)| {
+            echo.is_some_and(|echo| echo.boot == wanted.boot && echo.number >= wanted.number)
+        };
+        let echoed = self.next_echo.take_if(is_echoed);
+        self.next_echo.get_or_insert((next, now));
+        echoed.map(|(_, moment)| moment)
+    }
+
+    /// Notes a push whose sender is not known yet. It may be any peer whose ops this node awaits.
+    pub(super) fn note_slow_push(&mut self, now: MonoMs) {
+        if self.awaited.is_some() {
+            self.pushed = Some(now);
+        }
+    }
+
+    /// Takes a statement that the peer made at the moment `asked`, or later.
+    pub(super) fn note_statement(&mut self, asked: MonoMs, now: MonoMs, statement: &Statement, log: &LogState) {
+        self.was_full = statement.is_full.then_some(asked);
+        if has_all(log, statement) {
+            self.awaited = None;
+            return self.reach(asked, statement.clone());
+        }
+        self.check_awaited(log);
+        // A restarted peer may have lost the awaited ops.
+        if self.awaited.as_ref().is_none_or(|awaited| awaited.statement.boot != statement.boot) {
+            self.awaited = Some(AwaitedStatement { statement: statement.clone(), asked, arrived: now });
+        }
+    }
+
+    /// Notes that ops have become visible. Only the first horizon can't wait for the next statement, because readiness depends on it.
+    pub(super) fn note_ops(&mut self, log: &LogState) {
+        if self.reached.is_none() {
+            self.check_awaited(log);
+        }
+    }
+
+    fn check_awaited(&mut self, log: &LogState) {
+        if let Some(awaited) = self.awaited.take_if(|awaited| has_all(log, &awaited.statement)) {
+            self.reach(awaited.asked, awaited.statement);
+        }
+    }
+
+    fn reach(&mut self, moment: MonoMs, statement: Statement) {
+        self.reached = self.reached.max(Some(moment));
+        // Answers come in the order of their pushes. If a push has overtaken another, the later answer has the older statement.
+        let is_newer = |known: &Statement| known.boot == statement.boot && known.number > statement.number;
+        if !self.received.as_ref().is_some_and(is_newer) {
+            self.received = Some(statement);
+        }
+    }
+}
+
+fn has_all(log: &LogState, statement: &Statement) -> bool {
+    log.ancestry().includes(&log.applied().vector, &statement.vector)
+}

@@ -1,0 +1,192 @@
+//! When a node may be behind, and how long its removals wait for a member.
+
+use causeway_protocol::causality::{Dot, NodeId, WallMs};
+use causeway_protocol::replica::{
+    Echo, Effect, Input, LinkId, PeerFlow, Push, RemovalWaits, ReplicaOptions, SILENCE_MS, Statement,
+};
+
+use super::single::pushed;
+use crate::builders::{answer, op, options, origin, push, statement};
+use crate::node::TestNode;
+
+const WAITS: RemovalWaits = RemovalWaits { silent_ms: 20_000, stalled_ms: 100_000 };
+const WEEK_MS: u64 = 7 * 86_400_000;
+
+/// What node 2 does. Node 1 always answers, and has no ops.
+#[derive(Clone, Copy, PartialEq)]
+enum ThirdNode {
+    Healthy,
+    Silent,
+    /// It answers, and names an op that does not arrive.
+    Stalled,
+}
+
+/// Node 0 of three.
+struct WaitingNode {
+    node: TestNode,
+    statements: u64,
+}
+
+fn lacked() -> Dot {
+    origin(2, 7).dot(1)
+}
+
+impl WaitingNode {
+    fn start() -> Self {
+        Self { node: TestNode::started(ReplicaOptions { removal_waits: WAITS, ..options(0, 3) }), statements: 0 }
+    }
+
+    fn statement(&mut self, peer: u32, ops: &[Dot]) -> Statement {
+        self.statements += 1;
+        Statement { clock: Some(self.node.now.wall), ..statement(NodeId(peer), 7, self.statements, ops) }
+    }
+
+    /// Lets both peers react to the digests under way, and to the next ones, which are sent at once.
+    fn exchange(&mut self, third: ThirdNode) {
+        for _ in 0..2 {
+            for peer in [1, 2] {
+                let link = LinkId(peer as usize - 1);
+                self.node.feed(Input::Ask { link });
+                let ops = if peer == 2 && third == ThirdNode::Stalled { vec![lacked()] } else { Vec::new() };
+                let input = if peer == 2 && third == ThirdNode::Silent {
+                    Input::SendFailed { link, rejection: None }
+                } else {
+                    Input::Answered { link, carried: Vec::new(), answer: answer(self.statement(peer, &ops)) }
+                };
+                if self.is_awaited(link) {
+                    self.node.feed(input);
+                }
+            }
+        }
+    }
+
+    /// A link pauses after failures, so it has a digest under way only if its peer answers, or time has passed.
+    fn is_awaited(&self, link: LinkId) -> bool {
+        self.node.replica.view().links[link.0].contact.failed != Some(self.node.now.mono)
+    }
+
+    fn run(&mut self, ms: u64, third: ThirdNode) {
+        self.exchange(third);
+        for _ in 0..ms / 1_000 {
+            self.node.after(1_000);
+            self.exchange(third);
+        }
+    }
+
+    fn restart(&mut self) {
+        self.node.options.wait_progress = self.node.replica.wait_progress().clone();
+        self.node.restart();
+        self.node.feed(Input::Tick);
+    }
+
+    fn removes_up_to(&self) -> Option<WallMs> {
+        self.node.replica.view().removal_horizon.map(|horizon| horizon.values)
+    }
+
+    fn flow(&self) -> PeerFlow {
+        self.node.replica.view().links[1].contact.flow(self.node.now.mono)
+    }
+
+    fn hear_third(&mut self, echo: Option<Echo>, ops: &[Dot]) -> Vec<Effect> {
+        let sender = self.statement(2, ops);
+        self.node.hear(Push { echo, ..push(sender, Vec::new()) })
+    }
+}
+
+#[test]
+fn healthy_members_delay_no_removal() {
+    let mut waiting = WaitingNode::start();
+    waiting.run(0, ThirdNode::Healthy);
+    assert_eq!(waiting.removes_up_to(), Some(waiting.node.now.wall));
+    assert_eq!(waiting.node.replica.view().present(waiting.node.now.mono), waiting.node.now.wall);
+}
+
+#[test]
+fn removal_waits_as_long_as_stated_after_an_outage() {
+    for (third, wait_ms) in [(ThirdNode::Silent, WAITS.silent_ms), (ThirdNode::Stalled, WAITS.stalled_ms)] {
+        let mut waiting = WaitingNode::start();
+        waiting.run(2 * WAITS.stalled_ms, third);
+        let returned = waiting.node.after(WEEK_MS).now.wall;
+        waiting.run(wait_ms - 1_000, third);
+        assert!(waiting.removes_up_to() < Some(WallMs(returned.0 - WEEK_MS)));
+        waiting.run(1_000, third);
+        assert_eq!(waiting.removes_up_to(), Some(returned));
+    }
+}
+
+#[test]
+fn one_push_ends_the_silence_of_a_member() {
+    let mut waiting = WaitingNode::start();
+    waiting.run(2 * WAITS.silent_ms, ThirdNode::Silent);
+    assert!(waiting.removes_up_to().is_some());
+    waiting.hear_third(None, &[lacked()]);
+    assert_eq!(waiting.removes_up_to(), None);
+}
+
+#[test]
+fn restarts_do_not_begin_the_wait_anew() {
+    let mut waiting = WaitingNode::start();
+    let began = waiting.node.now.wall;
+    for _ in 0..3 {
+        assert_eq!(waiting.removes_up_to(), None);
+        waiting.node.after(WEEK_MS);
+        waiting.restart();
+        waiting.run(WAITS.silent_ms / 2, ThirdNode::Silent);
+    }
+    assert_eq!(waiting.removes_up_to(), Some(began.plus(2 * WEEK_MS + WAITS.silent_ms / 2)), "the second start");
+}
+
+#[test]
+fn suspension_of_the_hosts_does_not_move_the_horizon() {
+    let mut waiting = WaitingNode::start();
+    waiting.run(2 * WAITS.stalled_ms, ThirdNode::Healthy);
+    waiting.hear_third(None, &[]);
+    let suspended = waiting.node.after(1_000).now.wall;
+    waiting.node.now.wall = suspended.plus(WEEK_MS);
+    waiting.run(0, ThirdNode::Stalled);
+    let view = waiting.node.replica.view();
+    assert_eq!(view.time.at(waiting.node.now.mono), waiting.node.now.wall);
+    assert!(waiting.removes_up_to() < Some(suspended) && view.present(waiting.node.now.mono) < suspended);
+}
+
+#[test]
+fn view_from_before_a_freeze_proves_nothing_after_it() {
+    let mut waiting = WaitingNode::start();
+    waiting.run(0, ThirdNode::Healthy);
+    let view = waiting.node.replica.view();
+    let frozen = waiting.node.now.wall;
+    assert!(!view.may_be_behind(waiting.node.after(2_499).now.mono));
+    assert!(view.may_be_behind(waiting.node.after(1).now.mono));
+    assert_eq!(view.present(waiting.node.after(WEEK_MS).now.mono), frozen);
+}
+
+#[test]
+fn node_is_behind_only_while_a_peer_may_send() {
+    let mut waiting = WaitingNode::start();
+    assert_eq!(waiting.flow(), PeerFlow::Unknown);
+    waiting.run(0, ThirdNode::Silent);
+    assert_eq!(waiting.flow(), PeerFlow::Away);
+    waiting.node.after(1_000);
+    waiting.run(SILENCE_MS - 1_000, ThirdNode::Stalled);
+    assert_eq!(waiting.flow(), PeerFlow::Sending);
+    waiting.run(1_000, ThirdNode::Stalled);
+    assert_eq!(waiting.flow(), PeerFlow::Stalled);
+    waiting.node.feed(Input::SlowPush);
+    assert_eq!(waiting.flow(), PeerFlow::Sending);
+    waiting.node.takes(op(lacked(), &[]));
+    assert!(waiting.node.replica.view().links[1].contact.has_caught_up, "before the next answer");
+}
+
+#[test]
+fn push_advances_the_horizon_only_to_the_answer_that_it_echoes() {
+    let mut waiting = WaitingNode::start();
+    waiting.run(0, ThirdNode::Silent);
+    let Statement { boot, number, .. } = pushed(&waiting.hear_third(None, &[])).unwrap().unwrap().receiver;
+    let answered = waiting.node.now.wall;
+    waiting.node.after(1_000);
+    waiting.run(0, ThirdNode::Silent);
+    waiting.hear_third(Some(Echo { boot, number: number - 1 }), &[]);
+    assert_eq!(waiting.removes_up_to(), None);
+    waiting.hear_third(Some(Echo { boot, number }), &[]);
+    assert_eq!(waiting.removes_up_to(), Some(answered));
+}
