@@ -8,6 +8,8 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 use tokio::time::timeout;
 
 use super::address::ServerAddress;
+use super::history::HistoryWatch;
+use super::info::ServerInfo;
 use super::nested::NestedReply;
 use crate::failure::CliError;
 use crate::output::shown_bytes;
@@ -23,6 +25,9 @@ const MAX_LINE_BYTES: u64 = 64 << 10;
 /// The error codes that concern the whole server and not one key. They fail the whole pipeline.
 const FATAL_CODES: [&str; 9] =
     ["ASK", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "MISCONF", "MOVED", "NOAUTH", "OOM", "READONLY"];
+
+/// The sections of `INFO` that a [`HistoryWatch`] needs. Before Redis 7.0, a command can name only one.
+const WATCHED_SECTIONS: [&[u8]; 2] = [b"server", b"replication"];
 
 /// A flattened reply: its strings and numbers in their order, without nulls and nesting. `Err` has the first error in the reply.
 pub(super) type Reply = Result<Vec<Vec<u8>>, String>;
@@ -93,6 +98,8 @@ pub(super) struct RedisClient {
     pub(super) reply_bytes: usize,
     /// The likely cause if the first command gets no answer.
     first_hint: &'static str,
+    /// Must accept the server's state after each pipeline.
+    pub(super) watch: Option<HistoryWatch>,
 }
 
 impl RedisClient {
@@ -103,7 +110,7 @@ impl RedisClient {
             true => "; if it asks for a client certificate, use --cert-file and --key-file",
             false => "; if its port speaks TLS, use rediss://",
         };
-        Self { name: address.to_string(), reader, writer: Box::new(writer), reply_bytes: 0, first_hint }
+        Self { name: address.to_string(), reader, writer: Box::new(writer), reply_bytes: 0, first_hint, watch: None }
     }
 
     /// Sends one command.
@@ -161,26 +168,35 @@ impl RedisClient {
         }
     }
 
-    async fn exchange(&mut self, commands: Commands, budget: usize) -> Result<Vec<RawReply>, CliError> {
-        let Self { name, reader, writer, reply_bytes, first_hint } = self;
+    async fn exchange(&mut self, mut commands: Commands, budget: usize) -> Result<Vec<RawReply>, CliError> {
+        let Self { name, reader, writer, reply_bytes, first_hint, watch } = self;
+        let count = commands.count;
+        let watch = watch.as_ref().filter(|_| count > 0);
+        if watch.is_some() {
+            WATCHED_SECTIONS.iter().for_each(|section| commands.push(&[b"INFO", section]));
+        }
         // A server may stop reading until its replies are read, so the client sends and receives concurrently.
         let send = async { writer.write_all(&commands.bytes).await.and(writer.flush().await) };
         let receive = async {
-            let mut replies = Vec::with_capacity(commands.count);
+            let mut replies = Vec::with_capacity(count);
             let mut room = budget;
             *reply_bytes = 0;
-            for _ in 0..commands.count {
+            for _ in 0..count {
                 let (reply, bytes) = read_reply(reader, room).await?;
                 room -= if reply.is_ok() { bytes } else { 0 };
                 *reply_bytes += bytes;
                 replies.push(reply);
             }
-            Ok(replies)
+            let mut state = Vec::new();
+            for _ in count..commands.count {
+                state.extend(flatten(read_reply(reader, REPLY_BYTES).await?.0).unwrap_or_default());
+            }
+            Ok((replies, ServerInfo::new(&state.join(&b'\n'))))
         };
         let exchanged = timeout(PIPELINE_TIMEOUT, async { tokio::try_join!(send, receive) }).await;
         let hint = std::mem::take(first_hint);
         match exchanged {
-            Ok(Ok(((), replies))) => Ok(replies),
+            Ok(Ok(((), (replies, state)))) => watch.map_or(Ok(()), |watch| watch.advance(state)).map(|()| replies),
             Ok(Err(error)) => Err(failed(name, format_args!("{error}{hint}"))),
             Err(_) => Err(failed(name, format_args!("no answer within {PIPELINE_TIMEOUT:?}"))),
         }

@@ -3,6 +3,7 @@
 use super::side::CopySide;
 use crate::failure::CliError;
 
+#[derive(Clone)]
 pub(super) struct ServerInfo(String);
 
 impl ServerInfo {
@@ -39,6 +40,26 @@ impl ServerInfo {
 
     pub(super) fn number(&self, name: &str) -> Option<u64> {
         self.get(name)?.parse().ok()
+    }
+
+    /// Returns the random id of the server's process.
+    pub(super) fn process(&self) -> Option<&str> {
+        self.get("run_id")
+    }
+
+    /// Returns the id of the [history](super::history) of the server's data.
+    pub(super) fn history(&self) -> Option<&str> {
+        self.get("master_replid")
+    }
+
+    /// Returns how far the server has come in its history.
+    pub(super) fn offset(&self) -> Option<u64> {
+        self.number("master_repl_offset")
+    }
+
+    /// Returns the server's time in Unix milliseconds.
+    pub(super) fn time_ms(&self) -> Option<u64> {
+        self.number("server_time_usec").map(|micros| micros / 1_000)
     }
 
     pub(super) fn is_node(&self) -> bool {

@@ -4,8 +4,11 @@
 //! a second run doubles nothing. It never writes to the source.
 
 mod address;
+mod checks;
+mod clocks;
 mod connection;
 mod follow;
+mod history;
 mod info;
 mod login;
 mod nested;
@@ -27,6 +30,7 @@ use causeway_net::security::tls::CertifiedIdentity;
 use clap::Args;
 
 use self::address::ServerAddress;
+use self::history::HistoryWatch;
 use self::info::ServerInfo;
 use self::login::SharedTls;
 use self::progress::Progress;
@@ -148,6 +152,7 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
         return follow::run(&job, copy).await;
     }
     let CopyServers { mut source, mut target, source_info, target_info, relation } = job.connect().await?;
+    source.watch = HistoryWatch::new(&source_info);
     let key_pattern = job.key_pattern();
     if source_info.has("cluster_enabled", "1") {
         source::note_other_masters(&mut source).await?;
@@ -156,15 +161,24 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
         source::warn_of_differences(&mut source, &source_info, &mut target).await?;
     }
 
-    let databases = source::databases(&mut source, &source_info, job.from.database).await?;
+    let mut transfer = Transfer::new(source, &source_info, target, &target_info, Progress::hidden()).await?;
+    let mut staleness = source::staleness(&source_info);
+    if staleness.is_none() {
+        staleness = transfer.wait_for_upstream().await?;
+    }
+    let databases = source::databases(&mut transfer.source, &source_info, job.from.database).await?;
     let expected: Option<u64> = databases.iter().map(|database| database.keys).sum();
-    let progress = Progress::new(expected.filter(|_| key_pattern.is_none()));
-    let mut transfer = Transfer::new(source, &source_info, target, progress).await?;
+    transfer.progress = Progress::new(expected.filter(|_| key_pattern.is_none()));
     let plan =
         CopyPlan { target_database: job.to.database, key_pattern, relation, target_is_node: target_info.is_node() };
     copy_databases(&mut transfer, databases, plan).await?;
+    if transfer.check_target().await? {
+        transfer
+            .progress
+            .leave_out("any keys that have expired too early at TO", "a clock has jumped during the copy")?;
+    }
     let final_info = ServerInfo::of(&mut transfer.source).await?;
-    if let Some(why) = source::staleness(&source_info).or_else(|| source::staleness(&final_info)) {
+    if let Some(why) = staleness.or_else(|| source::staleness(&final_info)) {
         transfer.progress.leave_out("any writes that FROM has missed", why)?;
     }
     let unmatched = job.selection.filter(|_| !transfer.progress.has_met_keys());

@@ -49,11 +49,19 @@ impl CopySide {
     }
 
     /// Sends a command that the server may lack. A proxy may answer it by closing the connection, so this opens a new one then.
+    /// That needs the proof that the command closes a second connection, too. Any other loss of the connection is an error, because
+    /// the server may have restarted.
     pub(super) async fn try_command(&mut self, words: &[&[u8]]) -> Result<Reply, CliError> {
-        if let Ok(reply) = self.client.probe(words).await {
-            return Ok(reply);
+        let loss = match self.client.probe(words).await {
+            Err(loss @ CliError::Failed(_)) => loss,
+            outcome => return outcome,
+        };
+        if self.another_client().await?.probe(words).await.is_ok() {
+            return Err(loss);
         }
+        let watch = self.client.watch.clone();
         self.client = self.another_client().await?;
+        self.client.watch = watch;
         if self.database != 0 {
             self.client.require(&[b"SELECT", self.database.to_string().as_bytes()]).await?;
         }

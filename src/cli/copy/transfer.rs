@@ -6,6 +6,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::clocks::ClockSkew;
 use super::connection::{Commands, REPLY_BYTES, Reply};
 use super::info::ServerInfo;
 use super::pages::{KeyType, Page, PageRequest, number, take_cursor};
@@ -34,6 +35,9 @@ pub(super) struct Transfer {
     pub(super) source_is_node: bool,
     /// Whether the target has `MULTI`, which a proxy may lack.
     has_transactions: bool,
+    /// The target's `INFO` at the last [check](Self::check_target).
+    pub(super) last_target_info: ServerInfo,
+    pub(super) skew: ClockSkew,
 }
 
 /// What the copy of a key has done.
@@ -113,11 +117,16 @@ impl Transfer {
         source: CopySide,
         source_info: &ServerInfo,
         mut target: CopySide,
+        target_info: &ServerInfo,
         progress: Progress,
     ) -> Result<Self, CliError> {
         let has_transactions = target.has_transactions().await?;
         let source_is_node = source_info.is_node();
-        Ok(Self { source, target, progress, source_is_node, has_transactions })
+        let last_target_info = target_info.clone();
+        let skew = ClockSkew::default();
+        let mut transfer = Self { source, target, progress, source_is_node, has_transactions, last_target_info, skew };
+        transfer.check_target().await?;
+        Ok(transfer)
     }
 
     /// Chooses the databases. The inner error is the refusal of either side.
@@ -262,10 +271,14 @@ impl Transfer {
     ) -> KeyOutcome<Option<TimedPage>> {
         let [words, expiry] = [(); 2].map(|()| replies.next().expect("each command has a reply"));
         let page = request.page(words?)?;
-        match number::<i64>(&expiry?.concat()).ok_or("the expiry is not a number")? {
-            ..-1 => Ok(None),
-            ms => Ok(Some((page, self.source.expiry_time(ms)))),
+        let end = match number::<i64>(&expiry?.concat()).ok_or("the expiry is not a number")? {
+            ..-1 => return Ok(None),
+            ms => self.source.expiry_time(ms),
+        };
+        if end.is_some_and(|end| self.skew.is_past_only_at_target(end)) {
+            return Err("it has expired by the clock of TO, which is ahead".to_owned());
         }
+        Ok(Some((page, end)))
     }
 }
 

@@ -96,3 +96,11 @@ async fn selection_that_matches_no_key_names_its_mistake() {
         assert!(run.code == Some(code) && run.err.contains(remedy), "{run:?}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_lacks_the_writes_of_one_peer_is_incomplete() {
+    let ((cluster, ports), to) = tokio::join!(linked_cluster(), RedisNode::start(&[]));
+    cluster.cut_off(2);
+    Client::connect(ports[2]).call("SET far v");
+    assert_stale(&copy(ports[0], to.port), 0, "its peers");
+}

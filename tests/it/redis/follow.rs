@@ -1,12 +1,14 @@
 //! `causeway copy --follow` between nodes. `tests/system` has it with Redis and Valkey.
 
-use std::time::Duration;
+use std::fs;
+use std::time::{Duration, Instant};
 
 use causeway_testkit::redis::copy::{
-    add_entries, copy_with, end_following, follow, linked_cluster, until_following, url,
+    add_entries, copy_with, end_following, follow, linked_cluster, until_copied, until_following,
+    until_source_is_refused, url,
 };
 use causeway_testkit::redis::{Client, RedisNode, assert_same_contents, contents_of, fill};
-use causeway_testkit::{Link, RunningCommand, until};
+use causeway_testkit::{Link, RunningCommand, copy_directory, until};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -158,4 +160,60 @@ async fn search_for_surplus_keys_shows_its_progress() {
     command.until_noted("let the writers go on").await;
     let notes = command.notes();
     assert!(notes.contains("keys of TO so far") && !notes.contains(": 0 keys"), "{notes}");
+}
+
+#[tokio::test]
+async fn node_that_restarts_without_its_writes_does_not_take_them_from_the_target() {
+    for has_old_copy in [false, true] {
+        let (mut from, to) = two_nodes().await;
+        let (data, old_copy) = (from.launch.data_dir(0), from.launch.directory.join("old"));
+        let command = follow(&[&url(from.port), &url(to.port)]).await;
+        from.process.crash();
+        copy_directory(&data, &old_copy);
+        from.process = from.launch.start_ready().await;
+        from.client().call("SET k v");
+        until_copied(to.port, "k", &command).await;
+
+        from.process.crash();
+        fs::remove_dir_all(&data).unwrap();
+        if has_old_copy {
+            fs::rename(&old_copy, &data).unwrap();
+        }
+        from.process = from.launch.start_ready().await;
+        until_source_is_refused(command, to.port, "k").await;
+    }
+}
+
+#[tokio::test]
+async fn two_signals_within_a_moment_are_one() {
+    let (from, to) = two_nodes().await;
+    // If the machine is so busy that the signals are not within a moment, the test tries again.
+    let stop_twice = async || {
+        let mut command = follow(&[&url(from.port), &url(to.port)]).await;
+        let began = Instant::now();
+        command.signal(Signal::TERM);
+        // The system merges a signal with one that is still pending.
+        let status = || fs::read_to_string(format!("/proc/{}/status", command.id())).unwrap();
+        let is_handled = |status: String| status.contains("ShdPnd:\t0000000000000000") && status.contains("State:\tS");
+        until(async || is_handled(status()).then_some(()), async || status()).await;
+        command.signal(Signal::TERM);
+        let is_within_a_moment = began.elapsed() < Duration::from_millis(500);
+        Some(command.ended().await).filter(|_| is_within_a_moment)
+    };
+    let run = until(stop_twice, async || "the signals are too far apart".into()).await;
+    assert_eq!(run.code, Some(0), "{run:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn later_signal_gives_up() {
+    let (from, to) = two_nodes().await;
+    let link = Link::to(to.port).await;
+    let mut command = follow(&[&url(from.port), &url(link.port)]).await;
+    link.cut();
+    let has_given_up = async || {
+        command.signal(Signal::TERM);
+        command.notes().contains("stopped before TO had all keys").then_some(())
+    };
+    until(has_given_up, async || command.notes()).await;
+    assert_eq!(command.ended().await.code, Some(3));
 }

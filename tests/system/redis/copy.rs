@@ -2,6 +2,8 @@
 
 mod dumps;
 mod follow;
+mod identity;
+mod servers;
 mod streams;
 
 use std::fs;
@@ -280,7 +282,7 @@ async fn port_without_tls_is_named() {
 #[tokio::test]
 #[ignore = "needs redis-server 7.2"]
 async fn replica_is_complete_only_with_a_link() {
-    let master = RealRedis::start(&["--repl-diskless-sync", "no"]).await;
+    let master = RealRedis::start(&["--repl-diskless-sync", "no", "--repl-ping-replica-period", "1"]).await;
     master.client().call("SET k v; ACL SETUSER default -psync -sync");
     let replica = RealRedis::start(&["--replicaof", "127.0.0.1", &master.port.to_string()]).await;
     let node = RedisNode::start(&[]).await;

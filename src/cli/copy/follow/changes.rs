@@ -10,11 +10,14 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use crate::copy::connection::RedisClient;
+use crate::copy::info::ServerInfo;
 use crate::copy::side::CopySide;
 use crate::failure::CliError;
 
 const PING_PAUSE: Duration = Duration::from_millis(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often to connect for the announcements, if the connections reach other servers.
+const CONNECT_ATTEMPTS: usize = 16;
 /// The memory of a name, without its bytes.
 const NAME_BYTES: usize = 64;
 
@@ -32,8 +35,12 @@ pub(super) struct SourceChanges {
 }
 
 /// Returns a connection on which the source announces the changed keys that begin with `prefix`.
-pub(super) async fn subscribe(source: &CopySide, prefix: Option<&[u8]>) -> Result<RedisClient, CliError> {
-    let mut client = source.another_client().await?;
+pub(super) async fn subscribe(
+    source: &CopySide,
+    info: &ServerInfo,
+    prefix: Option<&[u8]>,
+) -> Result<RedisClient, CliError> {
+    let mut client = connect_to_same_process(source, info).await?;
     let mut tracking: Vec<&[u8]> = vec![b"CLIENT", b"TRACKING", b"ON", b"BCAST"];
     tracking.extend(prefix.into_iter().flat_map(|prefix| [b"PREFIX", prefix]));
     for command in [&[&b"PING"[..]][..], &[b"HELLO", b"3"], &tracking] {
@@ -45,6 +52,25 @@ pub(super) async fn subscribe(source: &CopySide, prefix: Option<&[u8]>) -> Resul
         }
     }
     Ok(client)
+}
+
+/// Returns a further connection to the process that has sent `info`. A load balancer may lead each connection to another server,
+/// whose announcements would come before or after the source has the change.
+async fn connect_to_same_process(source: &CopySide, info: &ServerInfo) -> Result<RedisClient, CliError> {
+    // A replica may be late, so it is no good choice among several servers.
+    let attempts = if info.is_replica() { 1 } else { CONNECT_ATTEMPTS };
+    // They stay open, because a load balancer may prefer the server with the fewest connections.
+    let mut strays = Vec::new();
+    for _ in 0..attempts {
+        let mut client = source.another_client().await?;
+        let Some(process) = info.process() else { return Ok(client) };
+        let reply = client.probe(&[b"INFO", b"server"]).await?;
+        if ServerInfo::new(&reply.unwrap_or_default().concat()).process() == Some(process) {
+            return Ok(client);
+        }
+        strays.push(client);
+    }
+    Err(CliError::Failed("the address of FROM leads to several servers: name only the master, or one node".to_owned()))
 }
 
 impl SourceChanges {

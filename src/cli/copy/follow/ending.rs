@@ -1,11 +1,10 @@
 //! The end of `copy --follow`: copies what is left, and checks that the source was quiet meanwhile.
 
-use std::time::Duration;
-
-use tokio::time::{Instant, sleep, sleep_until};
+use std::time::{Duration, Instant};
 
 use super::compare::{ComparedKey, ask_each, differences};
 use super::mirror::TargetMirror;
+use crate::copy::checks::PEER_WAIT;
 use crate::copy::info::{ServerInfo, pairs};
 use crate::copy::pages::number;
 use crate::copy::separation::probe_key;
@@ -17,16 +16,13 @@ use crate::output::{self, escaped_bytes};
 
 /// The source must be quiet for at least this long.
 const QUIET_TIME: Duration = Duration::from_secs(1);
-/// How long to wait for replication between the source or the target and its peers.
-const PEER_WAIT: Duration = Duration::from_secs(10);
-const POLL_PAUSE: Duration = Duration::from_millis(50);
 
 impl TargetMirror<'_> {
     /// Copies the remaining changes. Returns a line for each reason why the copy at the target may be incomplete.
     pub(super) async fn finish(&mut self) -> Result<Vec<String>, CliError> {
         self.complete_comparison().await?;
         let mut problems = Vec::new();
-        let mut staleness = self.source_staleness().await?;
+        let mut staleness = self.transfer.wait_for_peers().await?;
         self.search().await?;
         self.changes.catch_up().await;
         self.compare_after_loss().await?;
@@ -41,10 +37,12 @@ impl TargetMirror<'_> {
         if !self.is_at_target_peers().await? {
             problems.push("the peers of TO lack a part of the copy: wait until `causeway verify` succeeds".to_owned());
         }
-        sleep_until(quiet_since + QUIET_TIME).await;
-        // The source's peers must have been quiet, too. Wait until their writes have reached the source, where `late_writes` finds them.
+        while quiet_since.elapsed() < QUIET_TIME {
+            self.transfer.pause().await?;
+        }
+        // The source's peers or its master must have been quiet, too. Wait until their writes have reached the source, where `late_writes` finds them.
         if staleness.is_none() {
-            staleness = self.source_staleness().await?;
+            staleness = self.transfer.wait_for_upstream().await?;
         }
         problems.extend(staleness.map(|why| format!("left out any writes that FROM has missed: {why}")));
 
@@ -68,21 +66,6 @@ impl TargetMirror<'_> {
         Ok(())
     }
 
-    /// If the source is a node, waits until it has the writes that its peers have at this moment. Returns why the source may lack writes.
-    async fn source_staleness(&mut self) -> Result<Option<&'static str>, CliError> {
-        let began = Instant::now();
-        let mut info = ServerInfo::of(&mut self.transfer.source).await?;
-        let moment = time_of(&info);
-        while info.peers() > 0 && info.number("causeway_complete_ms") < Some(moment) {
-            if began.elapsed() > PEER_WAIT {
-                return Ok(Some("it lacks the latest writes of a peer, or does not reach one"));
-            }
-            sleep(POLL_PAUSE).await;
-            info = ServerInfo::of(&mut self.transfer.source).await?;
-        }
-        Ok(source::staleness(&info))
-    }
-
     /// Returns whether the target's peers get the whole copy in time. `WAIT` covers only the last write of its connection, so
     /// this first writes a test key. That write causally depends on the whole copy.
     async fn is_at_target_peers(&mut self) -> Result<bool, CliError> {
@@ -99,8 +82,8 @@ impl TargetMirror<'_> {
         let streams = self.search().await?;
         self.changes.catch_up().await;
         let mut names = self.changes.take();
-        let mut written = Vec::from_iter(self.changes.take_loss().map(|why| format!("any key, because {why}")));
         self.find_databases().await?;
+        let mut written = Vec::from_iter(self.changes.take_loss().map(|why| format!("any key, because {why}")));
         // Expiry explains at most one announcement of a name for each database. More announcements prove writes, even if the
         // writes leave no difference, as with a released lock or an emptied queue.
         let is_repeated = |_: &Vec<u8>, count: &mut usize| *count > self.databases.len();
@@ -129,7 +112,7 @@ impl TargetMirror<'_> {
                 differing.extend(database.lacks(key, difference).then(|| key_name(key, number)));
                 surplus.extend((difference == ComparedKey::OnlyAtTarget).then_some(key));
             }
-            let now = time_of(&ServerInfo::of(&mut transfer.source).await?);
+            let now = ServerInfo::of(&mut transfer.source).await?.time_ms().unwrap_or_else(now_ms);
             differing.extend(
                 outliving(&mut transfer.target, surplus, now).await?.into_iter().map(|key| key_name(key, number)),
             );
@@ -157,10 +140,6 @@ impl TargetMirror<'_> {
             .first()
             .map(|key| format!("{key} differs, so another client may write to TO")))
     }
-}
-
-fn time_of(info: &ServerInfo) -> u64 {
-    info.number("server_time_usec").map_or_else(now_ms, |micros| micros / 1_000)
 }
 
 /// Returns the keys that exist and do not expire by `time`, in Unix milliseconds.

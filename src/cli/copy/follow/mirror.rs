@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use super::changes::SourceChanges;
 use super::compare::ask_each;
 use super::database::FollowedDatabase;
+use crate::copy::checks::MASTER_PING_INTERVAL;
 use crate::copy::info::ServerInfo;
 use crate::copy::pages::number;
 use crate::copy::progress::Progress;
@@ -57,7 +58,7 @@ impl<'a> TargetMirror<'a> {
         let mut mirror = Self {
             job,
             changes,
-            transfer: Transfer::new(source, &source_info, target, Progress::hidden()).await?,
+            transfer: Transfer::new(source, &source_info, target, &target_info, Progress::hidden()).await?,
             source_info,
             target_info,
             databases: BTreeMap::new(),
@@ -91,7 +92,7 @@ impl<'a> TargetMirror<'a> {
 
     /// Adds the databases in which the source has got keys.
     pub(super) async fn find_databases(&mut self) -> Result<(), CliError> {
-        self.refused.clear();
+        let was_refused = std::mem::take(&mut self.refused);
         for found in source::databases(&mut self.transfer.source, &self.source_info, self.job.from.database).await? {
             let number = found.index;
             if !self.databases.contains_key(&number)
@@ -100,6 +101,9 @@ impl<'a> TargetMirror<'a> {
                 self.refused.insert(number, why);
             } else {
                 self.databases.entry(number).or_default().with_field_expiry = found.with_field_expiry;
+                if was_refused.contains_key(&number) {
+                    self.changes.lose("a database was refused for a while");
+                }
             }
         }
         Ok(())
@@ -182,9 +186,12 @@ impl<'a> TargetMirror<'a> {
         Ok(ServerInfo::new(&counts.unwrap_or_default().concat()).get("cmdstat_swapdb").map(str::to_owned))
     }
 
-    /// Looks for the changes that the source does not announce. Returns the names of the changed streams.
+    /// Checks the target, and looks for the changes that the source does not announce. Returns the names of the changed streams.
     pub(super) async fn search(&mut self) -> Result<Vec<Vec<u8>>, CliError> {
         let began = Instant::now();
+        if self.transfer.check_target().await? {
+            self.changes.lose("the clock of FROM or TO has jumped");
+        }
         let swaps = self.count_swaps().await?;
         if swaps != self.swaps {
             self.swaps = swaps;
@@ -241,6 +248,9 @@ impl<'a> TargetMirror<'a> {
         for (postponed, time) in self.databases.values().map(FollowedDatabase::backlog) {
             keys += postponed;
             work += time;
+        }
+        if self.source_info.is_replica() {
+            work += MASTER_PING_INTERVAL;
         }
         let behind = counted(keys as u64, "key");
         let state = if self.scans.front().is_some_and(|scan| scan.is_of_target) {

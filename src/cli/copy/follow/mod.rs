@@ -3,6 +3,9 @@
 //! The source announces the names of its [`changes`]. The [`mirror`] compares each such key at both sides, and copies or deletes it
 //! if they differ. It does that for all keys at the start, and whenever it may have missed a name. A key that changes while it is
 //! read is announced again, so the last copy of each key is whole. The [`ending`] shows that no change is left.
+//!
+//! After any doubt about the target, the command connects and compares all keys again. It does that only with a source whose
+//! [history](super::history) is whole, because the target may have the last copy of the keys.
 
 mod changes;
 mod compare;
@@ -18,6 +21,7 @@ use tokio::time::sleep;
 use self::changes::SourceChanges;
 use self::mirror::TargetMirror;
 use super::connection::RedisClient;
+use super::history::HistoryWatch;
 use super::info::ServerInfo;
 use super::progress::REPORT_INTERVAL;
 use super::selection::KeySelection;
@@ -36,10 +40,13 @@ const RECONNECT_PAUSE: Duration = Duration::from_secs(2);
 type EndRequest = Cell<Option<Instant>>;
 
 pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliError> {
-    let (mut servers, announcements) = open(job, None).await?;
+    let (mut servers, announcements) = open(job).await?;
     check_handed_over(job, &mut servers, arguments.take_over).await?;
-    // A Redis can restart empty, so its process must stay the same. A node loses nothing in a restart.
-    let run_id = servers.source_info.get("run_id").filter(|_| !servers.source_info.is_node()).map(str::to_owned);
+    let watch = HistoryWatch::new(&servers.source_info);
+    servers.source.watch.clone_from(&watch);
+    if watch.is_none() {
+        output::note("FROM hides INFO, so the command can't check that its address leads to one master");
+    }
     if servers.target_info.is_node() && !servers.source_info.is_node() {
         source::warn_of_differences(&mut servers.source, &servers.source_info, &mut servers.target).await?;
     }
@@ -57,7 +64,7 @@ pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliEr
             output::note(format_args!("{why}; connecting and comparing all keys again"));
             sleep(RECONNECT_PAUSE).await;
             is_last_attempt = end.get().is_some();
-            outcome = async { follow(job, arguments, open(job, run_id.as_deref()).await?, &end).await }.await;
+            outcome = async { follow(job, arguments, reopen(job, watch.as_ref()).await?, &end).await }.await;
         }
         outcome
     };
@@ -68,14 +75,9 @@ pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliEr
 }
 
 /// Connects to both sides, and checks that `--follow` can work with them. Also returns the connection for the source's announcements.
-/// `run_id` names the process that the source must still be.
-async fn open(job: &CopyJob, run_id: Option<&str>) -> Result<(CopyServers, RedisClient), CliError> {
+async fn open(job: &CopyJob) -> Result<(CopyServers, RedisClient), CliError> {
     let mut servers = job.connect().await?;
     let CopyServers { source, target, source_info, target_info, relation } = &mut servers;
-    if run_id.is_some_and(|id| !source_info.has("run_id", id)) {
-        let why = "FROM has restarted, and may have lost keys that TO has. If its data is whole, start again with --take-over";
-        return Err(CliError::Negative(why.to_owned()));
-    }
     if source_info.has("cluster_enabled", "1") {
         return Err(CliError::Usage(
             "--follow can't follow a Redis Cluster: stop its writers, and copy from each master".to_owned(),
@@ -84,12 +86,12 @@ async fn open(job: &CopyJob, run_id: Option<&str>) -> Result<(CopyServers, Redis
     if source_info.peers() > 0 && source_info.get("causeway_complete_ms").is_none() {
         return Err(CliError::Usage("--follow needs release 0.7.0 or later at FROM".to_owned()));
     }
-    let announcements = changes::subscribe(source, job.selection.as_ref().map(KeySelection::text)).await?;
+    let announcements = changes::subscribe(source, source_info, job.selection.as_ref().map(KeySelection::text)).await?;
     let database = job.from.database.unwrap_or(0);
     source.require_database(database).await?;
     target.require_database(job.to.database.unwrap_or(database)).await?;
     separation::check(*relation, source, target, target_info.is_node()).await?;
-    if source_info.get("run_id").is_some_and(|id| target_info.has("run_id", id)) {
+    if source_info.process().is_some() && source_info.process() == target_info.process() {
         return Err(CliError::Usage(
             "--follow needs two servers, because FROM would announce the writes of the copy".to_owned(),
         ));
@@ -99,6 +101,14 @@ async fn open(job: &CopyJob, run_id: Option<&str>) -> Result<(CopyServers, Redis
         Some(why) => Err(CliError::Failed(format!("FROM may lack writes: {why}"))),
         None => Ok((servers, announcements)),
     }
+}
+
+/// Like [`open`], but the source must still have the data that the command has seen there.
+async fn reopen(job: &CopyJob, watch: Option<&HistoryWatch>) -> Result<(CopyServers, RedisClient), CliError> {
+    let (mut servers, announcements) = open(job).await?;
+    HistoryWatch::resume(watch, &servers.source_info)?;
+    servers.source.watch = watch.cloned();
+    Ok((servers, announcements))
 }
 
 async fn check_handed_over(job: &CopyJob, servers: &mut CopyServers, takes_over: bool) -> Result<(), CliError> {
@@ -142,6 +152,11 @@ async fn follow(
     end: &EndRequest,
 ) -> Result<Vec<String>, CliError> {
     let changes = SourceChanges::new(arguments.max_behind.as_u64());
+    if servers.source_info.is_replica() {
+        output::note(
+            "FROM is a replica: the end waits for a ping of its master, and can't see a delay of its link; prefer the master",
+        );
+    }
     let copying = async {
         let mut mirror = TargetMirror::new(job, &changes, servers).await?;
         keep_current(&mut mirror, end).await?;

@@ -1,5 +1,7 @@
 //! `causeway copy --follow`, from Redis and Valkey to three nodes, and back.
 
+mod faults;
+
 use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::Duration;

@@ -64,3 +64,25 @@ pub fn assert_stale(run: &Run, keys: usize, why: &str) {
 pub fn add_entries(client: &mut Client, key: &str, count: usize) {
     client.call(&Vec::from_iter((1..=count).map(|at| format!("XADD {key} {at}-1 n {at}"))).join("; "));
 }
+
+/// Waits until the server at this port has a key in database 0.
+pub async fn until_copied(port: u16, key: &str, command: &RunningCommand) {
+    let exists = async || (Client::connect(port).call(&format!("EXISTS {key}")) == 1).then_some(());
+    until(exists, async || command.notes()).await;
+}
+
+/// Waits until `causeway copy --follow` ends by itself because its source has lost data. The target must keep `key` meanwhile.
+pub async fn until_source_is_refused(mut command: RunningCommand, target: u16, key: &str) {
+    let has_refused = async || {
+        let has_refused = command.notes().contains("may have lost keys that TO has");
+        assert_eq!(
+            Client::connect(target).call(&format!("EXISTS {key}")),
+            1,
+            "TO has lost '{key}': {}",
+            command.notes()
+        );
+        has_refused.then_some(())
+    };
+    until(has_refused, async || command.notes()).await;
+    assert_eq!(command.ended().await.code, Some(1));
+}

@@ -1,0 +1,99 @@
+//! Checks the servers of a transfer: whether the source has all writes of its peers or its master, and whether the target has
+//! kept what it got.
+
+use std::time::{Duration, Instant};
+
+use tokio::time::sleep;
+
+use super::history::Continuity;
+use super::info::ServerInfo;
+use super::side::now_ms;
+use super::source::staleness;
+use super::transfer::Transfer;
+use crate::failure::CliError;
+
+/// How long to wait for replication between the source or the target and its peers.
+pub(super) const PEER_WAIT: Duration = Duration::from_secs(10);
+/// By default, a Redis pings its replicas at this interval.
+pub(super) const MASTER_PING_INTERVAL: Duration = Duration::from_secs(10);
+const MASTER_WAIT: Duration = MASTER_PING_INTERVAL.saturating_mul(2);
+const POLL_PAUSE: Duration = Duration::from_millis(50);
+
+impl Transfer {
+    /// Waits until the source has heard from its peers or its master, if it has any. Returns why the source may lack writes.
+    pub(super) async fn wait_for_upstream(&mut self) -> Result<Option<&'static str>, CliError> {
+        if self.source_is_node { self.wait_for_peers().await } else { self.wait_for_master().await }
+    }
+
+    /// If the source is a node, waits until it has the writes that its peers have at this moment. Returns why the source may lack writes.
+    pub(super) async fn wait_for_peers(&mut self) -> Result<Option<&'static str>, CliError> {
+        let began = Instant::now();
+        let mut info = ServerInfo::of(&mut self.source).await?;
+        let moment = info.time_ms();
+        let mut waited = Duration::ZERO;
+        // The node's clock may jump forward or back, so both its time and the age of its horizon must show that.
+        while let Some(horizon) = info.number("causeway_complete_ms").filter(|_| info.peers() > 0)
+            && (Some(horizon) < moment || Some(horizon + waited.as_millis() as u64) < info.time_ms())
+        {
+            if waited > PEER_WAIT {
+                return Ok(
+                    staleness(&info).or(Some("it lacks the latest writes of one of its peers, or does not reach one"))
+                );
+            }
+            self.pause().await?;
+            waited = began.elapsed();
+            info = ServerInfo::of(&mut self.source).await?;
+        }
+        Ok(staleness(&info))
+    }
+
+    /// If the source is a Redis replica, waits until it gets a write or a ping of its master. Returns why the source may lack writes.
+    /// A replica calls a silent link `up` for a minute, so only a greater offset shows that the link works.
+    async fn wait_for_master(&mut self) -> Result<Option<&'static str>, CliError> {
+        let began = Instant::now();
+        let mut info = ServerInfo::of(&mut self.source).await?;
+        let offset = info.offset();
+        while info.is_replica() && info.has("master_link_status", "up") && info.offset() <= offset {
+            if began.elapsed() > MASTER_WAIT {
+                return Ok(Some("it is a replica that hears nothing from its master; copy from the master"));
+            }
+            self.pause().await?;
+            info = ServerInfo::of(&mut self.source).await?;
+        }
+        Ok(staleness(&info))
+    }
+
+    /// Waits for a moment. It uses both connections, because a server may close an idle one.
+    pub(super) async fn pause(&mut self) -> Result<(), CliError> {
+        sleep(POLL_PAUSE).await;
+        for side in [&mut self.source, &mut self.target] {
+            // Any answer will do, also a refusal.
+            let _ = side.try_command(&[b"PING"]).await?;
+        }
+        Ok(())
+    }
+
+    /// Fails if the target may have lost writes since the last check. Returns whether its clock has jumped against that of the
+    /// source, so that keys may have expired too early.
+    pub(super) async fn check_target(&mut self) -> Result<bool, CliError> {
+        let began = Instant::now();
+        let info = ServerInfo::of(&mut self.target).await?;
+        let before = &self.last_target_info;
+        let is_intact = before.process() == info.process()
+            && before.is_replica() == info.is_replica()
+            && (info.process().is_none() || Continuity::of(before, &info) == Continuity::Whole);
+        if !is_intact {
+            return Err(CliError::Failed(
+                "TO has had a restart or a failover, and may have lost keys of the copy".to_owned(),
+            ));
+        }
+        // If the source tells only the time that is left, the command's own clock makes the expiries.
+        let source_ms = match self.source.tells_expiry_time {
+            true => ServerInfo::of(&mut self.source).await?.time_ms(),
+            false => Some(now_ms()),
+        };
+        let times = source_ms.zip(info.time_ms());
+        self.last_target_info = info;
+        Ok(times.is_some_and(|(source_ms, target_ms)| self.skew.measure(source_ms, target_ms, began)))
+    }
+}

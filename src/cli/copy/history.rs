@@ -1,0 +1,191 @@
+//! Decides whether a server still has the data that the command has seen there.
+//!
+//! `INFO` names the process (`run_id`), the *history* of its data (`master_replid`), and how far it has come in that history
+//! (`master_repl_offset`). If a Redis continues another history, it also names that one, and the first offset that it lacks of it.
+//! The history of a node is its log.
+//!
+//! | before | now | cause | verdict |
+//! |---|---|---|---|
+//! | history a, at 70 | a, at 90 | writes; a node has restarted with its directory | whole |
+//! | a, at 70 | b, which left a at 71 | a failover | whole |
+//! | a, at 70 | b, which left a at 51 | a master has loaded an old snapshot, or a late replica was promoted | broken |
+//! | a, at 70 | b | the server, or its master, has restarted empty | broken |
+//! | a master, in a | the same process, a master in b | Redis has got its first replica, or has long had none | whole |
+//! | a, at 70 | a replica, in a at 50 | the address leads to a late replica | pending |
+//! | a node | another log of the same cluster | a failover, or a new disk | whole, because peers pass on all writes |
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use super::info::ServerInfo;
+use super::separation::ServerRelation;
+use crate::failure::CliError;
+
+const REMEDY: &str = "If the data of FROM is whole, copy again; --follow then needs --take-over";
+
+/// How the data of a server relates to the data that an earlier `INFO` has described.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Continuity {
+    /// The server has the earlier data, with any later writes.
+    Whole,
+    /// The server may get the earlier data yet. The text says what it lacks.
+    Pending(&'static str),
+    /// The server may have lost writes.
+    Broken,
+}
+
+impl Continuity {
+    pub(super) fn of(before: &ServerInfo, now: &ServerInfo) -> Self {
+        if now.process().is_none() {
+            Self::Pending("it does not answer INFO")
+        } else if before.is_node() != now.is_node() {
+            Self::Broken
+        } else if now.is_node() {
+            Self::of_node(before, now)
+        } else {
+            Self::of_redis(before, now)
+        }
+    }
+
+    fn of_node(before: &ServerInfo, now: &ServerInfo) -> Self {
+        let has_log = before.history() == now.history() && before.offset() <= now.offset();
+        if has_log || before.process() == now.process() || ServerRelation::of(before, now) == ServerRelation::OneCluster
+        {
+            Self::Whole
+        } else if now.get("causeway_peers").is_some_and(|peers| peers.contains('?')) {
+            Self::Pending("it has other data than before, and has yet to hear from a peer")
+        } else {
+            Self::Broken
+        }
+    }
+
+    fn of_redis(before: &ServerInfo, now: &ServerInfo) -> Self {
+        let is_same_process = before.process() == now.process();
+        // A replica frees its backlog when it drops its keys for a full sync. It keeps its old history until the sync has succeeded.
+        let may_be_emptied =
+            |info: &ServerInfo| info.has("master_link_status", "down") && info.has("repl_backlog_active", "0");
+        if may_be_emptied(now) && !may_be_emptied(before) {
+            return Self::Pending("it is a replica that has yet to load the data of its master");
+        }
+        let is_whole = if now.history().is_none() {
+            is_same_process
+        } else if now.history() == before.history() {
+            if now.is_replica() && now.offset() < before.offset() {
+                return Self::Pending("it is a replica that lacks writes which the command has seen");
+            }
+            before.offset() <= now.offset()
+        } else if let Some(first_lacking) = now.number("second_repl_offset") {
+            now.get("master_replid2") == before.history() && before.offset() < Some(first_lacking)
+        } else {
+            is_same_process && !before.is_replica() && !now.is_replica()
+        };
+        if is_whole { Self::Whole } else { Self::Broken }
+    }
+}
+
+/// The last state of the source that the command has accepted. Clones share it, so it outlasts a connection.
+///
+/// A replica can load other data at any moment, and keeps its connections. So a [client](super::connection::RedisClient) with a
+/// watch ends each pipeline with `INFO`, and returns the replies only if the watch accepts that. No other data reaches the target.
+#[derive(Clone)]
+pub(super) struct HistoryWatch(Rc<RefCell<ServerInfo>>);
+
+impl HistoryWatch {
+    /// Returns `None` if the source does not identify itself.
+    pub(super) fn new(info: &ServerInfo) -> Option<Self> {
+        info.process().map(|_| Self(Rc::new(RefCell::new(info.clone()))))
+    }
+
+    /// Takes the state that a new connection has found, which may be that of another process.
+    pub(super) fn resume(watch: Option<&Self>, now: &ServerInfo) -> Result<(), CliError> {
+        let unknown = || {
+            CliError::Negative(format!("FROM hides INFO, so it may have restarted and lost keys that TO has. {REMEDY}"))
+        };
+        let watch = watch.ok_or_else(unknown)?;
+        watch.require_whole(now)?;
+        watch.0.replace(now.clone());
+        Ok(())
+    }
+
+    /// Takes the state after a pipeline.
+    pub(super) fn advance(&self, now: ServerInfo) -> Result<(), CliError> {
+        self.require_whole(&now)?;
+        if self.0.borrow().process() != now.process() {
+            return Err(CliError::Failed("another server answers at the address of FROM".to_owned()));
+        }
+        self.0.replace(now);
+        Ok(())
+    }
+
+    fn require_whole(&self, now: &ServerInfo) -> Result<(), CliError> {
+        let before = self.0.borrow();
+        let event = if before.process() == now.process() {
+            "has loaded other data from its master"
+        } else {
+            "has restarted, or is another server"
+        };
+        match Continuity::of(&before, now) {
+            Continuity::Whole => Ok(()),
+            Continuity::Pending(why) => Err(CliError::Failed(format!("FROM may lack writes: {why}"))),
+            Continuity::Broken => Err(CliError::Negative(format!(
+                "FROM {event}, and may have lost keys that TO has. TO keeps them. {REMEDY}"
+            ))),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn info(names: &str, words: &str) -> String {
+        let fields = names.split(' ').zip(words.split(' ')).filter(|(_, value)| *value != "-");
+        Vec::from_iter(fields.map(|(name, value)| format!("{name}:{value}"))).join("\r\n")
+    }
+
+    fn verdict(before: &str, now: &str) -> &'static str {
+        match Continuity::of(&ServerInfo::new(before.as_bytes()), &ServerInfo::new(now.as_bytes())) {
+            Continuity::Whole => "whole",
+            Continuity::Pending(_) => "pending",
+            Continuity::Broken => "broken",
+        }
+    }
+
+    #[test]
+    fn redis_is_whole_if_it_continues_the_history() {
+        let names = "run_id master_replid master_repl_offset master_replid2 second_repl_offset master_link_status repl_backlog_active";
+        for (before, now, expected) in [
+            ("p a 70", "p a 90", "whole"),
+            ("p a 70", "q b 70 a 71", "whole"),
+            ("p a 70", "q b 90 a 70", "broken"),
+            ("p a 70", "p c 90 b 81", "broken"),
+            ("p a 0", "p b 0 0 -1", "whole"),
+            ("p a 0", "q b 0 0 -1", "broken"),
+            ("p a 0 0 -1 up 1", "p b 0 0 -1 up 1", "broken"),
+            ("p a 70 0 -1 up 1", "p a 70 0 -1 down 1", "whole"),
+            ("p a 70 0 -1 up 1", "p a 70 0 -1 down 0", "pending"),
+            ("p a 70", "q a 50 0 -1 up 1", "pending"),
+            ("p", "p", "whole"),
+            ("p", "q", "broken"),
+            ("p", "-", "pending"),
+        ] {
+            assert_eq!(verdict(&info(names, before), &info(names, now)), expected, "from {before} to {now}");
+        }
+    }
+
+    #[test]
+    fn node_is_whole_with_its_log_or_its_peers() {
+        let names = "server_name causeway_cluster causeway_node run_id causeway_boot master_replid master_repl_offset causeway_peers";
+        let node = |words: &str| info(names, &format!("causeway shop {words}"));
+        for (before, now, expected) in [
+            ("0 p p a 7 ", "0 q q a 7 ", "whole"),
+            ("0 p p a 7 ", "0 q q a 5 ", "broken"),
+            ("0 p p a 7 ", "0 q q b 9 ", "broken"),
+            ("0 p p a 7 1=r", "1 r r b 5 0=p", "whole"),
+            ("0 p p a 7 1=r", "0 q q b 0 1=?", "pending"),
+            ("0 p p a 7 1=r", "0 q q b 0 1=s", "broken"),
+        ] {
+            assert_eq!(verdict(&node(before), &node(now)), expected, "from {before} to {now}");
+        }
+    }
+}
