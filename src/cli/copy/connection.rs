@@ -26,9 +26,6 @@ const MAX_LINE_BYTES: u64 = 64 << 10;
 const FATAL_CODES: [&str; 9] =
     ["ASK", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "MISCONF", "MOVED", "NOAUTH", "OOM", "READONLY"];
 
-/// The sections of `INFO` that a [`HistoryWatch`] needs. Before Redis 7.0, a command can name only one.
-const WATCHED_SECTIONS: [&[u8]; 2] = [b"server", b"replication"];
-
 /// A flattened reply: its strings and numbers in their order, without nulls and nesting. `Err` has the first error in the reply.
 pub(super) type Reply = Result<Vec<Vec<u8>>, String>;
 
@@ -172,8 +169,9 @@ impl RedisClient {
         let Self { name, reader, writer, reply_bytes, first_hint, watch } = self;
         let count = commands.count;
         let watch = watch.as_ref().filter(|_| count > 0);
-        if watch.is_some() {
-            WATCHED_SECTIONS.iter().for_each(|section| commands.push(&[b"INFO", section]));
+        // Before Redis 7.0, `INFO` takes only one section.
+        for section in watch.into_iter().flat_map(HistoryWatch::sections) {
+            commands.push(&[b"INFO", section]);
         }
         // A server may stop reading until its replies are read, so the client sends and receives concurrently.
         let send = async { writer.write_all(&commands.bytes).await.and(writer.flush().await) };

@@ -13,13 +13,18 @@
 //! | a master, in a | the same process, a master in b | Redis has got its first replica, or has long had none | whole |
 //! | a, at 70 | a replica, in a at 50 | the address leads to a late replica | pending |
 //! | a node | another log of the same cluster | a failover, or a new disk | whole, because peers pass on all writes |
+//!
+//! After some failovers, such as `SENTINEL FAILOVER`, the other servers load all keys from the new master, and `INFO` then names no
+//! earlier history. [`SourceState::suggests_failover`] tells that from a master that has restarted.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 
 use super::info::ServerInfo;
 use super::separation::ServerRelation;
+use super::source::listed;
 use crate::failure::CliError;
+use crate::output;
 
 const REMEDY: &str = "If the data of FROM is whole, copy again; --follow then needs --take-over";
 
@@ -83,54 +88,101 @@ impl Continuity {
     }
 }
 
-/// The last state of the source that the command has accepted. Clones share it, so it outlasts a connection.
+/// The last state of the source that the command has accepted.
+struct SourceState {
+    info: ServerInfo,
+    /// The address of the master from which the source has its data. `None` if the source is a master.
+    master: Option<String>,
+}
+
+impl SourceState {
+    fn accept(&mut self, info: ServerInfo) {
+        if !info.has("master_link_status", "down") {
+            self.master = master_of(&info);
+        }
+        self.info = info;
+    }
+
+    /// Whether the source was told to follow another master, whose data resembles the earlier data. A promoted replica has about
+    /// as many keys as its old master, and goes on with its offset. This is no proof.
+    fn suggests_failover(&self, now: &ServerInfo) -> bool {
+        let keys = |info| listed(info).iter().filter_map(|database| database.keys).sum::<u64>();
+        self.info.process() == now.process()
+            && now.is_replica()
+            && master_of(now) != self.master
+            && now.offset() >= self.info.offset().map(|offset| offset / 2)
+            && keys(now) >= keys(&self.info).div_ceil(2)
+    }
+
+    fn require_whole(&self, now: &ServerInfo) -> Result<(), CliError> {
+        let event = if self.info.process() == now.process() {
+            "has loaded other data from its master"
+        } else {
+            "has restarted, or is another server"
+        };
+        match Continuity::of(&self.info, now) {
+            Continuity::Whole => Ok(()),
+            Continuity::Pending(why) => Err(CliError::Failed(format!("FROM may lack writes: {why}"))),
+            Continuity::Broken if self.suggests_failover(now) => {
+                Err(CliError::Failed("FROM has loaded all keys from a new master".to_owned()))
+            }
+            Continuity::Broken => Err(CliError::Negative(format!(
+                "FROM {event}, and may have lost keys that TO has. TO keeps them. {REMEDY}"
+            ))),
+        }
+    }
+}
+
+fn master_of(info: &ServerInfo) -> Option<String> {
+    Some(format!("{}:{}", info.get("master_host")?, info.get("master_port")?))
+}
+
+/// Checks each new state of the source against the last one. Clones share that state, so it outlasts a connection.
 ///
 /// A replica can load other data at any moment, and keeps its connections. So a [client](super::connection::RedisClient) with a
 /// watch ends each pipeline with `INFO`, and returns the replies only if the watch accepts that. No other data reaches the target.
 #[derive(Clone)]
-pub(super) struct HistoryWatch(Rc<RefCell<ServerInfo>>);
+pub(super) struct HistoryWatch(Rc<RefCell<SourceState>>);
 
 impl HistoryWatch {
     /// Returns `None` if the source does not identify itself.
     pub(super) fn new(info: &ServerInfo) -> Option<Self> {
-        info.process().map(|_| Self(Rc::new(RefCell::new(info.clone()))))
+        info.process().map(|_| Self(Rc::new(RefCell::new(SourceState { info: info.clone(), master: master_of(info) }))))
     }
 
-    /// Takes the state that a new connection has found, which may be that of another process.
+    /// Returns the sections of `INFO` that the watch needs.
+    pub(super) fn sections(&self) -> &'static [&'static [u8]] {
+        if self.0.borrow().info.is_node() {
+            &[b"server", b"replication"]
+        } else {
+            &[b"server", b"replication", b"keyspace"]
+        }
+    }
+
+    /// Takes the state that a new connection has found, which may be that of another process. The caller must compare all keys.
     pub(super) fn resume(watch: Option<&Self>, now: &ServerInfo) -> Result<(), CliError> {
         let unknown = || {
             CliError::Negative(format!("FROM hides INFO, so it may have restarted and lost keys that TO has. {REMEDY}"))
         };
-        let watch = watch.ok_or_else(unknown)?;
-        watch.require_whole(now)?;
-        watch.0.replace(now.clone());
+        let mut state = watch.ok_or_else(unknown)?.0.borrow_mut();
+        if Continuity::of(&state.info, now) == Continuity::Broken && state.suggests_failover(now) {
+            output::note("FROM has a new master: if the failover has lost writes, TO loses them, too");
+        } else {
+            state.require_whole(now)?;
+        }
+        state.accept(now.clone());
         Ok(())
     }
 
     /// Takes the state after a pipeline.
     pub(super) fn advance(&self, now: ServerInfo) -> Result<(), CliError> {
-        self.require_whole(&now)?;
-        if self.0.borrow().process() != now.process() {
+        let mut state = self.0.borrow_mut();
+        state.require_whole(&now)?;
+        if state.info.process() != now.process() {
             return Err(CliError::Failed("another server answers at the address of FROM".to_owned()));
         }
-        self.0.replace(now);
+        state.accept(now);
         Ok(())
-    }
-
-    fn require_whole(&self, now: &ServerInfo) -> Result<(), CliError> {
-        let before = self.0.borrow();
-        let event = if before.process() == now.process() {
-            "has loaded other data from its master"
-        } else {
-            "has restarted, or is another server"
-        };
-        match Continuity::of(&before, now) {
-            Continuity::Whole => Ok(()),
-            Continuity::Pending(why) => Err(CliError::Failed(format!("FROM may lack writes: {why}"))),
-            Continuity::Broken => Err(CliError::Negative(format!(
-                "FROM {event}, and may have lost keys that TO has. TO keeps them. {REMEDY}"
-            ))),
-        }
     }
 }
 

@@ -78,6 +78,24 @@ async fn failover_of_the_source_is_followed() {
     assert_same_contents(&contents_of(to.port, 0), &contents_of(from.replica.port, 0));
 }
 
+/// As with `SENTINEL FAILOVER`, the old master goes on for a while, so it must load all keys from the new one.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs redis-server 7.2"]
+async fn new_master_is_followed_unless_it_is_empty() {
+    let (from, to) = tokio::join!(ReplicatedRedis::start(&FREQUENT_PINGS), RealRedis::start(&[]));
+    fill(&mut from.master.client(), "MSET", "k# v", 1_000);
+    from.until_synced().await;
+    let command = follow(&[&url(from.master.port), &url(to.port)]).await;
+    from.replica.client().call("REPLICAOF NO ONE; SET new v");
+    from.master.client().call(&format!("SET lost v; REPLICAOF 127.0.0.1 {}", from.replica.port));
+    until_following(&command, "if the failover has lost writes").await;
+    assert_same_contents(&contents_of(to.port, 0), &contents_of(from.replica.port, 0));
+
+    let empty = RealRedis::start(&["--repl-diskless-sync-delay", "0"]).await;
+    from.master.client().call(&format!("REPLICAOF 127.0.0.1 {}", empty.port));
+    until_source_is_refused(command, to.port, "new").await;
+}
+
 #[tokio::test]
 #[ignore = "needs redis-server 7.2"]
 async fn source_may_get_its_first_replica() {
