@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use causeway_client::RawRequest;
-use causeway_protocol::causality::{CausalContext, VersionVector};
+use causeway_protocol::causality::{CausalContext, VersionVector, WallMs};
 use causeway_protocol::format::context;
 use causeway_protocol::format::fetched_ops::{CONTENT_TYPE, FetchedOps};
+use causeway_storage::backup::archive::ArchiveWriter;
 use tokio::time::timeout;
 
 use crate::client::{NodeClient, TIMEOUT, check_status, of_type};
@@ -17,11 +18,37 @@ pub(crate) async fn fetch_ops(
     cluster: Option<&str>,
     after: Option<&VersionVector>,
 ) -> Result<(FetchedOps, String), CliError> {
-    let mut request = RawRequest::get("/backup/ops").stream();
-    if let Some(after) = after {
-        request = request.header("causal-context", context::encode(&CausalContext::of_state(after.clone())));
+    fetch(client, cluster, &ops_request(after)).await
+}
+
+/// Like [`fetch_ops`], for the ops after the end of an archive. The request also tells the node the archive's horizon, if
+/// `causeway backup --max-age` would accept it. The writer's end has only what is on the disk.
+pub(super) async fn fetch_ops_as_follower(
+    client: &NodeClient,
+    archive: &ArchiveWriter,
+) -> Result<(FetchedOps, String), CliError> {
+    let end = archive.end();
+    let mut request = ops_request(end.map(|end| &end.start.vector));
+    if let Some(end) = end.filter(|end| end.backup.is_some() && end.start.horizon != WallMs(0)) {
+        request = request.header("causeway-backup-horizon", end.start.horizon.0.to_string());
     }
-    let answer = client.send(&request).await?;
+    fetch(client, archive.cluster().as_deref(), &request).await
+}
+
+fn ops_request(after: Option<&VersionVector>) -> RawRequest {
+    let request = RawRequest::get("/backup/ops").stream();
+    match after {
+        Some(after) => request.header("causal-context", context::encode(&CausalContext::of_state(after.clone()))),
+        None => request,
+    }
+}
+
+async fn fetch(
+    client: &NodeClient,
+    cluster: Option<&str>,
+    request: &RawRequest,
+) -> Result<(FetchedOps, String), CliError> {
+    let answer = client.send(request).await?;
     check_status(&answer, (answer.status() == 404).then(|| "the node needs release 0.7.0 or later".to_owned()))?;
     let mut answer = of_type(answer, CONTENT_TYPE)?;
     let node = answer.node.clone();

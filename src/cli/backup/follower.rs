@@ -19,7 +19,7 @@ use itertools::Itertools;
 use tokio::time::sleep;
 
 use super::chains::ChainMaker;
-use super::fetch::{FETCH_PAUSE, fetch_ops};
+use super::fetch::{FETCH_PAUSE, fetch_ops, fetch_ops_as_follower};
 use super::{BackupArgs, times};
 use crate::client::NodeClient;
 use crate::failure::CliError;
@@ -127,7 +127,7 @@ impl Follower<'_> {
 
     async fn ask(&self, node: &str) -> Result<NodeOffer, CliError> {
         let after = self.archive.end().map(|end| &end.start.vector);
-        let (answer, node) = fetch_ops(&self.client.only(node), self.archive.cluster().as_deref(), after).await?;
+        let (answer, node) = fetch_ops_as_follower(&self.client.only(node), &self.archive).await?;
         let continues = after.is_some() && answer.supply.continues();
         if (after.is_none() || answer.supply == OpSupply::Behind) && !self.shares_history(&node).await? {
             let why = "shares no write with the archive, so it is empty or of another cluster: restore it, or choose another directory";
