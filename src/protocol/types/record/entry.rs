@@ -132,6 +132,10 @@ impl KeyCause {
     /// would refuse a new discriminant.
     pub(crate) const TOMBSTONES: Self = Self::Set;
 
+    /// The cause of the deletes of an HTTP request that empties a database. Unlike [`Self::Flush`], it leaves the events of a plain
+    /// delete. It reuses `Copy`, which deletes nothing, because release 0.7.0 would refuse a new discriminant.
+    pub const DATABASE_DELETE: Self = Self::Copy;
+
     /// Whether the command gives its target a whole new value.
     pub fn is_replacement(self) -> bool {
         use KeyCause::*;
@@ -220,6 +224,11 @@ impl Entry {
         self.is_delete() && !self.replaces.is_empty() && !self.removes_only_tombstones()
     }
 
+    /// Whether the entry deletes a key because a client empties its database.
+    pub fn is_of_flush(&self) -> bool {
+        matches!(self.cause, Some(KeyCause::Flush | KeyCause::DATABASE_DELETE)) && self.deletes_key()
+    }
+
     /// Whether the entry removes only tombstones. Clients see no change then, and need no notification.
     pub fn removes_only_tombstones(&self) -> bool {
         self.cause == Some(KeyCause::TOMBSTONES) && self.is_delete()
@@ -233,6 +242,10 @@ impl Entry {
     /// Whether the entry writes or removes elements.
     pub fn changes_elements(&self) -> bool {
         !self.elements.is_empty() || !self.removals.is_empty()
+    }
+
+    pub fn adds_elements(&self) -> bool {
+        !self.elements.iter().all(ElementEntry::is_removal)
     }
 
     pub fn removal_of(&self, kind: CollectionType) -> Option<&BulkRemoval> {

@@ -33,7 +33,7 @@ pub use keyspace::{Keyspace, Lookups};
 pub use limits::{Interruption, KeyspaceError, KeyspaceLimits, Limit, OpSettings};
 pub use meter::{OpSize, Supervisor};
 pub use redis_order::{MAX_SORTED_ELEMENTS, RedisOrder, sort_in_redis_order};
-pub use saved::{SavedKey, SavedValue, SavingProgress};
+pub use saved::{KeyPresence, SavedKey, SavedValue, SavingProgress};
 pub use span::Span;
 pub use stream::{DeliveryLimits, GroupDelivery, GroupLag, GroupName, GroupStart, NewId, StreamSummary};
 pub use string::StringReader;

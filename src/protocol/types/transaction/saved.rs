@@ -43,6 +43,14 @@ pub enum SavedValue {
     },
 }
 
+/// What an undo must know of a key to check its result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyPresence {
+    Missing,
+    Counter(i128),
+    Other,
+}
+
 /// How much of a collection has been copied: the address of the last copied element, or `None` if there is none yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SavingProgress(Option<Name>);
@@ -98,6 +106,14 @@ impl SavedValue {
 }
 
 impl Keyspace<'_> {
+    pub fn presence(&self, key: &str) -> Result<KeyPresence> {
+        Ok(match self.get_blanked(key)? {
+            None => KeyPresence::Missing,
+            Some(Item { value: ShownValue::Counter(sum), .. }) => KeyPresence::Counter(sum),
+            Some(_) => KeyPresence::Other,
+        })
+    }
+
     /// Returns a whole key or the first page of a collection; with `done`, the page after that progress. Also returns the
     /// progress to pass to the next call, or `None` if the key is complete.
     pub fn save(&self, key: &Key, done: Option<&SavingProgress>) -> Result<Option<(SavedKey, Option<SavingProgress>)>> {
