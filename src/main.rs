@@ -322,7 +322,8 @@ fn node_options(config: &Config) -> Result<NodeOptions, StartError> {
         addresses: config.peers.iter().map(|peer| peer.url.clone()).collect(),
         min_free_bytes: config.min_free_bytes,
         max_log_bytes: config.max_log_bytes,
-        incident_lifetime: Duration::from_millis(config.incident_ms),
+        incident_lifetime: Duration::from_millis(config.findings.incident_ms),
+        backup_max_age_ms: config.findings.backup_max_age_ms,
         shared_settings: config.shared_settings(),
     })
 }

@@ -133,6 +133,7 @@ impl Inspector {
             two_primaries: view.two_primaries.as_ref().map(Into::into),
             symptoms: self.symptoms(disk_bytes),
             settings: self.node.shared.findings.shared_settings.clone(),
+            backup: Some(self.own_backup_report()),
         })
     }
 

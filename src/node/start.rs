@@ -51,6 +51,8 @@ pub struct NodeOptions {
     pub max_log_bytes: u64,
     /// How long an incident remains a finding.
     pub incident_lifetime: Duration,
+    /// The age above which the continuous backup is a finding; `None` if no backup is expected.
+    pub backup_max_age_ms: Option<u64>,
     /// The limits that all nodes should share, by the names of their variables.
     pub shared_settings: BTreeMap<String, String>,
 }
@@ -68,6 +70,7 @@ impl NodeOptions {
             min_free_bytes: 0,
             max_log_bytes: 1 << 30,
             incident_lifetime: Duration::MAX,
+            backup_max_age_ms: None,
             shared_settings: BTreeMap::new(),
         }
     }
@@ -213,7 +216,7 @@ fn components(
         key_counter: KeyCounter { storage: storage.clone(), views: views.clone() },
         contacts: Contacts::new(options.seed.boot, peers.len()),
         reports: PeerReports::new(report_requests),
-        findings: FindingSources::new(options.shared_settings.clone(), options.replica.removal_waits),
+        findings: FindingSources::new(options),
         incidents: Arc::new(Incidents::new(own, options.incident_lifetime)),
         usage: OnceLock::new(),
         inbox,

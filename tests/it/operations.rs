@@ -6,6 +6,7 @@ mod commands;
 mod exports;
 mod findings;
 mod first_steps;
+mod follower_age;
 mod metrics;
 mod processes;
 mod undo;

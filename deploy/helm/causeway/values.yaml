@@ -102,7 +102,7 @@ follower:
   enabled: false
   # How far back the archive reaches. Empty: the follower drops nothing.
   keep: 7d
-  # The pod is not ready while the archive is older than this.
+  # While the archive is older than this, the pod is not ready, and the nodes show a finding. A change restarts the nodes.
   maxAge: 5m
   storage:
     size: 10Gi

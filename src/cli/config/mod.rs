@@ -88,8 +88,7 @@ pub struct Config {
     pub shows_newest: bool,
     /// How long a client's connection may be idle, in milliseconds.
     pub keep_alive_ms: u64,
-    /// How long `GET /findings` lists an incident, such as a double pop.
-    pub incident_ms: u64,
+    pub findings: FindingSettings,
     /// How many connections each HTTP listener may have.
     pub max_connections: usize,
     pub redis_max_connections: usize,
@@ -164,6 +163,14 @@ pub struct TelemetrySettings {
     pub traces_url: Option<String>,
     /// Whether the span of a request names its first key.
     pub traces_keys: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct FindingSettings {
+    /// How long `GET /findings` lists an incident, such as a double pop.
+    pub incident_ms: u64,
+    /// The age above which the continuous backup is a finding; `None` if no backup is expected.
+    pub backup_max_age_ms: Option<u64>,
 }
 
 /// Where this node serves peers.
@@ -282,7 +289,7 @@ fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Confi
         waiting: take_waiting(values, memory),
         stops_on_change: values.switch("stop_on_change").unwrap_or_default(),
         shows_newest: values.text("resolve", parse::resolve).unwrap_or_default(),
-        incident_ms: values.limit("incident_ms", 1_000..=604_800_000),
+        findings: take_findings(values),
         keep_alive_ms: values.limit("keep_alive_ms", 1_000..=3_600_000),
         max_connections: values.limit("max_connections", 16..=1_000_000) as usize,
         redis_listen,
@@ -392,6 +399,13 @@ fn take_trace_keys(values: &mut MergedValues, input: &ConfigSources) -> bool {
     let collector =
         input.variable("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT").or(input.variable("OTEL_EXPORTER_OTLP_ENDPOINT"));
     collector.is_some_and(|collector| *collector == *url)
+}
+
+fn take_findings(values: &mut MergedValues) -> FindingSettings {
+    FindingSettings {
+        incident_ms: values.limit("incident_ms", 1_000..=604_800_000),
+        backup_max_age_ms: values.optional_limit("backup_max_age_ms", 1_000..=31_536_000_000),
+    }
 }
 
 fn take_event_flags(values: &mut MergedValues) -> EventFlags {

@@ -86,6 +86,11 @@ pub(crate) const SETTINGS: &[Setting] = &[
     setting("log", Some("info,lsm_tree=warn"), "Filter for log lines, such as causeway=debug,warn"),
     setting("log_format", None, "short, pretty or json [default: pretty on a terminal]"),
     setting("incident_ms", Some("900000"), "How long an incident, such as a double pop, remains a finding"),
+    setting(
+        "backup_max_age_ms",
+        None,
+        "A continuous backup that is older than this, or unknown, is a finding [default: none]",
+    ),
     setting("console_url", None, "URL at which people reach this node's console, for the log"),
     setting(
         "traces_url",

@@ -20,7 +20,10 @@ const TOKEN: &str = "backup.token";
 pub(super) const FILES: [&str; 3] = [VARIABLES, TOKEN, CA];
 
 pub(super) const HOW_TO_START: &str = "For a continuous backup, copy the folder causeway-backup into /etc of any machine, and start it with one of:\n  \
-     systemctl enable --now /etc/causeway-backup/causeway-backup.service\n  docker compose up -d";
+     systemctl enable --now /etc/causeway-backup/causeway-backup.service\n  docker compose up -d\n\
+     Once it runs, add this line to causeway.toml in each host's folder, so that a dead follower is a finding:\n  \
+     backup_max_age_ms = 300000\n\
+     On one host after the other, copy its folder again, and run 'systemctl reload causeway' or 'docker compose up -d'.";
 
 /// Returns the path of a file in this folder, relative to the cluster's directory.
 pub(super) fn file(name: &str) -> PathBuf {

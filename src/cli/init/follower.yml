@@ -3,6 +3,8 @@
 #   docker compose up -d --force-recreate                                starts it, with the current files of this folder
 #   docker compose exec follower /causeway backup --list /data/archive   shows the flushes
 #   docker compose exec follower /causeway undo /data/archive DOT        undoes one
+#
+# With `backup_max_age_ms = 300000` in each node's causeway.toml, a dead follower is a finding.
 
 x-container: &container
   image: ${CAUSEWAY_IMAGE:-causeway:VERSION}

@@ -19,7 +19,27 @@ pub(super) struct StatusAnswer {
     node: u32,
     cluster: String,
     at: String,
+    /// Release 0.7.0 and older ones do not report it.
+    #[serde(default)]
+    backup: StatusBackup,
     nodes: Vec<StatusNode>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+struct StatusBackup {
+    horizon: Option<String>,
+    age_ms: Option<u64>,
+    max_age_ms: Option<u64>,
+}
+
+impl StatusBackup {
+    /// Returns how far the continuous backup has come; `None` if no backup is known or expected.
+    fn shown(&self) -> Option<String> {
+        match &self.horizon {
+            Some(horizon) => Some(format!("has the writes up to {} ({})", shown(horizon), age(self.age_ms))),
+            None => self.max_age_ms.map(|_| "unknown, no follower has reported one".to_owned()),
+        }
+    }
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -99,6 +119,9 @@ impl fmt::Display for StatusAnswer {
         write!(f, "{}\n\n{}", self.nodes(), self.links())?;
         if let Some(lines) = self.ordering() {
             write!(f, "\n\n{lines}")?;
+        }
+        if let Some(progress) = self.backup.shown() {
+            write!(f, "\n\ncontinuous backup: {progress}")?;
         }
         Ok(())
     }

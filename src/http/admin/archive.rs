@@ -8,7 +8,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use causeway_net::security::auth::Scope;
 use causeway_node::UndoOutcome;
-use causeway_protocol::format::fetched_ops;
+use causeway_protocol::format::fetched_ops::{self, OpSupply};
 use causeway_protocol::format::undo::UndoRequest;
 use causeway_protocol::replica::Unreadable;
 use causeway_protocol::types::{Key, KeyspaceError, SavedKey};
@@ -17,13 +17,13 @@ use utoipa::ToSchema;
 
 use super::SharedAdminState;
 use crate::common::access::KeyAccess;
-use crate::common::params::ContextOfArchive;
+use crate::common::params::ArchiveHeaders;
 use crate::common::problem::{self, Kind, Problem};
 use crate::common::refusals::refusals;
 use crate::common::view::{self, NO_STORE};
 use crate::common::{body, headers, query};
 
-refusals!(FetchRefusals: query::NONE_KNOWN, problem::OF_STORE, &[Kind::BadContext, Kind::Overloaded]);
+refusals!(FetchRefusals: query::NONE_KNOWN, problem::OF_STORE, &[Kind::BadContext, Kind::BadHeader, Kind::Overloaded]);
 
 /// Get the next writes for a continuous backup
 ///
@@ -31,7 +31,7 @@ refusals!(FetchRefusals: query::NONE_KNOWN, problem::OF_STORE, &[Kind::BadContex
 /// node can't continue it. Without a context, it has only this node's version vector.
 #[utoipa::path(
     get, path = "/backup/ops", operation_id = "backup_ops", tag = "data",
-    params(ContextOfArchive),
+    params(ArchiveHeaders),
     responses(
         (
             status = 200, description = "A batch, in the format of docs/internals/formats.md",
@@ -43,8 +43,17 @@ refusals!(FetchRefusals: query::NONE_KNOWN, problem::OF_STORE, &[Kind::BadContex
 pub(super) async fn fetch_ops(State(state): SharedAdminState, request: Request) -> Result<Response, Problem> {
     query::params(request.uri().query(), [])?;
     let after = headers::causal_context(request.headers())?.map(|context| context.seen.vector);
+    let horizon = headers::backup_horizon(request.headers())?;
     let node = state.node.clone();
-    let batch = state.answers.scan(0, move || Ok(node.fetch_ops(after)?.encode())).await?;
+    let fetch = move || {
+        let fetched = node.fetch_ops(after)?;
+        // An archive with ops that this node lacks may belong to another cluster, or to this one before a restore.
+        if let Some(horizon) = horizon.filter(|_| fetched.supply != OpSupply::Behind) {
+            node.inspector().note_backup_horizon(horizon);
+        }
+        Ok(fetched.encode())
+    };
+    let batch = state.answers.scan(0, fetch).await?;
     let kind = HeaderValue::from_static(fetched_ops::CONTENT_TYPE);
     Ok(([(CONTENT_TYPE, kind), (CACHE_CONTROL, NO_STORE)], state.answers.hold(batch.into())?).into_response())
 }

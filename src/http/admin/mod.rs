@@ -3,6 +3,7 @@
 pub(super) mod archive;
 pub(super) mod backup;
 pub(super) mod fingerprint;
+pub(super) mod lookup;
 pub(super) mod monitoring;
 
 use std::sync::Arc;
@@ -46,6 +47,7 @@ pub(super) fn router(node: NodeHandle, options: Arc<HttpOptions>, answers: Arc<A
         .route(routes::BACKUP, get(backup::backup))
         .route(routes::BACKUP_OPS, get(archive::fetch_ops))
         .route(routes::BACKUP_KEYS, post(archive::return_keys))
+        .route(routes::BACKUP_LOOKUP, post(lookup::look_up))
         .route(routes::FINGERPRINT, get(fingerprint::fingerprint))
         .with_state(Arc::new(state))
 }

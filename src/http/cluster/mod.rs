@@ -1,5 +1,6 @@
 //! The routes about nodes and the links between them: status, findings, receipts, latencies and draining.
 
+mod backup;
 mod caches;
 pub(super) mod draining;
 pub(super) mod findings;

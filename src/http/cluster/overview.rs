@@ -17,6 +17,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
+use super::backup::BackupView;
 use super::caches::CachesView;
 use super::ordered::OrderedDatabasesView;
 use super::status::{DamageView, ReachabilityView, TransferView, UnknownMemberView};
@@ -50,6 +51,7 @@ struct ClusterView<'a> {
     /// The URL of a trace; `{trace_id}` stands for its id.
     #[schema(required)]
     traces_url: Option<&'a str>,
+    backup: BackupView,
     nodes: &'a [ClusterNodeView],
 }
 
@@ -213,6 +215,7 @@ fn whole<'a>(state: &'a ClusterState, nodes: &'a [ClusterNodeView]) -> ClusterVi
         cluster: &members.cluster,
         at: time(wall_now()),
         traces_url: state.options.traces_url.as_deref(),
+        backup: state.node.inspector().backup().into(),
         nodes,
     }
 }

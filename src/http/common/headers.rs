@@ -8,7 +8,7 @@ use axum::http::header::{
     TRANSFER_ENCODING,
 };
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
-use causeway_protocol::causality::CausalContext;
+use causeway_protocol::causality::{CausalContext, WallMs};
 use causeway_protocol::format::context;
 use causeway_protocol::replica::MAX_IDEMPOTENCY_KEY_BYTES;
 use xxhash_rust::xxh3::xxh3_128;
@@ -20,6 +20,8 @@ pub(crate) const CAUSEWAY_SIBLINGS: HeaderName = HeaderName::from_static("causew
 pub(crate) const CAUSEWAY_EXPIRES: HeaderName = HeaderName::from_static("causeway-expires");
 /// Says that an answer may lack older writes, because a state transfer to this node is under way.
 pub(crate) const CAUSEWAY_CATCHING_UP: HeaderName = HeaderName::from_static("causeway-catching-up");
+const BACKUP_HORIZON: HeaderName = HeaderName::from_static("causeway-backup-horizon");
+pub(crate) const MAX_HORIZON_DIGITS: usize = 15;
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 pub(crate) const IDEMPOTENCY_REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
 const ACCEPT_PATCH: HeaderName = HeaderName::from_static("accept-patch");
@@ -65,6 +67,20 @@ pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<Arc<str>>, P
         1..=MAX_IDEMPOTENCY_KEY_BYTES => Ok(Some(text.into())),
         bytes => Err(bad(&format!("has {bytes} characters, the limit is {MAX_IDEMPOTENCY_KEY_BYTES}"))),
     }
+}
+
+/// Returns the horizon of a follower's archive.
+pub(crate) fn backup_horizon(headers: &HeaderMap) -> Result<Option<WallMs>, Problem> {
+    let bad = || {
+        let detail = "the header Causeway-Backup-Horizon must be one number: the milliseconds since 1970";
+        Problem::new(Kind::BadHeader, detail)
+            .with("header", "Causeway-Backup-Horizon")
+            .with("limit", MAX_HORIZON_DIGITS)
+    };
+    let Some(value) = single(headers, BACKUP_HORIZON, bad)? else { return Ok(None) };
+    let is_number = |text: &&str| text.len() <= MAX_HORIZON_DIGITS && text.bytes().all(|byte| byte.is_ascii_digit());
+    let ms = value.to_str().ok().filter(is_number).and_then(|text| text.parse().ok()).ok_or_else(bad)?;
+    Ok(Some(WallMs(ms)))
 }
 
 /// Returns whether the client prefers JSON: whether `Accept` rates `application/json` above `text/plain`. The most

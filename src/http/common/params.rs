@@ -5,6 +5,8 @@ use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
 use utoipa::openapi::schema::{ObjectBuilder, SchemaFormat, Type};
 use utoipa::openapi::{Ref, RefOr, Required, Schema};
 
+use super::headers::MAX_HORIZON_DIGITS;
+
 /// Makes `$name` a list of parameters, which an operation names in its `params(...)`.
 macro_rules! parameters {
     ($name:ident, $($parameter:expr),+ $(,)?) => {
@@ -23,8 +25,19 @@ const PREFER: &str = "`wait=SECONDS`: how long to wait for that state, and for a
 pub(crate) struct SessionHeaders;
 parameters!(SessionHeaders, context_header(CONTEXT), optional(Header, "Prefer", PREFER, text().examples(["wait=0.5"])),);
 
-pub(crate) struct ContextOfArchive;
-parameters!(ContextOfArchive, context_header("The writes that the client has."));
+const BACKUP_HORIZON: &str = "Only from a follower whose archive has a whole backup: the time up to which it has the \
+    writes on its disk, in milliseconds since 1970. The nodes show it as the progress of the continuous backup.";
+pub(crate) struct ArchiveHeaders;
+parameters!(
+    ArchiveHeaders,
+    context_header("The writes that the client has."),
+    optional(
+        Header,
+        "Causeway-Backup-Horizon",
+        BACKUP_HORIZON,
+        text().pattern(Some(format!("^[0-9]{{1,{MAX_HORIZON_DIGITS}}}$")))
+    ),
+);
 
 fn context_header(description: &str) -> Parameter {
     optional(

@@ -16,6 +16,7 @@ pub(crate) const FINGERPRINT: &str = "/fingerprint";
 pub(crate) const BACKUP: &str = "/backup";
 pub(crate) const BACKUP_OPS: &str = "/backup/ops";
 pub(crate) const BACKUP_KEYS: &str = "/backup/keys";
+pub(crate) const BACKUP_LOOKUP: &str = "/backup/lookup";
 pub(crate) const WRITES: &str = "/writes/{dot}";
 pub(crate) const STATUS: &str = "/status";
 pub(crate) const FINDINGS: &str = "/findings";
@@ -52,7 +53,7 @@ pub(crate) fn needs(method: &Method, path: &str) -> RequiredScope {
         Some(READ | KEYS | KEY | ELEMENTS | GROUPS | CONFLICTS | WATCH) => RequiredScope::ForSome(Scope::Read),
         Some(SET) => RequiredScope::ForSome(Scope::Write),
         Some(FINGERPRINT | WRITES | PENDING) => RequiredScope::ForAll(Scope::Read),
-        Some(BACKUP | BACKUP_OPS | BACKUP_KEYS) => RequiredScope::ForAll(Scope::Admin),
+        Some(BACKUP | BACKUP_OPS | BACKUP_KEYS | BACKUP_LOOKUP) => RequiredScope::ForAll(Scope::Admin),
         Some(STATUS | FINDINGS | CLUSTER | CLUSTER_EVENTS | LATENCY | METRICS) => RequiredScope::ForSome(Scope::Status),
         Some(DRAINING) if is_seen => RequiredScope::ForSome(Scope::Status),
         Some(DRAINING) => RequiredScope::ForSome(Scope::Admin),
@@ -72,6 +73,7 @@ pub(crate) const PATHS: &[&str] = &[
     BACKUP,
     BACKUP_OPS,
     BACKUP_KEYS,
+    BACKUP_LOOKUP,
     WRITES,
     STATUS,
     FINDINGS,

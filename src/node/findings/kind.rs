@@ -151,6 +151,9 @@ kinds! {
     ClockSkew "clock-skew" Warning
         "The faster clock wins among concurrent values."
         "Repair the time synchronization of the host."
+    BackupStale "backup-stale" Warning
+        "Newer writes may be in no backup, so a restore can lack them, and a flush may be final."
+        "Start 'causeway backup --follow', or read its output and check its disk. The follower and its node need a release after 0.7.0. If you want no continuous backup, unset CAUSEWAY_BACKUP_MAX_AGE_MS on all nodes."
     DiskLow "disk-low" Warning
         "The node will refuse writes when that room is used up."
         "Delete keys or other files, or enlarge the disk."

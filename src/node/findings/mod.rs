@@ -2,10 +2,11 @@
 //!
 //! A *symptom* is one fault at one node. A node puts the symptoms that only it can see into its node report: its present
 //! [state](own), and its recent [incidents]. Any node can then [judge](verdict) the cluster from the reports of the nodes that it
-//! reaches. It adds the [conflicts] in its own store, since all nodes have the same.
+//! reaches. It adds the [conflicts] in its own store, since all nodes have the same, and the [age of the backup](backup_age).
 //!
 //! To add a finding, give it a row in [`kind`], and make a symptom in one of these places.
 
+mod backup_age;
 mod conflicts;
 mod incidents;
 mod kind;
@@ -23,11 +24,12 @@ use causeway_protocol::replica::RemovalWaits;
 use causeway_storage::StorageError;
 use parking_lot::Mutex;
 
+use self::backup_age::BackupTracker;
 use self::conflicts::ConflictCounter;
 pub use self::conflicts::ConflictWalk;
 pub use self::incidents::Incidents;
 pub use self::kind::{FindingKind, Severity};
-use super::{Inspector, wall_now};
+use super::{Inspector, NodeOptions, wall_now};
 
 /// The verdict ignores a peer's report that is older than this. A node asks its peers for reports every 15 s.
 const MAX_REPORT_AGE: Duration = Duration::from_secs(20);
@@ -94,16 +96,18 @@ fn add_key(keys: &mut Vec<String>, key: &str) {
 pub(super) struct FindingSources {
     pub(super) shared_settings: BTreeMap<String, String>,
     removal_waits: RemovalWaits,
+    backup: BackupTracker,
     checked: Mutex<Vec<Symptom>>,
     conflicts: Mutex<ConflictCounter>,
     last_kinds: Mutex<Vec<FindingKind>>,
 }
 
 impl FindingSources {
-    pub(super) fn new(shared_settings: BTreeMap<String, String>, removal_waits: RemovalWaits) -> Self {
+    pub(super) fn new(options: &NodeOptions) -> Self {
         Self {
-            shared_settings,
-            removal_waits,
+            shared_settings: options.shared_settings.clone(),
+            removal_waits: options.replica.removal_waits,
+            backup: BackupTracker::new(options.backup_max_age_ms),
             checked: Mutex::default(),
             conflicts: Mutex::default(),
             last_kinds: Mutex::default(),
@@ -120,6 +124,7 @@ impl Inspector {
         current.sort_by_key(|report| report.node);
         let mut findings = verdict::judge(&own, &current, wall_now());
         findings.extend(self.node.shared.findings.conflicts.lock().findings(&self.node));
+        findings.extend(backup_age::finding(self.backup()));
         findings.sort_by_key(|finding| (finding.kind.severity(), finding.kind));
         let needs_majority = own.ordered.is_some_and(|ordered| ordered.needs_majority);
         for finding in &mut findings {

@@ -29,6 +29,7 @@ impl NodeCollector {
         let status = self.node.inspector().status();
         self.add_node(&status.view, scrape);
         self.add_findings(scrape);
+        self.add_backup(scrape);
         self.add_group(scrape);
         self.add_storage(&status.view, scrape);
         self.add_expiry(&status.view, scrape);
@@ -104,6 +105,12 @@ impl NodeCollector {
                 count as f64,
             );
         }
+    }
+
+    fn add_backup(&self, scrape: &mut Scrape) {
+        let progress = self.node.inspector().backup().progress;
+        let age = progress.map_or(f64::INFINITY, |progress| progress.age_ms as f64 / 1e3);
+        scrape.gauge("causeway_backup_age_seconds", "Age of the continuous backup; infinite if unknown.", &[], age);
     }
 
     /// Without ordered databases, all values are 0.

@@ -121,6 +121,36 @@ pub struct NodeReport {
     /// The limits that all nodes should share, by the names of their variables. Release 0.5.0 reports none.
     #[cbor(n(27), skip_if = "BTreeMap::is_empty")]
     pub settings: BTreeMap<String, String>,
+    /// `None` for release 0.7.0 or an older one.
+    #[n(28)]
+    pub backup: Option<BackupReport>,
+}
+
+/// What a node knows of the continuous backup. Its durations are by the monotonic clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct BackupReport {
+    /// `None` if neither a follower nor a peer has told the node of a backup since its start.
+    #[n(0)]
+    pub progress: Option<BackupProgress>,
+    /// The age above which the backup is a finding; `None` if no backup is expected.
+    #[n(1)]
+    pub max_age_ms: Option<u64>,
+    /// How long the node has run, and so could hear from a follower.
+    #[n(2)]
+    pub uptime_ms: u64,
+}
+
+/// How far a continuous backup has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct BackupProgress {
+    /// The archive has all ops that a majority of the members had at this cluster time.
+    #[n(0)]
+    pub horizon_ms: u64,
+    /// How long ago that was.
+    #[n(1)]
+    pub age_ms: u64,
 }
 
 /// One fault at one node. Equal symptoms of several nodes become one finding.

@@ -83,6 +83,18 @@ refuses it, and the update would wait for it.
 {{- end }}
 {{- end }}
 
+{{/* The values of the follower, as YAML. Values that are reused from chart 0.6.0 lack these defaults. */}}
+{{- define "causeway.follower" -}}
+{{ mergeOverwrite (dict "keep" "7d" "maxAge" "5m" "storage" (dict "size" "10Gi")) .Values.follower | toYaml }}
+{{- end }}
+
+{{/* The follower's `maxAge` in milliseconds, and at most the 365 days that a node accepts. */}}
+{{- define "causeway.backupMaxAgeMs" -}}
+{{- $age := (include "causeway.follower" . | fromYaml).maxAge }}
+{{- $unitMs := get (dict "s" 1000 "m" 60000 "h" 3600000 "d" 86400000) (trunc -1 $age) -}}
+{{ regexFind "[0-9]+" $age | mul $unitMs | min 31536000000 }}
+{{- end }}
+
 {{/* The variables of all nodes. */}}
 {{- define "causeway.settings" -}}
 {{- $name := include "causeway.name" . }}
@@ -131,7 +143,11 @@ CAUSEWAY_TLS_CA_FILE: "/etc/causeway-tls/ca.crt"
 CAUSEWAY_TOKENS_FILE: "/etc/causeway-tokens/tokens"
 CAUSEWAY_TOKEN_FILE: "/etc/causeway-tokens/admin"
 {{- end }}
-{{- range $variable, $value := merge (deepCopy .Values.settings) (dict "CAUSEWAY_LOG_FORMAT" "json") }}
+{{- $defaults := dict "CAUSEWAY_LOG_FORMAT" "json" }}
+{{- if (.Values.follower).enabled }}
+{{- $_ := set $defaults "CAUSEWAY_BACKUP_MAX_AGE_MS" (include "causeway.backupMaxAgeMs" .) }}
+{{- end }}
+{{- range $variable, $value := merge (deepCopy .Values.settings) $defaults }}
 {{- /* Helm reads numbers as floats, and would print a large one with an exponent. */}}
 {{ $variable }}: {{ kindIs "float64" $value | ternary (int64 $value) $value | quote }}
 {{- end }}

@@ -60,7 +60,7 @@ export class Overview {
     render(this.#graph, h("h2", { id: "graph-title" }, "Who reaches whom"), graph(cluster), legend());
     const ordered = orderedDatabases(cluster);
     render(this.#nodes, h("h2", { id: "nodes-title" }, "Nodes"), nodesTable(cluster, this.#rates), ordered ? h("p", { id: "ordered" }, ordered) : null,
-      dataTable(cluster));
+      dataTable(cluster), backupLine(cluster.backup));
     render(this.#caches, cachesTable(cluster));
     render(this.#links, h("h2", { id: "links-title" }, "Links"), this.#linksTable());
   }
@@ -161,6 +161,13 @@ function dataTable(cluster) {
   const rows = cluster.nodes.filter((node) => node.facts).map((node) =>
     nodeRow(node, node.name, [plain(node.facts.keys), bytes(node.facts.disk_bytes)]));
   return h("div", { id: "data" }, h("h2", {}, "Data"), table(["Node", "Keys", "Data on disk"], rows));
+}
+
+/** Returns nothing unless a continuous backup is known or expected. */
+function backupLine({ horizon, age_ms, max_age_ms }) {
+  if (horizon === null && max_age_ms === null) return null;
+  return h("p", { id: "backup" }, horizon === null ? "The continuous backup is unknown: no follower has reported one."
+    : ["The continuous backup has the writes up to ", when(horizon), ` (${duration(age_ms)}\u00a0ago).`]);
 }
 
 /** Returns nothing unless a node has cache databases. */

@@ -1,7 +1,6 @@
 {{- if (.Values.follower).enabled }}
 {{- $name := include "causeway.name" . }}
-{{- /* Values that are reused from chart 0.6.0 lack the defaults of `follower`. */}}
-{{- $follower := mergeOverwrite (dict "keep" "7d" "maxAge" "5m" "storage" (dict "size" "10Gi")) .Values.follower }}
+{{- $follower := include "causeway.follower" . | fromYaml }}
 {{- $nodes := list }}
 {{- range include "causeway.members" . | splitList " " }}
 {{- $nodes = append $nodes (printf "%s://%s-%s.%s.svc:8000" (include "causeway.scheme" $) $name . $.Release.Namespace) }}

@@ -25,6 +25,7 @@ use super::examples_of_protocol_5 as fifth;
 use super::examples_of_protocol_6 as sixth;
 use super::examples_of_release_6 as added;
 use super::examples_of_release_7 as latest;
+use super::examples_of_release_8 as eighth;
 use super::state_transfer::write_chunk;
 use super::{archive, examples, write_push};
 
@@ -98,6 +99,7 @@ golden!(answer_with_removed, "protocol7", added::answer_with_removed(), encode_a
 golden!(role_report_with_side, "protocol6", added::role_report_with_side(), role::encode, role::decode);
 golden!(role_report_with_voters, "protocol7", added::role_report_with_voters(), role::encode, role::decode);
 golden!(report_with_symptoms, "protocol7", added::report_with_symptoms(), encode_report, decode_report);
+golden!(report_with_backup, "protocol7", eighth::report_with_backup(), encode_report, decode_report);
 golden!(report_with_obstacle, "protocol6", added::report_with_obstacle(), encode_report, decode_report);
 golden!(answer_with_cache_limit, "protocol7", added::answer_with_cache_limit(), encode_answer, decode_answer);
 golden!(
