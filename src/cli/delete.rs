@@ -76,6 +76,7 @@ async fn delete_batches(write: &WriteArgs, client: &NodeClient, request: &RawReq
                     "the keys of database {number} stay, because it is ordered: --database {number} deletes them"
                 ));
             }
+            warn_of_unseen_keys(&client.only(&answer.node)).await;
             break;
         }
     }
@@ -84,4 +85,16 @@ async fn delete_batches(write: &WriteArgs, client: &NodeClient, request: &RawReq
         false => output::line(format_args!("deleted {}", counted(total, "key")))?,
     }
     acknowledged
+}
+
+/// A delete takes only the keys that its node has. Ignores errors, because the token may lack the scope `status`.
+async fn warn_of_unseen_keys(node: &NodeClient) {
+    let status = node.fetch::<Value>(&RawRequest::get("/status")).await.unwrap_or_default();
+    let lacks_peer =
+        status["peers"].as_array().is_some_and(|peers| peers.iter().any(|peer| peer["away_since"].is_string()));
+    if status["caught_up"] == false || lacks_peer {
+        output::note(
+            "this node may lack writes of its peers, whose keys stay: repeat the command when 'causeway status' shows no finding",
+        );
+    }
 }

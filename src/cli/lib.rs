@@ -163,8 +163,8 @@ pub enum CliCommand {
     /// The node stays in service. The command checks every byte, and the file gets its name only when it is complete
     /// and on disk.
     #[command(
-        after_help = "Exit codes: 0 written (or intact, with --check), 1 damaged, too old or not a backup, 2 wrong command line or \
-                      FILE exists, 3 no answer or a refusal, or a file can't be read or written"
+        after_help = "Exit codes: 0 written (or intact, with --check), 1 damaged, too old or not a backup, or --follow was \
+                      stopped without the last writes, 2 wrong command line or FILE exists, 3 no answer or a refusal, or a file can't be read or written"
     )]
     Backup(backup::BackupArgs),
     /// Makes a data directory from a backup, or from a moment of an archive
@@ -182,8 +182,8 @@ pub enum CliCommand {
     /// Keys that clients have changed since stay as they are, and the command names them. It can be repeated. The token needs the scopes
     /// admin and write.
     #[command(
-        after_help = "Exit codes: 0 done, 1 the archive lacks something or keys are left over, 2 wrong command line, 3 no answer or \
-                      a refusal, a peer is away, or the archive is behind"
+        after_help = "Exit codes: 0 done, 1 the archive lacks something, or keys are lost or left over, 2 wrong command line, 3 no \
+                      answer or a refusal, a peer is away, the archive is behind, or the memory is too small"
     )]
     Undo(undo::UndoArgs),
     /// Copies keys from one Redis URL to another, with their expiries and databases

@@ -42,8 +42,8 @@ pub(super) struct StepRunner<'r, 'a> {
 }
 
 impl StepRunner<'_, '_> {
-    /// Runs steps until all are done, a command stays unfinished, or the batch reaches its size limit or [`TIME_SLICE`]. Returns
-    /// the timing of the last step that ran.
+    /// Runs steps until all are done, a command stays unfinished, or the batch reaches its size limit, [`TIME_SLICE`] or a flush.
+    /// Returns the timing of the last step that ran.
     pub(super) fn steps(&mut self, steps: &[Step]) -> Result<StepTime> {
         let first_began = self.stats.clock();
         loop {
@@ -57,7 +57,10 @@ impl StepRunner<'_, '_> {
                 Err(error @ CommandError { scope: ErrorScope::Lacks(_), .. }) => return Err(error.clone()),
                 Err(_) => {}
             }
-            if result.is_ok() && (self.next == steps.len() || self.is_large() || ended - first_began > TIME_SLICE) {
+            // A flush shares no op with other steps, so that `causeway undo` can tell its deletes from theirs.
+            let meets_flush = || steps[index..].iter().take(2).any(|step| step.has(CommandSpec::flushes));
+            let is_over = self.next == steps.len() || self.is_large() || ended - first_began > TIME_SLICE;
+            if result.is_ok() && (is_over || meets_flush()) {
                 return Ok(StepTime { index, began, ended });
             }
             SlowLog::note(self.server, &self.result.session, &steps[index], ended - began);

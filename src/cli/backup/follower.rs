@@ -12,21 +12,23 @@ use std::time::{Duration, Instant};
 
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::format::fetched_ops::{FetchedOps, OpSupply};
-use causeway_storage::backup::archive::{Archive, ArchiveWriter};
+use causeway_storage::backup::archive::{Archive, ArchiveWriter, CUT_OFF_MS};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use itertools::Itertools;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::chains::ChainMaker;
-use super::fetch::{FETCH_PAUSE, fetch_ops, fetch_ops_as_follower};
+use super::fetch::{FETCH_PAUSE, fetch_ops_as_follower};
+use super::namesakes::check_history;
 use super::{BackupArgs, times};
 use crate::client::NodeClient;
 use crate::failure::CliError;
 use crate::output;
+use crate::stop::StopSignals;
 
-/// A node counts as cut off if it may lack writes that most nodes have had for this long.
-const CUT_OFF_MS: u64 = 10_000;
+/// How long a follower that is stopped may take for the last writes. Docker kills a process after 10 s.
+const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The pause after a failure, and between two searches for a better node.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -60,6 +62,11 @@ impl NodeOffer {
         self.continues && !self.is_cut_off
     }
 
+    /// Returns the pause before the next request.
+    fn pause(&self) -> Duration {
+        if self.answer.supply == OpSupply::Partial { Duration::ZERO } else { FETCH_PAUSE }
+    }
+
     fn describe(&self) -> String {
         let node = &self.node;
         match self.answer.supply {
@@ -71,8 +78,9 @@ impl NodeOffer {
     }
 }
 
-/// Returns only if the archive can't be opened, or all nodes refuse the first request.
+/// Runs until a signal, unless the archive can't be opened, or all nodes refuse the first request.
 pub(super) async fn run(arguments: &BackupArgs) -> Result<(), CliError> {
+    let mut stop = StopSignals::new()?;
     let client = NodeClient::new(&arguments.nodes)?;
     let mut archive = ArchiveWriter::open(&arguments.file)?;
     if let Err(fault) = archive.resume() {
@@ -86,22 +94,23 @@ pub(super) async fn run(arguments: &BackupArgs) -> Result<(), CliError> {
     let node = client.nodes[0].clone();
     let chains = ChainMaker::new(arguments.allow_behind);
     let mut follower = Follower { arguments, client, archive, chains, node, time, stuck_since: None, next_search: now };
-    let mut reported = String::new();
-    let mut reported_at = now;
-    loop {
-        let (state, pause) = match follower.run_round().await {
-            Ok(offer) if offer.answer.supply == OpSupply::Partial => (offer.describe(), Duration::ZERO),
-            Ok(offer) => (offer.describe(), FETCH_PAUSE),
-            Err(error) if follower.time.load(Relaxed) == 0 && is_refusal(&error) => return Err(error),
-            Err(error) => (format!("the archive stands still: {error}"), RETRY_PAUSE),
-        };
-        if state != reported || (pause == RETRY_PAUSE && reported_at.elapsed() > REPORT_INTERVAL) {
-            output::note(&state);
-            reported = state;
-            reported_at = Instant::now();
-        }
-        sleep(pause).await;
+    tokio::select! {
+        refusal = follower.keep_following() => return Err(refusal),
+        () = stop.next() => {}
     }
+    let is_complete = tokio::select! {
+        finished = timeout(STOP_TIMEOUT, follower.fetch_last_writes()) => finished.is_ok(),
+        () = stop.next() => false,
+    };
+    let lack = match follower.archive.end().filter(|end| end.backup.is_some()) {
+        Some(_) if is_complete => return Ok(()),
+        Some(end) if end.start.horizon > WallMs(0) => {
+            format!("may lack the writes since {}", times::shown(end.start.horizon))
+        }
+        Some(_) => "may lack the writes of most nodes".to_owned(),
+        None => "has no whole backup for its newest writes".to_owned(),
+    };
+    Err(CliError::Negative(format!("stopped, and the archive {lack}")))
 }
 
 fn is_refusal(error: &CliError) -> bool {
@@ -109,6 +118,48 @@ fn is_refusal(error: &CliError) -> bool {
 }
 
 impl Follower<'_> {
+    /// Returns only if all nodes refuse the first request.
+    async fn keep_following(&mut self) -> CliError {
+        let mut reported = String::new();
+        let mut reported_at = Instant::now();
+        loop {
+            let (state, pause) = match self.run_round().await {
+                Ok(offer) => (offer.describe(), offer.pause()),
+                Err(error) if self.time.load(Relaxed) == 0 && is_refusal(&error) => return error,
+                Err(error) => (format!("the archive stands still: {error}"), RETRY_PAUSE),
+            };
+            if state != reported || (pause == RETRY_PAUSE && reported_at.elapsed() > REPORT_INTERVAL) {
+                output::note(&state);
+                reported = state;
+                reported_at = Instant::now();
+            }
+            sleep(pause).await;
+        }
+    }
+
+    /// Returns when the archive has all writes that the nodes have acknowledged so far. If a member is away, a majority is enough.
+    async fn fetch_last_writes(&mut self) {
+        let mut stopped = None;
+        loop {
+            let Ok(offer) = self.run_round().await else {
+                sleep(FETCH_PAUSE).await;
+                continue;
+            };
+            let FetchedOps { time, supply, horizon, horizon_of_all, away, .. } = &offer.answer;
+            let reached = if away.is_empty() { horizon_of_all } else { horizon };
+            let has_backup = self.archive.end().is_some_and(|end| end.backup.is_some());
+            if *reached >= *stopped.get_or_insert(*time) && *supply == OpSupply::All && has_backup {
+                for peer in away {
+                    output::note(format_args!(
+                        "the archive may lack writes that only {peer} has, which does not answer"
+                    ));
+                }
+                return;
+            }
+            sleep(offer.pause()).await;
+        }
+    }
+
     /// Fetches the next ops, appends them to the archive, and returns the node's answer. Also begins and finishes chains.
     async fn run_round(&mut self) -> Result<NodeOffer, CliError> {
         self.chains.tend(&mut self.archive);
@@ -129,26 +180,11 @@ impl Follower<'_> {
         let after = self.archive.end().map(|end| &end.start.vector);
         let (answer, node) = fetch_ops_as_follower(&self.client.only(node), &self.archive).await?;
         let continues = after.is_some() && answer.supply.continues();
-        if (after.is_none() || answer.supply == OpSupply::Behind) && !self.shares_history(&node).await? {
-            let why = "shares no write with the archive, so it is empty or of another cluster: restore it, or choose another directory";
-            return Err(CliError::Usage(format!("{node} {why}")));
+        if after.is_none() || answer.supply == OpSupply::Behind {
+            check_history(&self.client.only(&node), &self.arguments.file).await?;
         }
         self.time.store(answer.time.0, Relaxed);
         Ok(NodeOffer { node, continues, is_cut_off: answer.horizon.plus(CUT_OFF_MS) < answer.time, answer })
-    }
-
-    /// Whether the node has one of the archive's first ops, or the archive has none. Comparing cluster names is not enough,
-    /// because most clusters have the default name.
-    async fn shares_history(&self, node: &str) -> Result<bool, CliError> {
-        // Errors are ignored, because a damaged archive must not keep the follower from beginning a new chain.
-        let first_ops = Archive::open(&self.arguments.file)?.first_ops().unwrap_or_default();
-        for dot in &first_ops {
-            let (answer, _) = fetch_ops(&self.client.only(node), None, Some(&[*dot].into_iter().collect())).await?;
-            if answer.supply != OpSupply::Behind {
-                return Ok(true);
-            }
-        }
-        Ok(first_ops.is_empty())
     }
 
     /// Returns the answers of the other nodes, up to the first good one.

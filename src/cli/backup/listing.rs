@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::format::archive::KeyDeletes;
-use causeway_protocol::types::key_name::DATABASES;
-use causeway_storage::backup::archive::{Archive, ArchiveSurvey, SurveyDepth};
+use causeway_protocol::types::key_name::{DATABASES, name_of};
+use causeway_storage::backup::archive::{Archive, ArchiveSurvey, ListedDelete, SurveyDepth};
 use itertools::Itertools;
 use serde_json::{Value, json};
 
@@ -14,14 +14,21 @@ use super::times::{self, shown};
 use crate::failure::CliError;
 use crate::output::{self, Table, counted};
 
+/// Some file systems store their times only in steps of two seconds.
+const FILE_TIME_ERROR_MS: u64 = 2_000;
+
 pub(super) fn check_age(directory: &Path, max_age: Duration) -> Result<(), CliError> {
-    let end = Archive::open(directory)?.end()?;
+    let archive = Archive::open(directory)?;
+    let end = archive.end()?;
     let directory = directory.display();
-    let horizon = end.start.horizon;
+    // If the follower has ended while the cluster's clocks were ahead, only the time of the file tells its age.
+    let horizon = end.start.horizon.min(times::of_system(archive.modified()?).plus(FILE_TIME_ERROR_MS));
     let why = if end.backup.is_none() {
         "has no whole backup for its newest writes".to_owned()
     } else if horizon == WallMs(0) {
         "may lack writes: its node has not reached most of the others".to_owned()
+    } else if end.start.horizon > times::now().plus(times::CLOCK_TOLERANCE_MS) {
+        format!("ends in the future, at {}: a clock is wrong, or was", shown(end.start.horizon))
     } else if horizon < times::earlier(times::now(), max_age) {
         format!("is too old: it may lack the writes since {}", shown(horizon))
     } else {
@@ -34,9 +41,23 @@ pub(super) fn print(archive: &Archive, depth: SurveyDepth<'_>, json: bool) -> Re
     let survey = archive.survey(depth);
     let printed = output::line(if json { as_json(&survey).to_string() } else { as_text(&survey, depth) });
     survey.faults.iter().for_each(output::note);
-    match survey.faults.len() {
-        0 => printed,
-        count => Err(CliError::Negative(format!("the archive has {}", counted(count as u64, "fault")))),
+    match (survey.faults.len(), depth) {
+        (0, SurveyDepth::Deletes(prefix)) if survey.deletes.is_empty() => {
+            mistake_in(prefix)
+                .into_iter()
+                .for_each(|remedy| output::note(format_args!("--deleted finds nothing: {remedy}")));
+            printed
+        }
+        (0, _) => printed,
+        (count, _) => Err(CliError::Negative(format!("the archive has {}", counted(count as u64, "fault")))),
+    }
+}
+
+fn mistake_in(prefix: &str) -> Option<&'static str> {
+    if times::cleaned(prefix) != prefix {
+        Some("leave out the quotes, blanks and line breaks at its ends")
+    } else {
+        prefix.contains(['*', '?', '[']).then_some("a prefix is plain text, so leave out the wildcards")
     }
 }
 
@@ -57,18 +78,14 @@ fn as_text(survey: &ArchiveSurvey, depth: SurveyDepth<'_>) -> String {
             return format!("{times}\n\nno such deletes in these times");
         }
         SurveyDepth::Flushes => Table::new(&["FLUSHED AT", "DATABASES", "KEYS", "NODE", "FIRST DOT"]),
-        SurveyDepth::Deletes(_) => Table::new(&["DELETED AT", "DATABASES", "KEYS", "NODE", "DOT"]),
+        SurveyDepth::Deletes(_) => Table::new(&["DELETED AT", "DATABASES", "KEYS", "NODE", "DOT", "SUCH AS"]),
     };
-    for delete in &survey.deletes {
-        let node = node_of(delete).map_or("primary".to_owned(), |node| node.to_string());
-        let cells = [
-            shown(delete.times.0),
-            databases_of(delete).join(","),
-            delete.keys.to_string(),
-            node,
-            delete.dot.to_string(),
-        ];
-        deletes.row(cells.map(Into::into).into());
+    for delete @ ListedDelete { summary, date, names } in &survey.deletes {
+        let node = node_of(summary).map_or("primary".to_owned(), |node| node.to_string());
+        let cells =
+            [shown(*date), databases_of(summary).join(","), summary.keys.to_string(), node, summary.dot.to_string()];
+        let examples = (!names.is_empty()).then(|| names_of(delete).map(|name| output::shown(&name)).join(" "));
+        deletes.row(cells.into_iter().chain(examples).map(Into::into).collect());
     }
     format!("{times}\n\n{deletes}")
 }
@@ -76,10 +93,10 @@ fn as_text(survey: &ArchiveSurvey, depth: SurveyDepth<'_>) -> String {
 fn as_json(survey: &ArchiveSurvey) -> Value {
     let covered =
         survey.covered.iter().map(|times| json!({"from": shown(*times.start()), "until": shown(*times.end())}));
-    let deletes = survey.deletes.iter().map(|delete| {
+    let deletes = survey.deletes.iter().map(|delete @ ListedDelete { summary, date, .. }| {
         json!({
-            "at": shown(delete.times.0), "databases": Value::from_iter(databases_of(delete)), "keys": delete.keys,
-            "node": node_of(delete), "dot": delete.dot.to_string(),
+            "at": shown(*date), "databases": Value::from_iter(databases_of(summary)), "keys": summary.keys,
+            "node": node_of(summary), "dot": summary.dot.to_string(), "names": Value::from_iter(names_of(delete)),
         })
     });
     let faults = survey.faults.iter().map(ToString::to_string);
@@ -89,6 +106,10 @@ fn as_json(survey: &ArchiveSurvey) -> Value {
 /// Returns the node at which a client sent the delete. Returns `None` for an ordered database, whose ops have the group as origin.
 fn node_of(delete: &KeyDeletes) -> Option<u32> {
     Some(delete.dot.origin.node).filter(|node| *node != NodeId::GROUP).map(|node| node.0)
+}
+
+fn names_of(delete: &ListedDelete) -> impl Iterator<Item = String> {
+    delete.names.iter().map(|key| String::from_utf8_lossy(&name_of(key)).into_owned())
 }
 
 fn databases_of(delete: &KeyDeletes) -> impl Iterator<Item = usize> {

@@ -5,8 +5,10 @@ mod chains;
 pub(super) mod fetch;
 mod follower;
 mod listing;
+pub(super) mod namesakes;
 pub(super) mod restore;
 mod times;
+mod zone;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -70,11 +72,7 @@ pub struct BackupArgs {
 pub(super) async fn run(backup: &BackupArgs) -> Result<(), CliError> {
     let BackupArgs { file, check, list, deleted, max_age, json, .. } = backup;
     if backup.follow {
-        let mut stop = StopSignals::new()?;
-        return tokio::select! {
-            failed = follower::run(backup) => failed,
-            () = stop.next() => Ok(()),
-        };
+        return follower::run(backup).await;
     }
     if let Some(max_age) = max_age {
         return listing::check_age(file, *max_age);
@@ -107,6 +105,7 @@ async fn take(backup: &BackupArgs) -> Result<(), CliError> {
         }
         source.read(|chunk| stream.write(chunk)).await?;
         let summary = stream.finish()?;
+        source.warn_of_absent_peers().await;
         output::note(summary_line(file, &summary));
         return Ok(());
     }
@@ -129,15 +128,19 @@ async fn take(backup: &BackupArgs) -> Result<(), CliError> {
         }
     }
     let summary = written.finish()?;
+    source.warn_of_absent_peers().await;
     if let Some(keep) = keep {
-        delete_older(file, &summary, *keep)?;
+        delete_older(file, *keep)?;
     }
     print(file, &summary, *json)
 }
 
-/// Deletes the files `*.backup` in the directory of `file` that belong to the same cluster as `newest`, and were taken more
+/// Deletes the files `*.backup` in the directory of `file` that belong to the same cluster as `file`, and were taken more
 /// than `keep` before it.
-fn delete_older(file: &Path, newest: &BackupSummary, keep: Duration) -> Result<(), CliError> {
+fn delete_older(file: &Path, keep: Duration) -> Result<(), CliError> {
+    let newest = backup::read_head(file)?;
+    // The earlier of two clocks counts, so that one that is far ahead can't empty the directory.
+    let oldest_kept = times::earlier(newest.taken.min(times::now()), keep);
     let directory = file.with_file_name(".");
     for entry in fs::read_dir(&directory).map_err(CliError::file(&directory))? {
         let path = file.with_file_name(entry.map_err(CliError::file(&directory))?.file_name());
@@ -145,10 +148,16 @@ fn delete_older(file: &Path, newest: &BackupSummary, keep: Duration) -> Result<(
             && path.extension().is_some_and(|extension| extension == "backup")
             && let Ok(head) = backup::read_head(&path)
             && head.cluster == newest.cluster
-            && newest.taken.duration_since(backup::system_time(head.taken)).is_ok_and(|age| age > keep)
+            && head.taken < oldest_kept
+            && path != file
         {
-            fs::remove_file(&path).map_err(CliError::file(&path))?;
-            output::note(format_args!("deleted {}", output::escaped(&path.to_string_lossy())));
+            let name = output::escaped(&path.to_string_lossy());
+            if namesakes::continues(&newest, &head) {
+                fs::remove_file(&path).map_err(CliError::file(&path))?;
+                output::note(format_args!("deleted {name}"));
+            } else {
+                output::note(format_args!("kept {name}, which shares no write with this backup"));
+            }
         }
     }
     Ok(())
@@ -172,6 +181,17 @@ impl BackupSource<'_> {
             take(&chunk)?;
         }
         Ok(())
+    }
+
+    /// Warns if the node that [`read`](Self::read) asks can't have the writes of some peers. Ignores errors, which `read` reports.
+    async fn warn_of_absent_peers(&self) {
+        let Self::Node { client, .. } = self else { return };
+        if let Ok((state, node)) = fetch::fetch_ops(client, None, None).await
+            && !state.away.is_empty()
+        {
+            let peers = state.away.join(", ");
+            output::note(format_args!("{node} does not reach {peers}: the backup may lack their writes"));
+        }
     }
 }
 

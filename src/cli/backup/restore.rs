@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use causeway_protocol::causality::{Dot, WallMs};
-use causeway_storage::backup::archive::{Archive, RestorePoint};
+use causeway_storage::backup::archive::{Archive, RestoreDoubt, RestorePoint};
 use causeway_storage::backup::{self, RestoreTarget, RestoredState};
 use clap::Args;
 
@@ -92,5 +92,31 @@ fn restore_point(
     for fault in &chain.bypassed {
         output::note(format_args!("this restore does without a file: {fault}"));
     }
-    Ok(archive.restore(&chain, target, times::now())?)
+    let restored = archive.restore(&chain, target, times::now())?;
+    for doubt in &chain.cut.doubts {
+        output::note(warning(doubt, chain.cut.next));
+    }
+    Ok(restored)
+}
+
+/// `next` is the first write that the restore has left out.
+fn warning(doubt: &RestoreDoubt, next: Option<Dot>) -> String {
+    let stop = next.map(|dot| format!(" It has stopped before the write {dot}.")).unwrap_or_default();
+    let remedy = format!("{stop} To choose the write at which it stops, use --before DOT");
+    match doubt {
+        RestoreDoubt::Uncovered(time) => format!(
+            "this restore may lack the writes since {}; 'causeway backup --list' shows the covered times",
+            times::shown(*time)
+        ),
+        RestoreDoubt::Unfinished(fault) => {
+            format!("this restore lacks any later writes: {fault}. If the archive is a copy, copy it again")
+        }
+        RestoreDoubt::EarlierWrite(time) => format!(
+            "this restore lacks a write of {} by its node's clock, which reached the archive later.{remedy}",
+            times::shown(*time)
+        ),
+        RestoreDoubt::WrongClock => {
+            format!("a clock was wrong around this time, so this restore may have too few or too many writes.{remedy}")
+        }
+    }
 }

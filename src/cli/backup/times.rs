@@ -1,15 +1,23 @@
 //! Parses the times and durations of the command line.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use causeway_protocol::causality::WallMs;
 use causeway_storage::backup::system_time;
 use chrono::{DateTime, Local, NaiveDateTime, TimeZone, Utc};
 
+use super::zone;
 use crate::output;
 
+/// The cluster's time may be so far ahead of this machine's.
+pub(super) const CLOCK_TOLERANCE_MS: u64 = 60_000;
+
 pub(super) fn now() -> WallMs {
-    WallMs(Utc::now().timestamp_millis().max(0).unsigned_abs())
+    of_system(SystemTime::now())
+}
+
+pub(super) fn of_system(time: SystemTime) -> WallMs {
+    WallMs(DateTime::<Utc>::from(time).timestamp_millis().max(0).unsigned_abs())
 }
 
 pub(super) fn shown(time: WallMs) -> String {
@@ -20,13 +28,13 @@ pub(super) fn earlier(time: WallMs, by: Duration) -> WallMs {
     WallMs(time.0.saturating_sub(by.as_millis().try_into().unwrap_or(u64::MAX)))
 }
 
-fn cleaned(text: &str) -> &str {
+pub(super) fn cleaned(text: &str) -> &str {
     text.trim_matches(|letter: char| letter.is_whitespace() || ['"', '\'', '\u{feff}'].contains(&letter))
 }
 
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
     let text = cleaned(text);
-    if text.strip_suffix('M').is_some_and(|number| number.trim_end().ends_with(|digit: char| digit.is_ascii_digit())) {
+    if text.split(|letter: char| !letter.is_alphabetic()).any(|unit| unit == "M") {
         return Err("M could mean minutes or months: write m or months".to_owned());
     }
     humantime::parse_duration(&text.to_lowercase())
@@ -34,9 +42,7 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
 }
 
 pub(super) fn moment(text: &str) -> Result<WallMs, String> {
-    /// The cluster's time may be ahead of this machine's.
-    const CLOCK_TOLERANCE_MS: u64 = 60_000;
-    match moment_at(text, &Local::now())? {
+    match moment_at(text, &Local::now(), zone::check_local)? {
         time if time > now().plus(CLOCK_TOLERANCE_MS) => {
             Err(format!("{} is in the future: add the date, or the zone", shown(time)))
         }
@@ -44,9 +50,13 @@ pub(super) fn moment(text: &str) -> Result<WallMs, String> {
     }
 }
 
-/// Parses a time. The zone of `now` is the default. A local time that occurs twice, at the end of daylight saving time, means
+/// Parses a time. The zone of `now` is the default, if `check_zone` allows it. A local time that occurs twice, at the end of daylight saving time, means
 /// the earlier moment.
-fn moment_at<Zone: TimeZone>(text: &str, now: &DateTime<Zone>) -> Result<WallMs, String> {
+fn moment_at<Zone: TimeZone>(
+    text: &str,
+    now: &DateTime<Zone>,
+    check_zone: fn() -> Result<(), String>,
+) -> Result<WallMs, String> {
     let of_millis = |millis: i64| WallMs(millis.max(0).unsigned_abs());
     let text = cleaned(text);
     if let Ok(ago) = duration(text.trim_end_matches("ago")) {
@@ -59,6 +69,7 @@ fn moment_at<Zone: TimeZone>(text: &str, now: &DateTime<Zone>) -> Result<WallMs,
             return Ok(of_millis(time.timestamp_millis()));
         }
         if let Ok(time) = NaiveDateTime::parse_from_str(text, form) {
+            check_zone()?;
             let local = now.timezone().from_local_datetime(&time).map(|time| time.timestamp_millis());
             return local
                 .earliest()
@@ -78,7 +89,7 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<String, String> {
-        moment_at(text, &DateTime::parse_from_rfc3339("2027-01-31T14:15:00+01:00").unwrap()).map(shown)
+        moment_at(text, &DateTime::parse_from_rfc3339("2027-01-31T14:15:00+01:00").unwrap(), || Ok(())).map(shown)
     }
 
     #[test]
@@ -93,9 +104,19 @@ mod tests {
 
     #[test]
     fn unclear_times_are_refused() {
-        for text in
-            ["", "10", "10M", "yesterday", "01/02/2027 14:05", "14:05 CET", "2:05 pm", "2027-02-30 14:05", "25:00"]
-        {
+        for text in [
+            "",
+            "10",
+            "10M",
+            "1M15d",
+            "1 M 2h",
+            "yesterday",
+            "01/02/2027 14:05",
+            "14:05 CET",
+            "2:05 pm",
+            "2027-02-30 14:05",
+            "25:00",
+        ] {
             assert!(read(text).is_err(), "{text}");
         }
     }

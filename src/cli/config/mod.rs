@@ -43,6 +43,7 @@ pub use problem::{ConfigProblem, ConfigProblems};
 pub(crate) use redis::CACHE_BYTES;
 pub use redis::SentinelAliases;
 pub(crate) use settings::{SETTINGS, Setting};
+pub(crate) use system_memory::usable_bytes;
 
 #[derive(Clone, Debug)]
 pub struct Config {

@@ -26,6 +26,11 @@ impl SystemMemory {
     }
 }
 
+/// Returns the lowest limit for the memory of this process, if any is known.
+pub(crate) fn usable_bytes() -> Option<u64> {
+    SystemMemory::read(Path::new("/")).least
+}
+
 fn host_bytes(root: &Path) -> Option<u64> {
     let lines = fs::read_to_string(root.join("proc/meminfo")).ok()?;
     let total = lines.lines().find_map(|line| line.strip_prefix("MemTotal:")?.strip_suffix("kB"))?;

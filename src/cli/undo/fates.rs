@@ -1,6 +1,9 @@
 //! The keys that a mistake has deleted, and what later ops have done to each.
+//!
+//! A flush can have millions of keys, so each key has few bytes here, and the keys of one op share its dot.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use causeway_protocol::causality::{Dot, Origin, VersionVector};
 use causeway_protocol::format::archive::KeyDeletes;
@@ -8,29 +11,59 @@ use causeway_protocol::format::undo::TRACE;
 use causeway_protocol::replica::Op;
 use causeway_protocol::types::key_name::database_of;
 use causeway_protocol::types::{Entry, Key, KeyCause, SavingProgress, Value};
+use indexmap::IndexMap;
+
+/// About the memory of a key, besides its name.
+const KEY_BYTES: usize = 150;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum KeyFate {
-    /// The key's last change is this op of the mistake.
-    Lost(Dot),
+    /// No client has given the key a value since the mistake, or deleted one.
+    Lost,
     /// A client has written the key since.
     Written,
     /// A client has deleted the key since the mistake.
     Deleted,
+    /// Another flush has deleted the same value.
+    FlushedTwice,
+    /// The op of a flush has deleted the key by another command, which may have been a log-out.
+    DeletedBeside,
     /// An undo has brought the key back, or has begun to.
-    Returned(Box<KeyReturn>),
+    Returned(KeyReturn),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct KeyReturn {
-    lost_by: Dot,
     /// The last op of the undo.
-    written_by: Dot,
-    /// How far the undo has written the key. `None` once a client has deleted or replaced the key, so that no further page may follow.
-    pub(super) progress: Option<SavingProgress>,
-    has_changed: bool,
-    /// Whether a client has changed the key without having seen all of the undo's writes to it.
+    written_by: Arc<Dot>,
+    /// How far the undo has written a collection.
+    progress: Option<Box<SavingProgress>>,
+    /// Whether a client has deleted or replaced the key, so that no further page may follow.
+    pub(super) is_closed: bool,
+    pub(super) has_changed: bool,
+}
+
+impl KeyReturn {
+    pub(super) fn progress(&self) -> SavingProgress {
+        self.progress.as_deref().cloned().unwrap_or_default()
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct MistakenKey {
+    /// The op of the mistake that has deleted the key.
+    pub(super) lost_by: Arc<Dot>,
+    pub(super) fate: KeyFate,
+    is_collection: bool,
+    /// Whether a client has given the key an expiry since the mistake.
+    pub(super) may_expire: bool,
+    /// Whether a client has changed the key without having seen all of the undo's writes to it, or without the undo's knowledge.
     pub(super) is_mixed: bool,
+    /// Whether this run has had something to bring back.
+    pub(super) is_saved: bool,
+    pub(super) had_siblings: bool,
+    /// Whether the node has no value for the key at the end, although the saved value has not expired.
+    pub(super) is_missing: bool,
 }
 
 #[derive(Default)]
@@ -44,11 +77,20 @@ pub(super) struct KeyFates {
     /// The first op of the first flush after the mistake, in a database that is not left out. That flush may be the rest of the
     /// mistaken one, after a pause.
     pub(super) later_flush: Option<Dot>,
+    /// The ops of other flushes that have deleted the same values as the mistake.
+    pub(super) rivals: BTreeSet<Dot>,
     /// The ops of the mistake so far.
     pub(super) deletes: BTreeSet<Dot>,
     /// For each database that is left out, how many keys it has lost.
     pub(super) left_out: BTreeMap<usize, u64>,
-    pub(super) keys: BTreeMap<Key, KeyFate>,
+    pub(super) keys: IndexMap<Key, MistakenKey>,
+    /// About the memory that `keys` needs until the end of the undo.
+    pub(super) bytes: u64,
+    /// The ops that have removed elements of a lost key or renewed it, each with those keys. Their nodes did not have the mistake
+    /// yet, so the undo applies these changes to the saved values.
+    pub(super) amendments: BTreeMap<Dot, BTreeSet<Key>>,
+    /// Whether the saved values are fixed, so that further amendments come too late.
+    pub(super) is_sealed: bool,
     /// For each origin, the ops that it is known to have seen: its own ops, and their dependencies and parents.
     seen: BTreeMap<Origin, VersionVector>,
 }
@@ -68,35 +110,21 @@ impl KeyFates {
         self.flushes.clear();
     }
 
-    pub(super) fn note(&mut self, op: &Op) {
+    /// Takes the next op. If the cluster has lost the op in a restore, it counts only as a part of the mistake.
+    pub(super) fn note(&mut self, op: &Op, is_in_cluster: bool) {
         let flush = KeyDeletes::of_flush(op);
-        let is_flush = flush.is_some();
-        let is_mistake = self.is_mistake(op, flush);
-        if is_flush
-            && !is_mistake
-            && !self.deletes.is_empty()
-            && op.entries.iter().any(|entry| !self.left_out.contains_key(&database_of(&entry.key)))
-        {
-            self.later_flush.get_or_insert(op.dot);
-        }
+        let flushed = flush.as_ref().map(|flush| flush.databases);
+        let dot = Arc::new(op.dot);
         let seen = self.seen.entry(op.dot.origin).or_default();
         op.deps.iter().chain(&op.parents).chain([&op.dot]).for_each(|dot| seen.raise(*dot));
-        for entry in &op.entries {
-            let fate = self.keys.get_mut(&entry.key);
-            if is_mistake && entry.deletes_key() && (!is_flush || entry.cause == Some(KeyCause::Flush)) {
-                match (self.left_out.get_mut(&database_of(&entry.key)), fate) {
-                    (Some(count), _) => *count += 1,
-                    // Two nodes have deleted the key concurrently. Only the first op has found its value.
-                    (_, Some(KeyFate::Lost(_))) => {}
-                    _ => _ = self.keys.insert(entry.key.clone(), KeyFate::Lost(op.dot)),
-                }
-            } else if let Some(fate) = fate {
-                if op.trace == Some(TRACE) {
-                    fate.note_return(op.dot, entry);
-                } else if !entry.removes_only_tombstones() && !entry.is_touch() {
-                    fate.note_change(entry, seen);
-                }
+        if self.is_mistake(op, flush) {
+            op.entries.iter().for_each(|entry| self.note_mistake(&dot, entry, flushed));
+        } else if is_in_cluster {
+            let is_wanted = |entry: &Entry| !self.left_out.contains_key(&database_of(&entry.key));
+            if flushed.is_some() && !self.deletes.is_empty() && op.entries.iter().any(is_wanted) {
+                self.later_flush.get_or_insert(op.dot);
             }
+            op.entries.iter().for_each(|entry| self.note_later(&dot, entry, op.trace == Some(TRACE)));
         }
     }
 
@@ -118,45 +146,99 @@ impl KeyFates {
         true
     }
 
-    /// Returns the op of the mistake that has deleted the key, or `None` if the undo must no longer write the key.
-    pub(super) fn delete_of(&self, key: &str) -> Option<Dot> {
-        match self.keys.get(key)? {
-            KeyFate::Lost(dot) => Some(*dot),
-            KeyFate::Returned(returned) => returned.progress.as_ref().map(|_| returned.lost_by),
-            KeyFate::Written | KeyFate::Deleted => None,
+    /// `flushed` has a bit for each database that the entry's op flushes; `None` if the op is no flush.
+    fn note_mistake(&mut self, dot: &Arc<Dot>, entry: &Entry, flushed: Option<u16>) {
+        let database = database_of(&entry.key);
+        let is_beside = flushed.is_some_and(|bits| bits >> database & 1 == 1) && !entry.replaces.is_empty();
+        let fate = match entry.deletes_key() {
+            true if flushed.is_none() || entry.is_of_flush() => KeyFate::Lost,
+            true if is_beside => KeyFate::DeletedBeside,
+            false if is_beside && !entry.is_delete() => KeyFate::Written,
+            _ => return self.note_later(dot, entry, false),
+        };
+        if let Some(count) = self.left_out.get_mut(&database) {
+            *count += 1;
+            return;
+        }
+        // The saved values lack the keys of a flush that is still running. The next run brings them back.
+        if self.is_sealed {
+            return;
+        }
+        // If two nodes have deleted the key concurrently, only the first op has found its value.
+        if fate != KeyFate::Lost || self.keys.get(&entry.key).is_none_or(|known| known.fate != KeyFate::Lost) {
+            let known = self.keys.insert(entry.key.clone(), MistakenKey::new(dot.clone(), entry, fate));
+            self.bytes += if known.is_none() { (KEY_BYTES + entry.key.len()) as u64 } else { 0 };
+        }
+    }
+
+    fn note_later(&mut self, dot: &Arc<Dot>, entry: &Entry, is_of_undo: bool) {
+        let Some(key) = self.keys.get_mut(&entry.key).filter(|_| !entry.removes_only_tombstones()) else { return };
+        if is_of_undo {
+            return key.note_return(dot, entry);
+        }
+        key.may_expire |= entry.expiry.end().is_some();
+        let is_amendment = |dot: &Dot| self.amendments.get(dot).is_some_and(|keys| keys.contains(&entry.key));
+        // A node removes the head or the renewal that an amendment has left. No client has seen a value then.
+        let removes_leftovers = entry.is_delete()
+            && !entry.changes_elements()
+            && (key.is_collection || entry.replaces.iter().all(is_amendment));
+        match key.fate {
+            KeyFate::Lost if removes_leftovers => {}
+            KeyFate::Lost if entry.is_touch() || (changes_only_elements(entry) && !entry.adds_elements()) => {
+                key.is_mixed |= self.is_sealed;
+                self.amendments.entry(**dot).or_default().insert(entry.key.clone());
+            }
+            KeyFate::Lost | KeyFate::FlushedTwice if entry.is_of_flush() => {
+                key.fate = KeyFate::FlushedTwice;
+                self.rivals.insert(**dot);
+            }
+            _ if entry.is_touch() => {}
+            _ => key.note_change(entry, &self.seen[&dot.origin]),
         }
     }
 }
 
-impl KeyFate {
-    fn note_return(&mut self, written_by: Dot, entry: &Entry) {
-        let progress = Some(SavingProgress::after(entry));
-        match self {
-            Self::Lost(lost_by) => {
-                *self = Self::Returned(
-                    KeyReturn { lost_by: *lost_by, written_by, progress, has_changed: false, is_mixed: false }.into(),
-                );
+impl MistakenKey {
+    fn new(lost_by: Arc<Dot>, entry: &Entry, fate: KeyFate) -> Self {
+        Self {
+            lost_by,
+            fate,
+            is_collection: entry.changes_elements(),
+            may_expire: entry.expiry.end().is_some(),
+            is_mixed: false,
+            is_saved: false,
+            had_siblings: false,
+            is_missing: false,
+        }
+    }
+
+    fn note_return(&mut self, written_by: &Arc<Dot>, entry: &Entry) {
+        let written_by = written_by.clone();
+        let progress = entry.changes_elements().then(|| SavingProgress::after(entry).into());
+        match &mut self.fate {
+            KeyFate::Returned(returned) => {
+                self.is_mixed |= returned.has_changed;
+                *returned = KeyReturn { written_by, progress, ..*returned };
             }
-            Self::Returned(returned) => {
-                returned.written_by = written_by;
-                returned.progress = returned.progress.take().and(progress);
-                returned.is_mixed |= returned.has_changed;
+            KeyFate::Lost | KeyFate::FlushedTwice => {
+                self.fate = KeyFate::Returned(KeyReturn { written_by, progress, is_closed: false, has_changed: false });
             }
-            Self::Written | Self::Deleted => *self = Self::Written,
+            KeyFate::Written | KeyFate::Deleted | KeyFate::DeletedBeside => {
+                self.fate = KeyFate::Written;
+                self.may_expire |= entry.expiry.end().is_some();
+            }
         }
     }
 
     /// Records that a client has changed the key. `seen` has the ops that the entry's origin had when it wrote the entry.
     fn note_change(&mut self, entry: &Entry, seen: &VersionVector) {
-        let Self::Returned(returned) = self else {
-            *self = if entry.is_delete() { Self::Deleted } else { Self::Written };
+        let KeyFate::Returned(returned) = &mut self.fate else {
+            self.fate = if entry.is_delete() { KeyFate::Deleted } else { KeyFate::Written };
             return;
         };
         returned.has_changed = true;
-        returned.is_mixed |= seen.get(returned.written_by.origin) < returned.written_by.counter;
-        if !changes_only_elements(entry) {
-            returned.progress = None;
-        }
+        returned.is_closed |= !changes_only_elements(entry);
+        self.is_mixed |= seen.get(returned.written_by.origin) < returned.written_by.counter;
     }
 }
 
@@ -193,11 +275,9 @@ mod tests {
         ];
         for (change, is_mixed) in cases {
             let mut fates = KeyFates::new(&[mistake.dot], [].into_iter());
-            [&mistake, &undo, &change].into_iter().for_each(|op| fates.note(op));
-            assert!(
-                matches!(&fates.keys["k"], KeyFate::Returned(returned) if returned.is_mixed == is_mixed),
-                "{change:?}"
-            );
+            [&mistake, &undo, &change].into_iter().for_each(|op| fates.note(op, true));
+            let key = &fates.keys["k"];
+            assert!(matches!(key.fate, KeyFate::Returned(_)) && key.is_mixed == is_mixed, "{change:?}");
         }
     }
 }

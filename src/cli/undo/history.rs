@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use bytesize::ByteSize;
 use causeway_protocol::causality::VersionVector;
 use causeway_protocol::format::fetched_ops::{FetchedOps, OpSupply};
 use causeway_storage::backup::archive::{Archive, ArchiveEvent, ArchivePlace};
@@ -10,6 +11,7 @@ use tokio::time::sleep;
 
 use super::fates::KeyFates;
 use crate::backup::fetch::{FETCH_PAUSE, fetch_ops};
+use crate::backup::namesakes::check_history;
 use crate::client::NodeClient;
 use crate::failure::CliError;
 
@@ -17,6 +19,9 @@ use crate::failure::CliError;
 const PEER_WAIT: Duration = Duration::from_secs(60);
 /// How long to wait for an archive that is behind the cluster and gets no new ops.
 const FOLLOWER_WAIT: Duration = Duration::from_secs(10);
+
+/// About the memory of the program and of its temporary store.
+const BASE_BYTES: u64 = 64 << 20;
 
 /// The node to which the undo sends the restored keys.
 pub(super) struct UndoNode {
@@ -29,7 +34,9 @@ impl UndoNode {
     pub(super) async fn choose(client: &NodeClient, archive: &Path) -> Result<Self, CliError> {
         let cluster = Archive::open(archive)?.end()?.cluster;
         let (_, node) = fetch_ops(client, Some(&cluster), None).await?;
-        Ok(Self { client: client.only(&node), cluster })
+        let client = client.only(&node);
+        check_history(&client, archive).await?;
+        Ok(Self { client, cluster })
     }
 
     async fn fetch(&self, after: Option<&VersionVector>) -> Result<FetchedOps, CliError> {
@@ -90,21 +97,42 @@ pub(super) struct UndoHistory {
     pub(super) checked: VersionVector,
     /// How far the archive has been read.
     place: ArchivePlace,
+    /// The memory that the undo may use.
+    max_bytes: u64,
 }
 
 impl UndoHistory {
-    pub(super) fn new(node: UndoNode, fates: KeyFates, place: ArchivePlace) -> Self {
-        Self { node, fates, checked: VersionVector::new(), place }
+    pub(super) fn new(node: UndoNode, fates: KeyFates, place: ArchivePlace, max_bytes: u64) -> Self {
+        Self { node, fates, checked: VersionVector::new(), place, max_bytes }
+    }
+
+    /// Fails before the kernel would kill the process. That may be in the container of the follower.
+    fn check_memory(&self) -> Result<(), CliError> {
+        if BASE_BYTES + self.fates.bytes <= self.max_bytes {
+            return Ok(());
+        }
+        Err(CliError::Failed(format!(
+            "the keys of this mistake need more than {} of memory, and nothing was written: give the command more \
+             memory, or undo one --database at a time",
+            ByteSize(self.max_bytes)
+        )))
     }
 
     /// Reads what the archive has got since the last call.
     pub(super) fn read_archive(&mut self, directory: &Path, allows_gaps: bool) -> Result<(), CliError> {
         let archive = Archive::open(directory)?;
+        let newest = archive.newest_backup();
+        let is_in_cluster = |place, dot| {
+            newest
+                .as_ref()
+                .is_none_or(|(start, head)| place >= *start || head.state.ancestry.covers(&head.state.vector, dot))
+        };
         let mut walk = archive.walk(self.place);
         while let Some(event) = walk.advance().transpose() {
             let gap = match event {
                 Ok(ArchiveEvent::Batch(batch)) => {
-                    walk.ops(&batch)?.iter().for_each(|op| self.fates.note(op));
+                    walk.ops(&batch)?.iter().for_each(|op| self.fates.note(op, is_in_cluster(walk.place(), op.dot)));
+                    self.check_memory()?;
                     self.checked = batch.end.vector;
                     continue;
                 }
@@ -139,7 +167,7 @@ impl UndoHistory {
                 }
                 OpSupply::All | OpSupply::Partial => {
                     for op in answer.ops.decoded() {
-                        self.fates.note(&op.map_err(|error| CliError::Failed(error.to_string()))?);
+                        self.fates.note(&op.map_err(|error| CliError::Failed(error.to_string()))?, true);
                     }
                     self.checked = answer.vector;
                 }

@@ -1,24 +1,27 @@
 //! `causeway undo`: brings the keys that a mistake has deleted back into the running cluster.
 //!
 //! 1. It reads the archive from the mistake on, and so learns the [`fates`] of the deleted keys.
-//! 2. It restores the keys that are still lost into a temporary store, each as it was before its delete.
-//! 3. The [`sender`] gives them to one node, with the version vector of the ops that it has read. The node looks at its later ops in
-//!    the transaction that writes the keys. So no change at that node is overwritten or undone.
-//! 4. It reads what the other nodes have written meanwhile, and prints the [`report`].
+//! 2. It restores the keys into a temporary store, each as it was before its delete ([`saved`]).
+//! 3. The [`sender`] gives those that are still lost to one node, with the version vector of the ops that it has read. The node looks at
+//!    its later ops in the transaction that writes the keys. So no change at that node is overwritten or undone.
+//! 4. It reads what the other nodes have written meanwhile, looks each key up at the node ([`audit`]), and prints the [`report`].
 //!
 //! The ops of an undo are marked. So a second run knows how far the first has come, also within a large collection.
 
+mod audit;
 mod fates;
 mod history;
 mod report;
+mod saved;
 mod sender;
 
 use std::path::PathBuf;
 
+use bytesize::ByteSize;
 use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::format::fetched_ops::FetchedOps;
 use causeway_protocol::types::key_name::DATABASES;
-use causeway_protocol::types::{Key, Keyspace, KeyspaceLimits};
+use causeway_protocol::types::{Keyspace, KeyspaceLimits};
 use causeway_storage::Snapshot;
 use causeway_storage::backup::archive::Archive;
 use clap::Args;
@@ -28,6 +31,7 @@ use self::history::{UndoHistory, UndoNode, wait_for_archive};
 use self::report::UndoReport;
 use self::sender::KeySender;
 use super::client::NodeClient;
+use super::config;
 use super::failure::CliError;
 use super::nodes::NodeAddresses;
 use super::output::{self, counted};
@@ -49,6 +53,9 @@ pub struct UndoArgs {
     /// Goes on although the archive lacks some of the writes since the mistake
     #[arg(long)]
     allow_gaps: bool,
+    /// Refuses a mistake whose keys would need more memory than this [default: the limit of the container or the machine]
+    #[arg(long, value_name = "BYTES")]
+    max_memory: Option<ByteSize>,
     #[command(flatten)]
     nodes: NodeAddresses,
 }
@@ -75,9 +82,10 @@ pub(super) async fn run(undo: &UndoArgs) -> Result<(), CliError> {
 
     let archive = Archive::open(&undo.archive)?;
     let chains = archive.chains_before(&undo.dots)?;
-    let chain = chains.iter().min_by_key(|chain| (chain.place, chain.number)).expect("there is a dot");
+    let chain = chains.iter().min_by_key(|chain| (chain.cut.place, chain.number)).expect("there is a dot");
     let left_out = (0..DATABASES.len()).filter(|database| undo.exclusion(*database, &cluster).is_some());
-    let mut history = UndoHistory::new(node, KeyFates::new(&undo.dots, left_out), chain.place);
+    let max_bytes = undo.max_memory.map(|size| size.0).or_else(config::usable_bytes).unwrap_or(u64::MAX);
+    let mut history = UndoHistory::new(node, KeyFates::new(&undo.dots, left_out), chain.cut.place, max_bytes);
     history.read_archive(&undo.archive, undo.allow_gaps)?;
     if let Some(dot) = history.fates.harmless.first() {
         return Err(CliError::Usage(format!(
@@ -85,17 +93,17 @@ pub(super) async fn run(undo: &UndoArgs) -> Result<(), CliError> {
         )));
     }
 
-    let keys = Vec::from_iter(history.fates.keys.keys().cloned());
     let deletes = history.fates.deletes.clone();
-    output::progress(format_args!("reading {} from the archive", counted(keys.len() as u64, "key")));
-    let before =
-        Archive::open(&undo.archive)?.keys_before(chain, deletes.clone(), |key| history.fates.delete_of(key))?;
+    history.fates.keys.sort_unstable_keys();
+    output::progress(format_args!("reading {} from the archive", counted(history.fates.keys.len() as u64, "key")));
+    let before = saved::restore(&undo.archive, chain, &mut history.fates)?;
     history.read_archive(&undo.archive, undo.allow_gaps)?;
 
-    let mut report = UndoReport::new(undo.dry_run);
+    let mut report = UndoReport { is_dry_run: undo.dry_run, ..UndoReport::default() };
     let snapshot = before.snapshot().map_err(unreadable)?;
-    let sent = bring_back(&keys, &*snapshot, cluster.time, &mut history, &mut report).await;
+    let sent = bring_back(&*snapshot, cluster.time, &mut history, &mut report).await;
     sent.map_err(|error| CliError::Failed(format!("{error}. The undo is not complete: run the command again")))?;
+    report.rivals = saved::first_dots(&undo.archive, &history.fates.rivals)?;
     report.print(&history.fates, |database| undo.exclusion(database, &cluster))?;
     if history.fates.deletes != deletes {
         return Err(CliError::Negative(
@@ -106,29 +114,31 @@ pub(super) async fn run(undo: &UndoArgs) -> Result<(), CliError> {
 }
 
 async fn bring_back(
-    keys: &[Key],
     before: &dyn Snapshot,
     now: WallMs,
     history: &mut UndoHistory,
     report: &mut UndoReport,
 ) -> Result<(), CliError> {
     let values = Keyspace::new(before.records(), KeyspaceLimits::NONE, now);
+    let has_rivals = !history.fates.rivals.is_empty();
     let mut sender = KeySender::new(history);
-    for key in keys {
-        let siblings = before.siblings(key).map_err(unreadable)?;
-        let fate = sender.history.fates.keys.get_mut(key).expect("each key keeps a fate");
-        let mut progress = match fate {
+    for index in 0..sender.history.fates.keys.len() {
+        let (name, key) = sender.history.fates.keys.get_index_mut(index).expect("no key is removed");
+        let name = name.clone();
+        let siblings = before.siblings(&name).map_err(unreadable)?;
+        let mut progress = match &key.fate {
             // The key had no value before the mistake, because a concurrent delete came first.
-            KeyFate::Lost(_) if !siblings.has_value() => {
-                *fate = KeyFate::Deleted;
+            KeyFate::Lost if !siblings.has_value() => {
+                key.fate = if has_rivals { KeyFate::FlushedTwice } else { KeyFate::Deleted };
                 continue;
             }
-            KeyFate::Lost(_) => None,
-            KeyFate::Returned(returned) if returned.progress.is_some() => returned.progress.clone(),
+            KeyFate::Lost => None,
+            KeyFate::Returned(returned) if !returned.is_closed => Some(returned.progress()),
             _ => continue,
         };
-        while let Some((saved, rest)) = values.save(key, progress.as_ref()).map_err(unreadable)? {
-            report.note_saved(key, siblings.value_count() > 1);
+        key.had_siblings = siblings.value_count() > 1;
+        while let Some((saved, rest)) = values.save(&name, progress.as_ref()).map_err(unreadable)? {
+            sender.history.fates.keys[index].is_saved = true;
             if report.is_dry_run {
                 break;
             }
@@ -144,7 +154,8 @@ async fn bring_back(
     // All peers have the restored keys, so their future writes can't be concurrent with the undo. Read their writes up to now,
     // so that the report shows each conflict.
     history.node.wait_for_peers().await?;
-    history.read_node().await
+    history.read_node().await?;
+    audit::check(history, before.records(), report).await
 }
 
 fn unreadable(error: impl std::fmt::Debug) -> CliError {

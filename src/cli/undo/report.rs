@@ -1,36 +1,49 @@
 //! What `causeway undo` prints: a line for each key that the user should look at, and a summary.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use causeway_protocol::causality::Dot;
 use causeway_protocol::types::Key;
 use causeway_protocol::types::key_name::{database_of, name_of};
+use itertools::Itertools;
 
-use super::fates::{KeyFate, KeyFates};
+use super::fates::{KeyFate, KeyFates, MistakenKey};
 use crate::failure::CliError;
 use crate::output::{self, counted, escaped_bytes};
 
+/// What has become of a key. Each key of the mistake has exactly one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum KeyOutcome {
+    Returned,
+    ReturnedEarlier,
+    Changed,
+    Expired,
+    LeftOut,
+    Refused,
+    FlushedTwice,
+    Lost,
+}
+
+#[derive(Default)]
 pub(super) struct UndoReport {
     pub(super) is_dry_run: bool,
-    /// The keys of which this run had something to bring back, and whether each had concurrent values.
-    saved: BTreeMap<Key, bool>,
     /// The keys that the node has refused, with its reason.
     pub(super) refused: BTreeMap<Key, String>,
+    /// The kept counters that are below their old values, each with the new and the old value.
+    pub(super) low_counters: BTreeMap<Key, [i128; 2]>,
+    /// The first dots of the other flushes that have deleted the same values.
+    pub(super) rivals: BTreeSet<Dot>,
 }
 
 impl UndoReport {
-    pub(super) fn new(is_dry_run: bool) -> Self {
-        Self { is_dry_run, saved: BTreeMap::new(), refused: BTreeMap::new() }
-    }
-
-    pub(super) fn note_saved(&mut self, key: &Key, had_siblings: bool) {
-        self.saved.insert(key.clone(), had_siblings);
-    }
-
     /// `exclusion` says why a database is left out.
     pub(super) fn print(&self, fates: &KeyFates, exclusion: impl Fn(usize) -> Option<String>) -> Result<(), CliError> {
-        for (key, fate) in &fates.keys {
-            if let Some((verb, why)) = self.remark(key, fate) {
-                line(&format!("{verb} '{}' in database {}: {why}", escaped_bytes(&name_of(key)), database_of(key)))?;
+        let mut counts = BTreeMap::new();
+        for (name, key) in &fates.keys {
+            let outcome = self.outcome(name, key);
+            *counts.entry(outcome).or_insert(0) += 1;
+            if let Some((verb, why)) = self.remark(name, key, outcome) {
+                line(&format!("{verb} '{}' in database {}: {why}", escaped_bytes(&name_of(name)), database_of(name)))?;
             }
         }
         for (database, keys) in fates.left_out.iter().filter(|(_, keys)| **keys > 0) {
@@ -40,49 +53,98 @@ impl UndoReport {
                 exclusion(*database).unwrap_or_default()
             ))?;
         }
-        if let Some(dot) = fates.later_flush {
+        if let Some(dot) = fates.later_flush.filter(|dot| !self.rivals.contains(dot)) {
             line(&format!("left out the later flush {dot}: if that was a mistake, too, undo it"))?;
         }
-        line(&self.summary(fates))?;
-        match self.refused.len() {
-            0 => Ok(()),
-            count => Err(CliError::Negative(format!("the node has refused {}", counted(count as u64, "key")))),
+        let count = |outcome| counts.get(&outcome).copied().unwrap_or(0);
+        line(&self.summary(count))?;
+        self.verdict(count)
+    }
+
+    fn outcome(&self, name: &Key, key: &MistakenKey) -> KeyOutcome {
+        let is_gone = key.is_missing && !key.may_expire;
+        match &key.fate {
+            _ if self.refused.contains_key(name) => KeyOutcome::Refused,
+            KeyFate::DeletedBeside => KeyOutcome::LeftOut,
+            KeyFate::FlushedTwice => KeyOutcome::FlushedTwice,
+            KeyFate::Written if is_gone => KeyOutcome::Lost,
+            KeyFate::Written | KeyFate::Deleted => KeyOutcome::Changed,
+            KeyFate::Returned(returned) if is_gone && !returned.has_changed => KeyOutcome::Lost,
+            KeyFate::Returned(_) if key.is_saved => KeyOutcome::Returned,
+            KeyFate::Returned(returned) if returned.is_closed => KeyOutcome::Changed,
+            KeyFate::Returned(_) => KeyOutcome::ReturnedEarlier,
+            KeyFate::Lost if self.is_dry_run && key.is_saved => KeyOutcome::Returned,
+            KeyFate::Lost if key.is_missing => KeyOutcome::Lost,
+            KeyFate::Lost => KeyOutcome::Expired,
         }
     }
 
-    fn remark(&self, key: &Key, fate: &KeyFate) -> Option<(&str, &str)> {
-        if let Some(why) = self.refused.get(key) {
-            return Some(("left out", why));
-        }
-        match fate {
-            KeyFate::Written => Some(("kept", "a client has written it since")),
-            KeyFate::Deleted => Some(("kept", "another write has deleted it, too")),
-            KeyFate::Returned(returned) if returned.is_mixed => {
-                Some(("check", "a client has changed it while it came back, so it may have siblings or the old value"))
+    fn remark(&self, name: &Key, key: &MistakenKey, outcome: KeyOutcome) -> Option<(&str, String)> {
+        let copy = || format!("restore the archive with --before {}, and copy the key from there", key.lost_by);
+        Some(match (outcome, &key.fate) {
+            (KeyOutcome::Refused, _) => ("left out", self.refused[name].clone()),
+            (KeyOutcome::LeftOut, _) => {
+                let why = "another command of the flush's write has changed it, and may have been a log-out";
+                ("left out", format!("{why}. To get it back, {}", copy()))
             }
-            _ if self.saved.get(key) == Some(&true) => {
-                Some(("check", "it had concurrent values, and only the newest comes back"))
+            (KeyOutcome::Lost, _) => ("lost", format!("it has no value. To get it back, {}", copy())),
+            (_, KeyFate::Written) => match self.low_counters.get(name) {
+                Some([new, old]) => {
+                    ("kept", format!("a client has written it since. It is {new}, and was {old}, so it may repeat ids"))
+                }
+                None => ("kept", "a client has written it since".to_owned()),
+            },
+            (_, KeyFate::Deleted) => ("kept", "another write has deleted it, too".to_owned()),
+            (_, KeyFate::Returned(_)) if key.is_mixed => (
+                "check",
+                "a client has changed it while it came back, so it may have siblings or the old value".to_owned(),
+            ),
+            _ if key.is_saved && key.had_siblings => {
+                ("check", "it had concurrent values, and only the newest comes back".to_owned())
             }
-            _ => None,
-        }
+            _ => return None,
+        })
     }
 
-    fn summary(&self, fates: &KeyFates) -> String {
-        let [mut returned, mut earlier, mut changed, mut expired] = [0; 4];
-        for (key, fate) in fates.keys.iter().filter(|(key, _)| !self.refused.contains_key(*key)) {
-            match (fate, self.saved.contains_key(key)) {
-                (KeyFate::Written | KeyFate::Deleted, _) => changed += 1,
-                (KeyFate::Returned(_), true) => returned += 1,
-                (KeyFate::Returned(earlier), false) if earlier.progress.is_none() => changed += 1,
-                (KeyFate::Returned(_), false) => earlier += 1,
-                (KeyFate::Lost(_), true) if self.is_dry_run => returned += 1,
-                (KeyFate::Lost(_), _) => expired += 1,
-            }
-        }
+    fn summary(&self, count: impl Fn(KeyOutcome) -> u64) -> String {
         let verb = if self.is_dry_run { "would bring" } else { "brought" };
-        let earlier = if earlier > 0 { format!(", {earlier} back already") } else { String::new() };
-        format!("{verb} back {}; {changed} changed since, {expired} expired{earlier}", counted(returned, "key"))
+        let returned = counted(count(KeyOutcome::Returned), "key");
+        let rare = [
+            (count(KeyOutcome::ReturnedEarlier), "back already"),
+            (count(KeyOutcome::LeftOut), "left out"),
+            (count(KeyOutcome::Lost) + count(KeyOutcome::FlushedTwice), "lost"),
+        ];
+        let rare =
+            rare.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}")).join("");
+        let changed = count(KeyOutcome::Changed);
+        format!("{verb} back {returned}; {changed} changed since, {} expired{rare}", count(KeyOutcome::Expired))
     }
+
+    fn verdict(&self, count: impl Fn(KeyOutcome) -> u64) -> Result<(), CliError> {
+        let keys = |outcome| counted(count(outcome), "key");
+        let failure = if count(KeyOutcome::FlushedTwice) > 0 {
+            let words = std::env::args_os().skip(1).map(|word| quoted(&word.to_string_lossy()));
+            format!(
+                "another flush has deleted {} at the same time. This command undoes both: causeway {}",
+                keys(KeyOutcome::FlushedTwice),
+                words.chain(self.rivals.iter().map(Dot::to_string)).join(" ")
+            )
+        } else if count(KeyOutcome::Refused) > 0 {
+            format!("the node has refused {}", keys(KeyOutcome::Refused))
+        } else if count(KeyOutcome::Lost) > 0 {
+            format!("the undo could not bring back {}", keys(KeyOutcome::Lost))
+        } else {
+            return Ok(());
+        };
+        Err(CliError::Negative(failure))
+    }
+}
+
+/// Returns a word as a shell needs it.
+fn quoted(word: &str) -> String {
+    let is_plain =
+        !word.is_empty() && word.chars().all(|letter| letter.is_alphanumeric() || "-_./:,=".contains(letter));
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 /// Prints a line. Ignores a closed standard output, so that the exit code still reports the outcome of the undo.

@@ -68,11 +68,11 @@ impl<'a> KeySender<'a> {
     }
 
     fn is_wanted(&self, saved: &SavedKey) -> bool {
-        match &self.history.fates.keys[&saved.key] {
+        match &self.history.fates.keys[&saved.key].fate {
             _ if self.refused.last().is_some_and(|(key, _)| *key == saved.key) => false,
-            KeyFate::Lost(_) => saved.begins_key(),
-            KeyFate::Returned(returned) => !saved.begins_key() && returned.progress.is_some(),
-            KeyFate::Written | KeyFate::Deleted => false,
+            KeyFate::Lost => saved.begins_key(),
+            KeyFate::Returned(returned) => !saved.begins_key() && !returned.is_closed,
+            KeyFate::Written | KeyFate::Deleted | KeyFate::FlushedTwice | KeyFate::DeletedBeside => false,
         }
     }
 
@@ -95,7 +95,11 @@ impl<'a> KeySender<'a> {
                 }
                 // The `present` keys exist at the node although no known op has written them since the mistake: a concurrent
                 // write has survived the mistake, or the write is in a gap of the archive.
-                self.history.fates.keys.extend(present.into_iter().map(|key| (key, KeyFate::Written)));
+                for name in present {
+                    let key = &mut self.history.fates.keys[&name];
+                    key.fate = KeyFate::Written;
+                    key.may_expire = true;
+                }
                 keys.retain(|saved| unchecked.contains(&saved.key));
             }
         }

@@ -7,7 +7,7 @@ use causeway_protocol::causality::Dot;
 use causeway_protocol::format::context;
 use causeway_protocol::replica::Replaces;
 use causeway_protocol::types::key_name::{DATABASES, database_of, skip_database};
-use causeway_protocol::types::{Change, Key};
+use causeway_protocol::types::{Change, Key, KeyCause};
 use causeway_storage::Snapshot;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -167,9 +167,14 @@ impl DeleteScope {
     fn check(&self, state: &DataState, access: &KeyAccess) -> Result<(), Problem> {
         access.to_prefix(&self.prefix)?;
         let caches = state.node.caches().configured();
-        let empties = |database: usize| DATABASES[database].starts_with(&self.prefix) && !self.spares(state, database);
-        let is_flush = (0..DATABASES.len()).any(|database| empties(database) && !caches.has(database));
+        let is_flush = self.emptied_databases(state).any(|database| !caches.has(database));
         if state.options.flush_needs_admin && is_flush { access.require(Scope::Admin) } else { Ok(()) }
+    }
+
+    fn emptied_databases(&self, state: &DataState) -> impl Iterator<Item = usize> {
+        let empties =
+            |database: &usize| DATABASES[*database].starts_with(&self.prefix) && !self.spares(state, *database);
+        (0..DATABASES.len()).filter(empties)
     }
 
     /// Whether the keys of a database stay even if they have the prefix.
@@ -207,6 +212,10 @@ impl DeleteBatch {
             Replaces::Held => true,
             Replaces::Seen(context) => context.seen.covers(dot, &view.ancestry),
         };
+        let change = match scope.emptied_databases(state).next() {
+            Some(_) => Change::Caused(KeyCause::DATABASE_DELETE, Change::Delete.into()),
+            None => Change::Delete,
+        };
         let mut entries = Vec::new();
         let mut deleted = 0;
         let mut more = false;
@@ -232,7 +241,7 @@ impl DeleteBatch {
                 break;
             }
             deleted += usize::from(!reader.show(&key, &siblings.blanked())?.is_empty());
-            entries.push((key, Change::Delete));
+            entries.push((key, change.clone()));
         }
         Ok(Self { entries, deleted, more, spared })
     }

@@ -25,7 +25,7 @@ use serde_json::{Map, Value, json};
 use utoipa::OpenApi;
 
 use self::generators::TextFirst;
-use crate::admin::{archive, backup, fingerprint, monitoring};
+use crate::admin::{archive, backup, fingerprint, lookup, monitoring};
 use crate::cluster::{draining, findings, latency, overview, pending, status, writes};
 use crate::common::headers::{self, JSON};
 use crate::common::options::HttpOptions;
@@ -71,6 +71,7 @@ const ABOUT: &str = "A replicated key-value store: causal, always writable, with
         backup::backup,
         archive::fetch_ops,
         archive::return_keys,
+        lookup::look_up,
         writes::receipt,
         pending::pending,
         findings::findings,

@@ -8,8 +8,8 @@ use minicbor::{Decode, Encode};
 use super::{FormatError, dto};
 use crate::causality::{Dot, VersionVector, WallMs};
 use crate::replica::Op;
+use crate::types::Entry;
 use crate::types::key_name::database_of;
-use crate::types::{Entry, KeyCause};
 
 pub const PREFIX_BYTES: usize = 8;
 
@@ -73,7 +73,7 @@ pub struct ArchivedBatch {
     /// For each origin, the first op and the counter of the last.
     #[n(1)]
     pub ranges: Vec<(Dot, u64)>,
-    /// The deletes of each op that belongs to a `FLUSHDB` or `FLUSHALL`.
+    /// The deletes of each op that belongs to a flush.
     #[n(2)]
     pub flushes: Vec<KeyDeletes>,
     /// [`EncodedOps`](super::fetched_ops::EncodedOps), as one frame of Zstandard.
@@ -122,7 +122,7 @@ impl KeyDeletes {
     }
 
     pub fn of_flush(op: &Op) -> Option<Self> {
-        Self::of(op, |entry| entry.cause == Some(KeyCause::Flush))
+        Self::of(op, Entry::is_of_flush)
     }
 
     /// Merges `next` into this summary if it continues the same flush, and returns whether it does. A flush deletes keys in

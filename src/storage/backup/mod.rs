@@ -9,16 +9,17 @@ mod file;
 mod restore;
 mod stream;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use causeway_protocol::causality::{VersionVector, WallMs};
+use causeway_protocol::causality::{Dot, VersionVector, WallMs};
 use causeway_protocol::format::FormatError;
 pub use causeway_protocol::format::backup::CONTENT_TYPE;
 use causeway_protocol::format::backup::{BackupFrame, BackupHead, BackupReader};
+use causeway_protocol::format::state_transfer::StateHead;
 pub use file::BackupFile;
 pub use restore::{RestoreTarget, RestoredState, TemporaryState, restore};
 pub use stream::BackupStream;
@@ -225,4 +226,11 @@ pub fn system_time(time: WallMs) -> SystemTime {
     /// The end of the year 9999: later times can't be written as text.
     const LAST_MS: u64 = 253_402_300_799_999;
     UNIX_EPOCH + Duration::from_millis(time.0.min(LAST_MS))
+}
+
+/// Returns the first ops in the history of a backup. They identify its cluster, whose name may be the default.
+pub fn first_ops(head: &BackupHead) -> BTreeSet<Dot> {
+    let StateHead { vector, ancestry, .. } = &head.state;
+    let named = ancestry.iter().flat_map(|(_, parents)| parents).copied().chain(vector.entries());
+    named.filter(|dot| ancestry.parents(dot.origin).is_empty()).map(|dot| dot.origin.dot(1)).collect()
 }

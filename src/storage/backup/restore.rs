@@ -8,7 +8,7 @@ use causeway_protocol::format::backup::BackupFrame;
 use causeway_protocol::replica::Op;
 
 use super::{BackupCheck, BackupError, BackupSummary, by_origin, check, each_block, system_time};
-use crate::{DirectoryBuilder, DiskStorage, PeerState, Snapshot, Storage, StorageError, StoreIdentity};
+use crate::{DirectoryBuilder, DiskOptions, DiskStorage, PeerState, Snapshot, Storage, StorageError, StoreIdentity};
 
 /// The data directory that a restore makes. It must be empty or missing, and stays so after an error.
 #[derive(Clone, Copy)]
@@ -34,7 +34,7 @@ pub fn restore(file: &Path, target: RestoreTarget<'_>, now: WallMs) -> Result<Re
     if file.metadata().map_err(BackupError::file(file))?.is_file() {
         check(file)?;
     }
-    Restoration::begin(file, target, |_| true)?.finish(now)
+    Restoration::begin(file, target, DiskOptions::default(), |_| true)?.finish(now)
 }
 
 pub(super) struct Restoration {
@@ -52,6 +52,7 @@ impl Restoration {
     pub(super) fn begin(
         file: &Path,
         target: RestoreTarget<'_>,
+        options: DiskOptions,
         filter: impl Fn(&str) -> bool,
     ) -> Result<Self, BackupError> {
         let mut begun = None;
@@ -62,7 +63,8 @@ impl Restoration {
                     let cluster = target.cluster.unwrap_or(&head.cluster).to_owned();
                     let identity = StoreIdentity { cluster, node: NodeId(target.node) };
                     let state = PeerState { vector: head.state.vector, ancestry: head.state.ancestry };
-                    begun = Some((DirectoryBuilder::begin(target.directory, &identity, state.clone())?, state));
+                    begun =
+                        Some((DirectoryBuilder::begin(target.directory, &identity, state.clone(), options)?, state));
                 }
                 (BackupFrame::Keys(mut keys), Some((builder, _))) => {
                     keys.retain(|(address, _)| filter(&address.key));

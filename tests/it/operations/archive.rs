@@ -1,5 +1,7 @@
 //! `causeway backup --follow`, and the restore of a moment.
 
+mod times;
+
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -106,6 +108,9 @@ async fn archive_belongs_to_one_cluster_and_one_follower() {
     follower.command.kill();
     let namesake = RedisNode::start(&[]).await;
     assert!(ask(namesake.launch.port, &["backup", "--follow", archive]).failed(2).contains("shares no write"));
+    assert!(
+        ask(namesake.launch.port, &["undo", archive, "0.00c0ffee00c0ffee.7"]).failed(2).contains("shares no write")
+    );
     for arguments in [["backup", "--follow", archive], ["undo", archive, "0.00c0ffee00c0ffee.7"]] {
         assert!(ask(other.launch.port, &arguments).failed(2).contains("belongs to the cluster 'other'"));
     }
@@ -200,4 +205,19 @@ async fn single_backup_deletes_only_older_backups_of_its_cluster() {
     take("1h").printed();
     assert_eq!(take("0s").err, format!("causeway: deleted {}\n", path("old.backup").display()));
     assert_eq!(fs::read_dir(&directory).unwrap().count(), 4);
+}
+
+#[tokio::test]
+async fn single_backup_spares_another_cluster_of_the_same_name() {
+    let [node, namesake] = [RedisNode::start(&[]).await, RedisNode::start(&[]).await];
+    let directory = TempDir::new().unwrap();
+    let path = |name: &str| directory.path().join(name);
+    for (source, file) in [(&node, "old.backup"), (&namesake, "namesake.backup")] {
+        source.client().call("SET k v");
+        back_up(source.launch.port, &path(file));
+    }
+    let take = |keep| ask(node.launch.port, &["backup", path("new.backup").to_str().unwrap(), "--keep", keep]);
+    assert!(take("1M15d").err.contains("minutes or months"));
+    assert!(take("0s").err.contains("namesake.backup, which shares no write"));
+    assert_eq!(["old.backup", "namesake.backup"].map(|name| path(name).exists()), [false, true]);
 }

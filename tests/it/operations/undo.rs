@@ -1,5 +1,7 @@
 //! `causeway undo`, and the node's part of it.
 
+mod accounts;
+
 use causeway_protocol::causality::{Dot, VersionVector};
 use causeway_protocol::format::undo::UndoRequest;
 use causeway_protocol::types::{CollectionType, Expiry, SavedKey, SavedValue};
@@ -93,7 +95,7 @@ async fn keys_that_clients_have_changed_stay_and_are_named() {
     let expected = "\
         kept 'cart' in database 0: a client has written it since\n\
         kept 'deleted' in database 0: another write has deleted it, too\n\
-        kept 'n' in database 0: a client has written it since\n\
+        kept 'n' in database 0: a client has written it since. It is 1, and was 5, so it may repeat ids\n\
         kept 'written' in database 0: a client has written it since\n\
         brought back 1 key; 4 changed since, 1 expired\n";
     let flush = follower.last_flush().await;

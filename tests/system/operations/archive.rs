@@ -1,5 +1,6 @@
 //! Continuous backups under load and faults.
 
+mod clocks;
 mod moments;
 mod story;
 
@@ -8,8 +9,8 @@ use std::fs;
 use std::time::Duration;
 
 use causeway_testkit::namespace::{SmallDisk, enter_mounts};
-use causeway_testkit::redis::{RedisNode, cluster};
-use causeway_testkit::{BackupFollower, Random, tree, until};
+use causeway_testkit::redis::{RedisNode, cluster, fill};
+use causeway_testkit::{BackupFollower, Random, RunningCommand, WORK_TIMEOUT, tree, until, until_within, usage};
 
 fn random_text(bytes: usize) -> String {
     std::iter::repeat_with(fastrand::alphanumeric).take(bytes).collect()
@@ -97,4 +98,25 @@ async fn follower_goes_on_after_a_full_disk() {
     follower.until_current().await;
     assert_eq!(follower.listed("covered", &[]).len(), 1);
     assert_eq!(follower.restored(&[]).await.client().call("DBSIZE"), 2);
+}
+
+#[tokio::test]
+#[ignore = "takes minutes"]
+async fn long_undo_of_a_million_keys_needs_less_than_256_mib() {
+    let node = RedisNode::start(&[]).await;
+    fill(&mut node.client(), "MSET", &format!("session:of-a-customer:# {}", "v".repeat(100)), 1_000_000);
+    let follower = BackupFollower::start(&[node.launch.port], &[]).await;
+    let mut client = node.client();
+    client.stream.set_read_timeout(Some(WORK_TIMEOUT)).unwrap();
+    client.call("FLUSHDB");
+    let flush = follower.last_flush().await;
+    let port = node.launch.port.to_string();
+    let mut undo = RunningCommand::start(&["undo", follower.archive.to_str().unwrap(), &flush, "--node", &port]);
+    let mut peak = 0;
+    // A process that has ended has no memory to report.
+    let has_ended = async || usage::memory(undo.id()).map(|memory| peak = memory.peak).is_err().then_some(());
+    until_within(WORK_TIMEOUT, has_ended, async || undo.notes()).await;
+    assert_eq!(undo.ended().await.printed(), "brought back 1000000 keys; 0 changed since, 0 expired\n");
+    println!("the undo needed {} MiB", peak >> 20);
+    assert!((1 << 20..256 << 20).contains(&peak), "{peak}");
 }

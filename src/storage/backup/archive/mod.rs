@@ -13,29 +13,32 @@
 //! Only the last op file grows. Each batch is synced before the next is written, so a crash can tear only the last one. A new file
 //! gets its name after its head is on the disk, and a backup after the op files have all of its ops.
 
+mod cut;
 mod op_file;
 mod replay;
 mod survey;
 #[cfg(test)]
 mod tests;
+mod timeline;
 mod walk;
 mod writer;
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::format::archive::OpFileHead;
 use causeway_protocol::format::backup::BackupHead;
-use causeway_protocol::format::state_transfer::StateHead;
+pub use cut::{CUT_OFF_MS, ChainCut, RestoreDoubt};
 pub use replay::{ArchiveChain, RestorePoint};
-pub use survey::{ArchiveSurvey, SurveyDepth};
+pub use survey::{ArchiveSurvey, ListedDelete, SurveyDepth};
 pub use walk::{ArchiveEvent, ArchivePlace, ArchiveWalk};
 pub use writer::{ArchiveWriter, BegunChain};
 
 use self::op_file::OpFileReader;
-use super::{BackupError, check, read_head};
+use super::{BackupError, check, first_ops, read_head};
 use crate::files;
 
 const OPS: &str = ".ops";
@@ -73,6 +76,19 @@ impl Archive {
         Ok(end)
     }
 
+    /// Returns when the last op file was last written, by the clock of its file system.
+    pub fn modified(&self) -> Result<SystemTime, BackupError> {
+        let path = self.path(*self.op_files.last().ok_or_else(|| self.no_chain())?, OPS);
+        path.metadata().and_then(|metadata| metadata.modified()).map_err(BackupError::file(&path))
+    }
+
+    /// Returns the place from which the newest intact backup may lack ops, and the head of that backup. An earlier op that it lacks
+    /// was lost, as in a restore of the whole cluster.
+    pub fn newest_backup(&self) -> Option<(ArchivePlace, BackupHead)> {
+        let head = |number: &u64| Some((ArchivePlace::start_of(*number), self.backup_head(*number).ok()?));
+        self.backups.iter().rev().find_map(head)
+    }
+
     /// Deletes the files that are not needed to restore `time` or a later moment. First checks the whole backup that becomes the oldest.
     pub fn drop_before(self, time: WallMs) -> Result<(), BackupError> {
         let heads = self.backups.iter().filter_map(|number| Some((*number, self.backup_head(*number).ok()?)));
@@ -90,11 +106,7 @@ impl Archive {
     /// unless the node is empty.
     pub fn first_ops(&self) -> Result<BTreeSet<Dot>, BackupError> {
         let Some(newest) = self.backups.last() else { return Ok(BTreeSet::new()) };
-        let StateHead { vector, ancestry, .. } = self.backup_head(*newest)?.state;
-        let named = ancestry.iter().flat_map(|(_, parents)| parents).copied().chain(vector.entries());
-        let mut first = BTreeSet::from_iter(
-            named.filter(|dot| ancestry.parents(dot.origin).is_empty()).map(|dot| dot.origin.dot(1)),
-        );
+        let mut first = first_ops(&self.backup_head(*newest)?);
         let mut walk = self.walk(ArchivePlace::start_of(*newest));
         while first.is_empty()
             && let Some(event) = walk.advance()?

@@ -3,11 +3,17 @@
 use std::collections::BTreeSet;
 
 use causeway_protocol::causality::{Dot, WallMs};
-use causeway_protocol::types::Key;
+use causeway_protocol::replica::Op;
 
-use super::{Archive, ArchiveEvent, ArchivePlace, BACKUP};
+use super::timeline::{ArchiveTimeline, DatedWalk};
+use super::{Archive, ArchiveEvent, ArchivePlace, BACKUP, ChainCut};
+use crate::DiskOptions;
 use crate::backup::restore::Restoration;
 use crate::backup::{BackupError, RestoreTarget, RestoredState, TemporaryState, check, system_time};
+
+/// The memory for the caches and for one write buffer of a [`TemporaryState`]. Its user needs most of the memory for the keys.
+const TEMPORARY_CACHE_BYTES: u64 = 8 << 20;
+const TEMPORARY_BUFFER_BYTES: u64 = 4 << 20;
 
 /// The subdirectory for a [`TemporaryState`].
 const TEMPORARY: &str = "undo.tmp";
@@ -15,7 +21,7 @@ const TEMPORARY: &str = "undo.tmp";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestorePoint {
     Before(Dot),
-    /// The last archived moment that is not after this time.
+    /// The moment before the first op whose date is after this time.
     Until(WallMs),
 }
 
@@ -23,8 +29,7 @@ pub enum RestorePoint {
 pub struct ArchiveChain {
     pub number: u64,
     point: RestorePoint,
-    /// The place after the last batch that lies before the point as a whole.
-    pub place: ArchivePlace,
+    pub cut: ChainCut,
     /// Why newer backups were of no use.
     pub bypassed: Vec<BackupError>,
 }
@@ -32,32 +37,55 @@ pub struct ArchiveChain {
 impl Archive {
     /// Finds the newest chain that leads to a point. An older chain can replace a damaged backup, unless a gap lies between them.
     pub fn chain_to(&self, point: RestorePoint) -> Result<ArchiveChain, BackupError> {
-        self.find_chain(point, &mut BTreeSet::new())
+        let timeline = if matches!(point, RestorePoint::Until(_)) {
+            ArchiveTimeline::of(self)
+        } else {
+            ArchiveTimeline::default()
+        };
+        self.find_chain(point, &timeline, &mut BTreeSet::new())
     }
 
     /// Finds a chain to the moment before each dot, and reads each intact backup only once.
     pub fn chains_before(&self, dots: &[Dot]) -> Result<Vec<ArchiveChain>, BackupError> {
         let mut intact_backups = BTreeSet::new();
-        dots.iter().map(|dot| self.find_chain(RestorePoint::Before(*dot), &mut intact_backups)).collect()
+        dots.iter()
+            .map(|dot| self.find_chain(RestorePoint::Before(*dot), &ArchiveTimeline::default(), &mut intact_backups))
+            .collect()
     }
 
-    fn find_chain(&self, point: RestorePoint, intact_backups: &mut BTreeSet<u64>) -> Result<ArchiveChain, BackupError> {
+    fn find_chain(
+        &self,
+        point: RestorePoint,
+        timeline: &ArchiveTimeline,
+        intact_backups: &mut BTreeSet<u64>,
+    ) -> Result<ArchiveChain, BackupError> {
         let mut faults = Vec::new();
         // The number of the newest damaged backup. An older chain can replace it only if that chain reaches the op file with this number.
         let mut needed_file = 0;
         // The op files from this number on were already searched for the dot, without success.
         let mut searched_from = u64::MAX;
-        for number in self.chains().into_iter().rev().filter(|number| self.begins_before(*number, point)) {
-            let place = match (self.find(number, point, searched_from), point) {
-                (Ok(Some(place)), _) => place,
-                (Err(fault), RestorePoint::Until(_)) => return Err(fault),
-                (outcome, _) => {
-                    faults.extend(outcome.err());
-                    searched_from = number;
-                    continue;
+        for number in self.chains().into_iter().rev() {
+            let cut = match point {
+                RestorePoint::Until(time) => {
+                    // An unreadable backup counts from the beginning of its op file.
+                    let of_file = |_| self.head(number).map_or(WallMs(0), |head| head.start.time);
+                    let beginning = self.beginning(number, timeline).unwrap_or_else(of_file);
+                    if beginning > time {
+                        continue;
+                    }
+                    self.cut_at(number, beginning, time, timeline)?
                 }
+                RestorePoint::Before(dot) if self.is_in_backup(number, dot) => continue,
+                RestorePoint::Before(dot) => match self.cut_before(number, dot, searched_from) {
+                    Ok(Some(cut)) => cut,
+                    outcome => {
+                        faults.extend(outcome.err());
+                        searched_from = number;
+                        continue;
+                    }
+                },
             };
-            if place.file < needed_file {
+            if cut.place.file < needed_file {
                 break;
             }
             if !intact_backups.contains(&number)
@@ -68,7 +96,7 @@ impl Archive {
                 continue;
             }
             intact_backups.insert(number);
-            return Ok(ArchiveChain { number, point, place, bypassed: faults });
+            return Ok(ArchiveChain { number, point, cut, bypassed: faults });
         }
         Err(faults.pop().unwrap_or_else(|| self.lacks(point)))
     }
@@ -85,41 +113,38 @@ impl Archive {
         )
     }
 
-    /// Whether backup `number` was taken before the point. An unreadable backup counts, unless its op file begins after the point's time.
-    fn begins_before(&self, number: u64, point: RestorePoint) -> bool {
-        match (self.backup_head(number), point) {
-            (Ok(head), RestorePoint::Before(dot)) => !head.state.ancestry.covers(&head.state.vector, dot),
-            (Ok(head), RestorePoint::Until(time)) => head.taken <= time,
-            (Err(_), RestorePoint::Before(_)) => true,
-            (Err(_), RestorePoint::Until(time)) => self.head(number).is_none_or(|head| head.start.time <= time),
+    fn is_in_backup(&self, number: u64, dot: Dot) -> bool {
+        self.backup_head(number).is_ok_and(|head| head.state.ancestry.covers(&head.state.vector, dot))
+    }
+
+    /// Returns the cut of chain `number` before an op. Searches only the op files with numbers below `end`.
+    fn cut_before(&self, number: u64, dot: Dot, end: u64) -> Result<Option<ChainCut>, BackupError> {
+        let timeline = ArchiveTimeline::default();
+        let mut walk = DatedWalk::new(self, &timeline, number);
+        let mut covered = self.beginning(number, &timeline).unwrap_or_default();
+        loop {
+            let place = walk.files.place();
+            match walk.advance().map_err(|fault| self.fault_after(covered, &fault))? {
+                Some(ArchiveEvent::File { is_after_gap: false, .. }) if walk.files.place().file < end => {}
+                Some(ArchiveEvent::Batch(batch)) if batch.has(dot) => {
+                    let ops = walk.files.ops(&batch)?;
+                    let written = ops.iter().find(|op| op.dot == dot).map_or(WallMs::NEVER, |op| op.hlc.wall());
+                    return Ok(Some(ChainCut {
+                        place,
+                        next: Some(dot),
+                        time: walk.window.date(written),
+                        doubts: Vec::new(),
+                    }));
+                }
+                Some(ArchiveEvent::Batch(_)) => covered = covered.max(walk.horizon),
+                _ => return Ok(None),
+            }
         }
     }
 
-    /// Returns the place of a point in chain `number`. Searches only the op files with numbers below `end`.
-    fn find(&self, number: u64, point: RestorePoint, end: u64) -> Result<Option<ArchivePlace>, BackupError> {
-        let mut walk = self.walk(ArchivePlace::start_of(number));
-        let mut reached = self.backup_head(number).map(|head| head.taken).unwrap_or_default();
-        loop {
-            let place = walk.place();
-            match (walk.advance(), point) {
-                (Ok(Some(ArchiveEvent::File { is_after_gap: false, .. })), _) if walk.place().file < end => {}
-                (Ok(Some(ArchiveEvent::Batch(batch))), RestorePoint::Before(dot)) if batch.has(dot) => {
-                    return Ok(Some(place));
-                }
-                (Ok(Some(ArchiveEvent::Batch(batch))), RestorePoint::Until(time)) if batch.end.time > time => {
-                    return Ok(Some(place));
-                }
-                (Ok(Some(ArchiveEvent::Batch(batch))), _) => reached = reached.max(batch.end.time),
-                (Ok(_), RestorePoint::Before(_)) => return Ok(None),
-                (Ok(_), RestorePoint::Until(_)) => return Ok(Some(place)),
-                (Err(_), RestorePoint::Until(time)) if time <= reached => return Ok(Some(place)),
-                (Err(fault), _) => {
-                    let problem =
-                        format!("has a fault: {fault}. 'restore --until {}' stops before it", text_of(reached));
-                    return Err(BackupError::incomplete(&self.directory, problem));
-                }
-            }
-        }
+    pub(super) fn fault_after(&self, covered: WallMs, fault: &BackupError) -> BackupError {
+        let problem = format!("has a fault: {fault}. 'restore --until {}' stops before it", text_of(covered));
+        BackupError::incomplete(&self.directory, problem)
     }
 
     /// Makes a data directory with the state at the chain's point.
@@ -129,48 +154,51 @@ impl Archive {
         target: RestoreTarget<'_>,
         now: WallMs,
     ) -> Result<RestoredState, BackupError> {
-        let mut state = Restoration::begin(&self.path(chain.number, BACKUP), target, |_| true)?;
+        let ChainCut { place, next, time, .. } = chain.cut;
+        let mut state = Restoration::begin(&self.path(chain.number, BACKUP), target, DiskOptions::default(), |_| true)?;
+        state.time = time;
         let mut walk = self.walk(ArchivePlace::start_of(chain.number));
-        while walk.place() < chain.place || matches!(chain.point, RestorePoint::Before(_)) {
+        while walk.place() < place || next.is_some() {
             let ArchiveEvent::Batch(batch) = walk.advance()?.ok_or_else(|| self.lacks(chain.point))? else { continue };
             let mut ops = walk.ops(&batch)?;
-            if let Some(index) = ops.iter().position(|op| chain.point == RestorePoint::Before(op.dot)) {
-                state.time = state.time.max(ops[index].hlc.wall().min(batch.end.time));
+            if let Some(index) = ops.iter().position(|op| next == Some(op.dot)) {
                 ops.truncate(index);
                 state.apply(ops)?;
                 break;
             }
-            state.time = state.time.max(batch.end.time);
             state.apply(ops)?;
         }
         state.finish(now)
     }
 
-    /// Restores only the keys for which `delete_of` names an op, each as it was just before that op. `deletes` has all these ops.
-    pub fn keys_before(
+    /// Restores the keys that `has_key` accepts, with the entries that `filter` leaves in each op. It replays the chain up to the
+    /// last of the `wanted` ops, or up to a gap. The `deletes` are among these ops, and must lie before that gap.
+    pub fn temporary_state(
         &self,
         chain: &ArchiveChain,
-        mut deletes: BTreeSet<Dot>,
-        delete_of: impl Fn(&str) -> Option<Dot>,
+        has_key: impl Fn(&str) -> bool,
+        deletes: &BTreeSet<Dot>,
+        mut wanted: BTreeSet<Dot>,
+        mut filter: impl FnMut(&mut Op),
     ) -> Result<TemporaryState, BackupError> {
         let target = RestoreTarget { directory: &self.directory.join(TEMPORARY), node: 0, cluster: None };
-        let mut state = Restoration::begin(&self.path(chain.number, BACKUP), target, |key| delete_of(key).is_some())?;
+        let options = DiskOptions::with_caches(TEMPORARY_CACHE_BYTES).with_write_buffer(TEMPORARY_BUFFER_BYTES);
+        let mut state = Restoration::begin(&self.path(chain.number, BACKUP), target, options, has_key)?;
         let mut walk = self.walk(ArchivePlace::start_of(chain.number));
-        while let Some(lacking) = deletes.first() {
-            let mut ops = match walk.advance()? {
-                Some(ArchiveEvent::Batch(batch)) => walk.ops(&batch)?,
-                Some(ArchiveEvent::File { is_after_gap: false, .. }) => continue,
-                _ => {
-                    return Err(BackupError::incomplete(
-                        &self.directory,
-                        format!("has a gap before {lacking}: undo it separately"),
-                    ));
+        while !wanted.is_empty() {
+            let mut ops = match (walk.advance(), wanted.intersection(deletes).next()) {
+                (Ok(Some(ArchiveEvent::Batch(batch))), _) => walk.ops(&batch)?,
+                (Ok(Some(ArchiveEvent::File { is_after_gap: false, .. })), _) => continue,
+                (_, None) => break,
+                (Err(fault), Some(_)) => return Err(fault),
+                (Ok(_), Some(lacking)) => {
+                    let problem = format!("has a gap before {lacking}: undo it separately");
+                    return Err(BackupError::incomplete(&self.directory, problem));
                 }
             };
             for op in &mut ops {
-                deletes.remove(&op.dot);
-                let is_before_delete = |key: &Key| delete_of(key).is_some_and(|dot| deletes.contains(&dot));
-                op.entries.retain(|entry| is_before_delete(&entry.key));
+                wanted.remove(&op.dot);
+                filter(op);
             }
             state.apply(ops)?;
         }

@@ -5,9 +5,14 @@ use std::ops::RangeInclusive;
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::format::archive::{ArchivedBatch, KeyDeletes};
 use causeway_protocol::types::key_name::name_of;
+use causeway_protocol::types::{Entry, Key};
 
-use super::{Archive, ArchiveEvent, ArchivePlace, ArchiveWalk, BACKUP};
+use super::timeline::{ArchiveTimeline, DatedWalk};
+use super::{Archive, ArchiveEvent, BACKUP};
 use crate::backup::{BackupError, check};
+
+/// How many keys of a delete are named.
+const NAMED_KEYS: usize = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum SurveyDepth<'a> {
@@ -19,11 +24,20 @@ pub enum SurveyDepth<'a> {
     AllBytes,
 }
 
+/// A flush, or another op that has deleted keys.
+pub struct ListedDelete {
+    pub summary: KeyDeletes,
+    /// The [date](super::timeline) of its first op.
+    pub date: WallMs,
+    /// The first keys that have the prefix of [`SurveyDepth::Deletes`].
+    pub names: Vec<Key>,
+}
+
 #[derive(Default)]
 pub struct ArchiveSurvey {
-    /// The time ranges that can be restored, with a gap between each range and the next.
+    /// The time ranges of which the archive has all writes that a majority had, with a gap between each range and the next.
     pub covered: Vec<RangeInclusive<WallMs>>,
-    pub deletes: Vec<KeyDeletes>,
+    pub deletes: Vec<ListedDelete>,
     pub faults: Vec<BackupError>,
     /// Whether further batches extend the last range in `covered`.
     is_in_chain: bool,
@@ -33,13 +47,14 @@ impl Archive {
     pub fn survey(&self, depth: SurveyDepth<'_>) -> ArchiveSurvey {
         let chains = self.chains();
         let mut survey = ArchiveSurvey::default();
-        let mut walk = self.walk(ArchivePlace::start_of(self.first_number().unwrap_or(1)));
+        let timeline = ArchiveTimeline::of(self);
+        let mut walk = DatedWalk::new(self, &timeline, self.first_number().unwrap_or(1));
         while let Some(event) = walk.advance().transpose() {
-            let number = walk.place().file;
+            let number = walk.files.place().file;
             let noted = event.and_then(|event| match event {
                 ArchiveEvent::File { is_after_gap, .. } => {
                     survey.is_in_chain &= !is_after_gap;
-                    if chains.contains(&number) { survey.note_backup(self, number, depth) } else { Ok(()) }
+                    if chains.contains(&number) { survey.note_backup(self, number, &timeline, depth) } else { Ok(()) }
                 }
                 ArchiveEvent::Batch(batch) => {
                     survey.note_batch(&walk, batch, depth).inspect_err(|_| survey.is_in_chain = false)
@@ -59,46 +74,59 @@ impl Archive {
 }
 
 impl ArchiveSurvey {
-    fn note_backup(&mut self, archive: &Archive, number: u64, depth: SurveyDepth<'_>) -> Result<(), BackupError> {
+    fn note_backup(
+        &mut self,
+        archive: &Archive,
+        number: u64,
+        timeline: &ArchiveTimeline,
+        depth: SurveyDepth<'_>,
+    ) -> Result<(), BackupError> {
         // A missing backup is no fault if an older chain covers its moments and a newer backup exists.
         if self.is_in_chain && !archive.backups.contains(&number) && archive.backups.last() > Some(&number) {
             return Ok(());
         }
-        let taken = archive.backup_head(number)?.taken;
+        let beginning = archive.beginning(number, timeline)?;
         if depth == SurveyDepth::AllBytes {
             check(&archive.path(number, BACKUP))?;
         }
         if !std::mem::replace(&mut self.is_in_chain, true) {
-            self.covered.push(taken..=taken);
+            self.covered.push(beginning..=beginning);
         }
         Ok(())
     }
 
     fn note_batch(
         &mut self,
-        walk: &ArchiveWalk<'_>,
+        walk: &DatedWalk<'_>,
         batch: ArchivedBatch,
         depth: SurveyDepth<'_>,
     ) -> Result<(), BackupError> {
-        let ops = if depth == SurveyDepth::Flushes { Vec::new() } else { walk.ops(&batch)? };
+        let ops = if depth == SurveyDepth::Flushes { Vec::new() } else { walk.files.ops(&batch)? };
+        let listed =
+            |summary: KeyDeletes, names| ListedDelete { date: walk.window.date(summary.times.0), summary, names };
         if let SurveyDepth::Deletes(prefix) = depth {
-            let matches = |key: &str| key.starts_with(prefix) || name_of(key).starts_with(prefix.as_bytes());
-            let found =
-                ops.iter().filter(|op| op.entries.iter().any(|entry| entry.deletes_key() && matches(&entry.key)));
-            self.deletes.extend(found.filter_map(|op| KeyDeletes::of(op, |_| true)));
+            let has_prefix = |key: &str| key.starts_with(prefix) || name_of(key).starts_with(prefix.as_bytes());
+            let matches = |entry: &&Entry| entry.deletes_key() && has_prefix(&entry.key);
+            for op in &ops {
+                let names =
+                    Vec::from_iter(op.entries.iter().filter(matches).take(NAMED_KEYS).map(|entry| entry.key.clone()));
+                if !names.is_empty() {
+                    self.deletes.extend(KeyDeletes::of(op, |_| true).map(|summary| listed(summary, names)));
+                }
+            }
         } else {
-            batch.flushes.into_iter().for_each(|deletes| self.note_flush(deletes));
+            batch.flushes.into_iter().for_each(|summary| self.note_flush(listed(summary, Vec::new())));
         }
         if let Some(times) = self.covered.last_mut().filter(|_| self.is_in_chain) {
-            *times = *times.start()..=batch.end.time.max(*times.end());
+            *times = *times.start()..=walk.horizon.max(*times.end());
         }
         Ok(())
     }
 
-    fn note_flush(&mut self, deletes: KeyDeletes) {
-        let last = self.deletes.iter_mut().rev().find(|flush| flush.dot.origin == deletes.dot.origin);
-        if !last.is_some_and(|flush| flush.extend(&deletes)) {
-            self.deletes.push(deletes);
+    fn note_flush(&mut self, next: ListedDelete) {
+        let last = self.deletes.iter_mut().rev().find(|flush| flush.summary.dot.origin == next.summary.dot.origin);
+        if !last.is_some_and(|flush| flush.summary.extend(&next.summary)) {
+            self.deletes.push(next);
         }
     }
 }

@@ -125,7 +125,8 @@ fn missing_file_is_named_and_earlier_moments_are_restored() {
         fs::remove_file(&path).unwrap();
         assert_eq!(faults(&directory), format!("{} is missing", path.display()));
         assert_eq!(restored(&directory, RestorePoint::Until(WallMs(last))), Ok(last));
-        assert_eq!(restored(&directory, LAST).is_ok(), last == 7);
+        // Without the last file, the archive looks like a copy that was made while that file began.
+        assert_eq!(restored(&directory, LAST).ok(), (number != 4 || suffix != OPS).then_some(last));
     }
 }
 

@@ -1,6 +1,6 @@
 //! Reads the op files of an archive one after the other, and checks that they fit together.
 
-use causeway_protocol::format::archive::{ArchivedBatch, OpFileHead};
+use causeway_protocol::format::archive::{ArchivedBatch, ArchivedMoment, OpFileHead};
 use causeway_protocol::format::fetched_ops::EncodedOps;
 use causeway_protocol::replica::Op;
 
@@ -17,6 +17,16 @@ pub enum ArchiveEvent {
     Batch(ArchivedBatch),
 }
 
+impl ArchiveEvent {
+    /// Returns the moment after the event.
+    pub(super) fn moment(&self) -> &ArchivedMoment {
+        match self {
+            Self::File { head, .. } => &head.start,
+            Self::Batch(batch) => &batch.end,
+        }
+    }
+}
+
 /// A place between two batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ArchivePlace {
@@ -25,6 +35,8 @@ pub struct ArchivePlace {
 }
 
 impl ArchivePlace {
+    pub(super) const END: Self = Self { file: u64::MAX, bytes: u64::MAX };
+
     pub(super) fn start_of(file: u64) -> Self {
         Self { file, bytes: 0 }
     }

@@ -12,6 +12,7 @@ use causeway_protocol::format::backup::BackupHead;
 use causeway_protocol::format::fetched_ops::{FetchedOps, OpSupply};
 
 use super::op_file::OpFileReader;
+use super::timeline::TOLERANCE_MS;
 use super::{Archive, ArchivePlace, BACKUP, OPS, number_in, remove};
 use crate::backup::{BackupError, BackupFile, BackupSummary, COMPRESSION_LEVEL};
 use crate::files;
@@ -162,12 +163,11 @@ impl ArchiveWriter {
         {
             return Ok(());
         }
-        let end = ArchivedMoment {
-            vector: answer.vector.clone(),
-            time: answer.time,
-            horizon: horizon.max(before.horizon).min(answer.time),
-        };
-        if last.bytes >= FILE_BYTES || answer.time >= last.began.plus(FILE_MS) {
+        // A horizon after the answer's time is from a clock that was ahead, and says nothing.
+        let known = Some(before.horizon).filter(|known| *known <= answer.time.plus(TOLERANCE_MS)).unwrap_or_default();
+        let horizon = horizon.max(known).min(answer.time);
+        let end = ArchivedMoment { vector: answer.vector.clone(), time: answer.time, horizon };
+        if last.bytes >= FILE_BYTES || answer.time.0.abs_diff(last.began.0) >= FILE_MS {
             self.continue_in_new_file(None)?;
         }
         let batch = OpFileFrame::Batch(self.batch_of(answer, end.clone())?);

@@ -13,7 +13,7 @@ use causeway_protocol::replica::{Checkpoint, LEAP, Op};
 use causeway_protocol::types::{Address, Siblings};
 
 use crate::disk::directory::{self, IDENTITY, RESTORING};
-use crate::disk::{DiskStorage, STORE};
+use crate::disk::{DiskOptions, DiskStorage, STORE};
 use crate::files::{self, FileResult};
 use crate::{MergeBase, OpenError, PeerState, StateBuilder, Storage, StorageError, StoreIdentity};
 
@@ -25,6 +25,7 @@ const OP_POSITIONS: Range<u64> = LEAP + LEAP / 4..LEAP + LEAP / 2;
 pub(crate) struct DirectoryBuilder {
     path: PathBuf,
     identity: StoreIdentity,
+    options: DiskOptions,
     /// `None` once the store is closed.
     open_store: Option<(DiskStorage, Box<StateBuilder>)>,
     /// How many of the added keys have a value.
@@ -37,15 +38,20 @@ pub(crate) struct DirectoryBuilder {
 impl DirectoryBuilder {
     /// Begins a directory for a node, with the vector and ancestry of the saved state. The directory must be unused, or
     /// have an unfinished restore.
-    pub(crate) fn begin(path: &Path, identity: &StoreIdentity, state: PeerState) -> Result<Self, OpenError> {
+    pub(crate) fn begin(
+        path: &Path,
+        identity: &StoreIdentity,
+        state: PeerState,
+        options: DiskOptions,
+    ) -> Result<Self, OpenError> {
         let lock = directory::reserve(path)?;
         remove_unfinished(path).map_err(|error| directory::io_error(path, error))?;
-        let (store, _) = DiskStorage::open(&path.join(RESTORING), identity)?;
+        let (store, _) = DiskStorage::open_with(&path.join(RESTORING), identity, options)?;
         let builder =
             store.begin_state_transfer(state, MergeBase::State).map_err(|error| directory::unusable(path, error))?;
         let path = path.to_owned();
         let identity = identity.clone();
-        Ok(Self { path, identity, open_store: Some((store, builder)), keys: 0, ops: None, _lock: lock })
+        Ok(Self { path, identity, options, open_store: Some((store, builder)), keys: 0, ops: None, _lock: lock })
     }
 
     /// Adds the next records, in order.
@@ -78,7 +84,7 @@ impl DirectoryBuilder {
         let (store, builder) = self.open_store.take().expect("it is taken only here");
         let installed = store.install(builder).map_err(|error| directory::unusable(&self.path, error))?;
         drop(store);
-        let (store, recovered) = DiskStorage::open(&self.path.join(RESTORING), &self.identity)?;
+        let (store, recovered) = DiskStorage::open_with(&self.path.join(RESTORING), &self.identity, self.options)?;
         self.check(&recovered.checkpoint, &installed.checkpoint)?;
         Ok(store)
     }

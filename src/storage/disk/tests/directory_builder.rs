@@ -29,7 +29,7 @@ fn keys() -> Vec<(Address, Siblings)> {
 }
 
 fn try_begin(directory: &OnDisk) -> Result<DirectoryBuilder, OpenError> {
-    DirectoryBuilder::begin(&path(directory), &identity(), state())
+    DirectoryBuilder::begin(&path(directory), &identity(), state(), Default::default())
 }
 
 fn begin(directory: &OnDisk) -> DirectoryBuilder {

@@ -88,11 +88,12 @@ impl BackupFollower {
         self.run("restore", &[options, &["--data-dir", data.to_str().unwrap(), "--node-id", "0"]].concat())
     }
 
-    /// Restores the moment of the archive that `options` select, and starts a single node with that data.
+    /// Restores the moment of the archive that `options` select, and starts a single node with that data. Ignores warnings.
     pub async fn restored(&self, options: &[&str]) -> RedisNode {
         let launch = Launch::temporary();
         let data = launch.directory.join("data");
-        self.restore_to(&data, options).printed();
+        let restore = self.restore_to(&data, options);
+        assert_eq!(restore.code, Some(0), "{restore:?}");
         RedisNode::launched(launch.with_path("CAUSEWAY_DATA_DIR", &data)).await
     }
 }

@@ -62,7 +62,7 @@ async fn set(api: &Api, token: &str, values: &Value) {
 }
 
 const ONE_OUTSIDE: &str = r#"{"values": {"cart/2": "x", "private": "x"}}"#;
-const CALLS: [(&str, &str); 25] = [
+const CALLS: [(&str, &str); 26] = [
     ("GET", "/read?key=private"),
     ("POST", "/read"),
     ("PATCH", "/set"),
@@ -78,6 +78,7 @@ const CALLS: [(&str, &str); 25] = [
     ("GET", "/backup"),
     ("GET", "/backup/ops"),
     ("POST", "/backup/keys"),
+    ("POST", "/backup/lookup"),
     ("GET", "/writes/0.00c0ffee00c0ffee.7"),
     ("GET", "/status"),
     ("GET", "/cluster"),
@@ -182,7 +183,7 @@ async fn wrong_token_cannot_read_or_write() {
     assert_eq!(world.ask(root, "GET", "/read?key=private", None).await.body, "out of reach");
     assert_eq!(world.ask(root, "GET", "/status", None).await.json()["draining"], Value::Null);
     let metrics = world.ask(Some(ops), "GET", "/metrics", None).await.body;
-    assert!(metrics.contains("causeway_client_refusals_total{reason=\"not-authenticated\"} 100\n"), "{metrics}");
+    assert!(metrics.contains("causeway_client_refusals_total{reason=\"not-authenticated\"} 104\n"), "{metrics}");
     for issued in [&world.shop, &world.reader, &world.ops, &world.root] {
         assert!(!world.node.log().contains(&issued.token) && !metrics.contains(&issued.token));
     }

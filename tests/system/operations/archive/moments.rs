@@ -101,7 +101,7 @@ async fn write_under_faults(cluster: &mut Cluster, ports: [u16; 3], follower: &m
 fn moments(archive: &Archive, first: Dot) -> BTreeMap<Dot, BTreeMap<usize, u64>> {
     let mut moments = BTreeMap::new();
     let mut steps = BTreeMap::new();
-    let mut walk = archive.walk(archive.chain_to(RestorePoint::Before(first)).unwrap().place);
+    let mut walk = archive.walk(archive.chain_to(RestorePoint::Before(first)).unwrap().cut.place);
     while let Some(step) = walk.advance().unwrap() {
         match step {
             ArchiveEvent::File { is_after_gap: true, .. } => steps.clear(),

@@ -55,7 +55,7 @@ fn ranks_are_cheap_after_a_restart_a_transfer_and_a_restore() {
         assert!(has_cheap_ranks(&mut peer, kind), "transferred");
         let directory = tiny_blocks();
         let (state, records) = node.state();
-        let mut builder = DirectoryBuilder::begin(&path(&directory), &identity(), state).unwrap();
+        let mut builder = DirectoryBuilder::begin(&path(&directory), &identity(), state, Default::default()).unwrap();
         builder.put(records).unwrap();
         builder.finish([]).unwrap();
         let restored = ranking_node_on(directory, 1, 3);

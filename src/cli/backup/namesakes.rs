@@ -1,0 +1,32 @@
+//! Tells clusters apart by their first ops. Their names are not enough, because most clusters have the default name.
+
+use std::path::Path;
+
+use causeway_protocol::format::backup::BackupHead;
+use causeway_protocol::format::fetched_ops::OpSupply;
+use causeway_storage::backup::archive::Archive;
+use causeway_storage::backup::first_ops;
+
+use super::fetch::fetch_ops;
+use crate::client::NodeClient;
+use crate::failure::CliError;
+
+/// Checks that the client's only node has one of the archive's first ops, or that the archive has none.
+pub(crate) async fn check_history(client: &NodeClient, archive: &Path) -> Result<(), CliError> {
+    // Errors are ignored, because a damaged archive must not keep the follower from beginning a new chain.
+    let first_ops = Archive::open(archive)?.first_ops().unwrap_or_default();
+    for dot in &first_ops {
+        let (answer, _) = fetch_ops(client, None, Some(&[*dot].into_iter().collect())).await?;
+        if answer.supply != OpSupply::Behind {
+            return Ok(());
+        }
+    }
+    let why = "shares no write with the archive, so it is empty or of another cluster: restore it, or choose another directory";
+    if first_ops.is_empty() { Ok(()) } else { Err(CliError::Usage(format!("{} {why}", client.nodes[0]))) }
+}
+
+/// Whether the newer backup has one of the first ops of the older one, or the older one has none.
+pub(super) fn continues(newer: &BackupHead, older: &BackupHead) -> bool {
+    let first_ops = first_ops(older);
+    first_ops.is_empty() || first_ops.iter().any(|dot| newer.state.ancestry.covers(&newer.state.vector, *dot))
+}

@@ -1,0 +1,77 @@
+//! Reads the keys of a mistake at the node, after the undo. So the report tells the result, and not only the steps.
+
+use std::collections::BTreeMap;
+
+use causeway_client::RawRequest;
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::types::{Key, KeyPresence, KeyStates, Keyspace, KeyspaceLimits};
+use serde::Deserialize;
+
+use super::fates::KeyFate;
+use super::history::UndoHistory;
+use super::report::UndoReport;
+use super::unreadable;
+use crate::client::{check_status, parse};
+use crate::failure::CliError;
+use crate::output;
+
+/// The bytes of the keys in one request. JSON can make them six times as long.
+const BATCH_BYTES: usize = 128 << 10;
+
+#[derive(Deserialize)]
+struct LookupAnswer {
+    time: u64,
+    missing: Vec<Key>,
+    counters: BTreeMap<Key, String>,
+}
+
+/// Marks the keys that are missing, and notes the counters that are below their old values. `before` has the saved values.
+pub(super) async fn check(
+    history: &mut UndoHistory,
+    before: &dyn KeyStates,
+    report: &mut UndoReport,
+) -> Result<(), CliError> {
+    let mut next = 0;
+    while next < history.fates.keys.len() {
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        while let Some((key, _)) = history.fates.keys.get_index(next).filter(|_| bytes < BATCH_BYTES) {
+            batch.push(&**key);
+            bytes += key.len() + 1;
+            next += 1;
+        }
+        let answer = history.node.client.send(&RawRequest::json("POST", "/backup/lookup", &batch.into())).await?;
+        if answer.status() == 404 {
+            output::note("the result is not checked, because the node runs an older release: read the keys");
+            return Ok(());
+        }
+        check_status(&answer, None)?;
+        note(parse(&answer)?, history, before, report)?;
+        // Reads the ops that may have deleted a missing key, before the node drops them from its log.
+        history.read_node().await?;
+    }
+    Ok(())
+}
+
+fn note(
+    LookupAnswer { time, missing, counters }: LookupAnswer,
+    history: &mut UndoHistory,
+    before: &dyn KeyStates,
+    report: &mut UndoReport,
+) -> Result<(), CliError> {
+    let saved = Keyspace::new(before, KeyspaceLimits::NONE, WallMs(time));
+    for name in missing {
+        let has_expired = saved.presence(&name).map_err(unreadable)? == KeyPresence::Missing;
+        history.fates.keys.entry(name).and_modify(|key| key.is_missing = !has_expired);
+    }
+    for (name, sum) in counters {
+        let is_kept = history.fates.keys.get(&name).is_some_and(|key| key.fate == KeyFate::Written);
+        if is_kept
+            && let KeyPresence::Counter(old) = saved.presence(&name).map_err(unreadable)?
+            && let Some(new) = sum.parse().ok().filter(|new| *new < old)
+        {
+            report.low_counters.insert(name, [new, old]);
+        }
+    }
+    Ok(())
+}

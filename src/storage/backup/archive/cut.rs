@@ -1,0 +1,144 @@
+//! Finds where a chain ends for a time: before its first op with a later [date](super::timeline).
+//!
+//! The ops are in the order of their arrival, and a restore must be a prefix of them. So it never has an op with a later date, but
+//! it can lack one with an earlier date.
+
+use std::collections::BTreeSet;
+
+use causeway_protocol::causality::{Dot, Origin, WallMs};
+use causeway_protocol::format::archive::ArchivedBatch;
+
+use super::op_file::OpFileReader;
+use super::timeline::{ArchiveTimeline, BatchWindow, DatedWalk, TOLERANCE_MS};
+use super::{Archive, ArchiveEvent, ArchivePlace, OPS};
+use crate::backup::BackupError;
+
+/// The widest window of a follower that keeps up. In a wider one, the writer's clock decides the date of an op.
+const USUAL_WINDOW_MS: u64 = 3_000;
+/// A node whose horizon is this far behind its time is cut off.
+pub const CUT_OFF_MS: u64 = 10_000;
+
+/// Why a restore may differ from the cluster at the moment that was asked for.
+#[derive(Debug)]
+pub enum RestoreDoubt {
+    /// The chain has all writes only up to this time.
+    Uncovered(WallMs),
+    /// The op file after the last one is missing, as in a copy that was made while that file began.
+    Unfinished(BackupError),
+    /// An op that has this time by its writer's clock lies beyond the cut.
+    EarlierWrite(WallMs),
+    /// The clocks contradict each other around the moment.
+    WrongClock,
+}
+
+/// The end of a restore.
+#[derive(Debug)]
+pub struct ChainCut {
+    /// The place after the last batch that lies before the cut as a whole.
+    pub place: ArchivePlace,
+    /// The first op that the restore leaves out, if the chain has one.
+    pub next: Option<Dot>,
+    /// The moment that the restore reaches.
+    pub(super) time: WallMs,
+    pub doubts: Vec<RestoreDoubt>,
+}
+
+struct CutSearch<'a> {
+    walk: DatedWalk<'a>,
+    moment: WallMs,
+    next: Option<Dot>,
+    /// The origins of which an op beyond the cut was seen. The times of their further ops are later.
+    passed: BTreeSet<Origin>,
+    earlier_write: Option<WallMs>,
+    has_wrong_clock: bool,
+}
+
+impl CutSearch<'_> {
+    /// Returns whether the chain goes on.
+    fn advance(&mut self) -> Result<bool, BackupError> {
+        match self.walk.advance()? {
+            Some(ArchiveEvent::Batch(batch)) => self.note(&batch).map(|()| true),
+            Some(ArchiveEvent::File { is_after_gap, .. }) => Ok(!is_after_gap),
+            None => Ok(false),
+        }
+    }
+
+    fn note(&mut self, batch: &ArchivedBatch) -> Result<(), BackupError> {
+        let window = self.walk.window;
+        let has_new_origin = batch.ranges.iter().any(|(first, _)| !self.passed.contains(&first.origin));
+        let is_vague = window.earliest <= self.moment && window.latest > window.earliest.plus(USUAL_WINDOW_MS);
+        if (self.next.is_some() || window.latest > self.moment) && (has_new_origin || is_vague) {
+            for op in self.walk.files.ops(batch)? {
+                self.note_op(op.dot, op.hlc.wall(), window);
+                self.has_wrong_clock |= is_vague && op.hlc.wall() > window.latest.plus(TOLERANCE_MS);
+            }
+        }
+        Ok(())
+    }
+
+    fn note_op(&mut self, dot: Dot, written: WallMs, window: BatchWindow) {
+        if self.next.is_none() && window.date(written) <= self.moment {
+            return;
+        }
+        self.next.get_or_insert(dot);
+        self.passed.insert(dot.origin);
+        let earliest = written.min(window.latest);
+        if earliest <= self.moment {
+            self.earlier_write.get_or_insert(earliest);
+        }
+    }
+}
+
+impl Archive {
+    /// Returns the cut of chain `number` for a moment that is not before its `beginning`.
+    pub(super) fn cut_at(
+        &self,
+        number: u64,
+        beginning: WallMs,
+        moment: WallMs,
+        timeline: &ArchiveTimeline,
+    ) -> Result<ChainCut, BackupError> {
+        let mut search = CutSearch {
+            walk: DatedWalk::new(self, timeline, number),
+            moment,
+            next: None,
+            passed: BTreeSet::new(),
+            earlier_write: None,
+            has_wrong_clock: timeline.has_jump_at(moment),
+        };
+        let mut place = ArchivePlace::start_of(number);
+        let mut doubts = Vec::new();
+        let mut covered = beginning;
+        let mut last_time = beginning;
+        loop {
+            match search.advance() {
+                Ok(true) => {}
+                Ok(false) => break,
+                Err(_) if moment <= covered || search.next.is_some() => break,
+                Err(fault) if self.lacks_only_the_next_file(&search.walk) => {
+                    doubts.push(RestoreDoubt::Unfinished(fault));
+                    break;
+                }
+                Err(fault) => return Err(self.fault_after(covered, &fault)),
+            }
+            if search.next.is_none() {
+                place = search.walk.files.place();
+            }
+            covered = covered.max(search.walk.horizon);
+            last_time = search.walk.window.latest;
+        }
+        let is_covered =
+            if moment == WallMs::NEVER { last_time <= covered.plus(CUT_OFF_MS) } else { moment <= covered };
+        doubts.extend((!is_covered).then_some(RestoreDoubt::Uncovered(covered)));
+        doubts.extend(search.earlier_write.map(RestoreDoubt::EarlierWrite));
+        doubts.extend(search.has_wrong_clock.then_some(RestoreDoubt::WrongClock));
+        Ok(ChainCut { place, next: search.next, time: moment.min(covered), doubts })
+    }
+
+    /// Whether the walk has failed because the last op file names a successor.
+    fn lacks_only_the_next_file(&self, walk: &DatedWalk<'_>) -> bool {
+        let last = self.last_number();
+        let is_whole = |mut reader: OpFileReader| reader.read_to_end().is_ok() && reader.has_ended;
+        walk.files.place().file == last && OpFileReader::open(self.path(last, OPS)).is_ok_and(is_whole)
+    }
+}
