@@ -60,7 +60,8 @@ async fn only_the_primary_removes_expired_keys_and_persist_survives() {
     const HOUR: i64 = 3_600;
     const REMOVED: &str = "causeway_expired_keys_total";
     let clocks = Clocks::install();
-    let (cluster, ports) = cluster_with(|id, launch| clocks.attach(id, with_all(launch, &EXACT))).await;
+    let with_short_wait = |launch| with_all(launch, &EXACT).with("CAUSEWAY_EXPIRY_WAIT_MS", "1000");
+    let (cluster, ports) = cluster_with(|id, launch| clocks.attach(id, with_short_wait(launch))).await;
     let primary = until_primary_among(&cluster, &[0, 1, 2]).await;
     let [follower, unaware] = [(primary + 1) % 3, (primary + 2) % 3];
     let mut client = Client::connect(ports[follower]);
