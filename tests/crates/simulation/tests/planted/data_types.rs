@@ -56,7 +56,7 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     ),
     // Simpler rules that look right.
     bug("reset-without-runs", PART).replace("«self.run == part.run»", "true"),
-    bug("resets-not-carried-on", NEXT_OP).replace("«self.now < reset.kept_until()»", "false"),
+    bug("resets-not-carried-on", NEXT_OP).replace("«self.resets_end < reset.kept_until()»", "false"),
     bug("newest-end-alone", LIFE).replace("«head.expiry.at > written» ||", "true"),
     bug("one-life-for-all-heads", LIFE).replace("«next < self.expiry.at» ||", "true"),
     bug("write-does-not-copy-the-end", BUILDER).replace("unwrap_or(«value.life.expiry»)", "Expiry::UNSET"),
