@@ -116,7 +116,9 @@ fn warning(doubt: &RestoreDoubt, next: Option<Dot>) -> String {
             times::shown(*time)
         ),
         RestoreDoubt::WrongClock => {
-            format!("a clock was wrong around this time, so this restore may have too few or too many writes.{remedy}")
+            format!(
+                "a clock was wrong at or before this time, so this restore may have too few or too many writes.{remedy}"
+            )
         }
     }
 }

@@ -79,6 +79,8 @@ pub(super) struct KeyFates {
     pub(super) later_flush: Option<Dot>,
     /// The ops of other flushes that have deleted the same values as the mistake.
     pub(super) rivals: BTreeSet<Dot>,
+    /// The keys that a client has written between two deletes of the mistake, each with the first of these.
+    pub(super) rewritten: BTreeMap<Key, Arc<Dot>>,
     /// The ops of the mistake so far.
     pub(super) deletes: BTreeSet<Dot>,
     /// For each database that is left out, how many keys it has lost.
@@ -152,9 +154,10 @@ impl KeyFates {
         let is_beside = flushed.is_some_and(|bits| bits >> database & 1 == 1) && !entry.replaces.is_empty();
         let fate = match entry.deletes_key() {
             true if flushed.is_none() || entry.is_of_flush() => KeyFate::Lost,
-            true if is_beside => KeyFate::DeletedBeside,
+            // In any database: if other commands have changed all keys of a flushed database, no entry there names the flush.
+            true => KeyFate::DeletedBeside,
             false if is_beside && !entry.is_delete() => KeyFate::Written,
-            _ => return self.note_later(dot, entry, false),
+            false => return self.note_later(dot, entry, false),
         };
         if let Some(count) = self.left_out.get_mut(&database) {
             *count += 1;
@@ -167,7 +170,13 @@ impl KeyFates {
         // If two nodes have deleted the key concurrently, only the first op has found its value.
         if fate != KeyFate::Lost || self.keys.get(&entry.key).is_none_or(|known| known.fate != KeyFate::Lost) {
             let known = self.keys.insert(entry.key.clone(), MistakenKey::new(dot.clone(), entry, fate));
-            self.bytes += if known.is_none() { (KEY_BYTES + entry.key.len()) as u64 } else { 0 };
+            match known {
+                None => self.bytes += (KEY_BYTES + entry.key.len()) as u64,
+                Some(MistakenKey { fate: KeyFate::Written, lost_by, .. }) => {
+                    self.rewritten.entry(entry.key.clone()).or_insert(lost_by);
+                }
+                Some(_) => {}
+            }
         }
     }
 

@@ -69,13 +69,14 @@ fn lacks_writes(whose: &str) -> CliError {
     CliError::Failed(format!("the node lacks writes {whose}: try again when 'causeway status' shows no finding"))
 }
 
-/// Waits until the archive has the ops of a node's state.
+/// Waits until the archive has the ops of a node's state. After a restore of the cluster, the follower must first leave the ops that
+/// the cluster has lost.
 pub(super) async fn wait_for_archive(directory: &Path, state: &FetchedOps) -> Result<(), CliError> {
     let mut last = None;
     let mut moved = Instant::now();
     loop {
         let end = Archive::open(directory)?.end()?.start;
-        if state.vector.above(&end.vector).next().is_none() || end.horizon >= state.time {
+        if state.vector == end.vector || end.horizon >= state.time {
             return Ok(());
         }
         if last.replace(end.vector.clone()) != Some(end.vector) {
@@ -83,7 +84,8 @@ pub(super) async fn wait_for_archive(directory: &Path, state: &FetchedOps) -> Re
         } else if moved.elapsed() > FOLLOWER_WAIT {
             let directory = directory.display();
             return Err(CliError::Failed(format!(
-                "{directory} is behind the cluster: 'causeway backup --follow {directory}' must be running"
+                "{directory} is behind the cluster: 'causeway backup --follow {directory}' must be running. \
+                 After a restore of the cluster, wait until it has taken a new backup"
             )));
         }
         sleep(FETCH_PAUSE).await;

@@ -127,8 +127,7 @@ async fn bring_back(
         let name = name.clone();
         let siblings = before.siblings(&name).map_err(unreadable)?;
         let mut progress = match &key.fate {
-            // The key had no value before the mistake, because a concurrent delete came first.
-            KeyFate::Lost if !siblings.has_value() => {
+            KeyFate::Lost if !saved::has_value(before.records(), &name)? => {
                 key.fate = if has_rivals { KeyFate::FlushedTwice } else { KeyFate::Deleted };
                 continue;
             }

@@ -42,7 +42,7 @@ impl UndoReport {
         for (name, key) in &fates.keys {
             let outcome = self.outcome(name, key);
             *counts.entry(outcome).or_insert(0) += 1;
-            if let Some((verb, why)) = self.remark(name, key, outcome) {
+            if let Some((verb, why)) = self.remark(name, key, outcome, fates) {
                 line(&format!("{verb} '{}' in database {}: {why}", escaped_bytes(&name_of(name)), database_of(name)))?;
             }
         }
@@ -57,6 +57,17 @@ impl UndoReport {
             line(&format!("left out the later flush {dot}: if that was a mistake, too, undo it"))?;
         }
         let count = |outcome| counts.get(&outcome).copied().unwrap_or(0);
+        if count(KeyOutcome::FlushedTwice) == 0 && count(KeyOutcome::Returned) > 0 {
+            for dot in &self.rivals {
+                line(&format!("left out the concurrent flush {dot}: the keys lack what only that flush has deleted"))?;
+            }
+        }
+        if fates.keys.values().any(|key| key.fate == KeyFate::Deleted) {
+            line(
+                "to get a deleted key back, find its deletes with 'causeway backup --list DIR --deleted KEY'. Undo all \
+                 mistaken ones in one command, or restore the archive with --before the first",
+            )?;
+        }
         line(&self.summary(count))?;
         self.verdict(count)
     }
@@ -79,8 +90,12 @@ impl UndoReport {
         }
     }
 
-    fn remark(&self, name: &Key, key: &MistakenKey, outcome: KeyOutcome) -> Option<(&str, String)> {
-        let copy = || format!("restore the archive with --before {}, and copy the key from there", key.lost_by);
+    fn remark(&self, name: &Key, key: &MistakenKey, outcome: KeyOutcome, fates: &KeyFates) -> Option<(&str, String)> {
+        let first_delete = fates.rewritten.get(name);
+        let copy = || {
+            let dot = first_delete.unwrap_or(&key.lost_by);
+            format!("restore the archive with --before {dot}, and copy the key from there")
+        };
         Some(match (outcome, &key.fate) {
             (KeyOutcome::Refused, _) => ("left out", self.refused[name].clone()),
             (KeyOutcome::LeftOut, _) => {
@@ -99,6 +114,10 @@ impl UndoReport {
                 "check",
                 "a client has changed it while it came back, so it may have siblings or the old value".to_owned(),
             ),
+            _ if key.is_saved && first_delete.is_some() => {
+                let why = "a client has written it between two deletes, and only that value comes back";
+                ("check", format!("{why}. A counter may repeat ids. For the older value, {}", copy()))
+            }
             _ if key.is_saved && key.had_siblings => {
                 ("check", "it had concurrent values, and only the newest comes back".to_owned())
             }

@@ -3,13 +3,14 @@
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
-use causeway_protocol::causality::Dot;
+use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::replica::Op;
-use causeway_protocol::types::Key;
+use causeway_protocol::types::{Entry, Key, KeyPresence, KeyStates, Keyspace, KeyspaceLimits};
 use causeway_storage::backup::TemporaryState;
 use causeway_storage::backup::archive::{Archive, ArchiveChain, SurveyDepth};
 
 use super::fates::KeyFates;
+use super::unreadable;
 use crate::failure::CliError;
 
 /// How many keys of each earlier flush are compared with the mistake.
@@ -22,22 +23,39 @@ pub(super) fn restore(
     fates: &mut KeyFates,
 ) -> Result<TemporaryState, CliError> {
     fates.is_sealed = true;
-    let mut filter = EntryFilter { fates, pending: fates.deletes.clone(), samples: HashMap::new(), rivals: Vec::new() };
+    let pending = fates.deletes.clone();
+    let mut filter =
+        EntryFilter { fates, pending, samples: HashMap::new(), last_flushes: HashMap::new(), rivals: Vec::new() };
     let needed = fates.deletes.iter().chain(fates.amendments.keys()).copied().collect();
     let has_key = |key: &str| fates.keys.contains_key(key);
     let state =
         Archive::open(directory)?.temporary_state(chain, has_key, &fates.deletes, needed, |op| filter.apply(op))?;
-    let rivals = filter.rivals;
+    let EntryFilter { last_flushes, rivals, .. } = filter;
     fates.rivals.extend(rivals);
+    let snapshot = state.snapshot().map_err(unreadable)?;
+    for (key, flush) in last_flushes {
+        if !has_value(snapshot.records(), &key)? {
+            fates.rivals.insert(flush);
+        }
+    }
     Ok(state)
+}
+
+/// Whether the store has a value for a key, expired or not. It has none if a concurrent delete came before the mistake.
+pub(super) fn has_value(saved: &dyn KeyStates, key: &str) -> Result<bool, CliError> {
+    let presence = Keyspace::new(saved, KeyspaceLimits::NONE, WallMs(0)).presence(key);
+    Ok(presence.map_err(unreadable)? != KeyPresence::Missing)
 }
 
 struct EntryFilter<'a> {
     fates: &'a KeyFates,
     /// The ops of the mistake that are still to come.
     pending: BTreeSet<Dot>,
-    /// Some keys of earlier flushes, each with the op and the values that it has deleted.
+    /// Some keys of earlier flushes, each with the op and the values that it has deleted. An op that replaces such a value did not
+    /// know of the flush, so its value counts, too.
     samples: HashMap<Key, Vec<(Dot, Vec<Dot>)>>,
+    /// The sampled keys whose last delete so far was a flush, each with that op.
+    last_flushes: HashMap<Key, Dot>,
     rivals: Vec<Dot>,
 }
 
@@ -47,10 +65,12 @@ impl EntryFilter<'_> {
         if self.pending.remove(&op.dot) {
             self.find_rivals(op);
         } else {
+            op.entries.iter().for_each(|entry| self.follow_sample(op.dot, entry));
             let flushed =
                 op.entries.iter().filter(|entry| entry.is_of_flush() && self.fates.keys.contains_key(&entry.key));
             for entry in flushed.take(SAMPLED_KEYS) {
                 self.samples.entry(entry.key.clone()).or_default().push((op.dot, entry.replaces.clone()));
+                self.last_flushes.insert(entry.key.clone(), op.dot);
             }
         }
         let amended = self.fates.amendments.get(&op.dot);
@@ -58,6 +78,20 @@ impl EntryFilter<'_> {
             let is_early = self.fates.keys.get(&entry.key).is_some_and(|key| self.pending.contains(&key.lost_by));
             is_early || amended.is_some_and(|keys| keys.contains(&entry.key))
         });
+    }
+
+    fn follow_sample(&mut self, dot: Dot, entry: &Entry) {
+        let Some(samples) = self.samples.get_mut(&entry.key) else { return };
+        if entry.deletes_key() {
+            self.last_flushes.remove(&entry.key);
+        }
+        for (_, values) in samples {
+            if !entry.is_delete()
+                && let Some(replaced) = values.iter_mut().find(|value| entry.replaces.contains(value))
+            {
+                *replaced = dot;
+            }
+        }
     }
 
     fn find_rivals(&mut self, mistake: &Op) {

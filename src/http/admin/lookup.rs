@@ -16,7 +16,7 @@ use crate::common::{body, query, view};
 
 const MAX_BODY_BYTES: usize = 1 << 20;
 
-/// The keys that it does not name have a value that is no counter.
+/// The keys that it does not name have a value that is no whole number.
 #[derive(Serialize, ToSchema)]
 struct KeyLookup {
     /// The cluster time of the read, in Unix milliseconds.
@@ -24,7 +24,7 @@ struct KeyLookup {
     /// The keys without a value.
     #[schema(value_type = Vec<String>)]
     missing: Vec<Key>,
-    /// The sum of each counter.
+    /// The value of each counter, and of each string that is a whole number.
     #[schema(value_type = BTreeMap<String, String>)]
     counters: BTreeMap<Key, String>,
 }

@@ -97,6 +97,8 @@ async fn keys_that_clients_have_changed_stay_and_are_named() {
         kept 'deleted' in database 0: another write has deleted it, too\n\
         kept 'n' in database 0: a client has written it since. It is 1, and was 5, so it may repeat ids\n\
         kept 'written' in database 0: a client has written it since\n\
+        to get a deleted key back, find its deletes with 'causeway backup --list DIR --deleted KEY'. \
+        Undo all mistaken ones in one command, or restore the archive with --before the first\n\
         brought back 1 key; 4 changed since, 1 expired\n";
     let flush = follower.last_flush().await;
     assert_eq!(follower.undo(&[&flush]).printed(), expected);

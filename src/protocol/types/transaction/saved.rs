@@ -11,7 +11,7 @@ use super::limits::Result;
 use super::redis_order::sort_in_redis_order;
 use super::stream::GroupName;
 use crate::types::record::{
-    CollectionType, CompactBytes, Entry, Expiry, Key, Name, NameRange, NoteKind, Score, Ttl, encode_note,
+    CollectionType, CompactBytes, Entry, Expiry, Key, Name, NameRange, NoteKind, Score, Ttl, encode_note, whole_number,
 };
 use crate::types::view::{Element, ShownValue};
 use crate::types::write::ExpiryChange;
@@ -47,6 +47,7 @@ pub enum SavedValue {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyPresence {
     Missing,
+    /// A counter, or a string that `INCR` would take for one.
     Counter(i128),
     Other,
 }
@@ -110,6 +111,9 @@ impl Keyspace<'_> {
         Ok(match self.get_blanked(key)? {
             None => KeyPresence::Missing,
             Some(Item { value: ShownValue::Counter(sum), .. }) => KeyPresence::Counter(sum),
+            Some(Item { value: string @ ShownValue::String(_), .. }) => {
+                whole_number(&string.bytes()).map_or(KeyPresence::Other, |number| KeyPresence::Counter(number.into()))
+            }
             Some(_) => KeyPresence::Other,
         })
     }

@@ -13,7 +13,7 @@ use super::timeline::{ArchiveTimeline, BatchWindow, DatedWalk, TOLERANCE_MS};
 use super::{Archive, ArchiveEvent, ArchivePlace, OPS};
 use crate::backup::BackupError;
 
-/// The widest window of a follower that keeps up. In a wider one, the writer's clock decides the date of an op.
+/// The widest window of a follower that keeps up. In a wider one, a wrong clock can move the date of an op far.
 const USUAL_WINDOW_MS: u64 = 3_000;
 /// A node whose horizon is this far behind its time is cut off.
 pub const CUT_OFF_MS: u64 = 10_000;
@@ -51,6 +51,10 @@ struct CutSearch<'a> {
     passed: BTreeSet<Origin>,
     earlier_write: Option<WallMs>,
     has_wrong_clock: bool,
+    /// The op with the latest time of those before the cut, as its origin and that time.
+    newest: Option<(Origin, WallMs)>,
+    /// If the last op before the cut has a [slow clock](Self::note_included): the latest time at which it can have been written.
+    slow_op_before: Option<WallMs>,
 }
 
 impl CutSearch<'_> {
@@ -78,14 +82,29 @@ impl CutSearch<'_> {
 
     fn note_op(&mut self, dot: Dot, written: WallMs, window: BatchWindow) {
         if self.next.is_none() && window.date(written) <= self.moment {
-            return;
+            return self.note_included(dot.origin, written, window);
         }
+        self.slow_op_before = self.slow_op_before.map(|time| time.min(window.date(written)));
         self.next.get_or_insert(dot);
         self.passed.insert(dot.origin);
         let earliest = written.min(window.latest);
         if earliest <= self.moment {
             self.earlier_write.get_or_insert(earliest);
         }
+    }
+
+    /// A node whose clock is behind gives its ops the time of the last op that it has seen. So an op with the time of another
+    /// origin's op, or with a time before its window, may have been written at any later moment of that window.
+    fn note_included(&mut self, origin: Origin, written: WallMs, window: BatchWindow) {
+        let is_borrowed = self.newest.is_some_and(|(other, time)| other != origin && time == written);
+        self.slow_op_before = (is_borrowed || written <= window.earliest).then_some(window.latest);
+        if self.newest.is_none_or(|(_, time)| time < written) {
+            self.newest = Some((origin, written));
+        }
+    }
+
+    fn doubts_the_clocks(&self) -> bool {
+        self.has_wrong_clock || self.slow_op_before.is_some_and(|time| time > self.moment.plus(TOLERANCE_MS))
     }
 }
 
@@ -105,6 +124,8 @@ impl Archive {
             passed: BTreeSet::new(),
             earlier_write: None,
             has_wrong_clock: timeline.has_jump_at(moment),
+            newest: None,
+            slow_op_before: None,
         };
         let mut place = ArchivePlace::start_of(number);
         let mut doubts = Vec::new();
@@ -131,7 +152,7 @@ impl Archive {
             if moment == WallMs::NEVER { last_time <= covered.plus(CUT_OFF_MS) } else { moment <= covered };
         doubts.extend((!is_covered).then_some(RestoreDoubt::Uncovered(covered)));
         doubts.extend(search.earlier_write.map(RestoreDoubt::EarlierWrite));
-        doubts.extend(search.has_wrong_clock.then_some(RestoreDoubt::WrongClock));
+        doubts.extend(search.doubts_the_clocks().then_some(RestoreDoubt::WrongClock));
         Ok(ChainCut { place, next: search.next, time: moment.min(covered), doubts })
     }
 

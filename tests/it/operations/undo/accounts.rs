@@ -25,13 +25,13 @@ async fn flush_in_a_pipeline_has_an_op_of_its_own() {
 async fn other_deletes_of_a_transaction_stay_and_are_named() {
     let (node, follower) = followed(&[]).await;
     let mut client = node.client();
-    client.call("MSET session ann back v written old; INCR id; SELECT 1; SET elsewhere v; SELECT 0");
-    client.call("MULTI; SELECT 1; DEL elsewhere; SELECT 0; DEL session; INCR id; FLUSHDB; SET written new; EXEC");
+    client.call("MSET session ann back v written old; INCR id; SELECT 1; RPUSH jobs a; SELECT 0");
+    client.call("MULTI; SELECT 1; RPUSH jobs b; SELECT 0; DEL session; INCR id; FLUSHALL; SET written new; EXEC");
     let flush = follower.last_flush().await;
     let printed = follower.undo(&[&flush]).printed();
     let lines = Vec::from_iter(printed.lines().map(|line| line.split(" in database").next().unwrap()));
-    let summary = "brought back 1 key; 1 changed since, 0 expired, 2 left out";
-    assert_eq!(lines, ["left out 'id'", "left out 'session'", "kept 'written'", summary]);
+    let summary = "brought back 1 key; 1 changed since, 0 expired, 3 left out";
+    assert_eq!(lines, ["left out 'jobs'", "left out 'id'", "left out 'session'", "kept 'written'", summary]);
     assert!(printed.contains(&format!("--before {flush}")), "{printed}");
     assert_eq!(client.call("KEYS *"), json!(["back", "written"]));
 }
@@ -87,6 +87,43 @@ async fn undo_of_one_of_two_concurrent_flushes_prints_the_command_for_both() {
     }
     assert!(run(&Vec::from_iter(command.split(' '))).printed().starts_with("brought back 3000 keys"));
     expect_everywhere(&cluster, ports, "DBSIZE", json!([3_000])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_flush_is_found_although_a_worker_has_changed_the_only_key() {
+    for (change, code) in [("LPOP jobs", 1), ("RPUSH jobs d", 0)] {
+        let (cluster, ports) = cluster(&[]).await;
+        let follower = follower_of(&cluster).await;
+        let [mut here, _, mut there] = ports.map(Client::connect);
+        here.call("RPUSH jobs a b c; WAIT 2 0");
+        cluster.cut_off(2);
+        here.call("FLUSHDB; WAIT 1 0");
+        let first = follower.last_flush().await;
+        there.call(&format!("{change}; FLUSHDB"));
+        heal(&cluster).await;
+        let undone = follower.undo(&[&follower.last_flush().await]);
+        assert!(undone.code == Some(code) && (undone.out + &undone.err).contains(&first), "after {change}");
+    }
+}
+
+#[tokio::test]
+async fn key_that_was_written_between_two_named_flushes_is_named() {
+    let (node, follower) = followed(&[]).await;
+    let mut client = node.client();
+    client.call("INCRBY id 100; SET other v; FLUSHDB");
+    let first = follower.last_flush().await;
+    client.call("INCR id; FLUSHDB");
+    let printed = follower.undo(&[&first, &follower.last_flush().await]).printed();
+    assert!(printed.starts_with("check 'id'") && printed.contains(&format!("--before {first},")), "{printed}");
+    assert_eq!(client.call("MGET id other"), json!(["1", "v"]));
+}
+
+#[tokio::test]
+async fn low_counter_is_named_although_a_set_has_written_it() {
+    let (node, follower) = followed(&[]).await;
+    node.client().call("SET was-set 1000; INCRBY is-set 100; FLUSHDB; INCR was-set; SET is-set 0 NX");
+    let printed = follower.undo(&[&follower.last_flush().await]).printed();
+    assert!(printed.contains("It is 0, and was 100,") && printed.contains("It is 1, and was 1000,"), "{printed}");
 }
 
 #[tokio::test]

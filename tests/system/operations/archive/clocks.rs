@@ -98,6 +98,29 @@ async fn flush_at_a_node_whose_clock_is_ahead_is_listed_at_its_true_time() {
     assert_eq!(follower.restored(&["--until", &text(listed)]).await.client().call("DBSIZE"), 0);
 }
 
+/// The follower is away, so the archive can't tell on which side of the moment a write with a wrong time lies.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libfaketime"]
+async fn restore_warns_if_a_wrong_clock_has_written_in_the_window_of_its_moment() {
+    for seconds in [-30, 30] {
+        let clocks = Clocks::install();
+        clocks.set(1, seconds);
+        let (cluster, ports) = cluster_with(|node, launch| clocks.attach(node, launch)).await;
+        let mut follower = BackupFollower::start(&[cluster.launches[0].port], &[]).await;
+        Client::connect(ports[1]).call("SET first v; WAIT 2 0");
+        follower.until_current().await;
+        follower.command.kill();
+        Client::connect(ports[0]).call("SET k v; WAIT 2 0");
+        let moment = text(SystemTime::now());
+        pass(Duration::from_millis(3_500)).await;
+        Client::connect(ports[1]).call("FLUSHDB; WAIT 2 0");
+        follower.restart();
+        follower.until_current().await;
+        let restore = follower.restore_to(&cluster.directory.path().join("restored"), &["--until", &moment]);
+        assert!(restore.err.contains("a clock was wrong"), "{seconds} s: {restore:?}");
+    }
+}
+
 /// A write, with the true times between which it was made and reached a majority.
 struct TimedWrite {
     key: String,
@@ -192,6 +215,10 @@ async fn restore_without_a_warning_has_the_writes_of_its_moment() {
     let follower = BackupFollower::start(&[cluster.launches[0].port], &[]).await;
     let mut run = FaultyRun { cluster, ports, clocks, follower, random, writes: Vec::new(), moments: Vec::new() };
     run.moments.push(SystemTime::now());
+    run.follower.until_current().await;
+    // No node dates a write before one that it has seen. So no later fault can cast doubt on the first moment.
+    run.write(&[0, 1, 2], 2).await;
+    run.cluster.until_converged().await;
     run.follower.until_current().await;
     for _ in 0..12 {
         run.play_fault().await;
