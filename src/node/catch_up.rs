@@ -58,6 +58,8 @@ pub(super) struct CatchUpStatus {
     pub(super) state: CatchUp,
     /// Whether the node has never caught up.
     pub(super) is_new: bool,
+    /// Whether the state was [`CatchUp::Done`] at some time since the start.
+    pub(super) was_done: bool,
 }
 
 /// Follows the owner's views, and publishes the node's [`CatchUp`].
@@ -71,7 +73,7 @@ pub(super) struct CatchUpTracker {
 impl CatchUpTracker {
     pub(super) fn new(peers: usize, is_new: bool) -> Self {
         let state = if peers == 0 { CatchUp::Done } else { CatchUp::UnderWay };
-        let status = watch::Sender::new(CatchUpStatus { state, is_new });
+        let status = watch::Sender::new(CatchUpStatus { state, is_new, was_done: peers == 0 });
         Self { has_joined: false, was_empty: vec![None; peers], status }
     }
 
@@ -100,7 +102,11 @@ impl CatchUpTracker {
         }
         let is_done = state == CatchUp::Done;
         self.has_joined |= is_done && before.is_new;
-        self.status.send_replace(CatchUpStatus { state, is_new: before.is_new && !is_done });
+        self.status.send_replace(CatchUpStatus {
+            state,
+            is_new: before.is_new && !is_done,
+            was_done: before.was_done || is_done,
+        });
         match state {
             CatchUp::UnderWay => tracing::info!("this node is catching up with its peers"),
             CatchUp::Stalled(peer) if before.is_new => tracing::warn!("{}", StalledJoin { peer }),

@@ -76,7 +76,7 @@ impl NodeHealth {
     }
 
     /// Returns the state without regard to the group or to a stalled disk. The group detects a stall with its own watchdog.
-    pub(super) fn state_of_store(&self) -> ServiceState {
+    fn state_of_store(&self) -> ServiceState {
         let view = self.views.latest().clone();
         if view.read_only || view.out_of_incarnations || self.has_room().is_err() || self.is_removed() {
             ServiceState::ReadOnly
@@ -86,6 +86,15 @@ impl NodeHealth {
             ServiceState::CatchingUp
         } else {
             ServiceState::Serving
+        }
+    }
+
+    /// Whether the node is fit to be the group's primary. It stays so if it catches up again for a peer that answers late: the
+    /// group has its own log, and that peer may have a narrow link.
+    pub(super) fn serves_group(&self) -> bool {
+        match self.state_of_store() {
+            ServiceState::CatchingUp => self.catches_up_again(),
+            state => state == ServiceState::Serving,
         }
     }
 
@@ -139,15 +148,21 @@ impl NodeHealth {
         self.catch_up.borrow().state
     }
 
+    /// Whether the node had caught up, and then a further peer has answered.
+    pub fn catches_up_again(&self) -> bool {
+        let CatchUpStatus { state, was_done, .. } = *self.catch_up.borrow();
+        was_done && state == CatchUp::UnderWay
+    }
+
     /// Whether the node has never caught up, and may lack ops of a peer that answers.
     pub(super) fn is_joining(&self) -> bool {
-        let CatchUpStatus { state, is_new } = *self.catch_up.borrow();
+        let CatchUpStatus { state, is_new, .. } = *self.catch_up.borrow();
         is_new && state.is_behind()
     }
 
     pub fn check_join(&self) -> Result<(), StalledJoin> {
         match *self.catch_up.borrow() {
-            CatchUpStatus { state: CatchUp::Stalled(peer), is_new: true } => Err(StalledJoin { peer }),
+            CatchUpStatus { state: CatchUp::Stalled(peer), is_new: true, .. } => Err(StalledJoin { peer }),
             _ => Ok(()),
         }
     }

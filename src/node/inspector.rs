@@ -13,6 +13,7 @@ use causeway_storage::{BatchLimit, Damage, DiskSpace, StorageError, StoredOp};
 
 use super::draining::DrainProgress;
 use super::handle::NodeHandle;
+use super::health::ServiceState;
 use super::state_transfer::{TransferProgress, TransferTotals};
 use super::versions;
 
@@ -134,6 +135,7 @@ impl Inspector {
             symptoms: self.symptoms(disk_bytes),
             settings: self.node.shared.findings.shared_settings.clone(),
             backup: Some(self.own_backup_report()),
+            is_catching_up: self.node.health().state() == ServiceState::CatchingUp,
         })
     }
 

@@ -88,7 +88,7 @@ refusals!(StrictRefusals: NOT_READY, &[Kind::CatchingUp, Kind::DiskStalled]);
 /// that no primary admits it.
 ///
 /// It also fails while the node has been waiting for its disk for over 10 s. With the query `stand_in=1`, such a node passes unless a
-/// peer serves. Any other query is ignored.
+/// peer serves. So does a node that has served, and catches up with a peer that answers late. Any other query is ignored.
 #[utoipa::path(
     get, path = "/readyz/strict", operation_id = "readyz_strict", tag = "node",
     responses(
@@ -100,8 +100,9 @@ pub(super) async fn strictly_ready(state: SharedAdminState, RawQuery(query): Raw
     let node = state.node.clone();
     let healthy = ready(state).await?;
     let health = node.health();
+    let stands_in = || query.as_deref() == Some("stand_in=1") && !node.inspector().reaches_serving_peer();
     if let Some(waited) = health.disk_stall()
-        && (query.as_deref() != Some("stand_in=1") || node.inspector().reaches_serving_peer())
+        && !stands_in()
     {
         let detail = format!("the disk has not answered for {} s: writes wait, and reads go on", waited.as_secs());
         return Err(Problem::new(Kind::DiskStalled, detail));
@@ -114,7 +115,7 @@ pub(super) async fn strictly_ready(state: SharedAdminState, RawQuery(query): Raw
     } else {
         "this node may still lack writes from before its start"
     };
-    if health.state() == ServiceState::CatchingUp {
+    if health.state() == ServiceState::CatchingUp && !(health.catches_up_again() && stands_in()) {
         return Err(Problem::new(Kind::CatchingUp, detail));
     }
     Ok(healthy)

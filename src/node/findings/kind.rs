@@ -122,8 +122,8 @@ kinds! {
         "Reads at the node are stale, and writes that wait for it time out. Ordered writes can wait at both ends of the link."
         "Check the disk of the node that lacks the writes, and the network to it. Or write less."
     ExpiryWaits "expiry-waits" Warning
-        "The node removes expired values only after CAUSEWAY_EXPIRY_MAX_WAIT_MS, so they keep their disk space. Renewals that are older can be lost."
-        "Let the peer reach the node, and give the node room on its disk. Or stop the peer."
+        "The node removes expired values only after CAUSEWAY_EXPIRY_MAX_WAIT_MS, so they keep their disk space. A renewal that has not arrived by then is lost."
+        "If a backlog is arriving, wait. Otherwise let the peer reach the node, and give the node room on its disk."
     DeliveryBufferFull "delivery-buffer-full" Warning
         "Reads at the node are stale. Its peers send the writes again later."
         "Connect the node to a peer that has the missing writes."

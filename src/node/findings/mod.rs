@@ -20,7 +20,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use causeway_protocol::format::report::{NodeReport, Symptom};
-use causeway_protocol::replica::RemovalWaits;
 use causeway_storage::StorageError;
 use parking_lot::Mutex;
 
@@ -95,7 +94,6 @@ fn add_key(keys: &mut Vec<String>, key: &str) {
 /// What a node keeps for its findings, besides its incidents.
 pub(super) struct FindingSources {
     pub(super) shared_settings: BTreeMap<String, String>,
-    removal_waits: RemovalWaits,
     backup: BackupTracker,
     checked: Mutex<Vec<Symptom>>,
     conflicts: Mutex<ConflictCounter>,
@@ -106,7 +104,6 @@ impl FindingSources {
     pub(super) fn new(options: &NodeOptions) -> Self {
         Self {
             shared_settings: options.shared_settings.clone(),
-            removal_waits: options.replica.removal_waits,
             backup: BackupTracker::new(options.backup_max_age_ms),
             checked: Mutex::default(),
             conflicts: Mutex::default(),
@@ -161,7 +158,8 @@ impl Inspector {
         let obstacles = [Removed, ReadOnly, DiskStalled, DiskFull, NoMajority, Draining, CatchUpStalled, CatchingUp];
         let is_obstacle = |symptom: &Symptom| obstacles.iter().any(|kind| kind.name() == symptom.kind);
         let serves = |report: &Arc<NodeReport>| {
-            !report.symptoms.iter().chain(&reported::symptoms(report, wall_now())).any(is_obstacle)
+            !report.is_catching_up
+                && !report.symptoms.iter().chain(&reported::symptoms(report, wall_now())).any(is_obstacle)
         };
         self.current_reports().iter().any(serves)
     }

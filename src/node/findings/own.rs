@@ -59,13 +59,12 @@ pub(super) fn symptoms(node: &NodeHandle, data_bytes: u64) -> Vec<Symptom> {
 /// Returns a symptom for each peer that is heard, but whose ops this node has awaited for as long as it would wait for a silent peer.
 fn delayed_removals(node: &NodeHandle, view: &View) -> Vec<Symptom> {
     let now = node.views().mono_time();
-    let wait_ms = node.shared.findings.removal_waits.silent_ms;
     let is_overdue = |contact: PeerContact| {
         let is_heard = matches!(contact.flow(now), PeerFlow::Sending | PeerFlow::Stalled);
-        is_heard && contact.awaits_since.is_some_and(|since| now.since(since) >= wait_ms)
+        is_heard && contact.awaits_since.is_some_and(|since| now.since(since) >= view.silent_wait_ms)
     };
     let symptom = |peer| {
-        let text = format!("expired values are kept, because node {peer} runs but its writes don't arrive");
+        let text = format!("expired values are kept, because writes of node {peer} are missing");
         FindingKind::ExpiryWaits.at(node.members().own.0, text)
     };
     view.links.iter().filter(|link| is_overdue(link.contact)).filter_map(|link| link.node).map(symptom).collect()

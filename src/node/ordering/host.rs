@@ -19,7 +19,7 @@ use crate::command::Command;
 use crate::disk_reserve::{DiskReserve, SpaceDemand};
 use crate::handle::NodeComponents;
 use crate::inbox::Inbox;
-use crate::{NodeHealth, ServiceState, Views};
+use crate::{NodeHealth, Views};
 
 pub(super) struct NodeHost {
     inbox: Arc<Inbox>,
@@ -76,7 +76,7 @@ impl GroupHost for NodeHost {
 
     fn condition(&self) -> HostCondition {
         HostCondition {
-            is_serving: self.health.state_of_store() == ServiceState::Serving,
+            is_serving: self.health.serves_group(),
             is_joining: self.health.is_joining(),
             is_receiving_state: self.health.is_receiving_state(),
         }

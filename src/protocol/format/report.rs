@@ -124,6 +124,9 @@ pub struct NodeReport {
     /// `None` for release 0.7.0 or an older one.
     #[n(28)]
     pub backup: Option<BackupReport>,
+    /// Whether the node sends clients away until it has older writes. Release 0.7.0 does not report that.
+    #[cbor(n(29), default, skip_if = "std::ops::Not::not")]
+    pub is_catching_up: bool,
 }
 
 /// What a node knows of the continuous backup. Its durations are by the monotonic clock.

@@ -547,6 +547,8 @@ pub struct View {
     pub horizon: Option<Horizon>,
     /// `None` if this node must not [remove](super::removal) anything.
     pub removal_horizon: Option<RemovalHorizon>,
+    /// See [`RemovalWaits::silent_ms`](super::RemovalWaits::silent_ms).
+    pub silent_wait_ms: u64,
     /// The ops that all peers have, according to their statements; `None` if that is unknown.
     pub stable_ops: Option<StableOps>,
     /// From how many keys this node has removed expired values since the start.

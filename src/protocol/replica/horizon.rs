@@ -14,6 +14,7 @@
 //! for ever. How long it waits depends on the harm of a mistake:
 //!
 //! - What must be done in time, such as an eviction, waits only while the peer may still send ([`PeerFlow`], [`View::present`]).
+//!   If the backlog after a start breaks off, the node knows that its state is old, and waits some minutes more.
 //! - What can lose acknowledged writes waits for minutes or a day ([`removal`](super::removal)).
 
 use super::Replica;
@@ -113,7 +114,7 @@ impl PeerContact {
 }
 
 impl View {
-    /// Returns the cluster time up to which this node has the ops of all peers, except those that are away or stalled. That is the
+    /// Returns the cluster time up to which this node has the ops of all peers, except those that it waits for no more. That is the
     /// time `now`, unless the node [may be behind](Self::may_be_behind).
     pub fn present(&self, now: MonoMs) -> WallMs {
         let horizons =
@@ -127,8 +128,11 @@ impl View {
     }
 
     fn awaited_peers(&self, now: MonoMs) -> impl Iterator<Item = &PeerContact> {
-        let peers = self.links.iter().map(|link| &link.contact);
-        peers.filter(move |peer| matches!(peer.flow(now), PeerFlow::Sending | PeerFlow::Unknown))
+        self.links.iter().map(|link| &link.contact).filter(move |peer| {
+            let is_in_wait = |since: MonoMs| now.since(since) < self.silent_wait_ms;
+            let owes_backlog = !peer.has_caught_up && peer.awaits_since.is_some_and(is_in_wait);
+            owes_backlog || matches!(peer.flow(now), PeerFlow::Sending | PeerFlow::Unknown)
+        })
     }
 }
 

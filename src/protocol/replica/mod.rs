@@ -493,6 +493,7 @@ impl Replica {
             time: self.cluster_clock.time(),
             horizon: self.horizon(),
             removal_horizon: self.removal_horizon(),
+            silent_wait_ms: self.options.removal_waits.silent_ms,
             stable_ops: self.stable_ops(),
             expired_keys: self.statistics.expired_keys,
             stale_keys: self.statistics.stale_keys,

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use causeway_testkit::redis::caches::{self, CACHE};
 use causeway_testkit::redis::events::Listener;
-use causeway_testkit::redis::ordered::{ORDERED, split, until_primary_among};
+use causeway_testkit::redis::ordered::{MAJORITY, ORDERED, split, until_primary_among};
 use causeway_testkit::redis::{
     Client, cluster_with, expect_catching_up, expect_everywhere, expect_role, start_with_full_disk, with_all,
 };
@@ -335,6 +335,24 @@ async fn restarted_node_announces_no_expiry_that_its_backlog_renews() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
+async fn restarted_node_announces_no_expiry_while_its_backlog_pauses() {
+    let mut outage = Outage::start(&[EVENTS]).await;
+    outage.client(2).call("SET renewed 1 EX 60; SET abandoned 1 EX 600; WAIT 2 0");
+    outage.crash_majority();
+    outage.write_backlog(2);
+    outage.client(2).call("EXPIRE renewed 3000000");
+    outage.restart_majority().await;
+    let listener = Listener::connect(outage.ports[0]);
+    outage.cluster.api(0).until_peer(2, |peer| peer["up_to_date"] == true).await;
+    outage.cluster.cut_off(2);
+    until_removal_ran(outage.cluster.api(0)).await;
+    outage.clocks.set_all(3_600);
+    until_cluster_time(outage.cluster.api(0), SystemTime::now() + Duration::from_secs(3_602)).await;
+    assert_eq!(events_during_a_backlog(&outage, listener).await, ["expired abandoned"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libfaketime"]
 async fn thawed_node_announces_no_expiry_that_its_backlog_renews() {
     let outage = Outage::start(&[EVENTS]).await;
     let listener = Listener::connect(outage.ports[0]);
@@ -368,10 +386,56 @@ async fn nodes_catch_up_with_a_member_that_answers_late() {
     for _ in 0..4 {
         until_removal_ran(api).await;
         expect_catching_up(api, outage.cluster.launches[0].port, true).await;
+        assert_eq!(api.get("/readyz/strict?stand_in=1").await.status, 503);
         expect_role(outage.client(0), "catching-up", Some("sync"));
         outage.client(0).expect_error("SENTINEL get-master-addr-by-name nearest", "-IDONTKNOW");
     }
     outage.heal();
     until_answers(200, async || api.get("/readyz/strict").await).await;
     assert_eq!(api.read("session").await.as_deref(), Some("ann"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libfaketime"]
+async fn primary_stays_while_it_catches_up_with_a_member_that_answers_late() {
+    let mut outage = Outage::start(&[("CAUSEWAY_REDIS_ORDERED", "2"), MAJORITY]).await;
+    let first_primary = until_primary_among(&outage.cluster, &[0, 1, 2]).await;
+    assert_eq!(outage.client(first_primary).call("SELECT 2; SET k v; WAIT 2 0"), 2);
+    outage.crash_majority();
+    outage.write_backlog(2);
+    outage.cluster.cut_off(2);
+    outage.restart_majority().await;
+    let api = outage.cluster.api(until_primary_among(&outage.cluster, &RETURNING).await);
+    until_answers(200, async || api.get("/readyz/strict").await).await;
+    let term = api.metric("causeway_ordered_term").await;
+    outage.cluster.heal();
+    until_answers(503, async || api.get("/readyz/strict").await).await;
+    for _ in 0..4 {
+        until_removal_ran(api).await;
+    }
+    assert_eq!(api.metric("causeway_ordered_term").await, term);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libfaketime"]
+async fn nodes_stand_in_if_all_catch_up_after_a_partition() {
+    let mut outage = Outage::start(&[]).await;
+    outage.cluster.until_healthy().await;
+    outage.cluster.nodes[2].crash();
+    outage.write_backlog(0);
+    outage.heal();
+    assert_eq!(outage.client(0).call("SET last 1; WAIT 1 0"), 1);
+    outage.crash_majority();
+    outage.cluster.cut_off(2);
+    outage.cluster.restart(2).await;
+    outage.write_backlog(2);
+    outage.restart_majority().await;
+    for node in RETURNING {
+        until_answers(200, async || outage.cluster.api(node).get("/readyz/strict").await).await;
+    }
+    let api = outage.cluster.api(0);
+    outage.cluster.heal();
+    until_answers(503, async || api.get("/readyz/strict").await).await;
+    until_answers(200, async || api.get("/readyz/strict?stand_in=1").await).await;
+    assert_eq!(api.get("/readyz/strict").await.status, 503);
 }

@@ -41,7 +41,7 @@ async fn survives(fault: Fault) {
     outage.clocks.set_all(2 * DAY);
     let api = outage.cluster.api(1);
     if fault == Fault::CannotCall {
-        api.until_finding_says("expiry-waits", "node 0 runs").await;
+        api.until_finding_says("expiry-waits", "writes of node 0").await;
     }
     api.until_metric("causeway_keys", |keys| keys == 0.0).await;
     // The nodes take no writes to caches while they reach a full member.

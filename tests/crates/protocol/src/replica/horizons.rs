@@ -190,3 +190,16 @@ fn push_advances_the_horizon_only_to_the_answer_that_it_echoes() {
     waiting.hear_third(Some(Echo { boot, number }), &[]);
     assert_eq!(waiting.removes_up_to(), Some(answered));
 }
+
+#[test]
+fn node_stays_behind_for_the_stated_wait_if_its_first_backlog_breaks_off() {
+    for third in [ThirdNode::Silent, ThirdNode::Stalled] {
+        let mut waiting = WaitingNode::start();
+        waiting.run(0, ThirdNode::Stalled);
+        let behind = [WAITS.silent_ms - 1_000, 1_000].map(|ms| {
+            waiting.run(ms, third);
+            waiting.node.replica.view().may_be_behind(waiting.node.now.mono)
+        });
+        assert_eq!(behind, [true, false]);
+    }
+}
