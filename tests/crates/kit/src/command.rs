@@ -74,7 +74,9 @@ pub fn ask(port: u16, arguments: &[&str]) -> Run {
 /// Writes a backup of the node at this port.
 #[track_caller]
 pub fn back_up(port: u16, file: &Path) {
-    ask(port, &["backup", file.to_str().unwrap()]).printed();
+    let backup = ask(port, &["backup", file.to_str().unwrap()]);
+    let warns_only_of_peers = backup.err.lines().all(|line| line.ends_with("the backup may lack their writes"));
+    assert!(backup.code == Some(0) && warns_only_of_peers, "{backup:?}");
 }
 
 /// Runs `causeway restore` for a node with this id.
