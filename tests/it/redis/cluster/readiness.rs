@@ -116,7 +116,8 @@ async fn node_whose_packets_vanish_becomes_ready() {
     let (api, port) = (cluster.api(2).clone(), cluster.launches[2].port);
     api.until_status(|status| status["state"] == "serving").await;
     expect_catching_up(&api, port, false).await;
-    back_up(port, &[]).printed();
+    let backup = back_up(port, &[]);
+    assert!(backup.code == Some(0) && backup.err.contains("may lack their writes"), "{backup:?}");
 
     // The node reaches its peers and sees what it lacks, but they can't send it.
     cluster.api(0).set("session", "ann").await;
