@@ -29,7 +29,7 @@ struct KeyLookup {
     counters: BTreeMap<Key, String>,
 }
 
-refusals!(Refusals: query::NONE_KNOWN, problem::OF_STORE, body::OF_BYTES);
+refusals!(Refusals: query::NONE_KNOWN, problem::OF_STORE, body::OF_BYTES, &[Kind::BadUtf8]);
 
 /// Check which keys have a value
 ///
