@@ -161,7 +161,7 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
         source::warn_of_differences(&mut source, &source_info, &mut target).await?;
     }
 
-    let mut transfer = Transfer::new(source, &source_info, target, &target_info, Progress::hidden()).await?;
+    let mut transfer = Transfer::new(source, &source_info, target, &target_info).await?;
     let mut staleness = source::staleness(&source_info);
     if staleness.is_none() {
         staleness = transfer.wait_for_upstream().await?;

@@ -118,12 +118,12 @@ impl Transfer {
         source_info: &ServerInfo,
         mut target: CopySide,
         target_info: &ServerInfo,
-        progress: Progress,
     ) -> Result<Self, CliError> {
         let has_transactions = target.has_transactions().await?;
         let source_is_node = source_info.is_node();
         let last_target_info = target_info.clone();
         let skew = ClockSkew::default();
+        let progress = Progress::hidden();
         let mut transfer = Self { source, target, progress, source_is_node, has_transactions, last_target_info, skew };
         transfer.check_target().await?;
         Ok(transfer)

@@ -25,7 +25,7 @@ pub(super) fn restore(
     fates.is_sealed = true;
     let pending = fates.deletes.clone();
     let mut filter =
-        EntryFilter { fates, pending, samples: HashMap::new(), last_flushes: HashMap::new(), rivals: Vec::new() };
+        EntryFilter { fates, pending, samples: HashMap::new(), last_flushes: HashMap::new(), rivals: BTreeSet::new() };
     let needed = fates.deletes.iter().chain(fates.amendments.keys()).copied().collect();
     let has_key = |key: &str| fates.keys.contains_key(key);
     let state =
@@ -56,7 +56,7 @@ struct EntryFilter<'a> {
     samples: HashMap<Key, Vec<(Dot, Vec<Dot>)>>,
     /// The sampled keys whose last delete so far was a flush, each with that op.
     last_flushes: HashMap<Key, Dot>,
-    rivals: Vec<Dot>,
+    rivals: BTreeSet<Dot>,
 }
 
 impl EntryFilter<'_> {
@@ -97,8 +97,8 @@ impl EntryFilter<'_> {
     fn find_rivals(&mut self, mistake: &Op) {
         for entry in &mistake.entries {
             for (flush, values) in self.samples.get(&entry.key).into_iter().flatten() {
-                if values.iter().any(|value| entry.replaces.contains(value)) && !self.rivals.contains(flush) {
-                    self.rivals.push(*flush);
+                if values.iter().any(|value| entry.replaces.contains(value)) {
+                    self.rivals.insert(*flush);
                 }
             }
         }

@@ -9,7 +9,6 @@ use super::database::FollowedDatabase;
 use crate::copy::checks::MASTER_PING_INTERVAL;
 use crate::copy::info::ServerInfo;
 use crate::copy::pages::number;
-use crate::copy::progress::Progress;
 use crate::copy::transfer::{KeyScan, Transfer};
 use crate::copy::{CopyJob, CopyServers, source};
 use crate::failure::CliError;
@@ -58,7 +57,7 @@ impl<'a> TargetMirror<'a> {
         let mut mirror = Self {
             job,
             changes,
-            transfer: Transfer::new(source, &source_info, target, &target_info, Progress::hidden()).await?,
+            transfer: Transfer::new(source, &source_info, target, &target_info).await?,
             source_info,
             target_info,
             databases: BTreeMap::new(),
