@@ -1,7 +1,6 @@
 //! How many keys the Redis port shows in each database, and the task that keeps these counts ready.
 //!
-//! The task counts all keys anew after a start, after a state transfer, and now and then if the keys expire at more than 250,000
-//! different milliseconds. `DBSIZE` waits for the result, while other commands go on.
+//! The task counts all keys after a start and after a state transfer. `DBSIZE` waits for the result, while other commands go on.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

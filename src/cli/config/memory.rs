@@ -7,9 +7,9 @@
 //! docs/operating/limits.md lists what comes on top. Two of its rows are sums:
 //!
 //! - The bytes per key are the filters of the store's tables (one to two bytes, and twice that in a sorted set), and less than a
-//!   byte per element of a large list, stream or sorted set.
-//! - The 44 MiB are 28 for `SCAN` cursors, `DBSIZE` and keyspace notifications, 8 for the queue of tombstones, and 8 for the recent
-//!   reads of cache databases.
+//!   byte per element of a large list, stream or sorted set. `DBSIZE` needs the four bytes for each millisecond in which keys expire.
+//! - The 32 MiB are 16 for `SCAN` cursors and keyspace notifications, 8 for the queue of tombstones, and 8 for the recent reads of
+//!   cache databases.
 
 use std::ops::RangeInclusive;
 

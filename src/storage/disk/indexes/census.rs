@@ -1,7 +1,7 @@
 //! The census: how many keys the Redis port shows in each database.
 //!
 //! The store reads all keys once, and from then on each commit corrects the counts. A [timeline](super::timeline) knows how
-//! many keys expire in each millisecond; when time passes the last one for which it had room, the keys are read again.
+//! many keys expire in each millisecond. The keys are read again only after a state transfer, or if the time goes back by over a minute.
 //! Nothing of this is on disk, and a store that is never asked does not count.
 
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use causeway_protocol::types::key_name::database_of;
 use causeway_protocol::types::{KeyCounts, ShownSpan, Siblings, Unreadable};
 use parking_lot::Mutex;
 
-use super::timeline::{MAX_MOMENTS, Timeline};
+use super::timeline::Timeline;
 use crate::disk::DiskStorage;
 use crate::disk::snapshot::DiskSnapshot;
 use crate::{CommitBatch, Snapshot, StorageError};
@@ -45,7 +45,7 @@ struct CensusState {
 
 /// Spans to add to a timeline, each with its database and its sign.
 #[derive(Default)]
-struct CensusChanges(Vec<(usize, ShownSpan, i32)>);
+struct CensusChanges(Vec<(usize, ShownSpan, i64)>);
 
 impl CensusChanges {
     fn of_commit(batch: &CommitBatch, before: &DiskSnapshot, after: &DiskSnapshot) -> Result<Self, Unreadable> {
@@ -69,7 +69,7 @@ impl CensusChanges {
         Ok(changes)
     }
 
-    fn note(&mut self, key: &str, siblings: &Siblings, state: &DiskSnapshot, sign: i32) -> Result<(), Unreadable> {
+    fn note(&mut self, key: &str, siblings: &Siblings, state: &DiskSnapshot, sign: i64) -> Result<(), Unreadable> {
         siblings.each_shown_span(key, state, |span| self.0.push((database_of(key), span, sign)))
     }
 
@@ -138,7 +138,7 @@ impl DiskStorage {
         let snapshot = {
             let _between_commits = self.commits.lock();
             let mut state = self.census.state.lock();
-            (state.timeline, state.is_complete) = (Some(Timeline::new(now, MAX_MOMENTS)), false);
+            (state.timeline, state.is_complete) = (Some(Timeline::new(now)), false);
             self.shared.published.load_full()
         };
         let mut keys = snapshot.walk("", None).peekable();

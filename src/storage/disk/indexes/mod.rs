@@ -2,17 +2,18 @@
 //! removal. A write never reads them: the key's summary before the write says which records it had.
 
 pub(super) mod census;
+mod moment_counts;
 mod timeline;
 
-use std::collections::BTreeMap;
-
 use causeway_protocol::types::{Key, KeySummary, Removal};
+use foldhash::fast::RandomState;
+use indexmap::IndexMap;
 
 use super::record::RecordKey;
 
 /// For each written key that is or was in an index or out of line, its summary before the first and after the last write.
 #[derive(Default)]
-pub(crate) struct IndexChanges(BTreeMap<Key, (KeySummary, KeySummary)>);
+pub(crate) struct IndexChanges(IndexMap<Key, (KeySummary, KeySummary), RandomState>);
 
 impl IndexChanges {
     pub(super) fn note(&mut self, key: &Key, before: KeySummary, after: KeySummary) {

@@ -1,121 +1,94 @@
 //! The number of keys in each database, as a function of time.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
-use std::ops::{Bound, Range};
-
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::types::key_name::DATABASES;
 use causeway_protocol::types::{KeyCount, KeyCounts, ShownSpan};
 
-/// The most moments at which counts change. Each takes up to 50 bytes.
-pub(super) const MAX_MOMENTS: usize = 250_000;
+use super::moment_counts::{MomentCount, MomentCounts};
+
 /// Readers whose time is so much behind the latest can still be answered.
-const MAX_LAG_MS: u64 = 10_000;
+const MAX_LAG_MS: u64 = 60_000;
 
 pub(super) struct Timeline {
     now: WallMs,
-    /// As of `now`.
-    databases: [DatabaseSums; DATABASES.len()],
-    /// The changes of the counts, by their moment and database.
-    changes: BTreeMap<(WallMs, u8), CountChange>,
-    /// The times between which no change was forgotten.
-    known: Range<WallMs>,
-    max_moments: usize,
+    /// Changes up to this time may be forgotten.
+    forgotten: WallMs,
+    databases: [DatabaseKeys; DATABASES.len()],
 }
 
-/// How the counts of a database change at one moment.
-#[derive(Clone, Copy, Default, PartialEq)]
-struct CountChange {
-    keys: i32,
-    expiring: i32,
+#[derive(Default)]
+struct DatabaseKeys {
+    lasting: KeySeries,
+    expiring: KeySeries,
 }
 
-#[derive(Clone, Copy, Default)]
-struct DatabaseSums {
+/// Some keys of a database.
+#[derive(Default)]
+struct KeySeries {
+    /// As of the timeline's `now`.
     keys: i64,
-    expiring: i64,
-    /// The sum of the ends of the expiring keys.
+    /// The sum of the ends of these keys, if they expire.
     ends: i128,
+    /// By how much `keys` changes at each moment.
+    changes: MomentCounts,
 }
 
-impl DatabaseSums {
+impl KeySeries {
     /// Notes that a change has happened (`sign` 1), or not yet (-1).
-    fn pass(&mut self, at: WallMs, change: CountChange, sign: i32) {
-        self.keys += i64::from(sign * change.keys);
-        self.expiring += i64::from(sign * change.expiring);
-        self.ends += i128::from(sign * change.expiring) * i128::from(at.0);
+    fn pass(&mut self, change: MomentCount, sign: i64) {
+        self.keys += sign * change.count;
+        self.ends += i128::from(sign * change.count) * i128::from(change.at);
+    }
+
+    fn move_time(&mut self, from: WallMs, to: WallMs) {
+        let changes = std::mem::take(&mut self.changes);
+        for change in changes.between(from.min(to).0, from.max(to).0) {
+            self.pass(change, if to > from { 1 } else { -1 });
+        }
+        self.changes = changes;
     }
 }
 
 impl Timeline {
-    pub(super) fn new(now: WallMs, max_moments: usize) -> Self {
-        let (databases, changes) = Default::default();
-        Self { now, databases, changes, known: WallMs(0)..WallMs(u64::MAX), max_moments }
+    pub(super) fn new(now: WallMs) -> Self {
+        Self { now, forgotten: WallMs(now.0.saturating_sub(MAX_LAG_MS)), databases: Default::default() }
     }
 
     /// Counts a key (`sign` 1), or takes it back (-1). The order of the calls does not matter.
-    pub(super) fn add(&mut self, database: usize, span: ShownSpan, sign: i32) {
-        let change = |keys| CountChange { keys, expiring: if span.has_expiry { keys } else { 0 } };
-        self.add_change(database, span.from, change(sign));
-        if let Some(until) = span.until {
-            self.add_change(database, until, change(-sign));
-        }
-    }
-
-    fn add_change(&mut self, database: usize, at: WallMs, change: CountChange) {
-        let sums = &mut self.databases[database];
-        sums.ends -= i128::from(change.expiring) * i128::from(at.0);
-        if at <= self.now {
-            sums.pass(at, change, 1);
-        }
-        if at <= self.known.start || at >= self.known.end {
-            return;
-        }
-        match self.changes.entry((at, database as u8)) {
-            Entry::Vacant(new) => drop(new.insert(change)),
-            Entry::Occupied(mut old) => {
-                let CountChange { keys, expiring } = *old.get();
-                old.insert(CountChange { keys: keys + change.keys, expiring: expiring + change.expiring });
-                if *old.get() == CountChange::default() {
-                    old.remove();
-                }
+    pub(super) fn add(&mut self, database: usize, span: ShownSpan, sign: i64) {
+        let keys = &mut self.databases[database];
+        let series = if span.has_expiry { &mut keys.expiring } else { &mut keys.lasting };
+        let beginning = MomentCount { at: span.from.0, count: sign };
+        let end = span.until.map(|until| MomentCount { at: until.0, count: -sign });
+        for change in [beginning].into_iter().chain(end) {
+            series.ends -= i128::from(change.count) * i128::from(change.at);
+            if change.at <= self.now.0 {
+                series.pass(change, 1);
+            }
+            if change.at > self.forgotten.0 {
+                series.changes.add(change);
             }
         }
-        if self.changes.len() > self.max_moments {
-            self.forget_a_moment();
-        }
     }
 
-    /// Forgets the earliest moment if it is past, and otherwise the latest.
-    fn forget_a_moment(&mut self) {
-        let (Some((&(first, _), _)), Some((&(last, _), _))) =
-            (self.changes.first_key_value(), self.changes.last_key_value())
-        else {
-            return;
-        };
-        if first.0.saturating_add(MAX_LAG_MS) <= self.now.0 || last <= self.now {
-            self.known.start = self.known.start.max(first);
-            self.changes.pop_first();
-        } else {
-            self.known.end = self.known.end.min(last);
-            self.changes.pop_last();
-        }
-    }
-
-    /// Returns the counts at a time, unless a moment was forgotten that lies between it and the previous time.
+    /// Returns the counts at a time, unless it lags too far behind an earlier one.
     pub(super) fn at(&mut self, now: WallMs) -> Option<KeyCounts> {
-        if !self.known.contains(&now) {
+        if now < self.forgotten {
             return None;
         }
-        let passed = (Bound::Excluded((self.now.min(now), u8::MAX)), Bound::Included((self.now.max(now), u8::MAX)));
-        for (&(at, database), change) in self.changes.range(passed) {
-            self.databases[usize::from(database)].pass(at, *change, if now > self.now { 1 } else { -1 });
+        self.forgotten = self.forgotten.max(WallMs(now.0.saturating_sub(MAX_LAG_MS)));
+        for series in self.databases.iter_mut().flat_map(|keys| [&mut keys.lasting, &mut keys.expiring]) {
+            series.move_time(self.now, now);
+            series.changes.forget_before(self.forgotten.0);
         }
         self.now = now;
-        Some(self.databases.map(|DatabaseSums { keys, expiring, ends }| {
-            let mean_end = ends.checked_div(expiring.into()).unwrap_or(0) as u64;
-            KeyCount { keys: keys as u64, expiring: expiring as u64, mean_ttl_ms: mean_end.saturating_sub(now.0) }
+        Some(self.databases.each_ref().map(|DatabaseKeys { lasting, expiring }| {
+            let mean_end = expiring.ends.checked_div(expiring.keys.into()).unwrap_or(0) as u64;
+            KeyCount {
+                keys: (lasting.keys + expiring.keys) as u64,
+                expiring: expiring.keys as u64,
+                mean_ttl_ms: mean_end.saturating_sub(now.0),
+            }
         }))
     }
 }
@@ -138,14 +111,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn counts_are_exact_or_missing(
-            max_moments in 1..40_usize,
-            steps in prop::collection::vec((0..2_usize, prop::option::weighted(0.9, 0..60_u64), 0..3, 0..60_u64), 1..80),
+        fn counts_are_exact_unless_the_time_lags_too_far(
+            steps in prop::collection::vec((0..2_usize, prop::option::weighted(0.9, 0..90_u64), 0..3, 0..90_u64), 1..80),
         ) {
             let span = |end: Option<u64>| ShownSpan::until(WallMs(end.unwrap_or(u64::MAX)));
-            let mut timeline = Timeline::new(WallMs(30 * SECOND), max_moments);
+            let mut latest = 30 * SECOND;
+            let mut timeline = Timeline::new(WallMs(latest));
             let mut keys = Vec::new();
-            let mut most = 0;
             for (database, end, action, now) in steps {
                 if action == 0 && !keys.is_empty() {
                     let (database, end) = keys.swap_remove(now as usize % keys.len());
@@ -154,13 +126,24 @@ mod tests {
                     keys.push((database, end.map(|end| end * SECOND)));
                     timeline.add(database, span(end.map(|end| end * SECOND)), 1);
                 }
-                most = most.max(keys.len());
-                prop_assert!(timeline.changes.len() <= max_moments);
-                prop_assert!(timeline.known.contains(&timeline.now));
-                match timeline.at(WallMs(now * SECOND)) {
-                    Some(counts) => prop_assert_eq!(&counts[..2], [0, 1].map(|it| counted(&keys, it, now * SECOND))),
-                    None => prop_assert!(most > max_moments),
-                }
+                let now = now * SECOND;
+                latest = latest.max(now);
+                let expected = (now + MAX_LAG_MS >= latest).then(|| [0, 1].map(|it| counted(&keys, it, now)));
+                prop_assert_eq!(timeline.at(WallMs(now)).map(|counts| [counts[0], counts[1]]), expected);
+            }
+        }
+    }
+
+    #[test]
+    fn dense_expiries_stay_exact_in_flat_memory() {
+        const TTL_MS: u64 = 300 * SECOND;
+        let mut timeline = Timeline::new(WallMs(0));
+        for now in 0..1_200 * SECOND {
+            timeline.add(0, ShownSpan::until(WallMs(now + TTL_MS)), 1);
+            if now % SECOND == 0 {
+                assert_eq!(timeline.at(WallMs(now)).map(|counts| counts[0].keys), Some(TTL_MS.min(now + 1)));
+                let bytes = timeline.databases[0].expiring.changes.memory_bytes() as u64;
+                assert!(bytes < 4 * (TTL_MS + MAX_LAG_MS), "{bytes} bytes at {now}");
             }
         }
     }
