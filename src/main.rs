@@ -301,7 +301,7 @@ fn node_options(config: &Config) -> Result<NodeOptions, StartError> {
             max_op_bytes: max_op_bytes(config),
             max_waiting_ops: config.replication.delivery_buffer_ops,
             max_waiting_bytes: config.replication.delivery_buffer_bytes,
-            dot_cache_bytes: config.cache_bytes / 3,
+            dot_cache_bytes: config.disk.cache_bytes / 3,
             forward_after_ms: config.replication.forward_after_ms,
             removal_waits: config.replication.removal_waits,
             max_message_age_ms: config.replication.max_message_age_ms,
@@ -320,8 +320,8 @@ fn node_options(config: &Config) -> Result<NodeOptions, StartError> {
         },
         account: Account::new(config.account_bytes()),
         addresses: config.peers.iter().map(|peer| peer.url.clone()).collect(),
-        min_free_bytes: config.min_free_bytes,
-        max_log_bytes: config.max_log_bytes,
+        min_free_bytes: config.disk.min_free_bytes,
+        max_log_bytes: config.disk.max_log_bytes,
         incident_lifetime: Duration::from_millis(config.findings.incident_ms),
         backup_max_age_ms: config.findings.backup_max_age_ms,
         shared_settings: config.shared_settings(),
@@ -331,10 +331,13 @@ fn node_options(config: &Config) -> Result<NodeOptions, StartError> {
 fn start_node(config: &Config, options: NodeOptions, observer: Arc<dyn Observer>) -> Result<RunningNode, StartError> {
     info!(data_dir = %absolute(&config.data_dir).display(), "opening the data");
     let identity = StoreIdentity { cluster: config.cluster.clone(), node: config.node };
-    let cache_bytes = config.cache_bytes - options.replica.dot_cache_bytes;
-    let disk = DiskOptions::with_caches(cache_bytes).with_log_limit(config.max_log_bytes);
+    let cache_bytes = config.disk.cache_bytes - options.replica.dot_cache_bytes;
+    let disk = DiskOptions::with_caches(cache_bytes).with_log_limit(config.disk.max_log_bytes);
     let disk = disk.with_write_buffer(config.memory.write_buffer_bytes());
     let (storage, recovered) = DiskStorage::open_with(&config.data_dir, &identity, disk)?;
+    if config.disk.slow_reads {
+        storage.read_speed().assume_slow();
+    }
     let running = causeway_node::start(options, Arc::new(storage), recovered, observer);
     let running = running.map_err(system("can't start the node's threads"))?;
     let address = |(host, port)| causeway_node::ClientAddress { host, port };

@@ -43,6 +43,7 @@ async fn deliver(context: &GroupContext, entries: &[GroupEntry], note_taken: imp
             lacking.push((writes.primary, compute(writes.size(), move || decode_ops(&shared)).await?));
         }
     }
+    context.host.load(lacking.iter().flat_map(|(_, ops)| ops).cloned().collect()).await;
     let heaviest = lacking.iter().flat_map(|(_, ops)| ops).map(|op| op.weight()).max();
     let _claim = context.options.account.claim_for_write(heaviest.unwrap_or(0), 0).await;
     let wanted = last.vector_after();

@@ -28,8 +28,9 @@ use super::state_transfer::TransferReceiver;
 use super::tombstones::TombstoneQueue;
 use super::versions::VersionCheck;
 use super::{
-    CacheFull, Caches, Contacts, DiskReserveReached, Draining, Inspector, KeyCounter, KeyWaiters, KeyspaceEvents,
-    MessageOutlet, NodeHealth, NodeRemoved, OlderPeer, OrderedWrites, Overloaded, Permit, Roles, Transfers, Views,
+    CacheFull, Caches, Contacts, DiskReads, DiskReserveReached, Draining, Inspector, KeyCounter, KeyWaiters,
+    KeyspaceEvents, MessageOutlet, NodeHealth, NodeRemoved, OlderPeer, OrderedWrites, Overloaded, Permit, ReadPoolFull,
+    Roles, Transfers, Views, WantedRecord,
 };
 
 /// How long the newest commit may take to be published.
@@ -62,6 +63,7 @@ pub(super) struct NodeComponents {
     pub(super) writes: Arc<Admission>,
     pub(super) pushes: Arc<Admission>,
     pub(super) disk_reserve: Arc<DiskReserve>,
+    pub(super) disk_reads: DiskReads,
     pub(super) caches: Arc<Caches>,
     pub(super) gate: Arc<WriteGate>,
     pub(super) versions: VersionCheck,
@@ -96,6 +98,8 @@ pub enum SubmitError {
     #[error(transparent)]
     Overloaded(#[from] Overloaded),
     #[error(transparent)]
+    ReadPoolFull(#[from] ReadPoolFull),
+    #[error(transparent)]
     CacheFull(#[from] CacheFull),
     #[error(transparent)]
     Refused(#[from] WriteError),
@@ -113,6 +117,8 @@ pub enum PushError {
     DiskFull(#[from] DiskReserveReached),
     #[error(transparent)]
     Overloaded(#[from] Overloaded),
+    #[error(transparent)]
+    ReadPoolFull(#[from] ReadPoolFull),
     #[error(transparent)]
     Rejected(#[from] Rejection),
     #[error("this node is stopping")]
@@ -134,6 +140,10 @@ impl NodeHandle {
 
     pub fn caches(&self) -> &Caches {
         &self.shared.caches
+    }
+
+    pub fn disk_reads(&self) -> &DiskReads {
+        &self.shared.disk_reads
     }
 
     pub fn health(&self) -> &NodeHealth {
@@ -199,6 +209,9 @@ impl NodeHandle {
         if self.caches().holds_back(&write) {
             Box::pin(self.caches().until_room()).await?;
         }
+        if self.disk_reads().are_slow() {
+            Box::pin(self.disk_reads().load(WantedRecord::of_write(&write))).await?;
+        }
         let bytes = write.size();
         let weight = OpSize { bytes, keys: write.entries.len(), elements: 0 }.weight();
         let _claim = self.account().claim_for_write(weight, bytes).await;
@@ -228,6 +241,7 @@ impl NodeHandle {
             self.contacts().note_removed_sender(push.sender.node);
         }
         self.caches().pace(&push.ops).await;
+        self.disk_reads().load_for_ops(&push.ops).await?;
         let bytes = push.ops.iter().map(|op| op.size()).sum();
         let permit = self.shared.pushes.reserve(bytes)?;
         // A push without ops only asks what this node has.

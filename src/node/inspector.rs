@@ -193,16 +193,22 @@ impl Inspector {
             heard_ms: link.heard.map(|at| at.0),
             up_to_date: link.vector.as_ref().map(|theirs| view.ancestry.includes(theirs, &view.vector)),
             ops_to_ship: lacks.iter().map(OpRange::count).sum(),
-            bytes_to_ship: self.node.disk().op_bytes(&lacks)?,
+            bytes_to_ship: self.op_bytes(&lacks)?.unwrap_or(0),
             oldest_waiting_ms: self.oldest(&lacks)?.map(|at| at.0),
             latency: link.node.and_then(|node| self.node.shared.history.recent_latency(node, super::wall_now())),
             state_transfer: status.sending.get(index).copied().flatten().map(TransferReport::from),
         })
     }
 
-    /// When the first op of these ranges was accepted, by the clock of the node that accepted it.
+    /// Returns the size of these ops in the log; `None` if the disk is stalled, because the read might hang.
+    pub fn op_bytes(&self, ranges: &[OpRange]) -> Result<Option<u64>, StorageError> {
+        let may_read = ranges.is_empty() || self.node.health().disk_stall().is_none();
+        may_read.then(|| self.node.disk().op_bytes(ranges)).transpose()
+    }
+
+    /// When the first op of these ranges was accepted, by the clock of the node that accepted it. A stalled disk is not read.
     pub fn oldest(&self, ranges: &[OpRange]) -> Result<Option<WallMs>, StorageError> {
-        if ranges.is_empty() {
+        if ranges.is_empty() || self.node.health().disk_stall().is_some() {
             return Ok(None);
         }
         let Some(stored) = self.node.disk().ops(ranges, BatchLimit { ops: 1, bytes: 1 })?.into_iter().next() else {

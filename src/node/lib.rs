@@ -1,7 +1,7 @@
 //! A running node: the one owner of a [`Replica`](causeway_protocol::replica::Replica) and its storage.
 //!
 //! The *owner* takes commands, passes them to the replica and carries out its effects; it waits for the disk only to read
-//! key states. The *committer* makes staged writes durable. Two threads, the [`writers`], take turns in both roles. Writes
+//! key states that were not [loaded](DiskReads) for it. The *committer* makes staged writes durable. Two threads, the [`writers`], take turns in both roles. Writes
 //! that arrive during one commit go into the next, so commits grow with the load. The owner sends replies in
 //! one batch to each thread that serves requests ([`deliver_replies`]). `http`, `redis` and `replication` use the node
 //! through [`NodeHandle`] and the components that it hands out; telemetry and metrics watch it through [`Observer`].
@@ -20,6 +20,7 @@ mod catch_up;
 mod command;
 mod committer;
 mod contacts;
+mod disk_reads;
 mod disk_reserve;
 mod draining;
 mod expiry;
@@ -67,6 +68,7 @@ use causeway_protocol::causality::WallMs;
 pub use causeway_protocol::format::role::{ClientAddress, OrderedSettings, SentinelDemand};
 pub use causeway_protocol::roles::{Directory, ListedPeer};
 pub use contacts::{BootId, Contacts, PeerTraffic};
+pub use disk_reads::{DiskReads, KeyPart, MAX_LOADED_RECORDS, POOL_READ_BYTES, ReadPoolFull, WantedRecord};
 pub use disk_reserve::{DiskReserveReached, Growth};
 pub use draining::{DrainProgress, Draining, PeerBehind};
 pub use expiry::keep_removing_expired;

@@ -34,7 +34,8 @@ use super::trimming::TrimPolicy;
 use super::versions::{PeerVersions, VersionCheck};
 use super::writers::Writers;
 use super::{
-    Caches, Contacts, KeyCounter, KeyspaceEvents, MessageOutlet, NodeHealth, OrderedWrites, Roles, Views, wall_now,
+    Caches, Contacts, DiskReads, KeyCounter, KeyspaceEvents, MessageOutlet, NodeHealth, OrderedWrites, Roles, Views,
+    wall_now,
 };
 
 #[derive(Clone, Debug)]
@@ -211,6 +212,7 @@ fn components(
         transfer_receiver: Arc::new(TransferReceiver::new(transfers.clone())),
         events: Arc::new(KeyspaceEvents::new(storage.clone(), views.clone(), messages.clone())),
         caches: Arc::new(Caches::new(own, peers.len() + 1, options.replica.caches, views.clone())),
+        disk_reads: DiskReads::new(storage.clone()),
         waiters: Arc::default(),
         tombstones: Arc::default(),
         key_counter: KeyCounter { storage: storage.clone(), views: views.clone() },

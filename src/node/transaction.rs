@@ -90,6 +90,11 @@ impl NodeHandle {
         Ok(KeyReader::new(self.snapshot()?, self.cluster_time()))
     }
 
+    /// Like [`reader`](Self::reader), with a [limit](Snapshot::limited) on the bytes that it reads from files.
+    pub fn limited_reader(&self, file_bytes: usize) -> Result<KeyReader<'static>, StorageError> {
+        Ok(KeyReader::new(self.snapshot()?.limited(file_bytes), self.cluster_time()))
+    }
+
     /// Like [`reader`](Self::reader), with the number of the keys. May read all keys, unless they
     /// [were just counted](super::KeyCounter::until_counted).
     pub fn counted_reader(&self) -> Result<KeyReader<'static>, StorageError> {

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use causeway_node::{KeyReader, RunMode, TransactionOp, TransactionWrite};
+use causeway_node::{KeyReader, POOL_READ_BYTES, RunMode, TransactionOp, TransactionWrite};
 use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::Write;
 use causeway_protocol::types::key_name::database_of;
@@ -47,6 +47,18 @@ impl Attempt {
     }
 }
 
+/// The kind of snapshot on which a batch reads.
+#[derive(Clone, Copy)]
+pub(super) enum ReadSource {
+    /// Has only the records in memory.
+    Memory,
+    /// Reads as much from files as the read pool allows.
+    Pool,
+    Unlimited,
+    /// Also has the number of its keys.
+    Counted,
+}
+
 /// One attempt: its steps, what it has waited for, and its result so far.
 pub(super) struct CommandBatch {
     pub(super) server: Arc<ServerState>,
@@ -62,6 +74,8 @@ pub(super) struct CommandBatch {
     pub(super) result: BatchResult,
     /// See [`Keyspace::is_light`].
     pub(super) is_light: bool,
+    /// See [`StepRunner::over_limit`].
+    over_limit: Option<Need>,
     /// The time of the last step. The slow log gets it later, because it includes the staging of the op.
     last_step: Option<StepTime>,
 }
@@ -147,14 +161,21 @@ impl CommandBatch {
             overdue: None,
             result,
             is_light: true,
+            over_limit: None,
             last_step: None,
         }
     }
 
     /// Runs the batch on a snapshot.
-    pub(super) fn read(&mut self, counts_keys: bool) -> Result<()> {
+    pub(super) fn read(&mut self, source: ReadSource) -> Result<()> {
         let node = &self.server.node;
-        let reader = if counts_keys { node.counted_reader()? } else { node.reader()? };
+        let (reader, over_limit) = match source {
+            ReadSource::Memory => (node.limited_reader(0)?, Some(Need::ReadPool)),
+            ReadSource::Pool => (node.limited_reader(POOL_READ_BYTES)?, Some(Need::LongTurn)),
+            ReadSource::Unlimited => (node.reader()?, None),
+            ReadSource::Counted => (node.counted_reader()?, None),
+        };
+        self.over_limit = over_limit;
         // Nothing would store a write on a snapshot, so the client must not get an acknowledgement for one.
         reader.with_records(|records| self.run(&reader, records))?.map_or(Ok(()), |_| Err(bug()))
     }
@@ -188,6 +209,7 @@ impl CommandBatch {
             guards_order: !is_ordered && server.forwarding.is_on(),
             next: self.range.start,
             overdue: self.overdue,
+            over_limit: self.over_limit,
         };
         // On a writer thread, a panic would end the node.
         let ran = catch_unwind(AssertUnwindSafe(|| runner.steps(&self.steps[..self.range.end])));
@@ -213,7 +235,8 @@ impl CommandBatch {
 
     fn write_of(&self, mut keys: Keyspace<'_>) -> Result<Write> {
         let messages = keys.take_messages();
-        let mut write = Write { messages, may_skip_sync: true, ..Write::new(keys.into_changes()?) };
+        let known_siblings = keys.take_known_siblings();
+        let mut write = Write { messages, known_siblings, may_skip_sync: true, ..Write::new(keys.into_changes()?) };
         if self.server.node.caches().holds_back(&write) {
             return Err(Need::CacheRoom.into());
         }

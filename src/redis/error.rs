@@ -195,7 +195,9 @@ impl From<SubmitError> for CommandError {
                 Self { scope: ErrorScope::Unwritable, ..refusal("READONLY", message) }
             }
             SubmitError::Refused(WriteError::OpTooLarge { .. }) => refusal("ERR", message).by_limit(RESULT_SETTING),
-            SubmitError::Refused(_) | SubmitError::OlderPeer(_) => refusal("ERR", message),
+            SubmitError::Refused(_) | SubmitError::OlderPeer(_) | SubmitError::ReadPoolFull(_) => {
+                refusal("ERR", message)
+            }
         }
     }
 }

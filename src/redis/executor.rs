@@ -8,18 +8,22 @@
 //! The first attempt gets little memory. A read or a script also gets little time. Any other write runs to its end while other
 //! writes wait, but an `EXEC` has a time limit.
 //!
+//! While reads of files are slow, the first attempt reads only from memory, and the read pool does the rest.
+//!
 //! In two cases, a batch may or may not be written. After a failed commit, the client gets an error. If the primary's
 //! answer is lost, the batch is *in doubt*, and the connection closes without a reply.
 
 use std::sync::Arc;
 
 use causeway_net::security::auth::Scope;
-use causeway_node::{RunMode, SubmitError};
+use causeway_node::{MAX_LOADED_RECORDS, RunMode, SubmitError, WantedRecord};
+use causeway_protocol::types::Key;
+use causeway_protocol::types::key_name::stored_key;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard};
 use tokio::task::spawn_blocking;
 
 use super::ServerState;
-use super::batch::{Attempt, BatchOrder, BatchResult, CommandBatch, bug};
+use super::batch::{Attempt, BatchOrder, BatchResult, CommandBatch, ReadSource, bug};
 use super::call::SharedSession;
 use super::commands::{Access, CommandSpec, Flag};
 use super::error::{CommandError, ErrorScope, Result};
@@ -52,6 +56,8 @@ pub(super) trait Requester {
 enum Place {
     /// On a snapshot, on the present thread.
     Here,
+    /// On a snapshot, on the node's read pool.
+    Pool,
     /// On a snapshot, on a thread of its own.
     Reader,
     /// On a snapshot, on the thread for scripts that can't write.
@@ -115,7 +121,7 @@ impl<'a> Executor<'a> {
             return Attempt::Needs(Need::OtherPlace);
         }
         let mut batch = self.batch(session, ReplyMemory::default());
-        match batch.read(false) {
+        match batch.read(self.source_here()) {
             Ok(()) => Attempt::Done(batch.end()),
             Err(error) => Attempt::failed(error, self.plan.range.len()),
         }
@@ -185,9 +191,36 @@ impl<'a> Executor<'a> {
             if may_write { Place::Writer } else { Place::ScriptThread }
         } else if self.plan.is_long || self.has(|spec| spec.has(Flag::Walks)) {
             Place::Reader
+        } else if self.plan.needs_pool || (self.server.node.disk_reads().are_slow() && self.must_not_miss()) {
+            Place::Pool
         } else {
             Place::Here
         }
+    }
+
+    /// Whether the batch reads keys beside a command that should not run twice, as it would after a miss in memory.
+    fn must_not_miss(&self) -> bool {
+        self.has(CommandSpec::may_change_server) && self.has(|spec| spec.access == Access::Read)
+    }
+
+    fn source_here(&self) -> ReadSource {
+        if self.server.node.disk_reads().are_slow() { ReadSource::Memory } else { ReadSource::Unlimited }
+    }
+
+    /// Lets the read pool load the records that the batch names. For a read of one key, that would only be a detour.
+    async fn load(&self, place: Place, session: &SharedSession) -> Result<()> {
+        let mut records = Vec::new();
+        for command in self.planned().iter().flat_map(Step::commands) {
+            let parts = command.spec.wanted_parts(command.args());
+            let keys = command.keys().map(|name| Key::from(stored_key(session.database, name)));
+            let wanted = keys
+                .flat_map(|key| parts.iter().map(move |part| WantedRecord { key: key.clone(), part: part.clone() }));
+            records.extend(wanted.take(MAX_LOADED_RECORDS - records.len()));
+        }
+        if records.len() > 1 || matches!(place, Place::Writer | Place::ScriptThread) {
+            self.server.node.disk_reads().load(records.into_iter()).await.map_err(SubmitError::from)?;
+        }
+        Ok(())
     }
 
     /// Returns the batch when all that it has read or written is durable.
@@ -201,6 +234,9 @@ impl<'a> Executor<'a> {
             batch.write_refusal = Some(Box::new(refusal.into()));
             place = Place::ScriptThread;
         }
+        if place != Place::Here && self.server.node.disk_reads().are_slow() {
+            Box::pin(self.load(place, &batch.result.session)).await?;
+        }
         let counts_keys = place != Place::Here && self.has(|spec| spec.has(Flag::CountsKeys));
         let mut _shared_lock = None;
         if self.multi_op_lock.is_some() {
@@ -209,9 +245,18 @@ impl<'a> Executor<'a> {
         if self.plan.waits() || place == Place::Reader || counts_keys {
             _shared_lock = Box::pin(self.wait_for_plan(&mut batch, place, counts_keys)).await?;
         }
-        let read = move |mut batch: Box<CommandBatch>| batch.read(counts_keys).map(|()| batch);
+        let source = match place {
+            Place::Here => self.source_here(),
+            _ if counts_keys => ReadSource::Counted,
+            Place::Pool => ReadSource::Pool,
+            _ => ReadSource::Unlimited,
+        };
+        let read = move |mut batch: Box<CommandBatch>| batch.read(source).map(|()| batch);
         let run = match place {
             Place::Here => Some(read(batch)),
+            Place::Pool => {
+                Box::pin(self.server.node.disk_reads().run(move || read(batch))).await.map_err(SubmitError::from)?
+            }
             Place::Reader => spawn_blocking(move || read(batch)).await.ok(),
             Place::ScriptThread => Box::pin(self.server.scripts.thread.run(move || read(batch))).await,
             Place::Writer => Some(self.write(batch).await),

@@ -11,6 +11,8 @@ pub(super) enum Need {
     Replies(usize),
     /// Room in the cache databases, because eviction lags or the disk is short of space.
     CacheRoom,
+    /// The read pool, because reads of files are slow, and a record is not in memory.
+    ReadPool,
     LongTurn,
     LargeTurn,
     /// The batch must end before this step, which needs a turn, the primary or the multi-op lock. The earlier steps don't.

@@ -18,6 +18,7 @@ pub(super) struct Plan {
     pub(super) reply_bytes: usize,
     pub(super) awaits_caches: bool,
     pub(super) awaits_multi_op: bool,
+    pub(super) needs_pool: bool,
     pub(super) is_long: bool,
     pub(super) is_large: bool,
     pub(super) is_forwarded: bool,
@@ -78,6 +79,7 @@ impl Plan {
             Need::Admission(bytes) => self.op_bytes = bytes,
             Need::Replies(bytes) => self.reply_bytes = bytes,
             Need::CacheRoom => self.awaits_caches = true,
+            Need::ReadPool => self.needs_pool = true,
             Need::EndOfMultiOp => self.awaits_multi_op = true,
             Need::EndBefore(step) => self.range.end = step,
             Need::SingleSteps => {

@@ -11,6 +11,7 @@ use super::call::Call;
 use super::commands::CommandSpec;
 use super::error::{CommandError, ErrorScope, Result, refusal};
 use super::memory::ALLOWANCE_BYTES;
+use super::need::Need;
 use super::pipeline::{Invocation, Step};
 use super::reply::Reply;
 use super::slow_log::SlowLog;
@@ -39,6 +40,8 @@ pub(super) struct StepRunner<'r, 'a> {
     /// The first step without a reply.
     pub(super) next: usize,
     pub(super) overdue: Option<usize>,
+    /// Set if the snapshot is limited: what the batch needs if a step exceeds that limit.
+    pub(super) over_limit: Option<Need>,
 }
 
 impl StepRunner<'_, '_> {
@@ -50,6 +53,11 @@ impl StepRunner<'_, '_> {
             let index = self.next;
             let began = self.stats.clock();
             let result = self.step(&steps[index]);
+            if let Some(need) = self.over_limit
+                && self.reader.snapshot.is_over_limit()
+            {
+                return Err(need.into());
+            }
             let ended = self.stats.clock();
             match &result {
                 Ok(()) if self.result.session.unfinished.is_some() => return Ok(StepTime { index, began, ended }),

@@ -239,7 +239,9 @@ impl From<PushError> for CallRefusal {
     fn from(error: PushError) -> Self {
         match error {
             PushError::Rejected(rejection) => Self::Rejected(rejection),
-            PushError::DiskFull(_) | PushError::Overloaded(_) | PushError::Stopping => Self::Busy(error.to_string()),
+            PushError::DiskFull(_) | PushError::Overloaded(_) | PushError::ReadPoolFull(_) | PushError::Stopping => {
+                Self::Busy(error.to_string())
+            }
         }
     }
 }

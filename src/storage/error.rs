@@ -18,6 +18,9 @@ pub enum StorageError {
     /// The content of a record is not valid.
     #[error("{record} is damaged: {problem}")]
     Damaged { record: String, problem: String },
+    /// A [limited snapshot](crate::Snapshot::limited) would have to read more than it may.
+    #[error("the read needs more bytes from files than its limit allows")]
+    ReadLimit,
     /// A peer's state can't be used: neither it nor this node's log has all ops that this node had.
     #[error("the peer's state can't be used: {0}")]
     Unfit(String),

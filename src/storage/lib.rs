@@ -15,6 +15,7 @@ mod error;
 mod files;
 mod holds;
 mod oplog;
+mod read_speed;
 mod redis_files;
 mod stalls;
 
@@ -32,6 +33,7 @@ pub use damage::Damage;
 pub use disk::{CountedKeys, DiskOptions, DiskStorage, JournalFile, StateBuilder, StoredVersions};
 pub use error::{OpenError, StorageError};
 pub use holds::Hold as LogHold;
+pub use read_speed::ReadSpeed;
 pub use redis_files::{REDIS_FILE_REMEDY, has_redis_name};
 pub use stalls::{DiskWaits, MAX_DISK_WAIT};
 
@@ -132,6 +134,13 @@ pub trait Snapshot: Send + Sync {
 
     /// Returns the version vector of the last commit with a sync, if later ones have skipped theirs.
     fn last_synced(&self) -> Option<&VersionVector>;
+
+    /// Returns the same state, for a reader that may get only so many bytes from files. With 0, it reads only from the write
+    /// buffers and from the caches of keys and elements, and so never waits for the disk. A read over the limit fails.
+    fn limited(&self, file_bytes: usize) -> Arc<dyn Snapshot>;
+
+    /// Whether a read has failed because this snapshot is [limited](Self::limited).
+    fn is_over_limit(&self) -> bool;
 
     /// The siblings of `key`; empty if there is no such key.
     fn siblings(&self, key: &str) -> Result<Siblings, StorageError>;

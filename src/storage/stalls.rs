@@ -1,7 +1,8 @@
 //! Notices a disk that hangs. A thread in a system call can't report that itself, so it first registers the start time of its
 //! wait here, for other threads to check.
 //!
-//! A wait covers the writes before a sync, too: a frozen file system already stops those. It must not cover long
+//! A wait covers the writes before a sync, too: a frozen file system already stops those. Reads are registered only
+//! while they are [slow](super::ReadSpeed), because that takes a lock. A wait must not cover long
 //! computations or locks, or a busy node would seem stalled.
 
 use std::time::{Duration, Instant};
@@ -29,6 +30,12 @@ impl DiskWaits {
         let start = Instant::now();
         self.starts.lock().push(start);
         DiskWait { waits: self, start }
+    }
+
+    /// Runs short work that waits for the disk in places which register no wait.
+    pub fn during<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _wait = self.begin();
+        work()
     }
 
     /// Returns how long the oldest wait has lasted, if it is a stall.

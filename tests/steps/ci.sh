@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # The steps of CI. All use the build of `cargo test`. Some run in the background, so that no processor is idle.
 
-ci_steps=(tools 'format scripts&' lint build 'python&' 'seeds&' test faults)
+ci_steps=(tools 'format scripts&' lint build 'python&' 'seeds&' test slow_reads faults)
 
 step_tools() {
   command -v cargo >/dev/null || fail "cargo is missing: install Rust with rustfmt and clippy."
@@ -38,6 +38,15 @@ step_build() {
 step_test() {
   unset CAUSEWAY_TEST_FULL_SIZE
   timeout --verbose 1200 cargo test --locked
+}
+
+# The tests of stale reads, fairness, memory and damage, at nodes that use their read pool; and the tests with reads that hang.
+step_slow_reads() {
+  local again='test(/^(redis::(cached_reads|tracking|concurrent|memory|slow_readers|stalls|faults)|faults::disk_faults::damage|api::sessions)::/)'
+  unset CAUSEWAY_TEST_FULL_SIZE
+  need_nextest
+  CAUSEWAY_TEST_SLOW_READS=1 cargo nextest run --locked "${test_programs[@]}" --no-tests fail --filterset "$again"
+  run_ignored 'test(/^faults::disk_faults::slow_reads::/)'
 }
 
 # The ignored tests that kill nodes, fill disks and bring old states back, as far as two minutes allow. The step `processes` has the others, too.

@@ -42,6 +42,7 @@ mod faults {
         mod full;
         mod reserve;
         mod room;
+        mod slow_reads;
         mod stalls;
     }
     mod overload {

@@ -103,12 +103,7 @@ pub struct Config {
     pub max_answers_bytes: usize,
     /// How many bytes subscriptions and unread messages may take.
     pub max_pubsub_bytes: usize,
-    /// The disk reserve: if fewer bytes of the disk are free, the node refuses writes. 0 disables this.
-    pub min_free_bytes: u64,
-    /// About how many bytes the log may take on disk.
-    pub max_log_bytes: u64,
-    /// The memory for all read caches of the storage. Cache databases have a separate limit, `redis_cache_max_bytes`.
-    pub cache_bytes: u64,
+    pub disk: DiskSettings,
     /// The file with the cluster's secrets, and its content at the start.
     pub secrets: Option<(PathBuf, Secrets)>,
     /// The file with the clients' tokens, and its content at the start.
@@ -164,6 +159,18 @@ pub struct TelemetrySettings {
     pub traces_url: Option<String>,
     /// Whether the span of a request names its first key.
     pub traces_keys: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct DiskSettings {
+    /// The disk reserve: if fewer bytes of the disk are free, the node refuses writes. 0 disables this.
+    pub min_free_bytes: u64,
+    /// About how many bytes the log may take on disk.
+    pub max_log_bytes: u64,
+    /// The memory for all read caches of the storage. Cache databases have a separate limit, `redis_cache_max_bytes`.
+    pub cache_bytes: u64,
+    /// Whether reads of files count as slow, whatever time they take.
+    pub slow_reads: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -310,9 +317,7 @@ fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Confi
         max_bodies_bytes: memory.share(values, "max_bodies_bytes", 1 << 20..=1 << 36),
         max_answers_bytes: memory.share(values, "max_answers_bytes", 1 << 20..=1 << 36),
         max_pubsub_bytes: memory.share(values, "max_pubsub_bytes", 1 << 20..=1 << 36),
-        min_free_bytes: values.limit("min_free_bytes", 0..=1 << 44),
-        max_log_bytes: values.limit("log_max_bytes", 4 << 20..=1 << 44),
-        cache_bytes: memory.spare(values, "cache_bytes", 1 << 20..=1 << 40) as u64,
+        disk: take_disk(values, memory),
         own_url: peers::own_url(values, node, own_port, tls.as_ref()).unwrap_or_default(),
         warnings: std::mem::take(&mut values.warnings),
         // Read every setting before the first `?`, so that the user sees all problems at once.
@@ -420,6 +425,15 @@ fn take_limits(values: &mut MergedValues, memory: Memory) -> Limits {
         request_bytes: values.limit("max_request_bytes", 1 << 10..=128 << 20) as usize,
         entries: memory.limit(values, "max_entries", 1..=4_000_000),
         siblings: values.limit("max_siblings", 1..=10_000) as usize,
+    }
+}
+
+fn take_disk(values: &mut MergedValues, memory: Memory) -> DiskSettings {
+    DiskSettings {
+        min_free_bytes: values.limit("min_free_bytes", 0..=1 << 44),
+        max_log_bytes: values.limit("log_max_bytes", 4 << 20..=1 << 44),
+        cache_bytes: memory.spare(values, "cache_bytes", 1 << 20..=1 << 40) as u64,
+        slow_reads: values.switch("slow_reads").unwrap_or_default(),
     }
 }
 

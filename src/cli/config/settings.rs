@@ -148,6 +148,11 @@ pub(crate) const SETTINGS: &[Setting] = &[
         Some("201326592"),
         "Memory for caches: 2/9 for frequently read keys, 1/9 for elements, 3/9 each for versions of keys and for blocks on disk",
     ),
+    setting(
+        "slow_reads",
+        Some("0"),
+        "1: use the pool for slow reads of files always, and not only after reads were slow",
+    ),
     // The remaining settings are for tuning. Few deployments need them.
     setting("max_entries", Some("250000"), "Maximum number of entries in a write"),
     setting("max_siblings", Some("64"), "Maximum siblings of a key after a write with a context"),

@@ -160,6 +160,10 @@ impl GroupHost for EmptyHost {
         unreachable!()
     }
 
+    fn load(&self, _: Vec<Arc<Op>>) -> BoxFuture<'_, ()> {
+        unreachable!()
+    }
+
     fn deliver(&self, _: NodeId, _: Vec<Arc<Op>>) -> bool {
         unreachable!()
     }

@@ -10,7 +10,7 @@ use axum::http::header::{
 };
 use axum::http::{HeaderValue, Uri};
 use axum::response::{IntoResponse, Response};
-use causeway_node::{ContextNotReached, DiskReserveReached, Draining, SubmitError};
+use causeway_node::{ContextNotReached, DiskReserveReached, Draining, ReadPoolFull, SubmitError};
 use causeway_protocol::replica::WriteError;
 use causeway_protocol::types::Unreadable;
 use causeway_protocol::types::key_name::counted_bytes;
@@ -174,6 +174,12 @@ impl From<Unreadable> for Problem {
     }
 }
 
+impl From<ReadPoolFull> for Problem {
+    fn from(error: ReadPoolFull) -> Self {
+        Self::new(Kind::Overloaded, error.to_string())
+    }
+}
+
 /// Why a valid write can fail.
 pub(crate) const OF_WRITE: &[Kind] = &[
     Kind::Overloaded,
@@ -196,6 +202,7 @@ impl From<SubmitError> for Problem {
             SubmitError::DiskFull(no_room) => no_room.into(),
             SubmitError::CacheFull(_) => Self::new(Kind::Overloaded, detail).set_by("CAUSEWAY_REDIS_CACHE_MAX_BYTES"),
             SubmitError::Overloaded(_) => Self::new(Kind::Overloaded, detail).set_by("CAUSEWAY_MAX_WAITING"),
+            SubmitError::ReadPoolFull(full) => full.into(),
             SubmitError::Stopping => {
                 Self::new(Kind::Stopping, "this node is stopping; whether the write was still made is unknown")
             }

@@ -1,12 +1,16 @@
 //! `GET /read`: one key.
 
+use std::sync::Arc;
+
 use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use causeway_node::POOL_READ_BYTES;
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::types::{ByteString, ShownValue, Siblings, Value};
+use causeway_storage::Snapshot;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -116,8 +120,15 @@ pub(super) async fn answer(
     spans::note_key(&state.options, Some(key));
     let session = RequestSession::of(headers, &state.options)?;
     session.reached(&state.node).await?;
+    let are_reads_slow = state.node.disk_reads().are_slow();
+    if are_reads_slow {
+        Box::pin(session::load_values(&state.node, &[key.into()])).await?;
+    }
     let SessionState { catching_up, snapshot, context } = session.state(state, ReadScope::Key(key)).await?;
-    let stored = snapshot.siblings(key)?;
+    let stored = match are_reads_slow {
+        true => Box::pin(loaded_siblings(state, &snapshot, key)).await?,
+        false => snapshot.siblings(key)?,
+    };
     // Most reads need no clock.
     let can_expire = stored.iter().any(|sibling| sibling.expiry.is_set());
     let now = if can_expire { state.node.cluster_time() } else { WallMs(0) };
@@ -150,6 +161,25 @@ pub(super) async fn answer(
     catching_up.set_header(response.headers_mut());
     view::set_expiry_header(response.headers_mut(), expires);
     Ok(response)
+}
+
+/// Reads a key after its load, without a wait of this thread for the disk. The caches may have refused the key.
+/// A key that is too large for the read pool waits with the reads of many keys.
+async fn loaded_siblings(state: &DataState, snapshot: &Arc<dyn Snapshot>, key: &str) -> Result<Siblings, Problem> {
+    if let Ok(siblings) = snapshot.limited(0).siblings(key) {
+        return Ok(siblings);
+    }
+    let read = {
+        let snapshot = snapshot.limited(POOL_READ_BYTES);
+        let key = key.to_owned();
+        move || snapshot.siblings(&key)
+    };
+    if let Some(Ok(siblings)) = state.node.disk_reads().run(read).await? {
+        return Ok(siblings);
+    }
+    let snapshot = snapshot.clone();
+    let key = key.to_owned();
+    state.answers.scan(0, move || Ok(snapshot.siblings(&key)?)).await
 }
 
 struct KeyRead<'a> {

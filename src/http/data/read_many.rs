@@ -87,6 +87,7 @@ pub(super) async fn read_many(State(state): SharedDataState, request: Request) -
     spans::note_key(&state.options, keys.first().map(|key| &**key));
     let _held = text.made_into(keys.len())?;
     session.reached(&state.node).await?;
+    session::load_values(&state.node, &keys).await?;
 
     state.answers.clone().make(state.options.limits.answer_bytes, move || answer(&state, &session, &keys, query)).await
 }

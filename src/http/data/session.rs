@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
-use causeway_node::NodeHandle;
+use causeway_node::{KeyPart, NodeHandle, WantedRecord};
 use causeway_protocol::causality::{CausalContext, VersionVector};
 use causeway_protocol::format::context;
 use causeway_protocol::replica::CacheDatabases;
@@ -88,6 +88,15 @@ impl RequestSession {
         }
         Ok(SessionState { catching_up, snapshot, context })
     }
+}
+
+/// While reads of files are slow, lets the read pool load the values of these keys. Call it before the request takes its snapshot.
+pub(super) async fn load_values(node: &NodeHandle, keys: &[Key]) -> Result<(), Problem> {
+    if !node.disk_reads().are_slow() {
+        return Ok(());
+    }
+    let records = keys.iter().map(|key| WantedRecord { key: key.clone(), part: KeyPart::Value });
+    Ok(node.disk_reads().load(records).await?)
 }
 
 /// The keys that a request may read.

@@ -119,11 +119,15 @@ impl CacheSize {
         commit: impl FnOnce() -> Result<(), StorageError>,
     ) -> Result<Turnover, StorageError> {
         let mut growth_since_count = self.growth_since_count.lock();
-        let before = storage.disk().snapshot()?;
+        // Reads the old records first, because the commit replaces them in the store's caches.
+        let mut growth = SizeChange::default();
+        let written = self.written_keys(own, appends, storage.disk().snapshot()?.records(), &mut growth);
         commit()?;
         let after = storage.disk().snapshot()?;
         // A damaged record leaves the size unchanged. The store reports the damage.
-        let (growth, turnover) = self.growth(own, appends, before.records(), after.records()).unwrap_or_default();
+        let Ok(turnover) = written.and_then(|keys| add_new_states(keys, after.records(), &mut growth)) else {
+            return Ok(Turnover::default());
+        };
         if let Some(since_count) = &mut *growth_since_count {
             since_count.add(&growth);
         }
@@ -132,13 +136,14 @@ impl CacheSize {
         Ok(turnover)
     }
 
-    fn growth(
+    /// Returns the keys of caches that the appends write. Takes their old states off the endings of `growth`.
+    fn written_keys<'a>(
         &self,
         own: NodeId,
-        appends: &[Append],
+        appends: &'a [Append],
         before: &dyn KeyStates,
-        after: &dyn KeyStates,
-    ) -> Result<(SizeChange, Turnover), Unreadable> {
+        growth: &mut SizeChange,
+    ) -> Result<Vec<WrittenKey<'a>>, Unreadable> {
         let databases = self.databases();
         let mut by_key = HashMap::<&str, (Vec<&KeyUpdate>, bool)>::new();
         for append in appends {
@@ -148,32 +153,55 @@ impl CacheSize {
                 *is_written_here |= append.op.dot.origin.node == own;
             }
         }
-        let mut growth = SizeChange::default();
-        let mut turnover = Turnover::default();
+        let mut written = Vec::with_capacity(by_key.len());
         for (key, (updates, is_written_here)) in by_key {
             let old = if updates[0].before.values == 0 { Siblings::default() } else { before.siblings_in_line(key)? };
-            let new = &updates[updates.len() - 1].siblings;
+            let last = updates[updates.len() - 1];
             let old_bytes = own_bytes(key, &old, before)?;
-            let new_bytes = own_bytes(key, new, after)?;
             growth.endings.count(&old, old_bytes, -1);
-            growth.endings.count(new, new_bytes, 1);
-            let bytes = if updates.iter().all(|update| update.removals.is_empty()) {
-                new_bytes - old_bytes + growth_of_elements(key, &updates, before)?
-            } else {
-                if old.tally.records().max(new.tally.records()) > SAMPLED_ELEMENTS as u64 {
+            let is_estimated = updates.iter().any(|update| !update.removals.is_empty());
+            let known_growth = if is_estimated {
+                if old.tally.records().max(last.siblings.tally.records()) > SAMPLED_ELEMENTS as u64 {
                     self.doubt();
                 }
-                estimated_bytes(key, new, after)? - estimated_bytes(key, &old, before)?
+                -estimated_bytes(key, &old, before)?
+            } else {
+                growth_of_elements(key, &updates, before)? - old_bytes
             };
-            growth.bytes += bytes;
-            if bytes < 0 {
-                turnover.freed -= bytes;
-            } else if is_written_here {
-                turnover.added_here += bytes;
-            }
+            written.push(WrittenKey { last, is_written_here, is_estimated, known_growth });
         }
-        Ok((growth, turnover))
+        Ok(written)
     }
+}
+
+/// A key of a cache, before the commit that writes it.
+struct WrittenKey<'a> {
+    last: &'a KeyUpdate,
+    is_written_here: bool,
+    /// Whether a bulk removal takes elements, so that the size before and the size after the commit must be estimated.
+    is_estimated: bool,
+    /// The growth without the size that the key has after the commit.
+    known_growth: i64,
+}
+
+fn add_new_states(
+    keys: Vec<WrittenKey>,
+    after: &dyn KeyStates,
+    growth: &mut SizeChange,
+) -> Result<Turnover, Unreadable> {
+    let mut turnover = Turnover::default();
+    for WrittenKey { last: KeyUpdate { key, siblings, .. }, is_written_here, is_estimated, known_growth } in keys {
+        let new_bytes = own_bytes(key, siblings, after)?;
+        growth.endings.count(siblings, new_bytes, 1);
+        let bytes = known_growth + if is_estimated { estimated_bytes(key, siblings, after)? } else { new_bytes };
+        growth.bytes += bytes;
+        if bytes < 0 {
+            turnover.freed -= bytes;
+        } else if is_written_here {
+            turnover.added_here += bytes;
+        }
+    }
+    Ok(turnover)
 }
 
 fn growth_of_elements(key: &str, updates: &[&KeyUpdate], before: &dyn KeyStates) -> Result<i64, Unreadable> {

@@ -22,6 +22,7 @@ use std::time::Duration;
 use causeway_protocol::format::report::{NodeReport, Symptom};
 use causeway_storage::StorageError;
 use parking_lot::Mutex;
+use tokio::task::spawn_blocking;
 
 use self::backup_age::BackupTracker;
 use self::conflicts::ConflictCounter;
@@ -97,6 +98,7 @@ pub(super) struct FindingSources {
     backup: BackupTracker,
     checked: Mutex<Vec<Symptom>>,
     conflicts: Mutex<ConflictCounter>,
+    last_conflicts: Mutex<Vec<Finding>>,
     last_kinds: Mutex<Vec<FindingKind>>,
 }
 
@@ -107,6 +109,7 @@ impl FindingSources {
             backup: BackupTracker::new(options.backup_max_age_ms),
             checked: Mutex::default(),
             conflicts: Mutex::default(),
+            last_conflicts: Mutex::default(),
             last_kinds: Mutex::default(),
         }
     }
@@ -120,7 +123,7 @@ impl Inspector {
         let mut current = Vec::from_iter(of_peers.iter().map(Arc::as_ref).chain([&own]));
         current.sort_by_key(|report| report.node);
         let mut findings = verdict::judge(&own, &current, wall_now());
-        findings.extend(self.node.shared.findings.conflicts.lock().findings(&self.node));
+        findings.extend(self.conflict_findings());
         findings.extend(backup_age::finding(self.backup()));
         findings.sort_by_key(|finding| (finding.kind.severity(), finding.kind));
         let needs_majority = own.ordered.is_some_and(|ordered| ordered.needs_majority);
@@ -129,6 +132,22 @@ impl Inspector {
         }
         *self.node.shared.findings.last_kinds.lock() = findings.iter().map(|finding| finding.kind).collect();
         Ok(findings)
+    }
+
+    /// While reads are slow, returns the result of the last count, so that a read which hangs hides no other finding.
+    fn conflict_findings(&self) -> Vec<Finding> {
+        let sources = &self.node.shared.findings;
+        if self.node.disk_reads().are_slow() {
+            let node = self.node.clone();
+            spawn_blocking(move || {
+                if let Some(mut counter) = node.shared.findings.conflicts.try_lock() {
+                    *node.shared.findings.last_conflicts.lock() = counter.findings(&node);
+                }
+            });
+        } else {
+            *sources.last_conflicts.lock() = sources.conflicts.lock().findings(&self.node);
+        }
+        sources.last_conflicts.lock().clone()
     }
 
     /// Returns the kind of each of the last [`findings`](Self::findings), without a read from the disk.

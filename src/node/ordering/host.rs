@@ -19,7 +19,7 @@ use crate::command::Command;
 use crate::disk_reserve::{DiskReserve, SpaceDemand};
 use crate::handle::NodeComponents;
 use crate::inbox::Inbox;
-use crate::{NodeHealth, Views};
+use crate::{DiskReads, NodeHealth, Views};
 
 pub(super) struct NodeHost {
     inbox: Arc<Inbox>,
@@ -27,6 +27,7 @@ pub(super) struct NodeHost {
     views: Arc<Views>,
     health: Arc<NodeHealth>,
     disk_reserve: Arc<DiskReserve>,
+    disk_reads: DiskReads,
     runner: Arc<RunnerSlot>,
     journal: Arc<Mutex<JournalFile>>,
 }
@@ -39,6 +40,7 @@ impl NodeHost {
             views: node.views.clone(),
             health: node.health.clone(),
             disk_reserve: node.disk_reserve.clone(),
+            disk_reads: node.disk_reads.clone(),
             runner: node.ordering.runner.clone(),
             journal: Arc::new(Mutex::new(journal)),
         }
@@ -60,6 +62,11 @@ impl GroupHost for NodeHost {
 
     fn with_replica(&self, task: ReplicaTask) {
         let _ = self.inbox.send(Command::ComputeEntry(task));
+    }
+
+    fn load(&self, ops: Vec<Arc<Op>>) -> BoxFuture<'_, ()> {
+        // Committed ops can't be refused. Without a load, the owner reads their records itself.
+        async move { _ = self.disk_reads.load_for_ops(&ops).await }.boxed()
     }
 
     fn deliver(&self, primary: NodeId, ops: Vec<Arc<Op>>) -> bool {

@@ -145,6 +145,9 @@ impl NodeCollector {
         gauge("causeway_keys", "Keys that have a value.", view.totals.keys);
         gauge("causeway_siblings", "Values of all keys together.", view.totals.siblings);
         gauge("causeway_conflicts", "Keys that have more than one value.", view.totals.conflicts);
+        let reads = self.node.disk_reads();
+        gauge("causeway_slow_reads", "1 while reads of files are slow, and run on a pool.", reads.are_slow().into());
+        gauge("causeway_pool_reads", "Reads that are under way on that pool.", reads.under_way() as u64);
         if let Ok(log) = self.node.disk().log_size() {
             gauge("causeway_log_ops", "Ops in the op log.", log.ops);
             gauge("causeway_log_bytes", "Encoded size of the ops in the op log.", log.bytes);
@@ -219,7 +222,7 @@ impl NodeCollector {
         gauge("causeway_peer_away", "1 while the peer does not answer.", link.away_since.is_some().into());
         gauge("causeway_peer_since_heard_seconds", "Time since the peer's last message, or since the start.", silence);
         gauge("causeway_peer_to_ship_ops", "Ops in this node's log that the peer lacks.", ops as f64);
-        if let Ok(bytes) = self.node.disk().op_bytes(&lacks) {
+        if let Ok(Some(bytes)) = self.node.inspector().op_bytes(&lacks) {
             gauge("causeway_peer_to_ship_bytes", "Encoded size of the ops that the peer lacks.", bytes as f64);
         }
         let oldest = if lacks.is_empty() { Some(now) } else { self.node.inspector().oldest(&lacks).ok().flatten() };

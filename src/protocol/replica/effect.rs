@@ -161,6 +161,9 @@ pub enum Effect {
 #[derive(Clone, Debug)]
 pub struct Write {
     pub entries: Vec<(Key, Change)>,
+    /// The present siblings of some of these keys, in the same order. A transaction that has walked over the keys gives them, so that
+    /// the replica need not look each key up. Long values may be left out.
+    pub known_siblings: Vec<(Key, Siblings)>,
     pub replaces: Replaces,
     pub trace: Option<TraceContext>,
     /// Set if the client wants repeated requests to result in one op only.
@@ -178,6 +181,7 @@ impl Write {
     pub fn new(entries: Vec<(Key, Change)>) -> Self {
         Self {
             entries,
+            known_siblings: Vec::new(),
             replaces: Replaces::Held,
             trace: None,
             once: None,

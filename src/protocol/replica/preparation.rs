@@ -9,7 +9,7 @@ use super::log::LogState;
 use super::own_ops::OwnOps;
 use super::staged_keys::{SiblingDots, StagedKeys};
 use super::{KeyStates, Replica, Unreadable};
-use crate::types::{Change, ClientKnowledge, Entry, EntryWriter, Key, Message, PreparedEntry, RemovalNotes};
+use crate::types::{Change, ClientKnowledge, Entry, EntryWriter, Key, Message, PreparedEntry, RemovalNotes, Siblings};
 
 /// The entries of an op that is not staged yet.
 pub(super) struct PreparedWrite {
@@ -45,7 +45,7 @@ impl Preparation<'_> {
         write: &Write,
         scans: &mut Scans,
     ) -> Result<Option<PreparedWrite>, WriteError> {
-        let prepared = self.entries(changes, &write.replaces)?;
+        let prepared = self.entries(changes, write)?;
         self.check_size(&prepared.entries, &write.messages)?;
         let is_writable = |entry: &Entry| entry.min_protocol() as u32 <= self.replica.writable;
         debug_assert!(prepared.entries.iter().all(is_writable), "a peer could not read this op");
@@ -89,14 +89,14 @@ impl Preparation<'_> {
     }
 
     /// Turns the changes into entries.
-    fn entries(&self, changes: Vec<(Key, Change)>, replaced: &Replaces) -> Result<PreparedWrite, WriteError> {
+    fn entries(&self, changes: Vec<(Key, Change)>, write: &Write) -> Result<PreparedWrite, WriteError> {
         if self.log.is_read_only() {
             return Err(WriteError::ReadOnly);
         }
         if self.own.is_out_of_incarnations(self.log) {
             return Err(WriteError::TooManyIncarnations { limit: self.replica.options.max_incarnations });
         }
-        let context = if let Replaces::Seen(context) = replaced { Some(context) } else { None };
+        let context = if let Replaces::Seen(context) = &write.replaces { Some(context) } else { None };
         let mut writer = EntryWriter {
             next: self.own.next_op(
                 self.log,
@@ -116,11 +116,13 @@ impl Preparation<'_> {
             removals: 0,
         };
         self.base.unwrap_or(self.keys).prefetch(changes.iter().map(|(key, _)| key));
+        let mut known_siblings = write.known_siblings.iter().peekable();
         for (key, change) in changes {
+            let known = known_siblings.next_if(|(known, _)| *known == key).map(|(_, siblings)| siblings);
             let (change, invalidation) = change.without_invalidation();
             let (change, cause) = change.without_cause();
             let is_removal = matches!(change, Change::RemoveExpired(_));
-            let Some((entry, before)) = self.entry(&mut writer, key, change, &mut prepared)? else {
+            let Some((entry, before)) = self.entry(&mut writer, key, known, change, &mut prepared)? else {
                 continue;
             };
             prepared.removals += u64::from(is_removal && before.summary.values > 0 && !entry.replaces.is_empty());
@@ -136,11 +138,16 @@ impl Preparation<'_> {
         &self,
         writer: &mut EntryWriter<'_>,
         key: Key,
+        known: Option<&Siblings>,
         change: Change,
         write: &mut PreparedWrite,
     ) -> Result<Option<(Entry, KeyBefore)>, WriteError> {
+        debug_assert!(
+            known.is_none_or(|known| self.dots(&key).ok().is_none_or(|dots| dots == known.into())),
+            "a transaction knows the present siblings of {key}"
+        );
         if let Change::Set(..) | Change::Delete = change {
-            let SiblingDots { mut dots, summary } = self.dots(&key)?;
+            let SiblingDots { mut dots, summary } = known.map_or_else(|| self.dots(&key), |known| Ok(known.into()))?;
             let held = dots.len();
             dots.retain(|dot| writer.seen.covers(*dot));
             let siblings = summary.values;
@@ -158,7 +165,7 @@ impl Preparation<'_> {
                 return Ok(Some((entry, before)));
             }
         }
-        let siblings = self.keys.siblings(&key, self.states)?;
+        let siblings = known.cloned().map_or_else(|| self.keys.siblings(&key, self.states), Ok)?;
         let prepared = writer.entry(key, change, &siblings, self.replica)?;
         Ok(prepared.map(|PreparedEntry { entry, elements, notes, sum }| {
             write.sums.extend(sum);

@@ -45,7 +45,8 @@ impl Replica {
         prepared: PreparedWrite,
         effects: &mut Vec<Effect>,
     ) {
-        let Write { entries: changes, replaces, trace, once, messages, is_ordered, may_skip_sync } = write;
+        let Write { entries: changes, replaces, trace, once, messages, is_ordered, may_skip_sync, known_siblings: _ } =
+            write;
         let PreparedWrite { entries, before, notes, sums, removals } = prepared;
         for (key, _) in notes.into_iter().filter(|(_, notes)| notes.lacks_resets) {
             effects.push(Effect::ResetsLeftOut { key });

@@ -7,6 +7,7 @@ mod blocking;
 mod client;
 mod combinations;
 mod config;
+mod element_positions;
 mod elements;
 mod expiry;
 mod geo;

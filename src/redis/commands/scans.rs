@@ -48,6 +48,8 @@ struct KeyWalk<'a> {
     stored: StoredKeys<'a>,
     /// The next of the stored keys, if it was read already.
     ahead: Option<(Key, Siblings)>,
+    /// The siblings of the key that the walk has returned last, if that key is live and not changed.
+    last_stored: Option<Siblings>,
     /// The next key that may differ from the snapshot.
     changed: Option<Key>,
     /// The total size of the values that the walk has read because they are stored inline, in their keys' records.
@@ -60,7 +62,17 @@ impl<'a> KeyWalk<'a> {
         call.check_covered(&prefix, "all keys with the prefix")?;
         let snapshot = &*call.reader.snapshot;
         let stored = walk_stored(snapshot, &prefix, after, pattern);
-        let mut walk = Self { snapshot, pattern, prefix, database, stored, ahead: None, changed: None, read_bytes: 0 };
+        let mut walk = Self {
+            snapshot,
+            pattern,
+            prefix,
+            database,
+            stored,
+            ahead: None,
+            last_stored: None,
+            changed: None,
+            read_bytes: 0,
+        };
         walk.find_changed(call, after);
         Ok(walk)
     }
@@ -78,6 +90,7 @@ impl<'a> KeyWalk<'a> {
 
     fn next(&mut self, call: &Call) -> Result<Option<(Key, KeyVisit)>> {
         self.read_ahead(call)?;
+        self.last_stored = None;
         let is_next = |changed: &mut Key| self.ahead.as_ref().is_none_or(|(stored, _)| *changed <= *stored);
         if let Some(key) = self.changed.take_if(is_next) {
             self.find_changed(call, Some(&key));
@@ -93,7 +106,8 @@ impl<'a> KeyWalk<'a> {
         if siblings.is_empty() {
             return Ok(Some((key, KeyVisit::Unmatched)));
         }
-        let outline = call.keys.outline_of(&key, siblings)?;
+        let outline = call.keys.outline_of(&key, siblings.clone())?;
+        self.last_stored = outline.map(|_| siblings);
         Ok(Some((key, outline.map_or(KeyVisit::Gone, KeyVisit::Live))))
     }
 
@@ -255,6 +269,9 @@ pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
     let mut walk = KeyWalk::new(call, database, Glob::ALL, after.as_deref())?;
     let mut op_bytes = 0;
     while let Some((key, item)) = walk.next(call)? {
+        if let Some(stored) = walk.last_stored.take() {
+            call.keys.note_siblings(key.clone(), stored);
+        }
         if let KeyVisit::Live(Outline { data_type: DataType::String | DataType::Counter, .. }) = item {
             call.keys.delete_stored(&key)?;
         } else {

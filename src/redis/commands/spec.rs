@@ -4,9 +4,11 @@
 use std::time::Duration;
 
 use causeway_net::security::auth::Scope;
-use causeway_protocol::types::KeyCause;
+use causeway_node::{KeyPart, MAX_LOADED_RECORDS};
+use causeway_protocol::types::{CollectionType, KeyCause, Name};
 
 use super::blocking::TimeoutPosition;
+use super::element_positions::ElementPositions;
 use super::key_positions::KeyPositions;
 use crate::call::Call;
 use crate::error::{CommandError, Result, coded};
@@ -24,6 +26,8 @@ pub(crate) struct CommandSpec {
     pub(super) arity: i64,
     pub(crate) access: Access,
     pub(super) key_positions: KeyPositions,
+    /// Set if the command writes elements that it names.
+    elements: Option<(CollectionType, ElementPositions)>,
     /// A bit for each [`Flag`].
     flags: u32,
     /// Set if the command may block.
@@ -55,6 +59,7 @@ pub(super) const fn command(
         arity,
         access,
         key_positions,
+        elements: None,
         flags: 0,
         timeout: None,
         subscription: None,
@@ -203,6 +208,10 @@ impl CommandSpec {
         }
     }
 
+    pub(super) const fn writing(self, kind: CollectionType, positions: ElementPositions) -> Self {
+        Self { elements: Some((kind, positions)), ..self }
+    }
+
     pub(super) const fn blocking(self, timeout: TimeoutPosition) -> Self {
         Self { timeout: Some(timeout), ..self }
     }
@@ -243,6 +252,27 @@ impl CommandSpec {
         }
         let mut keys = self.keys(args);
         keys.next().filter(|_| !self.key_positions.are_movable() && keys.next().is_none())
+    }
+
+    /// Returns what the command is likely to read of each of its keys. Of a read, it names only the keys' own records, because a
+    /// read can run on the read pool itself.
+    pub(crate) fn wanted_parts(&self, args: Words<'_>) -> Vec<KeyPart> {
+        if let Some((kind, positions)) = self.elements {
+            let names = positions.select(args).take(MAX_LOADED_RECORDS);
+            return names.map(|name| KeyPart::Element(Name::new(kind, name))).collect();
+        }
+        vec![match (self.group, self.access) {
+            (Group::Scripts, _) | (Group::Keys, Access::Update) => return vec![KeyPart::Value, KeyPart::Ends],
+            (_, Access::Read) | (Group::Expiry, _) => KeyPart::Nothing,
+            (Group::Strings | Group::Counters | Group::Bits | Group::HyperLogLogs, Access::Update) => KeyPart::Value,
+            (Group::Strings | Group::Counters | Group::Bits | Group::HyperLogLogs, _) => KeyPart::Nothing,
+            _ => KeyPart::Ends,
+        }]
+    }
+
+    /// Whether the command may change the server outside of its keys, so that a second attempt could have another reply.
+    pub(crate) fn may_change_server(&self) -> bool {
+        matches!(self.name, "client" | "config" | "slowlog")
     }
 
     /// Whether the client has the command's scopes, and may use its keys or shard channels.

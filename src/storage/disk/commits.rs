@@ -103,11 +103,11 @@ impl CommitState {
         let engine = self.keys.engine();
         engine.wait_for_room()?;
         self.value_file_gc.plan(engine, log.start(), &self.checkpoint, remover);
-        if engine.has_room_to_flush() {
+        if engine.allows_upkeep() {
             self.value_file_gc.advance(engine, GC_READ_PER_TRIM_BYTES);
         }
         if engine.is_full() {
-            engine.seal_if_room(&self.checkpoint);
+            engine.seal_for_upkeep(&self.checkpoint);
         }
         Ok(())
     }

@@ -60,7 +60,7 @@ use super::files::{self, FileResult};
 use super::oplog;
 use super::{
     BatchLimit, CommitBatch, DiskSpace, DiskWaits, Holds, LogHold, LogId, LogSection, LogSize, MergeBase, OpenError,
-    PeerState, Snapshot, Storage, StorageError, StoreIdentity, StoredOp, check_order,
+    PeerState, ReadSpeed, Snapshot, Storage, StorageError, StoreIdentity, StoredOp, check_order,
 };
 
 const STORE: &str = "store";
@@ -273,6 +273,10 @@ impl DiskStorage {
         &self.generations.directory.waits
     }
 
+    pub fn read_speed(&self) -> &Arc<ReadSpeed> {
+        &self.generations.directory.read_speed
+    }
+
     /// Keeps all ops committed from now on in the log, until the hold is dropped.
     pub fn hold_log(&self) -> LogHold {
         self.shared.holds.hold(|| self.shared.published.load().position())
@@ -416,7 +420,7 @@ impl Storage for DiskStorage {
         commits.free_value_files(&self.shared.log, &self.generations.remover)?;
         let CommitState { keys, checkpoint, floor, .. } = &*commits;
         if keys.engine().wants_flush() {
-            keys.engine().seal_if_room(checkpoint);
+            keys.engine().seal_for_upkeep(checkpoint);
         }
         // Publishes a new snapshot, because the present one keeps the tables from before the last compaction on the disk.
         self.publish(&commits);
@@ -427,7 +431,7 @@ impl Storage for DiskStorage {
         // A restart replays the ops that are not in tables yet, so the log must keep them.
         let (flushed_position, sealed_position) = keys.engine().compactor.checkpoints();
         if wanted > sealed_position {
-            keys.engine().seal_if_room(checkpoint);
+            keys.engine().seal_for_upkeep(checkpoint);
         }
         commits.drop_log(&self.shared.log, wanted.min(flushed_position))
     }

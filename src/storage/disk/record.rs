@@ -50,6 +50,7 @@ const END_OF_KEY: u8 = 0xff;
 const MAX_KEY_BYTES_OF_ELEMENTS: usize = 256;
 const ANCESTRY_TAG: &[u8] = b"\xffancestry/";
 const COUNTS_TAG: &[u8] = b"\xffranks/";
+pub(super) const REMOVAL_TAG: &[u8] = b"\xffremoval/";
 const SWEEP_TAG: &[u8] = b"\xffsweep/";
 const VALUE_TAG: &[u8] = b"\xffvalue/";
 
@@ -65,7 +66,7 @@ impl<'a> RecordKey<'a> {
             Self::Ancestry(_) => ANCESTRY_TAG,
             Self::Checkpoint => b"\xffcheckpoint",
             Self::FileUsage => b"\xfffiles",
-            Self::Removal(Removal { waits_for_all: false, .. }, _) => b"\xffremoval/",
+            Self::Removal(Removal { waits_for_all: false, .. }, _) => REMOVAL_TAG,
             Self::Removal(Removal { waits_for_all: true, .. }, _) => b"\xffremoval-all/",
             Self::Layout => b"\xfflayout",
             Self::CountsPosition => b"\xffranks",

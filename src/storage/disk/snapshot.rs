@@ -155,6 +155,16 @@ impl Snapshot for DiskSnapshot {
         self.last_synced.as_deref()
     }
 
+    fn limited(&self, file_bytes: usize) -> Arc<dyn Snapshot> {
+        let mut limited = self.clone();
+        limited.version.set_limit(file_bytes);
+        Arc::new(limited)
+    }
+
+    fn is_over_limit(&self) -> bool {
+        self.version.is_over_limit()
+    }
+
     fn siblings(&self, key: &str) -> Result<Siblings, StorageError> {
         if let Some(siblings) = self.keys.hot.get(key, self.position) {
             return Ok(siblings);
@@ -254,6 +264,9 @@ impl KeyStates for DiskSnapshot {
 
     fn string_chunk(&self, key: &str, dot: Dot, range: Range<usize>) -> Result<StringChunk, Unreadable> {
         let pointer = self.engine().key_record(&self.version, key)?.pointer(dot);
+        if pointer.is_some() {
+            self.version.count_read(range.len().max(1))?;
+        }
         let value = PagedValue { key: key.into(), dot, pointer };
         if let Some(chunk) = self.keys.pages.read(&self.engine().files, &value, range) {
             return Ok(chunk);

@@ -25,7 +25,7 @@ impl DiskStorage {
         queued + published.engine().counts.unfinished()
     }
 
-    /// Continues the block counts, and runs one round of a sweep if the disk has room for it. Returns `false` if it did neither.
+    /// Continues the block counts, and runs one round of a sweep if the store has room for it. Returns `false` if it did neither.
     /// Commits don't wait while the round searches for records. Calls must not overlap.
     pub fn sweep(&self) -> Result<bool, StorageError> {
         let commits = self.lock_commits()?;
@@ -38,7 +38,7 @@ impl DiskStorage {
         let Some(mut round) = SweepRound::begin(engine) else { return Ok(has_counted) };
         drop(commits);
         engine.wait_for_room()?;
-        if !engine.has_room_to_flush() {
+        if !engine.allows_upkeep() {
             return Ok(has_counted);
         }
         round.search(engine)?;
@@ -47,7 +47,7 @@ impl DiskStorage {
         if Arc::ptr_eq(&keys, &commits.keys) {
             round.finish(engine)?;
             if engine.is_full() {
-                engine.seal_if_room(&commits.checkpoint);
+                engine.seal_for_upkeep(&commits.checkpoint);
             }
             self.publish(&commits);
         }
@@ -97,7 +97,7 @@ impl DiskStorage {
         if self.open_section_bytes() > 0 {
             let CommitState { keys, checkpoint, floor, .. } = &*commits;
             keys.engine().wait_for_room()?;
-            if keys.engine().seal_if_room(checkpoint) {
+            if keys.engine().seal_for_upkeep(checkpoint) {
                 let position = checkpoint.position;
                 let base = base(keys, checkpoint, floor);
                 commits.rotate(position, base)?;

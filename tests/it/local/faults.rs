@@ -140,6 +140,14 @@ impl Snapshot for UnreadableSnapshot {
         self.0.last_synced()
     }
 
+    fn limited(&self, file_bytes: usize) -> Arc<dyn Snapshot> {
+        Arc::new(Self(self.0.limited(file_bytes)))
+    }
+
+    fn is_over_limit(&self) -> bool {
+        self.0.is_over_limit()
+    }
+
     fn siblings(&self, key: &str) -> Result<Siblings, StorageError> {
         Err(StorageError::Damaged { record: format!("key {key}"), problem: "its checksum is wrong".to_owned() })
     }

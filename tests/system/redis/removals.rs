@@ -4,6 +4,7 @@
 
 mod capped;
 mod costs;
+mod flush;
 mod memory;
 mod queues;
 mod recovery;

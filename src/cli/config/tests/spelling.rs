@@ -54,7 +54,7 @@ fn size_takes_the_usual_units() {
     let binary = ["268435456", "256Mi", "256MiB", "256 mib", "0.25Gi", "262144Ki"].map(|text| (text, 256 << 20));
     let decimal = ["256M", "256m", "256MB", "256000kB"].map(|text| (text, 256_000_000));
     for (text, bytes) in binary.into_iter().chain(decimal) {
-        assert_eq!(load(&node0(&[(CACHE, text)])).unwrap().cache_bytes, bytes, "{text}");
+        assert_eq!(load(&node0(&[(CACHE, text)])).unwrap().disk.cache_bytes, bytes, "{text}");
     }
 }
 

@@ -48,6 +48,7 @@ pub struct Keyspace<'a> {
     pub(super) last_counts: LastCounts,
     pub(super) searched: SearchedLists,
     messages: Vec<Message>,
+    known_siblings: Vec<(Key, Siblings)>,
     /// The size of the op that the drafts and the messages will become.
     size: OpSize,
     /// How many records of elements the deleted keys have.
@@ -71,6 +72,7 @@ impl<'a> Keyspace<'a> {
             drafts: BTreeMap::new(),
             cause: None,
             messages: Vec::new(),
+            known_siblings: Vec::new(),
             size: OpSize::default(),
             deleted_records: 0,
             lookups: Cell::default(),
@@ -242,6 +244,16 @@ impl<'a> Keyspace<'a> {
     /// Deletes a key that is known to be stored.
     pub fn delete_stored(&mut self, key: &str) -> Result<()> {
         self.draft(key, None, Edit::Write)
+    }
+
+    /// Notes the siblings that a key had before the transaction, right before its first change. The replica then need not read them.
+    pub fn note_siblings(&mut self, key: Key, stored: Siblings) {
+        self.known_siblings.push((key, stored));
+    }
+
+    /// Takes the [noted](Self::note_siblings) siblings, which belong to the write of the [changes](Self::into_changes).
+    pub fn take_known_siblings(&mut self) -> Vec<(Key, Siblings)> {
+        std::mem::take(&mut self.known_siblings)
     }
 
     pub fn check(&self, limit: Limit, amount: usize) -> Result<()> {

@@ -10,6 +10,7 @@ use crate::commands::Group::{Geo, Hashes, Lists, Sets, SortedSets, Streams};
 use crate::commands::blocking::TimeoutPosition::{AfterBlock, AtEnd, AtStart};
 use crate::commands::combinations::Output;
 use crate::commands::combinations::SetOperation::{Difference, Intersection, Union};
+use crate::commands::element_positions::ElementPositions::{AllNames, LastOfEach, NamesAndValues};
 use crate::commands::geo::search::{Center, georadius, geosearch};
 use crate::commands::key_positions::KeyPositions::{
     AfterStreams, AfterSubcommand, AllButLast, AllKeys, Counted, KeyAndCounted, KeyAndGeoStore, OneKey, TwoKeys,
@@ -42,22 +43,26 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .help("key [count [WITHVALUES]]", "Returns random fields"),
     command(Hashes, "hscan", -3, Read, OneKey, |call| elements::scan(call, Hash))
         .help("key cursor [MATCH pattern] [COUNT count]", "Returns the next fields").with(&[Walks]),
-    command(Hashes, "hset", -4, Write, OneKey, hashes::hset).help("key field value [field value ...]", "Writes fields"),
+    command(Hashes, "hset", -4, Write, OneKey, hashes::hset).help("key field value [field value ...]", "Writes fields")
+        .writing(Hash, NamesAndValues),
     command(Hashes, "hmset", -4, Write, OneKey, |call| hashes::hset(call).map(|_| OK))
-        .help("key field value [field value ...]", "Writes fields"),
+        .help("key field value [field value ...]", "Writes fields").writing(Hash, NamesAndValues),
     command(Hashes, "hsetnx", 4, Write, OneKey, hashes::hsetnx)
-        .help("key field value", "Writes a field if it does not exist"),
+        .help("key field value", "Writes a field if it does not exist").writing(Hash, NamesAndValues),
     command(Hashes, "hdel", -3, Write, OneKey, |call| elements::remove(call, Hash))
-        .help("key field [field ...]", "Deletes fields").with(&[AddsNothing]),
-    command(Hashes, "hincrby", 4, Update, OneKey, hashes::hincrby).help("key field amount", "Adds a whole number"),
+        .help("key field [field ...]", "Deletes fields").with(&[AddsNothing]).writing(Hash, AllNames),
+    command(Hashes, "hincrby", 4, Update, OneKey, hashes::hincrby).help("key field amount", "Adds a whole number")
+        .writing(Hash, NamesAndValues),
     command(Hashes, "hincrbyfloat", 4, Update, OneKey, hashes::hincrbyfloat)
-        .help("key field amount", "Adds any number, and writes the sum").causing(KeyCause::HIncrByFloat),
+        .help("key field amount", "Adds any number, and writes the sum").causing(KeyCause::HIncrByFloat)
+        .writing(Hash, NamesAndValues),
 
-    command(Sets, "sadd", -3, Write, OneKey, sets::sadd).help("key member [member ...]", "Adds members"),
+    command(Sets, "sadd", -3, Write, OneKey, sets::sadd).help("key member [member ...]", "Adds members")
+        .writing(Set, AllNames),
     command(Sets, "srem", -3, Write, OneKey, |call| elements::remove(call, Set))
-        .help("key member [member ...]", "Removes members").with(&[AddsNothing]),
+        .help("key member [member ...]", "Removes members").with(&[AddsNothing]).writing(Set, AllNames),
     command(Sets, "smove", 4, Update, TwoKeys, sets::smove).help("key newkey member", "Moves a member to another set")
-        .with(&[AddsNothing]),
+        .with(&[AddsNothing]).writing(Set, LastOfEach(2)),
     command(Sets, "spop", -2, Update, OneKey, sets::spop)
         .help("key [count]", "Removes random members, and returns them").causing(KeyCause::SPop).with(&[AddsNothing]),
     command(Sets, "scard", 2, Read, OneKey, |call| elements::count(call, Set)).help("key", "Counts the members"),
@@ -86,11 +91,12 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .help("newkey key [key ...]", "Writes the result of SDIFF").causing(KeyCause::SDiffStore),
 
     command(SortedSets, "zadd", -4, Write, OneKey, |call| sorted_sets::add(call, false))
-        .help("key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]", "Writes members with their scores"),
+        .help("key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]", "Writes members with their scores")
+        .writing(SortedSet, LastOfEach(2)),
     command(SortedSets, "zincrby", 4, Update, OneKey, |call| sorted_sets::add(call, true))
-        .help("key amount member", "Adds to a score"),
+        .help("key amount member", "Adds to a score").writing(SortedSet, LastOfEach(2)),
     command(SortedSets, "zrem", -3, Write, OneKey, |call| elements::remove(call, SortedSet))
-        .help("key member [member ...]", "Removes members").with(&[AddsNothing]),
+        .help("key member [member ...]", "Removes members").with(&[AddsNothing]).writing(SortedSet, AllNames),
     command(SortedSets, "zremrangebyrank", 4, Write, OneKey, |call| sorted_sets::remove_range(call, RangeBy::Rank))
         .help("key start stop", "Removes the members between two ranks").causing(KeyCause::ZRemRangeByRank)
         .with(&[AddsNothing]),
@@ -175,7 +181,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .help("newkey numkeys key [key ...]", "Writes the result of ZDIFF").causing(KeyCause::ZDiffStore),
 
     command(Geo, "geoadd", -5, Write, OneKey, geo::geoadd)
-        .help("key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]", "Writes the places of members"),
+        .help("key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]", "Writes the places of members")
+        .writing(SortedSet, LastOfEach(3)),
     command(Geo, "geopos", -2, Read, OneKey, geo::geopos).help("key [member ...]", "Returns longitudes and latitudes"),
     command(Geo, "geohash", -2, Read, OneKey, geo::geohash).help("key [member ...]", "Returns places as geohashes"),
     command(Geo, "geodist", -4, Read, OneKey, geo::geodist)

@@ -15,7 +15,9 @@ use parking_lot::Mutex;
 use super::{STORE, migration};
 use crate::files::{self, FileResult};
 use crate::oplog::LogSyncs;
-use crate::{DiskSpace, DiskWaits, LogId, OpenError, REDIS_FILE_REMEDY, StorageError, StoreIdentity, has_redis_name};
+use crate::{
+    DiskSpace, DiskWaits, LogId, OpenError, REDIS_FILE_REMEDY, ReadSpeed, StorageError, StoreIdentity, has_redis_name,
+};
 
 pub(super) const IDENTITY: &str = "identity";
 const UNFINISHED_IDENTITY: &str = "identity.new";
@@ -34,6 +36,7 @@ pub(crate) struct LockedDirectory {
     /// Held while the identity file is written, so that readers of `identity` never wait for the disk.
     updating: Mutex<()>,
     pub(super) waits: Arc<DiskWaits>,
+    pub(super) read_speed: Arc<ReadSpeed>,
     has_hard_links: OnceLock<bool>,
     /// The syncs of the op log. The log and the engines of all generations share this state.
     pub(super) log_syncs: Arc<LogSyncs>,
@@ -57,11 +60,13 @@ pub(super) fn claim(path: &Path, identity: &StoreIdentity) -> Result<LockedDirec
         }
         None => begin(path, identity).map_err(|error| io_error(path, error))?,
     };
+    let waits = Arc::<DiskWaits>::default();
     Ok(LockedDirectory {
         path: path.to_owned(),
         identity: Mutex::new(stored),
         updating: Mutex::default(),
-        waits: Arc::default(),
+        read_speed: ReadSpeed::new(waits.clone()).into(),
+        waits,
         has_hard_links: OnceLock::new(),
         log_syncs: Arc::default(),
         lock,
@@ -305,6 +310,7 @@ pub(super) fn unusable(path: &Path, error: StorageError) -> OpenError {
     let path = path.to_owned();
     match error {
         StorageError::Engine(problem) | StorageError::Unfit(problem) => OpenError::Engine { path, problem },
+        StorageError::ReadLimit => OpenError::Engine { path, problem: error.to_string() },
         StorageError::File(error) => io_error(&path, error),
         damaged @ StorageError::Damaged { .. } => OpenError::Damaged { path, problem: damaged.to_string() },
     }

@@ -4,28 +4,33 @@
 //! memory and the number of tables that a read looks into stay bounded. A damaged table stops compaction, and a
 //! compaction that the disk has no room for waits; commits then continue until there are too many tables. If many
 //! records are tombstones, which listings have to skip, all tables are compacted. [`table_gc`] runs when nothing
-//! else is to do.
+//! else is to do. Both wait for the end of a [mass deletion](super::mass_deletion).
+//!
+//! *Upkeep* is work that only frees space, and that no commit needs. It stops long before writers would have to wait.
 //!
 //! Another program can fill the disk, or use up a quota, in the middle of a flush or a compaction. That is no failure of the
 //! thread, which tries again each second. A writer that needs the result waits for one more try, and then gets the error.
 //!
 //! Most reads wait while the engine syncs its list of tables. A compaction that hangs counts as a stall only once writers wait for it.
 
+mod flush;
+
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use causeway_util::background::PanicGuard;
-use itertools::Itertools;
 use lsm_tree::compaction::{Choice, CompactionStrategy, Leveled};
-use lsm_tree::{AbstractTree, AnyTree};
+use lsm_tree::{AbstractTree, AnyTree, Table};
 use parking_lot::{Condvar, Mutex};
 use rustix::io::Errno;
 
+use super::mass_deletion::{MassDeletion, TreeSize};
 use super::read_versions::ReadVersions;
+use super::replaced_tables::ReplacedTables;
 use super::table_gc::{self, DiskRoom, GcAction, MAX_FULL_COMPACTION_BYTES, TableGc};
 use super::tree_reader::table_error;
 use super::unfinished_tables::UnfinishedTables;
@@ -33,7 +38,6 @@ use super::write_buffer::WriteBuffer;
 use crate::StorageError;
 use crate::damage::DamageTracker;
 use crate::disk::directory::{self, LockedDirectory};
-use crate::disk::record::Section;
 
 /// Writers wait when this many sealed write buffers are not flushed yet.
 const MAX_SEALED_BUFFERS: usize = 4;
@@ -43,9 +47,11 @@ const MAX_SEALED_BUFFERS: usize = 4;
 const L0_TABLES: u8 = 16;
 /// Writers wait when level 0 has this many layers of tables: a read may look into each, and into one table of each other level.
 const MAX_L0_DEPTH: usize = 20;
+/// From this depth on, upkeep waits for a compaction that is due.
+const MAX_L0_DEPTH_FOR_UPKEEP: usize = MAX_L0_DEPTH / 2;
 
-/// Level 0 keeps growing while no compaction can run. From this depth on, flushes and rewrites that only free space are skipped.
-const MAX_L0_DEPTH_FOR_UPKEEP: usize = 150;
+/// Level 0 keeps growing while no compaction can run. From this depth on, only the flushes of full buffers go on.
+const MAX_L0_DEPTH_FOR_EARLY_FLUSH: usize = 150;
 /// Commits fail when level 0 reaches this depth. The engine stores the depth in one byte, and could not open a much deeper tree.
 const MAX_L0_DEPTH_WITHOUT_COMPACTION: usize = 200;
 /// Disk space that the compactor never counts as free. The engine's list of tables and the next file of the log need it.
@@ -56,9 +62,6 @@ const LAST_BYTES: u64 = 2 << 20;
 /// that are rewritten per deletion.
 const MIN_TOMBSTONES: u64 = 500;
 const RECORDS_PER_TOMBSTONE: u64 = 16;
-
-/// A flush renews its `DiskWait` each time it has written this many bytes of records, so that a long flush does not count as a stall.
-const PROGRESS_BYTES: usize = 16 << 10;
 
 /// The size of the tables that a compaction writes.
 const TABLE_BYTES: u64 = 32 << 20;
@@ -87,10 +90,13 @@ struct CompactorShared {
     changed: Condvar,
     /// Held to add a table to level 0. A rewritten table must not get above a newer one.
     level_0: Mutex<()>,
+    mass_deletion: Mutex<MassDeletion>,
     unfinished: UnfinishedTables,
     /// Held during a flush, and while unfinished tables are removed. The tables of a running flush are in no list of tables yet,
     /// so they would look unfinished.
     flushing: Mutex<()>,
+    #[cfg(test)]
+    compacting: Mutex<()>,
 }
 
 #[derive(Default)]
@@ -125,6 +131,11 @@ impl CompactorState {
         self.sealed.iter().map(|sealed| sealed.buffer.memory_bytes()).sum()
     }
 
+    /// Whether writers wait at [`MAX_L0_DEPTH`]. They don't while no compaction can run.
+    fn limits_depth(&self) -> bool {
+        !self.is_stuck && !self.awaits_space
+    }
+
     fn goes_on(&self) -> bool {
         !self.stopping && self.failure.is_none()
     }
@@ -154,8 +165,11 @@ impl Compactor {
             state,
             changed: Condvar::new(),
             level_0: Mutex::default(),
+            mass_deletion: MassDeletion::new(Instant::now()).into(),
             unfinished: UnfinishedTables::default(),
             flushing: Mutex::default(),
+            #[cfg(test)]
+            compacting: Mutex::default(),
         });
         let mut compactor = Self { shared: shared.clone(), threads: Vec::new() };
         for (name, work) in
@@ -171,8 +185,12 @@ impl Compactor {
         Ok(compactor)
     }
 
-    /// Hands a buffer to the flush thread.
-    pub(crate) fn flush(&self, sealed: SealedBuffer) {
+    /// Hands the newest buffer to the flush thread, and lets `next` take the writes.
+    pub(crate) fn flush(&self, sealed: SealedBuffer, next: WriteBuffer) {
+        let mut mass_deletion = self.shared.mass_deletion.lock();
+        mass_deletion.note_sealed(&sealed.buffer);
+        self.shared.versions.add_buffer(next);
+        drop(mass_deletion);
         self.shared.state.lock().sealed.push_back(sealed);
         self.shared.changed.notify_all();
     }
@@ -194,15 +212,25 @@ impl Compactor {
         let frees_space = self.shared.state.lock().wants_flush;
         // While compaction is behind, a flush would not lead to the full compaction that drops tombstones.
         let is_compacting = self.shared.tree.l0_run_count() < MAX_L0_DEPTH;
-        (frees_space && buffer.record_count() > 0)
-            || (buffer.tombstone_count() > 0 && is_compacting && self.shared.has_many_tombstones(buffer))
+        let drops_tombstones = buffer.tombstone_count() > 0 && is_compacting && self.shared.has_many_tombstones(buffer);
+        ((frees_space && buffer.record_count() > 0) || drops_tombstones) && !self.shared.awaits_end_of_deletion()
     }
 
-    /// Whether the disk and level 0 have room for a flush that no commit needs.
+    /// Whether writers are far from the limits at which they wait.
+    pub(crate) fn allows_upkeep(&self) -> bool {
+        let tree = &self.shared.tree;
+        let is_deep = tree.l0_run_count() >= MAX_L0_DEPTH_FOR_UPKEEP;
+        let is_compaction_due = tree.level_table_count(0).unwrap_or(0) >= L0_TABLES.into();
+        let state = self.shared.state.lock();
+        let nears_max_depth = is_deep && is_compaction_due && state.limits_depth();
+        !nears_max_depth && state.sealed.len() < MAX_SEALED_BUFFERS / 2
+    }
+
+    /// Whether the disk and level 0 have room for the flush of a buffer that is not full.
     pub(crate) fn has_room_for(&self, buffer: &WriteBuffer) -> bool {
         let sealed = self.shared.state.lock().sealed_bytes();
         sealed + buffer.memory_bytes() < self.shared.free_bytes()
-            && self.shared.tree.l0_run_count() < MAX_L0_DEPTH_FOR_UPKEEP
+            && self.shared.tree.l0_run_count() < MAX_L0_DEPTH_FOR_EARLY_FLUSH
     }
 
     /// Returns a number that changes soon after the tables do.
@@ -230,7 +258,7 @@ impl Compactor {
 
     pub(super) fn wait_for_room(&self, max_sealed_bytes: u64) -> Result<(), StorageError> {
         self.wait_until(|tree, state| {
-            let has_room = state.is_stuck || state.awaits_space || tree.l0_run_count() < MAX_L0_DEPTH;
+            let has_room = !state.limits_depth() || tree.l0_run_count() < MAX_L0_DEPTH;
             has_room && state.sealed.len() < MAX_SEALED_BUFFERS && state.sealed_bytes() < max_sealed_bytes
         })
     }
@@ -238,6 +266,17 @@ impl Compactor {
     #[cfg(test)]
     pub(crate) fn stop_compaction(&self) {
         self.shared.stop_compaction("a test says so");
+    }
+
+    /// Lets compactions lag, as on a slow disk, until the result is dropped.
+    #[cfg(test)]
+    pub(crate) fn hold_compaction(&self) -> impl Drop + '_ {
+        self.shared.compacting.lock()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn level_0_depth(&self) -> usize {
+        self.shared.tree.l0_run_count()
     }
 
     #[cfg(test)]
@@ -292,37 +331,6 @@ impl Drop for Compactor {
 }
 
 impl CompactorShared {
-    fn flush(&self) {
-        while self.wait_for_buffer() {
-            let SealedBuffer { buffer, position } = self.state.lock().sealed[0].clone();
-            let bytes = buffer.memory_bytes();
-            let is_written = self.attempt("write a table", move || {
-                // After a power cut, no table may have an op that the log lacks.
-                self.directory.sync_log()?;
-                let _flushing = self.flushing.lock();
-                self.write_unless_full(|| self.write_tables(&buffer))
-            });
-            match is_written {
-                Some(true) => self.finish_flush(position),
-                Some(false) => self.wait_for_space(bytes),
-                None => return,
-            }
-        }
-    }
-
-    fn finish_flush(&self, position: Option<u64>) {
-        self.versions.remove_oldest_buffer();
-        let mut state = self.state.lock();
-        state.sealed.pop_front();
-        state.flushed_position = position.unwrap_or(state.flushed_position);
-        state.may_compact = true;
-        if self.tree.l0_run_count() >= MAX_L0_DEPTH_WITHOUT_COMPACTION {
-            let cause = if state.is_stuck { "a table is damaged" } else { "the disk is too full" };
-            state.failure = Some(format!("{cause}, and too many tables wait for compaction"));
-        }
-        self.changed.notify_all();
-    }
-
     /// Runs work that writes tables. Returns `false` if it has found the disk full.
     fn write_unless_full(&self, work: impl FnOnce() -> lsm_tree::Result<()>) -> Result<bool, StorageError> {
         let written = self.unfinished.track(&self.tree, work).map_err(|error| table_error(&self.tree, error))?;
@@ -339,47 +347,18 @@ impl CompactorShared {
         self.changed.notify_all();
     }
 
-    /// Waits until the disk has room for a flush of `bytes`, or the thread must end. A flush that does not fit would take the
-    /// space of commits.
-    fn wait_for_space(&self, bytes: u64) {
-        while self.changed.wait_while_for(&mut self.state.lock(), |state| state.goes_on(), CHECK_INTERVAL).timed_out() {
-            if bytes < self.free_bytes() {
-                return;
-            }
-            self.note_full_disk();
-        }
-    }
-
-    /// Writes a buffer as one table for each section. A single table would end with the checkpoint, so its key range would span
-    /// all keys above the buffer's client keys. Each lookup of a greater key, such as an id that grows with time, would ask its
-    /// filter.
-    fn write_tables(&self, buffer: &WriteBuffer) -> lsm_tree::Result<()> {
-        let mut records = buffer.for_table().peekable();
-        let mut tables = Vec::new();
-        for section in Section::ALL {
-            let inside = records.peeking_take_while(|it| Section::of(&it.key.user_key) == section);
-            // lsm-tree writes and syncs while it consumes the iterator. So one wait covers the whole call, and the iterator renews it.
-            let mut wait = self.directory.waits.begin();
-            let mut bytes = 0;
-            let inside = inside.inspect(|record| {
-                bytes += record.key.user_key.len() + record.value.len();
-                if bytes >= PROGRESS_BYTES {
-                    bytes = 0;
-                    wait.renew();
-                }
-            });
-            tables.extend(self.tree.flush_to_tables(inside.map(Ok))?.into_iter().flat_map(|(tables, _)| tables));
-        }
-        let _level_0 = self.level_0.lock();
-        let _wait = self.directory.waits.begin();
-        self.tree.register_tables(&tables, None, None, &[], self.versions.oldest_needed())
-    }
-
     fn compact(&self) {
         let mut table_gc = TableGc::default();
+        let mut replaced = ReplacedTables::default();
         while self.wait_for_tables() {
+            #[cfg(test)]
+            let _compacting = self.compacting.lock();
             self.attempt("compact tables", || {
-                let compacted = self.write_unless_full(|| self.run_round(&mut table_gc)).map(drop);
+                let round = || {
+                    replaced.delete_unread(&self.tree, &self.versions)?;
+                    replaced.track(&self.tree, &self.versions, || self.run_round(&mut table_gc))
+                };
+                let compacted = self.write_unless_full(round).map(drop);
                 match self.damage.track_damage(compacted) {
                     Err(StorageError::Damaged { problem, .. }) => {
                         self.stop_compaction(&problem);
@@ -400,8 +379,6 @@ impl CompactorShared {
     /// Runs the most urgent compaction, if there is one.
     fn run_round(&self, table_gc: &mut TableGc) -> lsm_tree::Result<()> {
         let Self { tree, versions, .. } = self;
-        // By itself, the engine deletes replaced tables only at its next flush or compaction.
-        tree.get_version_history_lock().maintenance(&tree.tree_config().path, versions.oldest_read())?;
         if self.unfinished.exist() {
             let _no_flush = self.flushing.lock();
             self.unfinished.remove(tree)?;
@@ -416,6 +393,9 @@ impl CompactorShared {
         if needed.is_some() && !is_awaited {
             return tree.compact(Arc::new(leveled), versions.oldest_needed());
         }
+        if self.awaits_end_of_deletion() {
+            return Ok(());
+        }
         let room = self.room();
         let action = table_gc.plan(tree, &versions.buffers(), room)?;
         self.state.lock().wants_flush = action == Some(GcAction::Flush);
@@ -424,12 +404,25 @@ impl CompactorShared {
         let slows_listings = self.has_many_tombstones(&WriteBuffer::default()) && room.fits(kept);
         if slows_listings || action == Some(GcAction::CompactAll) {
             tree.major_compact(TABLE_BYTES, versions.oldest_needed())?;
-            self.state.lock().kept_tombstones = tree.tombstone_count();
+            // Level 0 has only what was flushed meanwhile.
+            let version = tree.current_version();
+            let compacted = version.iter_levels().skip(1).flat_map(|level| level.iter()).flat_map(|run| run.iter());
+            self.state.lock().kept_tombstones = compacted.map(Table::tombstone_count).sum();
         } else if let Some(GcAction::Rewrite(range)) = action {
             let _level_0 = self.level_0.lock();
             table_gc::rewrite(tree, &range, versions.oldest_needed())?;
         }
         Ok(())
+    }
+
+    /// Whether the work that frees space waits, because a mass deletion is under way and the disk has room.
+    fn awaits_end_of_deletion(&self) -> bool {
+        let size = TreeSize { records: self.tree.approximate_len() as u64, bytes: self.tree.disk_space() };
+        let mut mass_deletion = self.mass_deletion.lock();
+        let is_awaited = mass_deletion.is_awaited(&self.versions.newest_buffer(), size, Instant::now());
+        drop(mass_deletion);
+        let state = self.state.lock();
+        is_awaited && !state.is_low_on_space && !state.awaits_space
     }
 
     /// Returns the most bytes that the next leveled compaction writes, if one is due.
@@ -449,7 +442,7 @@ impl CompactorShared {
         let CompactorState { is_low_on_space, awaits_space, .. } = *self.state.lock();
         // A compaction that waits for space makes level 0 count as full only in a large tree. All tables of a small tree fit into level 0.
         let is_level_0_full = (awaits_space && self.tree.disk_space() > MAX_FULL_COMPACTION_BYTES)
-            || self.tree.l0_run_count() >= MAX_L0_DEPTH_FOR_UPKEEP;
+            || self.tree.l0_run_count() >= MAX_L0_DEPTH_FOR_EARLY_FLUSH;
         DiskRoom { free: self.free_bytes(), is_low: is_low_on_space, is_level_0_full }
     }
 
@@ -471,13 +464,6 @@ impl CompactorShared {
     fn stop_compaction(&self, problem: &str) {
         tracing::error!("a table is damaged ({problem}): compaction has stopped");
         self.state.lock().is_stuck = true;
-    }
-
-    /// Waits for a sealed buffer. Returns `false` if the thread must end.
-    fn wait_for_buffer(&self) -> bool {
-        let mut state = self.state.lock();
-        self.changed.wait_while(&mut state, |state| state.goes_on() && state.sealed.is_empty());
-        state.goes_on()
     }
 
     /// Waits until the tables have changed, or it is time for a check. Returns `false` if the thread must end.

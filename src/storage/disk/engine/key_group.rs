@@ -6,7 +6,7 @@ use std::hash::BuildHasher;
 
 use lsm_tree::UserKey;
 
-use crate::disk::record::{Section, element_prefix};
+use crate::disk::record::{REMOVAL_TAG, Section, element_prefix};
 
 /// What the addresses in a score index begin with, and the first address after them.
 const SCORES_START: &[u8] = &[0x80];
@@ -19,15 +19,17 @@ pub(super) enum KeyGroup {
     Scores,
     /// Likewise, all other records of elements.
     Names,
+    /// The index of removals, without the keys that wait for all members.
+    Removals,
 }
 
 /// A key after two numbers, which decide most comparisons without a cache miss.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct GroupedKey {
-    /// The hash of the prefix of an element.
-    collection: u64,
+    /// The hash of the prefix of an element, or else the first bytes in which the keys of the group differ.
+    first: u64,
     /// The next bytes.
-    start: u64,
+    second: u64,
     pub(super) key: UserKey,
 }
 
@@ -40,7 +42,7 @@ fn split(key: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 impl KeyGroup {
-    pub(super) const COUNT: usize = Section::ALL.len() + 2;
+    pub(super) const COUNT: usize = Section::ALL.len() + 3;
 
     /// Returns the smallest group that has all keys of a range.
     pub(super) fn of_range(start: &[u8], end: &[u8]) -> Self {
@@ -48,6 +50,7 @@ impl KeyGroup {
         match addresses {
             Some((start, end)) if start >= SCORES_START && end <= SCORES_END => Self::Scores,
             Some((start, end)) if end <= SCORES_START || start >= SCORES_END => Self::Names,
+            _ if start.starts_with(REMOVAL_TAG) && end.starts_with(REMOVAL_TAG) => Self::Removals,
             _ => Self::Section(Section::of(start)),
         }
     }
@@ -56,7 +59,8 @@ impl KeyGroup {
         match self {
             Self::Scores => 0,
             Self::Names => 1,
-            Self::Section(section) => 2 + section as usize,
+            Self::Removals => 2,
+            Self::Section(section) => 3 + section as usize,
         }
     }
 
@@ -65,18 +69,25 @@ impl KeyGroup {
             Self::Section(section) => Section::of(key) == section,
             Self::Scores => split(key).is_some_and(|(_, address)| address.starts_with(SCORES_START)),
             Self::Names => split(key).is_some_and(|(_, address)| !address.starts_with(SCORES_START)),
+            Self::Removals => key.starts_with(REMOVAL_TAG),
         }
     }
 
     /// Returns the place of a key, or of a bound, in the order of this group.
     pub(super) fn place(self, key: UserKey, hasher: &impl BuildHasher) -> GroupedKey {
-        let (collection, rest) = match (self, split(&key)) {
+        let (first, rest) = match (self, split(&key)) {
             (Self::Scores | Self::Names, Some((prefix, address))) => (hasher.hash_one(prefix), address),
-            _ => (0, &*key),
+            (Self::Removals, _) => split_number(&key[REMOVAL_TAG.len()..]),
+            _ => split_number(&key),
         };
-        let mut start = [0; 8];
-        let length = rest.len().min(start.len());
-        start[..length].copy_from_slice(&rest[..length]);
-        GroupedKey { collection, start: u64::from_be_bytes(start), key }
+        GroupedKey { first, second: split_number(rest).0, key }
     }
+}
+
+/// Returns the first bytes as a number that sorts like them, and the other bytes.
+fn split_number(bytes: &[u8]) -> (u64, &[u8]) {
+    let mut number = [0; 8];
+    let (start, rest) = bytes.split_at(bytes.len().min(number.len()));
+    number[..start.len()].copy_from_slice(start);
+    (u64::from_be_bytes(number), rest)
 }

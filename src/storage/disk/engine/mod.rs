@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `InternalValue` | flushing our own [`write_buffer`] |
 //! | `current_version`, `Table`, `TableId`, `KeyRange` | the tables of each level, with their sizes and ranges ([`table_runs`]) |
-//! | `get_version_history_lock` | deleting replaced tables early ([`compactor`]) |
+//! | `get_version_history_lock` | deleting replaced tables early ([`replaced_tables`]) |
 //! | `next_table_id`; failed work leaves the tree unchanged | repeating work after a full disk ([`unfinished_tables`]) |
 //! | `Choice` | the disk space that the next compaction needs |
 //! | `table::filter` | looking a key up in one table |
@@ -20,7 +20,10 @@
 
 pub(super) mod compactor;
 mod key_group;
+mod mass_deletion;
+mod read_limit;
 pub(super) mod read_versions;
+mod replaced_tables;
 pub(super) mod strays;
 mod survey;
 mod table_gc;
@@ -145,15 +148,15 @@ impl Engine {
         let tree = config(path, &seqno, options).open().map_err(|error| engine_error(path, error))?;
         seqno.fetch_max(tree.get_highest_persisted_seqno().map_or(0, |highest| highest + 1));
         let versions = ReadVersions::new(seqno.clone());
-        let compactor = Compactor::start(tree.clone(), versions.clone(), damage.clone(), directory.clone())
-            .map_err(|error| StorageError::Engine(error.to_string()))?;
         let write_buffer_bytes = options.write_buffer_bytes;
         versions.add_buffer(WriteBuffer::with_capacity(write_buffer_bytes));
-        let files = ValueFiles::open(path)?;
+        let compactor = Compactor::start(tree.clone(), versions.clone(), damage.clone(), directory.clone())
+            .map_err(|error| StorageError::Engine(error.to_string()))?;
+        let files = ValueFiles::open(path, directory.read_speed.clone())?;
         let pointed_bytes = AtomicU64::new(0);
         let engine = Self {
             compactor,
-            reader: TreeReader { tree, damage }.into(),
+            reader: TreeReader { tree, damage, speed: directory.read_speed.clone() }.into(),
             seqno,
             versions,
             element_gaps: EmptyRanges::with_limit(MAX_ELEMENT_GAPS).into(),
@@ -257,13 +260,18 @@ impl Engine {
         self.replace_buffer(Some(checkpoint.position));
     }
 
-    /// Seals the buffer in order to free space, if its flush has room. Returns whether it did.
+    /// Seals the buffer before it is full, if its flush has room. Returns whether it did.
     pub(super) fn seal_if_room(&self, checkpoint: &Checkpoint) -> bool {
-        self.has_room_to_flush().then(|| self.seal(checkpoint)).is_some()
+        self.compactor.has_room_for(&self.buffer()).then(|| self.seal(checkpoint)).is_some()
     }
 
-    pub(super) fn has_room_to_flush(&self) -> bool {
-        self.compactor.has_room_for(&self.buffer())
+    /// Seals the buffer in order to free space, if [upkeep](compactor) may go on. Returns whether it did.
+    pub(super) fn seal_for_upkeep(&self, checkpoint: &Checkpoint) -> bool {
+        self.allows_upkeep().then(|| self.seal(checkpoint)).is_some()
+    }
+
+    pub(super) fn allows_upkeep(&self) -> bool {
+        self.compactor.allows_upkeep() && self.compactor.has_room_for(&self.buffer())
     }
 
     /// Like [`seal`](Self::seal), but without a checkpoint: for a state that is not complete yet.
@@ -274,9 +282,9 @@ impl Engine {
     fn replace_buffer(&self, position: Option<u64>) {
         let buffer = self.buffer();
         if buffer.record_count() > 0 {
-            self.versions.add_buffer(WriteBuffer::with_capacity(self.write_buffer_bytes));
             self.pointed_bytes.store(0, Relaxed);
-            self.compactor.flush(SealedBuffer { buffer, position });
+            self.compactor
+                .flush(SealedBuffer { buffer, position }, WriteBuffer::with_capacity(self.write_buffer_bytes));
         }
     }
 

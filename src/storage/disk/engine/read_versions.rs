@@ -5,7 +5,9 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use lsm_tree::{SeqNo, SequenceNumberCounter};
 
+use super::read_limit::ReadLimit;
 use super::write_buffer::WriteBuffer;
+use crate::StorageError;
 use crate::disk::elements::masks::ElementState;
 use crate::holds::{Hold, Holds};
 
@@ -27,10 +29,29 @@ pub(crate) struct ReadVersion {
     /// The newest first. They take precedence over the tables.
     pub(crate) buffers: Arc<Vec<Arc<WriteBuffer>>>,
     pub(crate) elements: Arc<ElementState>,
+    pub(super) limit: Option<Arc<ReadLimit>>,
     _hold: Hold,
 }
 
 impl ReadVersion {
+    pub(crate) fn set_limit(&mut self, file_bytes: usize) {
+        self.limit = Some(ReadLimit::new(file_bytes).into());
+    }
+
+    pub(crate) fn is_over_limit(&self) -> bool {
+        self.limit.as_ref().is_some_and(|limit| limit.is_exceeded())
+    }
+
+    /// Fails if the limit leaves less than `file_bytes`.
+    pub(crate) fn check_limit(&self, file_bytes: usize) -> Result<(), StorageError> {
+        self.limit.as_ref().map_or(Ok(()), |limit| limit.check(file_bytes))
+    }
+
+    /// Counts bytes of a file against the limit.
+    pub(crate) fn count_read(&self, file_bytes: usize) -> Result<(), StorageError> {
+        self.limit.as_ref().map_or(Ok(()), |limit| limit.take(file_bytes))
+    }
+
     /// Lets go of the newest buffer if it is empty, because a large op may overfill it later. Call only between writes.
     pub(crate) fn for_reads(mut self) -> Self {
         if self.buffers[0].record_count() == 0 {
@@ -81,7 +102,7 @@ impl ReadVersions {
         // The buffers come first: if one is gone, the sequence number is late enough to see its table.
         let buffers = self.buffers.load_full();
         let hold = self.holds.hold(|| self.next.get());
-        ReadVersion { seqno: hold.position, buffers, elements: self.elements(), _hold: hold }
+        ReadVersion { seqno: hold.position, buffers, elements: self.elements(), limit: None, _hold: hold }
     }
 
     /// The engine can drop what was replaced before this number: all read versions, also future ones, are later.

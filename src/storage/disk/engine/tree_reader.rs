@@ -4,6 +4,8 @@ use std::cmp::Ordering;
 use std::io;
 use std::ops::{Bound, Range};
 use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
 
 use itertools::{EitherOrBoth, Itertools};
 use lsm_tree::{AbstractTree, AnyTree, Guard, UserKey, UserValue};
@@ -11,24 +13,35 @@ use lsm_tree::{AbstractTree, AnyTree, Guard, UserKey, UserValue};
 use super::read_versions::ReadVersion;
 use super::tables;
 use super::write_buffer::BufferedValue;
-use crate::StorageError;
 use crate::damage::DamageTracker;
+use crate::read_speed::USUAL_LOOKUP;
+use crate::{ReadSpeed, StorageError};
+
+/// The first record of a range needs a lookup in several tables.
+const USUAL_SEEK: Duration = USUAL_LOOKUP.saturating_mul(4);
 
 pub(crate) type Records = Box<dyn Iterator<Item = Result<(UserKey, UserValue), StorageError>> + Send>;
 
 pub(crate) struct TreeReader {
     pub(crate) tree: AnyTree,
     pub(crate) damage: DamageTracker,
+    pub(super) speed: Arc<ReadSpeed>,
 }
 
 impl TreeReader {
     pub(crate) fn get(&self, version: &ReadVersion, key: &[u8]) -> Result<Option<UserValue>, StorageError> {
         match version.buffers.iter().find_map(|buffer| buffer.get(key, version.seqno)) {
             Some(value) => Ok(value),
-            None => self
-                .damage
-                .track_damage(self.tree.get(key, version.seqno).map_err(|error| table_error(&self.tree, error))),
+            None => self.get_from_tables(version, key),
         }
+    }
+
+    fn get_from_tables(&self, version: &ReadVersion, key: &[u8]) -> Result<Option<UserValue>, StorageError> {
+        version.count_read(key.len())?;
+        let found = self.speed.read(USUAL_LOOKUP, || self.tree.get(key, version.seqno));
+        let found = self.damage.track_damage(found.map_err(|error| table_error(&self.tree, error)))?;
+        version.count_read(found.as_ref().map_or(0, |value| value.len()))?;
+        Ok(found)
     }
 
     /// The range must lie in one [section](crate::disk::record::Section).
@@ -36,17 +49,10 @@ impl TreeReader {
         if range.is_empty() {
             return Box::new(std::iter::empty());
         }
-        // The engine panics if a bound is longer than a key can be. Only the key that the bound begins with is in between.
-        let start = match range.start.split_at_checked(u16::MAX.into()) {
-            Some((key, [_, ..])) => Bound::Excluded(key),
-            _ => Bound::Included(range.start),
-        };
-        let damage = self.damage.clone();
-        let tree = self.tree.clone();
-        let stored = self.tree.range::<&[u8], _>((start, Bound::Excluded(range.end)), version.seqno, None);
-        let stored = stored
-            .map(move |record| damage.track_damage(record.into_inner().map_err(|error| table_error(&tree, error))));
-        let stored: Records = if is_reverse { Box::new(stored.rev()) } else { Box::new(stored) };
+        if let Err(error) = version.count_read(range.start.len()) {
+            return Box::new(std::iter::once(Err(error)));
+        }
+        let stored = self.range_of_tables(version, range.clone(), is_reverse);
         version.buffers.iter().rev().fold(stored, |older, buffer| {
             let newer = buffer.clone().range(range.start.into()..range.end.into(), version.seqno, is_reverse);
             match newer {
@@ -54,6 +60,31 @@ impl TreeReader {
                 None => older,
             }
         })
+    }
+
+    fn range_of_tables(&self, version: &ReadVersion, range: Range<&[u8]>, is_reverse: bool) -> Records {
+        // The engine panics if a bound is longer than a key can be. Only the key that the bound begins with is in between.
+        let start = match range.start.split_at_checked(u16::MAX.into()) {
+            Some((key, [_, ..])) => Bound::Excluded(key),
+            _ => Bound::Included(range.start),
+        };
+        let damage = self.damage.clone();
+        let tree = self.tree.clone();
+        let limit = version.limit.clone();
+        let mut timer_of_seek = Some(self.speed.clone());
+        let mut stored = self.tree.range::<&[u8], _>((start, Bound::Excluded(range.end)), version.seqno, None);
+        Box::new(std::iter::from_fn(move || {
+            let mut next = || if is_reverse { stored.next_back() } else { stored.next() };
+            let record = match timer_of_seek.take() {
+                Some(speed) => speed.time(USUAL_SEEK, next),
+                None => next(),
+            };
+            let record = damage.track_damage(record?.into_inner().map_err(|error| table_error(&tree, error)));
+            Some(match (&limit, &record) {
+                (Some(limit), Ok((key, value))) => limit.take(key.len() + value.len()).and(record),
+                _ => record,
+            })
+        }))
     }
 }
 

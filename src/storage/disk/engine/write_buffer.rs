@@ -213,8 +213,8 @@ impl WriteBuffer {
         let content = self.content.read();
         let key = |index: usize| content.records[index].key(&content.bytes);
         let newest = (0..content.records.len()).filter(|index| content.records[*index].is_newest);
-        let mut order: Vec<_> = newest.map(|index| (sort_prefix(key(index)), index)).collect();
-        order.sort_unstable_by(|left, right| left.0.cmp(&right.0).then_with(|| key(left.1).cmp(key(right.1))));
+        let mut order: Vec<_> = newest.map(|index| (0, index)).collect();
+        sort_by_keys(&mut order, 0, &key);
         order.into_iter().map(move |(_, index)| {
             let record = &content.records[index];
             let bytes = &content.bytes;
@@ -242,10 +242,23 @@ impl WriteBuffer {
     }
 }
 
-/// Returns the start of a key as a number. It decides most comparisons without a cache miss.
-fn sort_prefix(key: &[u8]) -> u128 {
-    let mut prefix = [0; 16];
-    let length = key.len().min(16);
-    prefix[..length].copy_from_slice(&key[..length]);
-    u128::from_be_bytes(prefix)
+/// Sorts the indexes of records whose keys are equal up to `offset`. It first sorts by the next bytes as a number, which it keeps
+/// beside each index: a comparison of the keys themselves would miss the processor's cache.
+fn sort_by_keys<'a>(order: &mut [(u128, usize)], offset: usize, key: &impl Fn(usize) -> &'a [u8]) {
+    const STEP: usize = size_of::<u128>();
+    const MAX_OFFSET: usize = 4 * STEP;
+    if offset == MAX_OFFSET {
+        return order.sort_unstable_by_key(|(_, index)| key(*index));
+    }
+    for (number, index) in order.iter_mut() {
+        let rest = key(*index).get(offset..).unwrap_or_default();
+        let length = rest.len().min(STEP);
+        let mut bytes = [0; STEP];
+        bytes[..length].copy_from_slice(&rest[..length]);
+        *number = u128::from_be_bytes(bytes);
+    }
+    order.sort_unstable_by_key(|(number, _)| *number);
+    for equal in order.chunk_by_mut(|left, right| left.0 == right.0).filter(|equal| equal.len() > 1) {
+        sort_by_keys(equal, offset + STEP, key);
+    }
 }

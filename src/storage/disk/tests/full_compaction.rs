@@ -71,3 +71,17 @@ fn freeing_space_without_compactions_leaves_a_store_that_commits_and_opens() {
     store.reopen();
     assert_eq!(store.snapshot().unwrap().walk("", None).count() as u64, ROUNDS);
 }
+
+#[test]
+fn upkeep_stops_at_half_of_the_depth_at_which_writers_wait() {
+    let mut store = TestStore::default();
+    let keys = keys(&store);
+    let compactor = &keys.engine().compactor;
+    let _no_compaction = compactor.hold_compaction();
+    for counter in 0..40 {
+        store.write(OWN, &[("k", Some(&counter.to_string()))]);
+        store.close_log_section().unwrap();
+        compactor.wait_for_flush().unwrap();
+    }
+    assert_eq!(compactor.level_0_depth(), 10);
+}

@@ -10,6 +10,7 @@ mod elements;
 mod full_compaction;
 #[cfg(target_os = "linux")]
 mod full_disk;
+mod limited_reads;
 mod named_removals;
 mod node;
 mod old_formats;

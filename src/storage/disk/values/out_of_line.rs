@@ -118,8 +118,10 @@ impl Engine {
     /// Reads an out-of-line value.
     fn value(&self, version: &ReadVersion, key: &str, stored: &KeyRecord, dot: Dot) -> Result<Value, StorageError> {
         if let Some(pointer) = stored.pointer(dot) {
+            version.count_read(pointer.length as usize)?;
             return Ok(Value::from_bytes(&self.files.read(key, pointer)?));
         }
+        version.check_limit(stored.digest(dot).map_or(0, |digest| digest.length as usize))?;
         let bytes = self.get(version, &RecordKey::Value(dot, key).encode())?;
         let bytes = bytes.ok_or_else(|| damaged(key, format!("the value of {dot} is missing")))?;
         Ok(Value::from_bytes(&bytes))

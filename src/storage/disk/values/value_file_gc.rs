@@ -29,7 +29,7 @@ impl ValueFileGc {
         self.queue = sparse.into_iter().map(|(file, _)| file).collect();
 
         if unused.iter().any(|(_, usage)| engine.buffer().has_write(usage.lowered)) {
-            engine.seal_if_room(checkpoint);
+            engine.seal_for_upkeep(checkpoint);
         }
         let settled = engine.settled();
         let mut paths = Vec::new();

@@ -10,6 +10,7 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use causeway_protocol::causality::Dot;
 use causeway_protocol::format;
@@ -19,7 +20,8 @@ use parking_lot::Mutex;
 use crate::batch::{CommitBatch, LargeValue};
 use crate::disk::engine::SeqNo;
 use crate::oplog::DurableCommit;
-use crate::{StorageError, files};
+use crate::read_speed::USUAL_LOOKUP;
+use crate::{ReadSpeed, StorageError, files};
 
 pub(crate) const DIRECTORY: &str = "large";
 const UNFINISHED: &str = "new";
@@ -42,6 +44,7 @@ pub(crate) fn pointers<'a>(batch: &'a CommitBatch, commit: &DurableCommit) -> Ne
 pub(crate) struct ValueFiles {
     directory: PathBuf,
     state: Mutex<ValueFileState>,
+    speed: Arc<ReadSpeed>,
 }
 
 #[derive(Default)]
@@ -67,7 +70,7 @@ pub(crate) struct FileUsage {
 
 impl ValueFiles {
     /// Finds the files of the keys in `keys`. All count as unused until [`restore`](Self::restore).
-    pub(crate) fn open(keys: &Path) -> io::Result<Self> {
+    pub(crate) fn open(keys: &Path, speed: Arc<ReadSpeed>) -> io::Result<Self> {
         let directory = keys.join(DIRECTORY);
         let mut state = ValueFileState::default();
         for entry in files::entries(&directory)? {
@@ -75,7 +78,7 @@ impl ValueFiles {
             state.files.extend(file.map(|file| (file, FileUsage::default())));
         }
         let newest: Vec<u64> = state.files.keys().rev().take(MAX_OPEN_FILES).copied().collect();
-        let files = Self { directory, state: state.into() };
+        let files = Self { directory, state: state.into(), speed };
         newest.into_iter().for_each(|file| files.keep_open(file));
         Ok(files)
     }
@@ -161,7 +164,10 @@ impl ValueFiles {
     pub(super) fn read(&self, key: &str, pointer: ValuePointer) -> Result<Vec<u8>, StorageError> {
         let path = self.path(pointer.file);
         let mut bytes = vec![0; pointer.length as usize];
-        let problem = match self.handle(pointer.file).and_then(|file| file.read_exact_at(&mut bytes, pointer.offset)) {
+        // The kernel copies at least a byte in a nanosecond.
+        let usual = USUAL_LOOKUP + Duration::from_nanos(pointer.length.into());
+        let read = || self.handle(pointer.file)?.read_exact_at(&mut bytes, pointer.offset);
+        let problem = match self.speed.read(usual, read) {
             Ok(()) if crc32fast::hash(&bytes) == pointer.checksum => return Ok(bytes),
             Ok(()) => "does not match its checksum",
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) => {

@@ -334,6 +334,10 @@ impl GroupHost for SimulatedHost {
         self.process().command(OwnerCommand::ComputeEntry(task));
     }
 
+    fn load(&self, _: Vec<Arc<Op>>) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
     fn deliver(&self, primary: NodeId, ops: Vec<Arc<Op>>) -> bool {
         let process = self.process();
         count_if(!process.takes_ops(), "committed ops without room");

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | nodes and commands of the real binary | [`Launch`], [`Process`], [`Cluster`], [`Group`], [`Run`], [`BackupFollower`], [`init`], [`usage`] |
 //! | clients | [`Api`], [`Events`], [`raw`], [`redis`] |
-//! | faults | [`Link`], [`Clocks`], [`Disk`], [`namespace`], [`network`] |
+//! | faults | [`Link`], [`Clocks`], [`Disk`], [`SlowDisk`], [`namespace`], [`network`] |
 //! | inputs | [`Random`], [`corpus`], [`pages`] |
 //! | credentials | [`Authority`], [`tokens`] |
 //! | judges of what nodes answer and export | [`Document`], [`load`], [`history`], [`redis::histories`], [`otlp`] |
@@ -36,6 +36,7 @@ mod process;
 mod random;
 pub mod raw;
 pub mod redis;
+mod slow_disk;
 mod sse;
 pub mod tokens;
 pub mod usage;
@@ -52,6 +53,7 @@ pub use self::group::*;
 pub use self::link::*;
 pub use self::process::*;
 pub use self::random::*;
+pub use self::slow_disk::*;
 pub use self::sse::*;
 
 use std::fmt::Debug;

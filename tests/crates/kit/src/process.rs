@@ -142,8 +142,10 @@ impl Launch {
         let program = self.program.as_ref().map_or_else(under_test, |program| program.into());
         // Another program does not get these settings, because earlier releases don't know all of them.
         let tuning = if self.program.is_none() && !self.is_untuned { TUNING } else { &[] };
+        let are_reads_slow = !tuning.is_empty() && std::env::var_os("CAUSEWAY_TEST_SLOW_READS").is_some();
         let child = command_under(program, &self.wrapper)
             .envs(tuning.iter().copied())
+            .envs(are_reads_slow.then_some(("CAUSEWAY_SLOW_READS", "1")))
             .args(&self.arguments)
             .envs(self.environment.iter().map(|(name, value)| (name, value)))
             .current_dir(&self.directory)

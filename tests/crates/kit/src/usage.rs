@@ -1,4 +1,4 @@
-//! The CPU time and the memory of any process, from `/proc`. The readers fail if the process has ended.
+//! The CPU time, the writes and the memory of any process, from `/proc`. The readers fail if the process has ended.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -24,6 +24,12 @@ pub fn thread_cpu_times(process: u32) -> io::Result<BTreeMap<OsString, Duration>
         Some((thread.file_name(), Duration::from_nanos(statistics.split(' ').next()?.parse().ok()?)))
     };
     Ok(fs::read_dir(format!("/proc/{process}/task"))?.flatten().filter_map(time_of).collect())
+}
+
+/// Returns the bytes that a process has written so far, to files and sockets.
+pub fn written_bytes(process: u32) -> io::Result<u64> {
+    let counts = fs::read_to_string(format!("/proc/{process}/io"))?;
+    Ok(counts.lines().find_map(|line| line.strip_prefix("wchar: ")).unwrap().parse().unwrap())
 }
 
 /// The memory of a process, in bytes.

@@ -1,0 +1,137 @@
+//! Notices that reads of files are slow, which they are when the kernel does not have the files in its cache. A node then
+//! moves them to other threads. It does not move quick reads, because the move would take longer than the read.
+//!
+//! Each read that takes longer than usual adds its time to a *delay*, and each other read takes a little off. Reads become slow
+//! when the delay reaches its limit, and stay slow for ten seconds after the last such moment. Only a read ends that state, so an idle
+//! node keeps it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use super::DiskWaits;
+
+/// The most that a lookup takes if it does not reach the disk.
+pub(crate) const USUAL_LOOKUP: Duration = Duration::from_micros(50);
+/// The most that one read adds to the delay, because its thread may just have lost the processor.
+const MAX_ADDED_MICROS: u64 = 1_000;
+/// About what it costs to move a read to another thread.
+const TAKEN_OFF_MICROS: u64 = 25;
+const MAX_DELAY_MICROS: u64 = 8 * MAX_ADDED_MICROS;
+const SLOW_FOR: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub struct ReadSpeed {
+    waits: Arc<DiskWaits>,
+    /// Threads may overwrite each other's changes, which only makes it less exact.
+    delay_micros: AtomicU64,
+    is_slow: AtomicBool,
+    is_assumed_slow: AtomicBool,
+    /// When the delay last reached its limit.
+    last_delayed: Mutex<Instant>,
+}
+
+impl ReadSpeed {
+    pub(crate) fn new(waits: Arc<DiskWaits>) -> Self {
+        Self {
+            waits,
+            delay_micros: AtomicU64::new(0),
+            is_slow: AtomicBool::new(false),
+            is_assumed_slow: AtomicBool::new(false),
+            last_delayed: Instant::now().into(),
+        }
+    }
+
+    #[inline]
+    pub fn is_slow(&self) -> bool {
+        self.is_slow.load(Relaxed)
+    }
+
+    /// Lets reads count as slow for good. Call it before the first client reads.
+    pub fn assume_slow(&self) {
+        self.is_assumed_slow.store(true, Relaxed);
+        self.is_slow.store(true, Relaxed);
+    }
+
+    /// Runs one read, which takes at most `usual` if it does not reach the disk. While reads are slow, one that hangs is a stall.
+    pub(crate) fn read<T>(&self, usual: Duration, read: impl FnOnce() -> T) -> T {
+        let _wait = self.is_slow().then(|| self.waits.begin());
+        self.time(usual, read)
+    }
+
+    /// Like [`read`](Self::read), for work that may be long although the disk answers.
+    pub(crate) fn time<T>(&self, usual: Duration, work: impl FnOnce() -> T) -> T {
+        let began = Instant::now();
+        let result = work();
+        self.note(began, began.elapsed(), usual);
+        result
+    }
+
+    fn note(&self, began: Instant, took: Duration, usual: Duration) {
+        let before = self.delay_micros.load(Relaxed);
+        let delay = if took > usual {
+            (before + MAX_ADDED_MICROS.min(took.as_micros() as u64)).min(MAX_DELAY_MICROS)
+        } else {
+            before.saturating_sub(TAKEN_OFF_MICROS)
+        };
+        if delay != before {
+            self.delay_micros.store(delay, Relaxed);
+        }
+        if delay == MAX_DELAY_MICROS {
+            *self.last_delayed.lock() = began + took;
+            self.is_slow.store(true, Relaxed);
+        } else if self.is_slow() && began > *self.last_delayed.lock() + SLOW_FOR {
+            self.is_slow.store(self.is_assumed_slow.load(Relaxed), Relaxed);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MILLISECOND: Duration = Duration::from_millis(1);
+
+    fn read_times(speed: &ReadSpeed, count: usize, began: Instant, took: Duration) -> bool {
+        (0..count).for_each(|_| speed.note(began, took, USUAL_LOOKUP));
+        speed.is_slow()
+    }
+
+    #[test]
+    fn eight_reads_of_a_millisecond_or_more_are_slow() {
+        for took in [MILLISECOND, 1_000 * MILLISECOND] {
+            let speed = ReadSpeed::new(Arc::default());
+            assert!(!read_times(&speed, 1_000, Instant::now(), USUAL_LOOKUP));
+            assert!(!read_times(&speed, 7, Instant::now(), took));
+            assert!(read_times(&speed, 1, Instant::now(), took));
+        }
+    }
+
+    #[test]
+    fn rare_delays_among_quick_reads_are_not_slow() {
+        for (quick_reads, is_slow) in [(40, false), (39, true)] {
+            let speed = ReadSpeed::new(Arc::default());
+            for _ in 0..1_000 {
+                read_times(&speed, 1, Instant::now(), MILLISECOND);
+                read_times(&speed, quick_reads, Instant::now(), Duration::ZERO);
+            }
+            assert_eq!(speed.is_slow(), is_slow, "{quick_reads} quick reads for each slow one");
+        }
+    }
+
+    #[test]
+    fn reads_stay_slow_for_ten_seconds_or_for_good_if_assumed() {
+        for is_assumed in [false, true] {
+            let speed = ReadSpeed::new(Arc::default());
+            if is_assumed {
+                speed.assume_slow();
+            }
+            let start = Instant::now();
+            read_times(&speed, 8, start, MILLISECOND);
+            assert!(read_times(&speed, 1_000, start + SLOW_FOR, Duration::ZERO));
+            assert_eq!(read_times(&speed, 1, start + SLOW_FOR + 2 * MILLISECOND, Duration::ZERO), is_assumed);
+        }
+    }
+}
