@@ -1,11 +1,13 @@
 //! The measured servers, as the test kit starts them.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use causeway_testkit::redis::ordered::until_primary_among;
 use causeway_testkit::redis::{Client, RealRedis, RedisNode, with_all, with_port};
-use causeway_testkit::{Cluster, Launch, Process, free_ports};
+use causeway_testkit::{Cluster, Launch, Process, free_port, free_ports};
+use tempfile::TempDir;
 
 use crate::bench::Bench;
 use crate::load::{Keys, Pace, Shape, Target};
@@ -16,6 +18,8 @@ pub(crate) const VALKEY: &str = "valkey-server";
 /// With these options, Valkey syncs each write before it answers, and never rewrites its log.
 pub(crate) const DURABLE: [&str; 6] =
     ["--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0"];
+pub(crate) const KVROCKS: &str = "kvrocks";
+pub(crate) const DURABLE_KVROCKS: [&str; 4] = ["--dir", ".", "--rocksdb.write_options.sync", "yes"];
 
 pub(crate) fn is_installed(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -113,8 +117,12 @@ impl RespCluster {
     /// Starts three nodes, and writes at each, so that each has heard from the others. `delay` applies each way between two
     /// nodes, but not to clients. If it is zero, no link lies between the nodes.
     pub(crate) fn start(build: &Build, delay: Duration, settings: &[(&str, &str)]) -> Self {
+        Self::start_with(build, delay, |launch| with_all(launch, settings))
+    }
+
+    pub(crate) fn start_with(build: &Build, delay: Duration, change: impl Fn(Launch) -> Launch) -> Self {
         let ports: [u16; NODES] = free_ports();
-        let change = |id: u32, launch| with_all(with_port(build.configure(launch), ports[id as usize]), settings);
+        let change = |id: u32, launch| change(with_port(build.configure(launch), ports[id as usize]));
         let cluster = if delay.is_zero() {
             block_on(Cluster::mesh_with(change))
         } else {
@@ -126,6 +134,22 @@ impl RespCluster {
         until_replicated(&cluster.nodes);
         let processes = cluster.nodes.iter().map(Process::id).collect();
         Self { cluster, target: Target { name: build.name, processes, ports: ports.into() } }
+    }
+
+    /// Starts a cluster of one node.
+    pub(crate) fn single(build: &Build, change: impl Fn(Launch) -> Launch) -> Self {
+        let directory = TempDir::new().unwrap();
+        let port = free_port();
+        let launch = change(with_port(build.configure(Launch::alone(directory.path())), port));
+        let cluster = block_on(Cluster::start(directory, vec![launch], BTreeMap::new()));
+        let target = Target { name: build.name, processes: vec![cluster.nodes[0].id()], ports: vec![port] };
+        Self { cluster, target }
+    }
+
+    pub(crate) fn restart(&mut self, node: usize) {
+        assert!(block_on(self.cluster.nodes.remove(node).terminate()).success());
+        block_on(self.cluster.put_back(node));
+        self.target.processes[node] = self.cluster.nodes[node].id();
     }
 
     /// Returns the cluster as the clients of one node reach it.

@@ -2,6 +2,7 @@
 
 mod archive;
 mod cloud_disk;
+mod cold_reads;
 mod collections;
 mod commands;
 mod distance;
@@ -21,7 +22,7 @@ use clap::ValueEnum;
 pub(crate) use self::collections::Dataset;
 use self::redis::GENERATOR;
 use crate::bench::Bench;
-use crate::servers::VALKEY;
+use crate::servers::{KVROCKS, VALKEY};
 
 #[derive(Clone, Copy, ValueEnum)]
 pub(crate) enum Scenario {
@@ -35,6 +36,8 @@ pub(crate) enum Scenario {
     Caches,
     /// 48 readers and 16 writers on a disk whose syncs take 2 ms longer, beside Valkey
     CloudDisk,
+    /// Data that exceeds the caches, on a disk whose reads take 1 ms longer, beside Kvrocks
+    ColdReads,
     /// 64 clients read over HTTP, beside a server without a lookup
     Reads,
     /// 1 to 256 clients write over HTTP, beside Valkey
@@ -73,6 +76,7 @@ impl Scenario {
             Self::Instructions => &[VALKEY, GENERATOR, "valgrind", "callgrind_control"],
             Self::Caches => &[VALKEY, GENERATOR, "strace"],
             Self::CloudDisk => &[VALKEY, "strace"],
+            Self::ColdReads => &[KVROCKS, "cc"],
             Self::Failover => &[VALKEY, "unshare", "ip"],
             Self::Commands => &[VALKEY, "docker"],
         }
@@ -85,6 +89,7 @@ impl Scenario {
             Self::Instructions => instructions::run(bench),
             Self::Caches => redis::run_caches(bench),
             Self::CloudDisk => cloud_disk::run(bench),
+            Self::ColdReads => cold_reads::run(bench),
             Self::Reads => reads::run(bench),
             Self::Writes => writes::run(bench),
             Self::Replicas => replicas::run(bench),
