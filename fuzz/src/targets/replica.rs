@@ -9,8 +9,8 @@ use std::sync::Arc;
 use causeway_protocol::causality::{CausalContext, NodeId, WallMs};
 use causeway_protocol::format::{context, message, op};
 use causeway_protocol::replica::{
-    Append, Effect, IdempotentRequest, Input, KeyStates, LinkId, MonoMs, Now, Op, Recovered, Replaces, Replica,
-    ReplicaOptions, RequestId, Seed, Totals, Unreadable, Write,
+    Append, Effect, IdempotentRequest, Input, LinkId, MonoMs, Now, Op, Recovered, Replaces, Replica, ReplicaOptions,
+    RequestId, Seed, Totals, Unreadable, Write,
 };
 use causeway_protocol::types::{ElementRecords, Key, Name, NameRange, Siblings};
 
@@ -40,7 +40,7 @@ pub fn replica(input: &[u8]) {
 #[derive(Default)]
 struct Store(BTreeMap<Key, Siblings>, BTreeMap<Key, BTreeMap<Name, Siblings>>);
 
-impl KeyStates for Store {
+impl causeway_protocol::types::PlainKeyStates for Store {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
         Ok(self.0.get(key).cloned().unwrap_or_default())
     }

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use causeway_protocol::causality::{NodeId, VersionVector};
-use causeway_protocol::replica::{Checkpoint, KeyStates, Unreadable};
-use causeway_protocol::types::{ElementRecords, Name, NameRange, Siblings};
+use causeway_protocol::replica::{Checkpoint, Unreadable};
+use causeway_protocol::types::{ElementRecords, KeyStates, Name, NameRange, Siblings};
 use causeway_storage::{
     CommitBatch, Damage, DiskOptions, DiskSpace, DiskStorage, MergeBase, PeerState, Snapshot, StateBuilder, Storage,
     StorageError, StoreIdentity,
@@ -58,7 +58,7 @@ impl GatedStorage {
     }
 }
 
-impl KeyStates for GatedStorage {
+impl causeway_protocol::types::PlainKeyStates for GatedStorage {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
         self.inner.siblings(key)
     }

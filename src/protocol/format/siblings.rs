@@ -19,8 +19,8 @@ use super::writer::CborWriter;
 use super::{FormatError, dto, frame};
 use crate::causality::{Dot, Hlc, WallMs};
 use crate::types::{
-    Expiry, Meta, MinProtocol, PartArchive, PlainRecord, RecordClass, RecordGroup, Sibling, Siblings, StringDigest,
-    Tally, Value,
+    Expiry, Meta, MinProtocol, Name, PartArchive, PlainRecord, RecordClass, RecordGroup, Sibling, Siblings,
+    StringDigest, Tally, Value,
 };
 
 const WHAT: &str = "key record";
@@ -130,13 +130,19 @@ impl<'a> EncodedRecord<'a> {
         if siblings.is_loaded() { Ok(siblings) } else { Err(FormatError::malformed(WHAT, "it lacks a value")) }
     }
 
-    /// The fast path for an element: reads a record in place if its only sibling is a string, a member or a score. Returns `None`
-    /// for any other record, for which the caller must decode all [`siblings`](Self::siblings).
-    pub fn plain(self) -> Option<PlainRecord<'a>> {
+    /// The fast path for an element: reads a record in place if its only sibling is a string, a member or a score, and its `address`
+    /// has the whole name. Returns `None` for any other record, for which the caller must decode all [`siblings`](Self::siblings).
+    pub fn plain_at(self, address: &[u8]) -> Option<PlainRecord<'a>> {
+        if address.len() > Name::SHORT_BYTES {
+            return None;
+        }
         let mut from = CborCursor(self.payload.strip_prefix(ONLY_SIBLING)?);
-        let only = EncodedSibling::read(&mut from).ok()?;
-        let Meta { since, ordinal, .. } = only.meta?;
-        let value = only.value?.of_element()?;
+        // These patterns name every field. A new one then does not compile until someone decides whether a reader needs it.
+        let EncodedSibling { value, meta, dot: _, hlc: _, arrival: _, expiry: _, archive: _ } =
+            EncodedSibling::read(&mut from).ok()?;
+        let Meta { since, ordinal, written: _, resets: _, name: _, ignores_parts: _, over: _, is_hyperloglog: _ } =
+            meta?;
+        let value = value?.of_element()?;
         from.0.is_empty().then_some(PlainRecord { since, ordinal, value })
     }
 }
@@ -193,14 +199,15 @@ impl<'b, C> Decode<'b, C> for RecordGroup {
 /// An array of the fields of [`EncodedSibling`], which leaves out the unset ones at its end.
 impl<C> Encode<C> for Sibling {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
-        let value = self.value.is_loaded().then_some(&self.value);
-        let expiry = self.expiry.is_set().then_some(&self.expiry);
-        let meta = self.meta.as_deref();
+        let Self { dot, hlc, arrival, value, expiry, meta } = self;
+        let value = value.is_loaded().then_some(value);
+        let expiry = expiry.is_set().then_some(expiry);
+        let meta = meta.as_deref();
         let archive = self.archive().map(|archive| (archive.count, <&ByteSlice>::from(&archive.bytes[..])));
         let further =
             &mut to.begin_fields(3, &[value.is_some(), expiry.is_some(), meta.is_some(), archive.is_some()])?;
-        self.dot.encode(to, context)?;
-        to.number(self.hlc.0)?.number(self.arrival)?;
+        dot.encode(to, context)?;
+        to.number(hlc.0)?.number(*arrival)?;
         to.optional(further, value)?
             .optional(further, expiry)?
             .optional(further, meta)?

@@ -8,12 +8,12 @@ use crate::causality::{Hlc, Incarnation, NodeId, Origin, WallMs};
 use crate::types::CollectionType::{Hash, SortedSet};
 use crate::types::key_name::{name_of, stored_key, stored_prefix};
 use crate::types::{
-    Decimal, ElementEntry, ElementRecords, Entry, Expiry, Key, KeyStates, MAX_KEY_BYTES, Message, Meta, Name,
-    NameRange, Number, Part, Sibling, Siblings, StreamId, Ttl, Unreadable, Value,
+    Decimal, ElementEntry, ElementRecords, Entry, Expiry, Key, MAX_KEY_BYTES, Message, Meta, Name, NameRange, Number,
+    Part, Sibling, Siblings, StreamId, Ttl, Unreadable, Value,
 };
 
 /// A store without elements, for all unit tests of the crate.
-impl KeyStates for BTreeMap<Key, Siblings> {
+impl super::PlainKeyStates for BTreeMap<Key, Siblings> {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
         Ok(self.get(key).cloned().unwrap_or_default())
     }

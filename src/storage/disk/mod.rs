@@ -30,15 +30,19 @@ mod tests;
 mod values;
 
 use std::fs;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use arc_swap::ArcSwap;
-use causeway_protocol::causality::VersionVector;
+use causeway_protocol::causality::{Dot, VersionVector};
 use causeway_protocol::format::identity::{StoredRemovals, StoredWait};
 use causeway_protocol::replica::{Checkpoint, InstalledState, KeyStates, OpRange, Recovered, Unreadable};
-use causeway_protocol::types::{BlockCounts, CollectionType, ElementRecords, Name, NameRange, ResetNeed, Siblings};
+use causeway_protocol::types::{
+    BlockCounts, CollectionType, ElementRecords, Name, NameRange, RecordCursor, ResetNeed, Siblings, StringChunk,
+    StringDigest,
+};
 pub use indexes::census::CountedKeys;
 pub use journal::JournalFile;
 pub use migration::StoredVersions;
@@ -480,5 +484,30 @@ impl KeyStates for DiskStorage {
 
     fn elements_with(&self, need: ResetNeed, key: &str, kind: CollectionType) -> ElementRecords<'_> {
         self.shared.published.load().element_records_with(need, key, kind)
+    }
+
+    fn siblings_in_line(&self, key: &str) -> Result<Siblings, Unreadable> {
+        self.siblings(key)
+    }
+
+    fn digest(&self, key: &str, dot: Dot) -> Result<Option<StringDigest>, Unreadable> {
+        self.shared.published.load().digest(key, dot)
+    }
+
+    fn string_chunk(&self, key: &str, dot: Dot, range: Range<usize>) -> Result<StringChunk, Unreadable> {
+        self.shared.published.load().string_chunk(key, dot, range)
+    }
+
+    fn element_with_value(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
+        self.shared.published.load().element_with_value(key, name)
+    }
+
+    fn read_ahead(&self, key: &str, range: &NameRange, records: usize) {
+        self.shared.published.load().read_ahead(key, range, records);
+    }
+
+    /// A cursor borrows its snapshot, which only the caller can keep.
+    fn cursor(&self, _: &str, _: &NameRange) -> Option<Box<dyn RecordCursor + '_>> {
+        None
     }
 }

@@ -312,6 +312,10 @@ impl KeyStates for DiskSnapshot {
             walk.read_ahead(records);
         }
     }
+
+    fn elements_with(&self, need: ResetNeed, key: &str, kind: CollectionType) -> ElementRecords<'_> {
+        self.element_records_with(need, key, kind)
+    }
 }
 
 fn text(key: &[u8]) -> Result<&str, StorageError> {

@@ -59,7 +59,7 @@ fn wait_while(switch: &AtomicBool) {
     }
 }
 
-impl KeyStates for Faulty {
+impl causeway_protocol::types::PlainKeyStates for Faulty {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
         self.check(&self.fail_reads)?;
         KeyStates::siblings(&*self.inner, key)
@@ -113,7 +113,7 @@ impl Storage for Faulty {
 /// A snapshot whose keys can't be read.
 struct UnreadableSnapshot(Arc<dyn Snapshot>);
 
-impl KeyStates for UnreadableSnapshot {
+impl causeway_protocol::types::PlainKeyStates for UnreadableSnapshot {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
         Ok(Snapshot::siblings(self, key)?)
     }

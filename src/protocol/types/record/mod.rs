@@ -48,7 +48,8 @@ pub use score::Score;
 pub use siblings::{RecordChange, Sibling, Siblings};
 pub(crate) use states::join;
 pub use states::{
-    ElementRecord, ElementRecords, KeyStates, PlainRecord, RecordCursor, ResetNeed, StringChunk, Unreadable,
+    ElementRecord, ElementRecords, KeyStates, PlainKeyStates, PlainRecord, RecordCursor, ResetNeed, StringChunk,
+    Unreadable,
 };
 pub use stream::{ConsumerGroup, EntryContent, PendingEntry, StreamId, StreamState};
 pub(crate) use stream::{Lane, Lanes, NoteKind, decode_note, encode_note, merged_note, name_hash};

@@ -78,58 +78,101 @@ impl StringChunk {
 }
 
 /// Reads stored records. A missing record is returned as one without siblings, never as an error.
+///
+/// No method has a default, so that no store lacks a shortcut by accident. A store without any is a [`PlainKeyStates`].
 pub trait KeyStates {
     /// Returns the siblings of a key. For the replica, a store may leave out [values](super::Value::NotLoaded). If the replica
     /// writes such a sibling back, the store keeps the value that it has.
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable>;
 
     /// Like [`siblings`](Self::siblings), but may leave out long values for every caller.
-    fn siblings_in_line(&self, key: &str) -> Result<Siblings, Unreadable> {
-        self.siblings(key)
-    }
+    fn siblings_in_line(&self, key: &str) -> Result<Siblings, Unreadable>;
 
     /// Returns the digest of a value that was left out, if the store has one.
-    fn digest(&self, _key: &str, _dot: Dot) -> Result<Option<StringDigest>, Unreadable> {
-        Ok(None)
-    }
+    fn digest(&self, key: &str, dot: Dot) -> Result<Option<StringDigest>, Unreadable>;
 
     /// Reads a range of a string that has a [digest](Self::digest). The result includes any further bytes that the store had to read.
-    fn string_chunk(&self, key: &str, dot: Dot, _range: Range<usize>) -> Result<StringChunk, Unreadable> {
-        StringChunk::whole(self, key, dot)
-    }
+    fn string_chunk(&self, key: &str, dot: Dot, range: Range<usize>) -> Result<StringChunk, Unreadable>;
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable>;
 
     /// Like [`element`](Self::element), but a record that has only tombstones may be missing.
-    fn element_with_value(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
-        self.element(key, name)
-    }
+    fn element_with_value(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable>;
 
     fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_>;
 
     /// Returns a cursor over the records of [`elements`](Self::elements), if the store has one for this range. A cursor is
     /// faster, because it does not copy plain records.
-    fn cursor(&self, _key: &str, _range: &NameRange) -> Option<Box<dyn RecordCursor + '_>> {
-        None
-    }
+    fn cursor(&self, key: &str, range: &NameRange) -> Option<Box<dyn RecordCursor + '_>>;
 
     /// Lets a store cache the first records of a range, because later commands are likely to need them.
-    fn read_ahead(&self, _key: &str, _range: &NameRange, _records: usize) {}
+    fn read_ahead(&self, key: &str, range: &NameRange, records: usize);
 
     /// Returns how many bulk removals of a key the store still applies to each record that it reads.
-    fn mask_count(&self, _key: &str) -> usize {
-        0
-    }
+    fn mask_count(&self, key: &str) -> usize;
 
     /// Returns the counts of a list or a sorted set, if the store has them. Without them, a read by rank walks from an end.
-    fn block_counts(&self, _key: &str, _kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable> {
-        Ok(None)
-    }
+    fn block_counts(&self, key: &str, kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable>;
 
     /// Iterates over at least the records to which `need` applies: in any order, and some more than once. A store with an index
     /// reads few others.
-    fn elements_with(&self, _need: ResetNeed, key: &str, kind: CollectionType) -> ElementRecords<'_> {
-        self.elements(key, &NameRange::of(kind))
+    fn elements_with(&self, need: ResetNeed, key: &str, kind: CollectionType) -> ElementRecords<'_>;
+}
+
+/// A store without shortcuts: it has no digests, cursors, caches, counts or indexes. Its methods are those of [`KeyStates`].
+pub trait PlainKeyStates {
+    fn siblings(&self, key: &str) -> Result<Siblings, Unreadable>;
+
+    fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable>;
+
+    fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_>;
+}
+
+impl<T: PlainKeyStates> KeyStates for T {
+    fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
+        PlainKeyStates::siblings(self, key)
+    }
+
+    fn siblings_in_line(&self, key: &str) -> Result<Siblings, Unreadable> {
+        PlainKeyStates::siblings(self, key)
+    }
+
+    fn digest(&self, _: &str, _: Dot) -> Result<Option<StringDigest>, Unreadable> {
+        Ok(None)
+    }
+
+    fn string_chunk(&self, key: &str, dot: Dot, _: Range<usize>) -> Result<StringChunk, Unreadable> {
+        StringChunk::whole(self, key, dot)
+    }
+
+    fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
+        PlainKeyStates::element(self, key, name)
+    }
+
+    fn element_with_value(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
+        PlainKeyStates::element(self, key, name)
+    }
+
+    fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
+        PlainKeyStates::elements(self, key, range)
+    }
+
+    fn cursor(&self, _: &str, _: &NameRange) -> Option<Box<dyn RecordCursor + '_>> {
+        None
+    }
+
+    fn read_ahead(&self, _: &str, _: &NameRange, _: usize) {}
+
+    fn mask_count(&self, _: &str) -> usize {
+        0
+    }
+
+    fn block_counts(&self, _: &str, _: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable> {
+        Ok(None)
+    }
+
+    fn elements_with(&self, _: ResetNeed, key: &str, kind: CollectionType) -> ElementRecords<'_> {
+        PlainKeyStates::elements(self, key, &NameRange::of(kind))
     }
 }
 

@@ -202,7 +202,11 @@ impl Collection {
     pub(crate) fn plain_element<'a>(&self, address: &'a [u8], record: PlainRecord<'a>) -> Option<ElementRef<'a>> {
         let PlainRecord { since, ordinal, value } = record;
         let (score, name) = Name::split(address)?;
-        (since >= self.since && score.is_none_or(|score| score == value)).then_some(ElementRef { name, value, ordinal })
+        (is_of_life(since, self.since) && score.is_none_or(|score| score == value)).then_some(ElementRef {
+            name,
+            value,
+            ordinal,
+        })
     }
 
     /// Like [`plain_element`](Self::plain_element), for any record. The score index lacks long names, so for a long name this
@@ -296,7 +300,7 @@ impl Collection {
 
     /// Whether a sibling of an element is a value that is not hidden.
     pub(crate) fn shows(&self, sibling: &Sibling) -> bool {
-        !sibling.value.is_tombstone() && sibling.meta().since >= self.since && !self.legacy.hides(sibling)
+        !sibling.value.is_tombstone() && is_of_life(sibling.meta().since, self.since) && !self.legacy.hides(sibling)
     }
 
     /// Returns the ordinal of a field. If nodes have added it concurrently, the lowest holds.
@@ -333,6 +337,13 @@ impl Collection {
             _ => number::element_value(record, shown, None),
         }
     }
+}
+
+/// Whether a value whose own life began at `since` belongs to the life that began at `beginning`. This is the one rule for
+/// hiding the elements of earlier lives: walks, cursors and block counts all ask here.
+#[inline]
+pub(super) fn is_of_life(since: WallMs, beginning: WallMs) -> bool {
+    since >= beginning
 }
 
 /// Returns the whole name of an element that is shown.

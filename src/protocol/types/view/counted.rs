@@ -1,14 +1,14 @@
 //! Which records a store may skip for a reader, and which its [`BlockCounts`] count. It counts the elements of all lives, until a reader
 //! needs those of the last.
 
-use super::collection::Collection;
+use super::collection::{Collection, is_of_life};
 use super::{heads, scores};
 use crate::causality::WallMs;
 use crate::types::record::{BlockCounts, CollectionType, MixedMembers, Name, NameRange, Sibling, Siblings, Tally};
 
 /// Whether a record is an element for a reader of the life that began at `since`.
 fn is_element(address: &Name, record: &Siblings, since: WallMs) -> bool {
-    let is_shown = |sibling: &Sibling| sibling.meta().since >= since;
+    let is_shown = |sibling: &Sibling| is_of_life(sibling.meta().since, since);
     match address.score_and_member() {
         Some((score, _)) => scores::score(record, is_shown) == Some(score),
         None => record.values().any(is_shown),
@@ -33,7 +33,7 @@ enum CountedAs {
 impl CountedAs {
     fn of(address: &Name, record: &Siblings, since: WallMs) -> Self {
         let mut lives = record.values().map(|sibling| sibling.meta().since);
-        let Some(first) = lives.clone().filter(|life| *life >= since).min() else { return Self::Nothing };
+        let Some(first) = lives.clone().filter(|life| is_of_life(*life, since)).min() else { return Self::Nothing };
         if !address.is_by_score() || lives.all(|life| life == first) {
             Self::Element
         } else if is_element(address, record, since) {

@@ -207,9 +207,7 @@ impl RecordCursor for CachedWalk<'_> {
             return Ok(None);
         }
         let (address, record) = self.current();
-        if address.len() <= Name::SHORT_BYTES
-            && let Some(plain) = record.plain()
-        {
+        if let Some(plain) = record.plain_at(address) {
             return Ok(Some(ElementRecord::Plain(address, plain)));
         }
         self.whole().map(|(name, record)| Some(ElementRecord::Whole(name, record)))

@@ -103,7 +103,7 @@ impl<'a> ReplayedChanges<'a> {
     }
 }
 
-impl KeyStates for ReplayedChanges<'_> {
+impl causeway_protocol::types::PlainKeyStates for ReplayedChanges<'_> {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
         match self.states.get(key) {
             Some(siblings) => Ok(siblings.clone()),

@@ -1,13 +1,18 @@
 //! A real replica on a real store. Nothing is committed or sent unless the test asks for it.
 
 use std::cell::Cell;
+use std::ops::Range;
+use std::sync::Arc;
 
-use causeway_protocol::causality::WallMs;
+use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::format;
 use causeway_protocol::replica::{
     Append, Effect, Input, MonoMs, Now, Op, Push, Replica, ReplicaOptions, RequestId, Seed, Statement, Write,
 };
-use causeway_protocol::types::{Address, ElementRecords, Keyspace, KeyspaceLimits, Unreadable};
+use causeway_protocol::types::{
+    Address, BlockCounts, CollectionType, ElementRecords, Keyspace, KeyspaceLimits, RecordCursor, ResetNeed,
+    StringChunk, StringDigest, Unreadable,
+};
 
 use super::*;
 
@@ -160,5 +165,37 @@ impl KeyStates for CountingStore<'_> {
 
     fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
         Box::new(self.0.elements(key, range).inspect(|_| self.1.update(|count| count + 1)))
+    }
+
+    fn siblings_in_line(&self, key: &str) -> Result<Siblings, Unreadable> {
+        self.0.siblings_in_line(key)
+    }
+
+    fn digest(&self, key: &str, dot: Dot) -> Result<Option<StringDigest>, Unreadable> {
+        self.0.digest(key, dot)
+    }
+
+    fn string_chunk(&self, key: &str, dot: Dot, range: Range<usize>) -> Result<StringChunk, Unreadable> {
+        self.0.string_chunk(key, dot, range)
+    }
+
+    fn element_with_value(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
+        self.0.element_with_value(key, name)
+    }
+
+    fn read_ahead(&self, key: &str, range: &NameRange, records: usize) {
+        self.0.read_ahead(key, range, records);
+    }
+
+    fn mask_count(&self, key: &str) -> usize {
+        self.0.mask_count(key)
+    }
+
+    fn cursor(&self, _: &str, _: &NameRange) -> Option<Box<dyn RecordCursor + '_>> {
+        None
+    }
+
+    fn elements_with(&self, _: ResetNeed, key: &str, kind: CollectionType) -> ElementRecords<'_> {
+        self.elements(key, &NameRange::of(kind))
     }
 }

@@ -36,7 +36,7 @@ impl PlainRecords {
     }
 }
 
-impl KeyStates for PlainRecords {
+impl causeway_protocol::types::PlainKeyStates for PlainRecords {
     fn siblings(&self, _: &str) -> Result<Siblings, Unreadable> {
         Ok(self.key.clone())
     }

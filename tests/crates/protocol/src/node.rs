@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use causeway_protocol::causality::{Dot, VersionVector};
@@ -10,7 +11,8 @@ use causeway_protocol::replica::{
     Statement, Write,
 };
 use causeway_protocol::types::{
-    ElementRecords, Key, KeyStates, Name, NameRange, Siblings, StringDigest, Unreadable, Value,
+    BlockCounts, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, RecordCursor, ResetNeed, Siblings,
+    StringChunk, StringDigest, Unreadable, Value,
 };
 
 use crate::builders::{at, push, statement};
@@ -68,6 +70,32 @@ impl KeyStates for Records {
     fn elements(&self, _: &str, range: &NameRange) -> ElementRecords<'_> {
         let selected = range.select(&self.elements).inspect(|_| self.walked.set(self.walked.get() + 1));
         Box::new(selected.map(|(name, record)| Ok((name.clone(), record.clone()))))
+    }
+
+    fn string_chunk(&self, key: &str, dot: Dot, _: Range<usize>) -> Result<StringChunk, Unreadable> {
+        StringChunk::whole(self, key, dot)
+    }
+
+    fn element_with_value(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
+        self.element(key, name)
+    }
+
+    fn cursor(&self, _: &str, _: &NameRange) -> Option<Box<dyn RecordCursor + '_>> {
+        None
+    }
+
+    fn read_ahead(&self, _: &str, _: &NameRange, _: usize) {}
+
+    fn mask_count(&self, _: &str) -> usize {
+        0
+    }
+
+    fn block_counts(&self, _: &str, _: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable> {
+        Ok(None)
+    }
+
+    fn elements_with(&self, _: ResetNeed, key: &str, kind: CollectionType) -> ElementRecords<'_> {
+        self.elements(key, &NameRange::of(kind))
     }
 }
 

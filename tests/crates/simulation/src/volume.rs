@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
+use std::ops::Range;
 use std::sync::Arc;
 
 use causeway_protocol::causality::{Ancestry, Dot, NodeId, Origin, VersionVector};
@@ -12,7 +13,8 @@ use causeway_protocol::replica::{
     Append, Checkpoint, IncomingState, InstalledState, KeptBytes, OpRange, PeerState, Recovered, View,
 };
 use causeway_protocol::types::{
-    Address, Change, ElementRecords, Key, KeyStates, Name, NameRange, Removal, Siblings, Unreadable,
+    Address, BlockCounts, Change, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, RecordCursor,
+    Removal, ResetNeed, Siblings, StringChunk, StringDigest, Unreadable,
 };
 
 use crate::Micros;
@@ -257,6 +259,42 @@ impl KeyStates for Volume {
 
     fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
         self.records.elements(key, range)
+    }
+
+    fn siblings_in_line(&self, key: &str) -> Result<Siblings, Unreadable> {
+        self.records.siblings_in_line(key)
+    }
+
+    fn digest(&self, key: &str, dot: Dot) -> Result<Option<StringDigest>, Unreadable> {
+        self.records.digest(key, dot)
+    }
+
+    fn string_chunk(&self, key: &str, dot: Dot, range: Range<usize>) -> Result<StringChunk, Unreadable> {
+        self.records.string_chunk(key, dot, range)
+    }
+
+    fn element_with_value(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
+        self.records.element_with_value(key, name)
+    }
+
+    fn cursor(&self, key: &str, range: &NameRange) -> Option<Box<dyn RecordCursor + '_>> {
+        self.records.cursor(key, range)
+    }
+
+    fn read_ahead(&self, key: &str, range: &NameRange, records: usize) {
+        self.records.read_ahead(key, range, records);
+    }
+
+    fn mask_count(&self, key: &str) -> usize {
+        self.records.mask_count(key)
+    }
+
+    fn block_counts(&self, key: &str, kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable> {
+        self.records.block_counts(key, kind)
+    }
+
+    fn elements_with(&self, need: ResetNeed, key: &str, kind: CollectionType) -> ElementRecords<'_> {
+        self.records.elements_with(need, key, kind)
     }
 }
 

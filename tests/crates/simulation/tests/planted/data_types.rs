@@ -68,7 +68,7 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
         .replace("«resets.carried_base(member)»", "RecordResets::of(&Siblings::default()).carried_base(member)"),
     bug("context-write-becomes-a-base", COUNTER).replace("«!number.meta().ignores_parts»", "true"),
     // Collections.
-    bug("elements-of-earlier-lives-shown", COLLECTION).replace("«sibling.meta().since >= self.since»", "true"),
+    bug("elements-of-earlier-lives-shown", COLLECTION).replace("«since >= beginning»", "true"),
     bug("length-counts-earlier-lives", COLLECTION).replace("tally.values_since(kind, «since»)", "WallMs(0)"),
     bug("clearing-hides-nothing", COLLECTION).replace("«!self.legacy.hides(sibling)»", "true"),
     bug("clearing-hides-the-next-life", LEGACY_WRITE).replace("now.max(«cleared.plus(1)»)", "cleared"),
