@@ -46,6 +46,8 @@ x-environment: &environment
   # See docs/redis/caches.md.
   CAUSEWAY_REDIS_CACHE: ${CAUSEWAY_REDIS_CACHE:-}
   CAUSEWAY_REDIS_CACHE_MAX_BYTES: ${CAUSEWAY_REDIS_CACHE_MAX_BYTES:-}
+  # See docs/redis/sessions.md.
+  CAUSEWAY_REDIS_SESSIONS: ${CAUSEWAY_REDIS_SESSIONS:-}
   # See docs/redis/failover.md.
   CAUSEWAY_SENTINEL_NAMES: ${CAUSEWAY_SENTINEL_NAMES:-}
   # What the node plans with; by default its limit, CAUSEWAY_MEMORY.

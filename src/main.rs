@@ -305,9 +305,10 @@ fn node_options(config: &Config) -> Result<NodeOptions, StartError> {
             forward_after_ms: config.replication.forward_after_ms,
             removal_waits: config.replication.removal_waits,
             max_message_age_ms: config.replication.max_message_age_ms,
+            sessions: config.kinds.sessions,
             caches: CacheSettings {
-                databases: config.caches,
-                max_bytes: if config.caches.is_empty() { 0 } else { config.redis_cache_max_bytes },
+                databases: config.kinds.caches,
+                max_bytes: if config.kinds.caches.is_empty() { 0 } else { config.redis_cache_max_bytes },
             },
             digest_interval_ms: config.replication.digest_interval_ms,
             ..ReplicaOptions::new(&config.cluster, config.node, peers)

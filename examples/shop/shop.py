@@ -26,6 +26,7 @@ settings.configure(
     MIDDLEWARE=["django.contrib.sessions.middleware.SessionMiddleware"],
     CACHES={
         "default": {"BACKEND": REDIS, "LOCATION": os.environ["CACHE_URL"]},
+        "data": {"BACKEND": REDIS, "LOCATION": os.environ["DATA_URL"]},
         "sessions": {"BACKEND": REDIS, "LOCATION": os.environ["SESSIONS_URL"]},
     },
     SESSION_ENGINE="django.contrib.sessions.backends.cache",
@@ -84,14 +85,14 @@ def account(request: HttpRequest) -> HttpResponse:
 
 def product(request: HttpRequest, name: str) -> HttpResponse:
     def render() -> str:
-        return f"{name} costs {caches['sessions'].get(f'price/{name}', 0)}"
+        return f"{name} costs {caches['data'].get(f'price/{name}', 0)}"
 
     return answer(cache.get_or_set(f"page/{name}", render, timeout=None))
 
 
 def set_price(request: HttpRequest, name: str, price: int) -> HttpResponse:
-    # A real shop has its prices in SQL. This one keeps them beside the sessions, where nothing is evicted.
-    caches["sessions"].set(f"price/{name}", price, timeout=None)
+    # A real shop has its prices in SQL. This one keeps them in a local database, where nothing is evicted.
+    caches["data"].set(f"price/{name}", price, timeout=None)
     cache.delete(f"page/{name}")
     return answer("saved")
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use causeway_protocol::format::identity::{StoredRemovals, StoredWait};
-use causeway_protocol::replica::{CacheSettings, Checkpoint};
+use causeway_protocol::replica::{CacheSettings, Checkpoint, DatabaseSet};
 use causeway_storage::{CommitBatch, StateBuilder, Storage, StorageError};
 use parking_lot::Mutex;
 
@@ -41,6 +41,8 @@ pub(super) enum IdentityChange {
     PeerVersions(BTreeMap<String, u32>),
     /// What the peers last reported of their caches.
     PeerCaches(BTreeMap<String, CacheSettings>),
+    /// The session databases that the peers last named.
+    PeerSessions(BTreeMap<String, DatabaseSet>),
     AgreedRemovals(StoredRemovals),
     RemovalWait(StoredWait),
     /// The node has caught up for the first time.
@@ -103,6 +105,7 @@ impl Committer {
         attempt(|| match change {
             IdentityChange::PeerVersions(peers) => disk.store_peer_versions(peers),
             IdentityChange::PeerCaches(peers) => disk.store_peer_caches(peers),
+            IdentityChange::PeerSessions(peers) => disk.store_peer_sessions(peers),
             IdentityChange::AgreedRemovals(removals) => disk.store_agreed_removals(removals),
             IdentityChange::RemovalWait(wait) => disk.store_removal_wait(wait),
             IdentityChange::Joined => disk.note_joined(),

@@ -12,6 +12,7 @@ use causeway_protocol::types::{Change, DueGarbage, Key, KeyStates, Name, NameRan
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
+use super::findings::look_for_overdue_sessions;
 use super::{NodeHandle, SubmitError};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -124,6 +125,9 @@ async fn remove(node: &NodeHandle, proposal: Option<&Proposal>, write: Write) ->
 }
 
 fn begin_search(node: &NodeHandle, is_ordered: bool) -> Result<Option<GarbageSearch>, Unreadable> {
+    if !is_ordered {
+        look_for_overdue_sessions(node)?;
+    }
     let view = node.view();
     let Some(horizon) = view.removal_horizon.filter(|_| node.versions().may_hold_expiries()) else {
         return Ok(None);

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::format;
 use causeway_protocol::format::report::{
-    DamageReport, LatencyReport, LinkReport, MembersReport, NodeReport, TransferReport, UnknownMember, UsageReport,
-    WriteReceipt,
+    DamageReport, LatencyReport, LinkReport, MembersReport, NodeReport, SessionReport, TransferReport, UnknownMember,
+    UsageReport, WriteReceipt,
 };
 use causeway_protocol::replica::{LinkId, LinkView, OpRange, View};
 use causeway_storage::{BatchLimit, Damage, DiskSpace, StorageError, StoredOp};
@@ -130,6 +130,8 @@ impl Inspector {
             group: self.node.ordering().status(),
             apart: self.node.ordering().apart_writes(),
             cache: self.node.caches().report(),
+            sessions: (!view.named_sessions.is_empty())
+                .then_some(SessionReport { configured: view.named_sessions.0, common: view.confirmed_sessions.0 }),
             usage: self.usage_report(),
             two_primaries: view.two_primaries.as_ref().map(Into::into),
             symptoms: self.symptoms(disk_bytes),

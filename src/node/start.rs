@@ -116,10 +116,13 @@ pub fn start(
     let addresses: Arc<[String]> = options.addresses.clone().into();
     let stored = storage.disk().peer_caches();
     let caches_of_peers = addresses.iter().map(|address| stored.get(address).copied());
+    let stored_sessions = storage.disk().peer_sessions();
+    let sessions_of_peers = addresses.iter().map(|address| stored_sessions.get(address).copied().unwrap_or_default());
     let removed_nodes = RemovedNodes::at_start(addresses.clone(), storage.disk().agreed_removals());
     let waits = WaitRecorder::at_start(addresses.clone(), options.replica.removal_waits, storage.disk().removal_wait());
     let replica_options = ReplicaOptions {
         caches_of_peers: caches_of_peers.collect(),
+        sessions_of_peers: sessions_of_peers.collect(),
         agreed_removals: removed_nodes.stored.clone(),
         wait_progress: waits.stored.clone(),
         ..options.replica.clone()

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use causeway_protocol::causality::NodeId;
-use causeway_protocol::replica::{CacheSettings, LinkView, Protocol, View, Write};
+use causeway_protocol::replica::{CacheSettings, DatabaseSet, LinkView, Protocol, View, Write};
 use causeway_protocol::types::MinProtocol;
 use causeway_storage::{Storage, StoredVersions};
 use tokio::sync::watch;
@@ -114,12 +114,13 @@ pub(super) fn unreadable_for(link: &LinkView, held: MinProtocol) -> Option<Strin
     ))
 }
 
-/// Notices when the versions and the caches of the peers must be stored again, or logged.
+/// Notices when the versions, the caches and the session databases of the peers must be stored again, or logged.
 pub(super) struct PeerVersions {
     addresses: Arc<[String]>,
     known: KnownVersions,
     is_stored: bool,
     have_caches_changed: bool,
+    have_sessions_changed: bool,
     /// The warnings that were logged and still apply.
     logged: BTreeSet<String>,
 }
@@ -131,6 +132,7 @@ impl PeerVersions {
             known: known_at_start(stored),
             is_stored: true,
             have_caches_changed: false,
+            have_sessions_changed: false,
             logged: BTreeSet::new(),
         }
     }
@@ -147,6 +149,8 @@ impl PeerVersions {
     pub(super) fn note(&mut self, before: &View, view: &View) {
         self.have_caches_changed |=
             before.links.iter().zip(&view.links).any(|(before, link)| before.caches != link.caches);
+        self.have_sessions_changed |=
+            before.links.iter().zip(&view.links).any(|(before, link)| before.sessions != link.sessions);
         if before.links.iter().zip(&view.links).any(|(before, link)| before.protocol != link.protocol) {
             let known = last_spoken(&self.known, &self.addresses, &view.links);
             self.is_stored &= known == self.known;
@@ -174,6 +178,15 @@ impl PeerVersions {
         let view = std::mem::take(&mut self.have_caches_changed).then(|| view.borrow().clone())?;
         let peers = self.addresses.iter().zip(&view.links);
         Some(peers.filter_map(|(address, link)| Some((address.clone(), link.caches?))).collect())
+    }
+
+    /// Returns the session databases of the peers if they changed since the last call.
+    pub(super) fn take_changed_sessions(
+        &mut self,
+        view: &watch::Sender<Arc<View>>,
+    ) -> Option<BTreeMap<String, DatabaseSet>> {
+        let view = std::mem::take(&mut self.have_sessions_changed).then(|| view.borrow().clone())?;
+        Some(self.addresses.iter().cloned().zip(view.links.iter().map(|link| link.sessions)).collect())
     }
 }
 

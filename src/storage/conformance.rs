@@ -215,6 +215,7 @@ fn update(siblings: &mut Siblings, dot: Dot, hlc: Hlc, position: u64, entry: &En
         removals: Vec::new(),
         elements: Vec::new(),
         sum: sum.map(Number::Whole),
+        ending: None,
     }
 }
 

@@ -11,6 +11,7 @@ mod batch;
 mod conformance;
 mod damage;
 mod disk;
+mod entry_notes;
 mod error;
 mod files;
 mod holds;
@@ -27,10 +28,11 @@ use bytes::Bytes;
 use causeway_protocol::causality::{Dot, Hlc, NodeId, VersionVector};
 use causeway_protocol::format;
 pub use causeway_protocol::replica::PeerState;
-use causeway_protocol::replica::{Append, Checkpoint, KeyStates, KeyUpdate};
-use causeway_protocol::types::{Address, Key, Number, Removal, Siblings};
+use causeway_protocol::replica::{Append, Checkpoint, KeyStates};
+use causeway_protocol::types::{Address, Key, Removal, Siblings};
 pub use damage::Damage;
 pub use disk::{CountedKeys, DiskOptions, DiskStorage, JournalFile, StateBuilder, StoredVersions};
+pub use entry_notes::{EntryFact, EntryNote, EntrySum};
 pub use error::{OpenError, StorageError};
 pub use holds::Hold as LogHold;
 pub use read_speed::ReadSpeed;
@@ -232,35 +234,14 @@ pub struct StoredOp {
     pub dot: Dot,
     /// `format::op` bytes.
     pub bytes: Bytes,
-    /// The sums of the counters that the op changed, in the order of its entries. They are not sent to peers.
-    pub sums: Vec<EntrySum>,
-}
-
-/// The [sum](causeway_protocol::replica::KeyUpdate::sum) that this node showed after an entry of an op.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EntrySum {
-    /// The index of the entry.
-    pub entry: u32,
-    pub sum: Number,
-    /// The two dots under which a client may hold the previous sum. Both name parts of the counter that this op did not write:
-    /// the part that arrived last (which a watch reports), and the newest by the clock (which a read reports).
-    pub previous: Option<[Dot; 2]>,
-}
-
-impl EntrySum {
-    fn of(entry: u32, op: Dot, update: &KeyUpdate) -> Option<Self> {
-        let sum = update.sum?;
-        let mut others = update.siblings.parts().filter(|part| part.dot != op);
-        let newest = others.clone().max_by_key(|part| (part.hlc, part.dot));
-        let previous = others.next_back().zip(newest).map(|(latest, newest)| [latest.dot, newest.dot]);
-        Some(Self { entry, sum, previous })
-    }
+    /// In the order of the op's entries. They are not sent to peers.
+    pub notes: Vec<EntryNote>,
 }
 
 impl From<&Append> for StoredOp {
     fn from(Append { position, op, states }: &Append) -> Self {
-        let sums = (0..).zip(states).filter_map(|(entry, state)| EntrySum::of(entry, op.dot, state));
-        Self { position: *position, dot: op.dot, bytes: format::op::encode(op).into(), sums: sums.collect() }
+        let notes = EntryNote::of_op(op.dot, states);
+        Self { position: *position, dot: op.dot, bytes: format::op::encode(op).into(), notes }
     }
 }
 

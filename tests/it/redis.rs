@@ -34,6 +34,7 @@ mod repeats;
 mod replaced_disks;
 mod scripts;
 mod sentinel;
+mod sessions;
 mod shared_ops;
 mod slow_readers;
 mod stalls;

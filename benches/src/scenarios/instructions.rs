@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use causeway_testkit::redis::RealRedis;
+use causeway_testkit::redis::{RealRedis, RedisNode, SESSIONS};
 use causeway_testkit::succeed;
 use tempfile::TempDir;
 
@@ -11,36 +11,58 @@ use super::redis::GENERATOR;
 use crate::bench::Bench;
 use crate::load::Target;
 use crate::report::Row;
-use crate::servers::{DURABLE, RespServers, VALKEY};
+use crate::servers::{DURABLE, RespServers, VALKEY, redis_target};
 use crate::waiting::block_on;
 
 /// Each read finds its key, because the writes come first.
 const COMMANDS: [&str; 3] =
     ["SET key:__rand_int__ xxx", "GET key:__rand_int__", "HSET hash:__rand_int__ field __rand_int__"];
+const SESSION_COMMANDS: [&str; 2] = ["SETEX key:__rand_int__ 3600 __rand_int__", "GET key:__rand_int__"];
+
+/// Runs servers under Callgrind, and reads its counts.
+struct Callgrind {
+    counts: TempDir,
+    requests: usize,
+}
+
+impl Callgrind {
+    fn command(&self) -> Vec<String> {
+        let file = format!("--callgrind-out-file={}/%p", self.counts.path().display());
+        // `valkey-server` can be a script that starts the server.
+        ["valgrind", "--quiet", "--tool=callgrind", "--trace-children=yes", &file].map(str::to_owned).to_vec()
+    }
+
+    /// Measures a command. `dump` counts the measurements of this server, from 1.
+    fn measure(&self, target: &Target, command: &str, dump: usize) -> Row {
+        let process = target.processes[0].to_string();
+        let load = format!("-p {} -c 64 -r 2000 -n {} -q {command}", target.ports[0], self.requests);
+        // The first run makes the keys and fills the caches.
+        for action in ["--zero", "--dump"] {
+            succeed(Command::new(GENERATOR).args(load.split(' ')));
+            succeed(Command::new("callgrind_control").args([action, &process]));
+        }
+        let profile = fs::read_to_string(self.counts.path().join(format!("{process}.{dump}"))).unwrap();
+        let total: f64 = profile.lines().find_map(|line| line.strip_prefix("totals: ")).unwrap().parse().unwrap();
+        Row::new(target.name).with("instructions", total / self.requests as f64)
+    }
+
+    fn compare(&self, bench: &Bench, targets: &[Target], commands: &[&str], case: &str) {
+        for (dump, command) in (1..).zip(commands) {
+            let rows = targets.iter().map(|target| self.measure(target, command, dump)).collect();
+            bench.report.compare(&format!("{} {case}", command.split(' ').next().unwrap()), rows);
+        }
+    }
+}
 
 pub(super) fn run(bench: &Bench) {
-    let counts = TempDir::new().unwrap();
-    let file = format!("--callgrind-out-file={}/%p", counts.path().display());
-    // `valkey-server` can be a script that starts the server.
-    let callgrind =
-        ["valgrind", "--quiet", "--tool=callgrind", "--trace-children=yes", &file].map(str::to_owned).to_vec();
-    let valkey = block_on(RealRedis::start_under(&callgrind, VALKEY, &DURABLE));
-    let servers = RespServers::start(bench, |launch| launch.under(callgrind.clone()), Some(valkey));
-    let requests = bench.size(20_000, 200);
-    for (dump, command) in (1..).zip(COMMANDS) {
-        let measure = |target: &Target| {
-            let process = target.processes[0].to_string();
-            let load = format!("-p {} -c 64 -r 2000 -n {requests} -q {command}", target.ports[0]);
-            // The first run makes the keys and fills the caches.
-            for action in ["--zero", "--dump"] {
-                succeed(Command::new(GENERATOR).args(load.split(' ')));
-                succeed(Command::new("callgrind_control").args([action, &process]));
-            }
-            let profile = fs::read_to_string(counts.path().join(format!("{process}.{dump}"))).unwrap();
-            let total: f64 = profile.lines().find_map(|line| line.strip_prefix("totals: ")).unwrap().parse().unwrap();
-            Row::new(target.name).with("instructions", total / requests as f64)
-        };
-        let case = format!("{} by 64 clients", command.split(' ').next().unwrap());
-        bench.report.compare(&case, servers.targets.iter().map(measure).collect());
-    }
+    let callgrind = Callgrind { counts: TempDir::new().unwrap(), requests: bench.size(20_000, 200) };
+    let valkey = block_on(RealRedis::start_under(&callgrind.command(), VALKEY, &DURABLE));
+    let servers = RespServers::start(bench, |launch| launch.under(callgrind.command()), Some(valkey));
+    callgrind.compare(bench, &servers.targets, &COMMANDS, "by 64 clients");
+    drop(servers);
+
+    let launch = || bench.build().launch().under(callgrind.command());
+    let nodes = [launch().with(SESSIONS.0, SESSIONS.1), launch()].map(|launch| block_on(RedisNode::launched(launch)));
+    let targets = [redis_target("session database", &nodes[0]), redis_target("local database", &nodes[1])];
+    callgrind.compare(bench, &targets, &SESSION_COMMANDS, "of a session");
 }

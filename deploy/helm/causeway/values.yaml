@@ -72,6 +72,8 @@ redis:
   cache: none
   # The limit for their keys and values together, such as 256Mi. Empty: 1Gi.
   cacheMaxBytes: ""
+  # The session databases (docs/redis/sessions.md): a list such as [3]. The same at all sites. `ordered: all` leaves them out.
+  sessions: none
   # The address that a node gives to Sentinel clients; {id} stands for its id. Empty: the Service of its pod.
   advertise: ""
   # The port 26379, which is only a Sentinel, for libraries that refuse the Redis port as one.

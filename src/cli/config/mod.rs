@@ -29,7 +29,7 @@ use causeway_net::security::tls::TlsMaterial;
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::op::MAX_KEY_BYTES;
 use causeway_protocol::format::role::OrderedSettings;
-use causeway_protocol::replica::{CacheDatabases, RemovalWaits};
+use causeway_protocol::replica::RemovalWaits;
 use causeway_protocol::types::EventFlags;
 pub use changes::ConfigWatch;
 use ipnet::IpNet;
@@ -65,7 +65,7 @@ pub struct Config {
     pub ordered: Option<OrderedSettings>,
     /// Whether the user has set `redis_ordered` explicitly, even if to `none`.
     pub has_ordered_setting: bool,
-    pub caches: CacheDatabases,
+    pub kinds: redis::DatabaseKinds,
     /// The limit for the keys and values of all cache databases.
     pub redis_cache_max_bytes: u64,
     /// The address of the port that is only a Sentinel, if there is one.
@@ -131,7 +131,7 @@ impl Config {
             ("expiry_wait_ms", self.replication.removal_waits.silent_ms as usize),
             ("expiry_max_wait_ms", self.replication.removal_waits.stalled_ms as usize),
         ];
-        if !self.caches.is_empty() {
+        if !self.kinds.caches.is_empty() {
             limits.push(("redis_cache_max_bytes", self.redis_cache_max_bytes as usize));
         }
         limits.into_iter().map(|(key, value)| (layers::variable(key), value.to_string())).collect()
@@ -271,7 +271,7 @@ fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Confi
     let node = values.number("node_id", 0..=u32::MAX.into()).map(|id| NodeId(id as u32));
     let cluster = values.text("cluster", parse::name);
     let listen = take_listen(values);
-    let caches = redis::take_caches(values);
+    let kinds = redis::take_kinds(values);
     let (redis_listen, redis_advertise) = redis::take_addresses(values);
     let (sentinel_listen, sentinel_advertise) =
         redis::take_sentinel_addresses(values, redis_advertise.as_ref()).unzip();
@@ -302,9 +302,9 @@ fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Confi
         max_connections: values.limit("max_connections", 16..=1_000_000) as usize,
         redis_listen,
         redis_advertise,
-        ordered: redis::take_ordered(values, node, redis_listen.is_some(), peers.as_deref(), caches),
+        ordered: redis::take_ordered(values, node, redis_listen.is_some(), peers.as_deref(), kinds),
         has_ordered_setting: !values.is_default("redis_ordered"),
-        caches,
+        kinds,
         redis_cache_max_bytes: values.limit("redis_cache_max_bytes", CACHE_BYTES),
         sentinel_listen,
         sentinel_advertise,

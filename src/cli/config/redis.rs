@@ -1,4 +1,4 @@
-//! The settings of the Redis protocol: its ports, ordered databases, caches, and names for Sentinel clients.
+//! The settings of the Redis protocol: its ports, the kinds of databases, and names for Sentinel clients.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::role::OrderedSettings;
-use causeway_protocol::replica::CacheDatabases;
+use causeway_protocol::replica::DatabaseSet;
 use causeway_protocol::types::key_name::DATABASES;
 
 use super::layers::MergedValues;
@@ -16,6 +16,7 @@ pub(crate) const CACHE_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 44;
 
 const DATABASES_KEY: &str = "redis_ordered";
 const CACHES_KEY: &str = "redis_cache";
+const SESSIONS_KEY: &str = "redis_sessions";
 const MAJORITY_KEY: &str = "redis_ordered_majority";
 const NAMES_KEY: &str = "sentinel_names";
 const EXPECTED_DATABASES: &str = "numbers of databases from 0 to 15, such as 0,2; or only the word all or none";
@@ -58,15 +59,17 @@ pub(super) fn take_ordered(
     own: Option<NodeId>,
     has_port: bool,
     peers: Option<&[PeerAddress]>,
-    caches: CacheDatabases,
+    kinds: DatabaseKinds,
 ) -> Option<OrderedSettings> {
     let needs_majority = values.switch(MAJORITY_KEY).unwrap_or_default();
+    let taken = kinds.caches.union(kinds.sessions);
     let databases = match take_databases(values, DATABASES_KEY)? {
-        u16::MAX => !caches.0,
-        listed if listed & caches.0 == 0 => listed,
-        _ => {
-            return values
-                .invalid(DATABASES_KEY, "no database that CAUSEWAY_REDIS_CACHE names, too; all leaves these out");
+        u16::MAX => !taken.0,
+        listed if listed & taken.0 == 0 => listed,
+        listed => {
+            let other = if listed & kinds.caches.0 == 0 { "SESSIONS" } else { "CACHE" };
+            let expected = format!("no database that CAUSEWAY_REDIS_{other} names, too; all leaves these out");
+            return values.invalid(DATABASES_KEY, &expected);
         }
     };
     if needs_majority && databases == 0 {
@@ -88,10 +91,20 @@ pub(super) fn take_ordered(
     (databases != 0 && has_port).then_some(OrderedSettings { databases, needs_majority })
 }
 
-/// Reads which databases are caches. The setting also counts without a Redis port, because a node must agree to the evictions
-/// of its peers.
-pub(super) fn take_caches(values: &mut MergedValues) -> CacheDatabases {
-    CacheDatabases(take_databases(values, CACHES_KEY).unwrap_or(0))
+/// The databases that are neither local nor ordered.
+#[derive(Clone, Copy, Debug)]
+pub struct DatabaseKinds {
+    pub caches: DatabaseSet,
+    pub sessions: DatabaseSet,
+}
+
+/// These settings also count without a Redis port, because a node must agree to the evictions and births of its peers.
+pub(super) fn take_kinds(values: &mut MergedValues) -> DatabaseKinds {
+    let [caches, sessions] = [CACHES_KEY, SESSIONS_KEY].map(|key| take_databases(values, key).unwrap_or(0));
+    if caches & sessions != 0 {
+        values.invalid::<()>(SESSIONS_KEY, "no database that CAUSEWAY_REDIS_CACHE names, too");
+    }
+    DatabaseKinds { caches: DatabaseSet(caches), sessions: DatabaseSet(sessions) }
 }
 
 fn take_databases(values: &mut MergedValues, key: &str) -> Option<u16> {

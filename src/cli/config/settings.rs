@@ -40,6 +40,11 @@ pub(crate) const SETTINGS: &[Setting] = &[
         Some("1073741824"),
         "Limit for the keys and values of all cache databases together",
     ),
+    setting(
+        "redis_sessions",
+        None,
+        "Databases in which a delete wins against concurrent writes, for sessions: such as 3 or 3,4 [default: none]",
+    ),
     setting("redis_ordered", None, "Databases whose writes run at the primary: all, or such as 0,2 [default: none]"),
     setting("redis_ordered_majority", Some("0"), "1: refuse these writes unless a majority follows the primary"),
     setting("sentinel_names", None, "More names for Sentinel clients, such as mymaster=primary,cache=nearest"),

@@ -41,8 +41,8 @@ pub(super) struct SharedFiles {
 
 /// The settings that `config.template` has. All others count as added by the user.
 const OF_TEMPLATE: &str = "node_id cluster peers removed redis_ordered redis_ordered_majority redis_cache redis_cache_max_bytes \
-                           peer_listen listen redis_listen redis_advertise data_dir secret_file tokens_file tls_cert_file \
-                           tls_key_file tls_ca_file";
+                           redis_sessions peer_listen listen redis_listen redis_advertise data_dir secret_file tokens_file \
+                           tls_cert_file tls_key_file tls_ca_file";
 /// Settings outside the template whose values are specific to one host. A new host never inherits them.
 const OF_ONE_HOST: [&str; 3] = ["hosts", "sentinel_listen", "sentinel_advertise"];
 
@@ -64,6 +64,8 @@ pub(super) struct MemberSettings {
     #[serde(default)]
     redis_cache: Value,
     redis_cache_max_bytes: Option<Value>,
+    #[serde(default)]
+    redis_sessions: Value,
     /// The settings that the user has added, as text.
     #[serde(skip)]
     added: BTreeMap<String, String>,
@@ -97,6 +99,7 @@ impl MemberSettings {
             redis_ordered: Value::from(init.ordered.as_str()),
             redis_ordered_majority: u8::from(init.ordered_majority),
             redis_cache: Value::from(init.cache.as_str()),
+            redis_sessions: Value::from(init.sessions.as_str()),
             redis_cache_max_bytes: Some(Value::from(init.cache_max_bytes)),
             // `flush_needs_admin` counts as added by the user, so a host that joins later gets it only if all others still have it.
             added: BTreeMap::from([("flush_needs_admin".to_owned(), "1".to_owned())]),
@@ -285,6 +288,8 @@ impl HostFolder {
             "redis_cache"
         } else if ours.cache_max_bytes().parse::<ByteSize>() != theirs.cache_max_bytes().parse() {
             "redis_cache_max_bytes"
+        } else if databases_text(&ours.redis_sessions) != databases_text(&theirs.redis_sessions) {
+            "redis_sessions"
         } else if ours.cluster() != theirs.cluster() {
             "cluster"
         } else {
@@ -320,6 +325,11 @@ impl HostFolder {
         let lines = |keys: &[&str]| {
             keys.iter().filter_map(|key| settings.own.get_key_value(*key)).map(line).collect::<String>()
         };
+        // Release 0.7.0 refuses a file with this key, so a cluster without session databases gets only a comment.
+        let sessions = match databases_text(&settings.redis_sessions).as_str() {
+            "none" => "# redis_sessions = \"3\"".to_owned(),
+            databases => format!("redis_sessions = {databases:?}"),
+        };
         format!(
             include_str!("config.template"),
             added = settings.added.iter().map(line).collect::<String>(),
@@ -329,6 +339,7 @@ impl HostFolder {
             removed = Vec::from_iter(&settings.removed),
             redis_ordered = databases_text(&settings.redis_ordered),
             redis_cache = databases_text(&settings.redis_cache),
+            sessions = sessions,
             redis_cache_max_bytes = settings.cache_max_bytes(),
             redis_ordered_majority = settings.redis_ordered_majority,
             listen = lines(&["peer_listen", "listen", "redis_listen"]),

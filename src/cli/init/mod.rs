@@ -72,7 +72,7 @@ pub struct InitArgs {
     /// How long the hosts' certificates are valid
     #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=3_650))]
     days: u32,
-    // The next four options apply to a new cluster. An added host gets the settings of the others.
+    // The next five options apply to a new cluster. An added host gets the settings of the others.
     /// The Redis databases whose writes run at one primary: a list such as 2, or all. For ids, locks and queues,
     /// add --ordered-majority
     #[arg(long, value_name = "DATABASES", default_value = "none", value_parser = databases, conflicts_with = "action")]
@@ -86,6 +86,9 @@ pub struct InitArgs {
     /// The limit for the keys and values of these databases together
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = cache_size, conflicts_with = "action")]
     cache_max_bytes: u64,
+    /// The Redis databases in which a log-out holds at every site: a list such as 3
+    #[arg(long, value_name = "DATABASES", default_value = "none", value_parser = databases, conflicts_with = "action")]
+    sessions: String,
     /// For systemd and Compose: copies a service's files from its FOLDER to DIR, where the group may read them
     #[arg(long, group = "action", value_name = "FOLDER", conflicts_with = "hosts")]
     install: Option<PathBuf>,
@@ -149,13 +152,7 @@ fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
             dir.display()
         )));
     }
-    // The nodes would not start with these options.
-    if let Some(both) = init.ordered.split(',').find(|it| !["all", "none"].contains(it) && lists(&init.cache, it)) {
-        return Err(CliError::Usage(format!("database {both} is in --ordered and in --cache: choose one")));
-    }
-    if init.ordered_majority && (init.ordered == "none" || init.cache == "all") {
-        return Err(CliError::Usage("--ordered-majority needs ordered databases: add --ordered 2".to_owned()));
-    }
+    check_kinds(init)?;
     if init.ordered_majority && hosts.len() < MIN_MAJORITY_HOSTS {
         return Err(CliError::Usage(format!("--ordered-majority needs at least {MIN_MAJORITY_HOSTS} hosts")));
     }
@@ -192,6 +189,27 @@ fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
     ))
 }
 
+/// Refuses the lists of databases with which the nodes would not start.
+fn check_kinds(init: &InitArgs) -> Result<(), CliError> {
+    // `--ordered all` leaves the other kinds out.
+    let ordered = if init.ordered == "all" { "none" } else { &init.ordered };
+    let kinds = [("--ordered", ordered), ("--cache", &init.cache), ("--sessions", &init.sessions)];
+    let mut has_ordered = false;
+    for number in (0..DATABASES.len()).map(|number| number.to_string()) {
+        match Vec::from_iter(kinds.iter().filter(|(_, databases)| lists(databases, &number)))[..] {
+            [(one, _), (other, _), ..] => {
+                return Err(CliError::Usage(format!("database {number} is in {one} and in {other}: choose one")));
+            }
+            [] => has_ordered |= init.ordered == "all",
+            [_] => has_ordered |= lists(ordered, &number),
+        }
+    }
+    if init.ordered_majority && !has_ordered {
+        return Err(CliError::Usage("--ordered-majority needs ordered databases: add --ordered 2".to_owned()));
+    }
+    Ok(())
+}
+
 /// Adds a file with a new token for all keys to `plan`. Returns the token's line for the nodes' tokens file.
 fn create_token(plan: &mut FilePlan, file: PathBuf, name: &str, scopes: &[&str]) -> Result<String, CliError> {
     let scopes = Vec::from_iter(scopes.iter().copied().map(String::from));
@@ -200,17 +218,19 @@ fn create_token(plan: &mut FilePlan, file: PathBuf, name: &str, scopes: &[&str])
     Ok(line + "\n")
 }
 
-/// Whether `databases`, the value of `--ordered` or `--cache`, includes the database `number`.
+/// Whether `databases`, the value of an option such as `--cache`, includes the database `number`.
 fn lists(databases: &str, number: &str) -> bool {
     databases == "all" || databases.split(',').any(|listed| listed == number)
 }
 
-/// Returns an example URL for each kind of database that the cluster has: local, cache and ordered.
+/// Returns an example URL for each kind of database that the cluster has. Without a session database, sessions get a local one.
 fn redis_urls(init: &InitArgs, host: &SiteHost) -> String {
     let variable_for = |database: usize| match database.to_string() {
         number if lists(&init.cache, &number) => "CACHE_URL",
+        number if lists(&init.sessions, &number) => "SESSIONS_URL",
         number if lists(&init.ordered, &number) => "JOBS_URL",
-        _ => "SESSIONS_URL",
+        _ if init.sessions == "none" => "SESSIONS_URL",
+        _ => "DATA_URL",
     };
     let address = host.with_port(REDIS_PORT);
     let line = |variable| {
@@ -219,7 +239,7 @@ fn redis_urls(init: &InitArgs, host: &SiteHost) -> String {
             "  {variable}=\"rediss://:$token@{address}/{database}?ssl_cert_reqs=required&ssl_ca_certs={CA}\"\n"
         ))
     };
-    ["SESSIONS_URL", "CACHE_URL", "JOBS_URL"].into_iter().filter_map(line).collect()
+    ["DATA_URL", "SESSIONS_URL", "CACHE_URL", "JOBS_URL"].into_iter().filter_map(line).collect()
 }
 
 fn renew(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {

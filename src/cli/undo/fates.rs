@@ -10,11 +10,13 @@ use causeway_protocol::format::archive::KeyDeletes;
 use causeway_protocol::format::undo::TRACE;
 use causeway_protocol::replica::Op;
 use causeway_protocol::types::key_name::database_of;
-use causeway_protocol::types::{Entry, Key, KeyCause, SavingProgress, Value};
+use causeway_protocol::types::{Births, Entry, Key, KeyCause, SavingProgress, Value};
 use indexmap::IndexMap;
 
 /// About the memory of a key, besides its name.
-const KEY_BYTES: usize = 150;
+const KEY_BYTES: usize = 170;
+/// About the further memory of a session.
+const BIRTHS_BYTES: usize = 48;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum KeyFate {
@@ -55,6 +57,8 @@ pub(super) struct MistakenKey {
     pub(super) lost_by: Arc<Dot>,
     pub(super) fate: KeyFate,
     is_collection: bool,
+    /// The births that the mistake has ended.
+    births: Births,
     /// Whether a client has given the key an expiry since the mistake.
     pub(super) may_expire: bool,
     /// Whether a client has changed the key without having seen all of the undo's writes to it, or without the undo's knowledge.
@@ -88,8 +92,8 @@ pub(super) struct KeyFates {
     pub(super) keys: IndexMap<Key, MistakenKey>,
     /// About the memory that `keys` needs until the end of the undo.
     pub(super) bytes: u64,
-    /// The ops that have removed elements of a lost key or renewed it, each with those keys. Their nodes did not have the mistake
-    /// yet, so the undo applies these changes to the saved values.
+    /// The ops that have removed elements of a lost key, renewed it or continued its session, each with those keys. Their nodes did
+    /// not have the mistake yet, so the undo applies these changes to the saved values.
     pub(super) amendments: BTreeMap<Dot, BTreeSet<Key>>,
     /// Whether the saved values are fixed, so that further amendments come too late.
     pub(super) is_sealed: bool,
@@ -171,7 +175,9 @@ impl KeyFates {
         if fate != KeyFate::Lost || self.keys.get(&entry.key).is_none_or(|known| known.fate != KeyFate::Lost) {
             let known = self.keys.insert(entry.key.clone(), MistakenKey::new(dot.clone(), entry, fate));
             match known {
-                None => self.bytes += (KEY_BYTES + entry.key.len()) as u64,
+                None => {
+                    self.bytes += (KEY_BYTES + entry.key.len() + usize::from(entry.ends_births()) * BIRTHS_BYTES) as u64
+                }
                 Some(MistakenKey { fate: KeyFate::Written, lost_by, .. }) => {
                     self.rewritten.entry(entry.key.clone()).or_insert(lost_by);
                 }
@@ -188,12 +194,15 @@ impl KeyFates {
         key.may_expire |= entry.expiry.end().is_some();
         let is_amendment = |dot: &Dot| self.amendments.get(dot).is_some_and(|keys| keys.contains(&entry.key));
         // A node removes the head or the renewal that an amendment has left. No client has seen a value then.
-        let removes_leftovers = entry.is_delete()
-            && !entry.changes_elements()
-            && (key.is_collection || entry.replaces.iter().all(is_amendment));
+        let removes_leftovers = match key.births.is_empty() {
+            true => !entry.changes_elements() && (key.is_collection || entry.replaces.iter().all(is_amendment)),
+            // A log-out at a node that still had the session ends its births. The removal of a stale write finds none.
+            false => !entry.ends_births(),
+        };
+        let removes_elements = changes_only_elements(entry) && !entry.adds_elements();
         match key.fate {
-            KeyFate::Lost if removes_leftovers => {}
-            KeyFate::Lost if entry.is_touch() || (changes_only_elements(entry) && !entry.adds_elements()) => {
+            KeyFate::Lost if entry.is_delete() && removes_leftovers => {}
+            KeyFate::Lost if entry.is_touch() || removes_elements || key.is_continued_by(entry) => {
                 key.is_mixed |= self.is_sealed;
                 self.amendments.entry(**dot).or_default().insert(entry.key.clone());
             }
@@ -213,12 +222,18 @@ impl MistakenKey {
             lost_by,
             fate,
             is_collection: entry.changes_elements(),
+            births: entry.births.as_ref().map(|change| change.ended.clone()).unwrap_or_default(),
             may_expire: entry.expiry.end().is_some(),
             is_mixed: false,
             is_saved: false,
             had_siblings: false,
             is_missing: false,
         }
+    }
+
+    /// Whether an entry is a stale write to the session that the mistake has ended.
+    fn is_continued_by(&self, entry: &Entry) -> bool {
+        entry.births.as_ref().is_some_and(|change| change.named.iter().any(|birth| self.births.contains(birth)))
     }
 
     fn note_return(&mut self, written_by: &Arc<Dot>, entry: &Entry) {

@@ -234,6 +234,7 @@ fn hash_record(hash: &mut Xxh3, name: &[u8], siblings: &Siblings) {
     for sibling in siblings {
         sibling.fingerprint(&mut field);
     }
+    unpacked.births.fingerprint("has", &mut field);
 }
 
 fn chained(fingerprints: &[u128]) -> u128 {

@@ -1,7 +1,7 @@
 //! The cache databases of a node, as `/status` and `/cluster` show them.
 
 use causeway_protocol::format::report::CacheReport;
-use causeway_protocol::replica::CacheDatabases;
+use causeway_protocol::replica::DatabaseSet;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -26,8 +26,7 @@ pub(super) struct CachesView {
 
 impl From<CacheReport> for CachesView {
     fn from(CacheReport { configured, common, bytes, max_bytes, hits, misses, evicted_keys }: CacheReport) -> Self {
-        let [databases, differing] =
-            [common, configured & !common].map(|bits| CacheDatabases(bits).numbers().collect());
+        let [databases, differing] = [common, configured & !common].map(|bits| DatabaseSet(bits).numbers().collect());
         Self { databases, differing, bytes, max_bytes, hits, misses, evicted_keys }
     }
 }

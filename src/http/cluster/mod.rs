@@ -8,6 +8,7 @@ pub(super) mod latency;
 mod ordered;
 pub(super) mod overview;
 pub(super) mod pending;
+mod sessions;
 pub(super) mod status;
 mod usage;
 pub(super) mod writes;

@@ -20,6 +20,7 @@ use utoipa::ToSchema;
 use super::backup::BackupView;
 use super::caches::CachesView;
 use super::ordered::OrderedDatabasesView;
+use super::sessions::SessionsView;
 use super::status::{DamageView, ReachabilityView, TransferView, UnknownMemberView};
 use super::usage::UsageView;
 use super::{ClusterState, SharedClusterState};
@@ -94,6 +95,9 @@ struct NodeReportView {
     /// `null` if the node has no cache databases.
     #[schema(required)]
     caches: Option<CachesView>,
+    /// `null` if the node has no session databases.
+    #[schema(required)]
+    sessions: Option<SessionsView>,
     /// `null` for a node of release 0.4.0 or an older one.
     #[schema(required)]
     usage: Option<UsageView>,
@@ -170,6 +174,7 @@ impl NodeReportView {
             primary: report.primary,
             ordered: OrderedDatabasesView::new(report, access),
             caches: report.cache.map(CachesView::from),
+            sessions: report.sessions.map(SessionsView::from),
             usage: report.usage.map(UsageView::from),
             waiting_requests: report.waiting_requests,
             delivery_buffer: report.waiting_ops,

@@ -15,6 +15,7 @@ use super::SharedClusterState;
 use super::caches::CachesView;
 use super::draining::DrainView;
 use super::ordered::OrderedDatabasesView;
+use super::sessions::SessionsView;
 use crate::common::access::KeyAccess;
 use crate::common::problem::{self, Problem};
 use crate::common::refusals::refusals;
@@ -85,6 +86,9 @@ struct StatusView {
     /// `null` if the node has no cache databases.
     #[schema(required)]
     caches: Option<CachesView>,
+    /// `null` if the node has no session databases.
+    #[schema(required)]
+    sessions: Option<SessionsView>,
     /// The progress of draining this node; `null` if it is not being drained.
     #[schema(required)]
     draining: Option<DrainView>,
@@ -304,6 +308,7 @@ fn report(node: &NodeHandle, revision: Option<&'static str>, access: &KeyAccess)
         primary: report.primary,
         ordered,
         caches: report.cache.map(CachesView::from),
+        sessions: report.sessions.map(SessionsView::from),
         ordered_differs: node.inspector().differently_ordered_peers(),
         draining: node.inspector().drain().map(DrainView::from),
         removed: members.removed,

@@ -198,7 +198,7 @@ struct DeleteBatch {
 
 impl DeleteBatch {
     /// Selects only keys that will lose a sibling, so that repeated requests come to an end. Expired siblings are
-    /// included, because a touch on another node could bring them back.
+    /// included, because a touch on another node could bring them back. So is a session whose birth the client has seen.
     fn select(
         state: &DataState,
         snapshot: &dyn Snapshot,
@@ -233,7 +233,7 @@ impl DeleteBatch {
                 walk = snapshot.walk(&scope.prefix, Some(&end));
                 continue;
             }
-            if !siblings.deletable().any(is_replaced) {
+            if !siblings.deletable().chain(siblings.births.iter()).any(is_replaced) {
                 continue;
             }
             if entries.len() == limits.entries || !room.takes(key.len() + siblings.len() * size_of::<Dot>()) {

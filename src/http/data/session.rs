@@ -12,7 +12,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use causeway_node::{KeyPart, NodeHandle, WantedRecord};
 use causeway_protocol::causality::{CausalContext, VersionVector};
 use causeway_protocol::format::context;
-use causeway_protocol::replica::CacheDatabases;
+use causeway_protocol::replica::DatabaseSet;
 use causeway_protocol::types::Key;
 use causeway_storage::Snapshot;
 use tokio::runtime::Handle;
@@ -108,7 +108,7 @@ pub(super) enum ReadScope<'a> {
 }
 
 impl ReadScope<'_> {
-    fn meets(self, caches: CacheDatabases) -> bool {
+    fn meets(self, caches: DatabaseSet) -> bool {
         match self {
             Self::Key(key) => caches.has_key(key),
             Self::Keys(keys) => keys.iter().any(|key| caches.has_key(key)),

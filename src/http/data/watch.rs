@@ -239,7 +239,7 @@ impl WatchStream {
 
     /// Takes the first changes, and returns their events. Collections are read on a blocking thread.
     async fn next_piece(&self, changes: &mut VecDeque<Arc<LoggedChange>>) -> Result<Vec<u8>, Problem> {
-        if !changes.iter().any(|change| change.shows_collection(&self.keys)) {
+        if !changes.iter().any(|change| change.needs_store(&self.keys)) {
             return piece(changes, |change| Ok(change.event(&self.keys)));
         }
         let turn = self.state.collection_readers.clone().acquire_owned().await;

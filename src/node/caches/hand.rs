@@ -7,7 +7,7 @@
 //! The hand always takes expired keys. While these take much room, it takes no others.
 
 use causeway_protocol::causality::{Dot, WallMs};
-use causeway_protocol::replica::CacheDatabases;
+use causeway_protocol::replica::DatabaseSet;
 use causeway_protocol::types::key_name::{DATABASES, database_of};
 use causeway_protocol::types::{Key, Siblings, Unreadable};
 use causeway_storage::Snapshot;
@@ -44,7 +44,7 @@ pub(super) struct Victim {
 /// What a round of the hand looks at.
 pub(super) struct CacheKeys<'a> {
     pub(super) snapshot: &'a dyn Snapshot,
-    pub(super) databases: CacheDatabases,
+    pub(super) databases: DatabaseSet,
     pub(super) reads: &'a RecentReads,
     pub(super) now: WallMs,
     pub(super) spares_live_keys: bool,
@@ -104,7 +104,7 @@ impl Hand {
         }
     }
 
-    fn next_database(&mut self, databases: CacheDatabases) {
+    fn next_database(&mut self, databases: DatabaseSet) {
         if let Some(database) = databases.numbers().find(|database| *database > self.database) {
             (self.database, self.after) = (database, None);
             return;

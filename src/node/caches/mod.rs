@@ -35,7 +35,7 @@ use std::time::Duration;
 
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::report::CacheReport;
-use causeway_protocol::replica::{CacheDatabases, CacheRoom, CacheSettings, Op, Write};
+use causeway_protocol::replica::{CacheRoom, CacheSettings, DatabaseSet, Op, Write};
 use causeway_protocol::types::{Change, Key};
 use causeway_storage::{CommitBatch, Storage, StorageError};
 use parking_lot::Mutex;
@@ -64,7 +64,7 @@ pub enum CacheFull {
 
 pub struct Caches {
     own: NodeId,
-    configured: CacheDatabases,
+    configured: DatabaseSet,
     views: Arc<Views>,
     size: CacheSize,
     reads: RecentReads,
@@ -125,7 +125,7 @@ impl Caches {
     }
 
     /// Returns the databases that this node's settings name as caches.
-    pub fn configured(&self) -> CacheDatabases {
+    pub fn configured(&self) -> DatabaseSet {
         self.configured
     }
 

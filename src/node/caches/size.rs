@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, Ordering::Relaxed};
 
 use causeway_protocol::causality::{NodeId, WallMs};
-use causeway_protocol::replica::{Append, CacheDatabases, KeyUpdate};
+use causeway_protocol::replica::{Append, DatabaseSet, KeyUpdate};
 use causeway_protocol::types::key_name::{DATABASES, database_of};
 use causeway_protocol::types::{KeyStates, Name, NameRange, Siblings, Unreadable};
 use causeway_storage::{Snapshot, Storage, StorageError};
@@ -64,8 +64,8 @@ impl CacheSize {
         self.endings.lock().expired_bytes(now, self.bytes())
     }
 
-    pub(super) fn databases(&self) -> CacheDatabases {
-        CacheDatabases(self.databases.load(Relaxed))
+    pub(super) fn databases(&self) -> DatabaseSet {
+        DatabaseSet(self.databases.load(Relaxed))
     }
 
     pub(super) fn doubt(&self) {
@@ -83,7 +83,7 @@ impl CacheSize {
     }
 
     /// Counts the keys of these databases. That may take long; calls must not overlap.
-    pub(super) fn count(&self, databases: CacheDatabases, storage: &dyn Storage) -> Result<(), Unreadable> {
+    pub(super) fn count(&self, databases: DatabaseSet, storage: &dyn Storage) -> Result<(), Unreadable> {
         let snapshot = {
             let mut growth_since_count = self.growth_since_count.lock();
             if self.databases.swap(databases.0, Relaxed) != databases.0 {

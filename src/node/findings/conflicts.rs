@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use causeway_protocol::causality::WallMs;
-use causeway_protocol::replica::CacheDatabases;
+use causeway_protocol::replica::DatabaseSet;
 use causeway_protocol::types::key_name::{database_of, skip_database};
 use causeway_protocol::types::{Key, Siblings, Unreadable};
 use causeway_storage::{Snapshot, StoredKeys};
@@ -21,7 +21,7 @@ const MAX_VISITS: usize = 1_000;
 pub struct ConflictWalk<'a> {
     snapshot: &'a dyn Snapshot,
     prefix: &'a str,
-    caches: CacheDatabases,
+    caches: DatabaseSet,
     now: WallMs,
     stored: StoredKeys<'a>,
     visits: usize,

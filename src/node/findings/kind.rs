@@ -69,7 +69,7 @@ kinds! {
         "Start or connect a peer without damage. If there is none, restore a backup."
     OrderedSettingMissing "ordered-setting-missing" Critical
         "Ids, locks and jobs can repeat."
-        "Set CAUSEWAY_REDIS_ORDERED, CAUSEWAY_REDIS_ORDERED_MAJORITY and CAUSEWAY_REDIS_CACHE as they were, and restart the node. With Compose, put them in .env and run docker compose up -d. If no database should be ordered, set CAUSEWAY_REDIS_ORDERED=none."
+        "Set CAUSEWAY_REDIS_ORDERED, CAUSEWAY_REDIS_ORDERED_MAJORITY, CAUSEWAY_REDIS_CACHE and CAUSEWAY_REDIS_SESSIONS as they were, and restart the node. With Compose, put them in .env and run docker compose up -d. If no database should be ordered, set CAUSEWAY_REDIS_ORDERED=none."
     Unreachable "unreachable" Critical
         "Replication waits, unless another node can relay writes. Keys that clients write on both sides can get several values."
         "Start the peer, or repair the network, the address, the secret or the certificate. Remove a node that is gone for good."
@@ -124,6 +124,12 @@ kinds! {
     ExpiryWaits "expiry-waits" Warning
         "The node removes expired values only after CAUSEWAY_EXPIRY_MAX_WAIT_MS, so they keep their disk space. A renewal that has not arrived by then is lost."
         "If a backlog is arriving, wait. Otherwise let the peer reach the node, and give the node room on its disk."
+    SessionsUnprotected "sessions-unprotected" Warning
+        "A page view at another site can undo a log-out."
+        "Give all nodes this release and the same CAUSEWAY_REDIS_SESSIONS, and let them reach each other once."
+    SessionsPileUp "sessions-pile-up" Warning
+        "Expired sessions keep their disk space without a limit. Clients are not affected until the disk is full."
+        "Connect the member, or remove it if it is gone for good."
     DeliveryBufferFull "delivery-buffer-full" Warning
         "Reads at the node are stale. Its peers send the writes again later."
         "Connect the node to a peer that has the missing writes."

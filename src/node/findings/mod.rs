@@ -12,11 +12,13 @@ mod incidents;
 mod kind;
 mod own;
 mod reported;
+mod sessions;
 mod unreachable;
 mod verdict;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use causeway_protocol::format::report::{NodeReport, Symptom};
@@ -29,6 +31,7 @@ use self::conflicts::ConflictCounter;
 pub use self::conflicts::ConflictWalk;
 pub use self::incidents::Incidents;
 pub use self::kind::{FindingKind, Severity};
+pub(crate) use self::sessions::look_for_overdue_sessions;
 use super::{Inspector, NodeOptions, wall_now};
 
 /// The verdict ignores a peer's report that is older than this. A node asks its peers for reports every 15 s.
@@ -99,6 +102,7 @@ pub(super) struct FindingSources {
     checked: Mutex<Vec<Symptom>>,
     conflicts: Mutex<ConflictCounter>,
     last_conflicts: Mutex<Vec<Finding>>,
+    has_overdue_sessions: AtomicBool,
     last_kinds: Mutex<Vec<FindingKind>>,
 }
 
@@ -110,6 +114,7 @@ impl FindingSources {
             checked: Mutex::default(),
             conflicts: Mutex::default(),
             last_conflicts: Mutex::default(),
+            has_overdue_sessions: AtomicBool::new(false),
             last_kinds: Mutex::default(),
         }
     }

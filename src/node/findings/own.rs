@@ -46,6 +46,7 @@ pub(super) fn symptoms(node: &NodeHandle, data_bytes: u64) -> Vec<Symptom> {
         symptoms.push(FindingKind::CatchUpStalled.at(own, text));
     }
     symptoms.extend(delayed_removals(node, &view));
+    symptoms.extend(super::sessions::symptoms(node, &view));
     for (index, link) in view.links.iter().enumerate() {
         if let Some(peer) = link.node
             && node.contacts().restarts_often(LinkId(index), node.incidents().lifetime())

@@ -57,7 +57,9 @@ impl<'a> CommitEvents<'a> {
         let keeps_scores = shown
             .as_ref()
             .is_some_and(|shown| elements.all(|change| shown.has_same_score(&change.before, &change.after)));
-        let transition = KeyTransition { dot: op.dot, hlc: op.hlc, entry, old_end, after: shown, keeps_scores };
+        let is_ended = update.siblings.is_ended();
+        let transition =
+            KeyTransition { dot: op.dot, hlc: op.hlc, entry, old_end, after: shown, is_ended, keeps_scores };
         let mut events = transition
             .events(|end| previous().and_then(|(siblings, records)| siblings.shown_before(end, key, records)))?;
         if is_unannounced && !had_value {

@@ -30,6 +30,9 @@ impl Owner {
         if let Some(peers) = self.peer_versions.take_changed_caches(&self.view) {
             return Some(IdentityChange::PeerCaches(peers));
         }
+        if let Some(peers) = self.peer_versions.take_changed_sessions(&self.view) {
+            return Some(IdentityChange::PeerSessions(peers));
+        }
         self.peer_versions.take_changed().map(IdentityChange::PeerVersions)
     }
 

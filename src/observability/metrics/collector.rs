@@ -251,6 +251,7 @@ fn add_counters(status: &NodeStatus, scrape: &mut Scrape) {
     );
     let doubles = view.double_pops + view.double_deliveries;
     counter("causeway_double_pops_total", "Elements that both this node and a peer have given out.", doubles);
+    counter("causeway_stale_session_writes_total", "Writes to sessions that a delete has beaten.", view.stale_writes);
     counter("causeway_lost_updates_total", "Computed writes of peers that met a concurrent value.", view.lost_updates);
     counter(
         "causeway_late_stream_entries_total",

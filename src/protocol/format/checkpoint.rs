@@ -6,7 +6,7 @@ use minicbor::{Decode, Encode};
 
 use super::{FormatError, dto};
 use crate::causality::{Hlc, VersionVector};
-use crate::replica::{CacheDatabases, Checkpoint, Suspects, Totals};
+use crate::replica::{Checkpoint, DatabaseSet, Suspects, Totals};
 
 const WHAT: &str = "checkpoint";
 const VERSION: u8 = 1;
@@ -47,6 +47,6 @@ pub fn decode(bytes: &[u8]) -> Result<Checkpoint, FormatError> {
     let CheckpointDto { vector, position, hlc, keys, conflicts, siblings, flushed, merged, postponed } =
         dto::open(WHAT, VERSION, bytes)?;
     let totals = Totals { keys, conflicts, siblings };
-    let postponed = CacheDatabases(postponed.unwrap_or(0));
+    let postponed = DatabaseSet(postponed.unwrap_or(0));
     Ok(Checkpoint { vector, position, hlc, totals, suspects: Suspects { flushed, merged, postponed } })
 }

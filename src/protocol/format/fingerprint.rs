@@ -1,7 +1,7 @@
 //! The fields of a sibling's fingerprint. Nodes of different releases compare hashes of them, so a sibling has only the fields
 //! of the oldest protocol that can carry it.
 
-use crate::types::{Expiry, LegacyValue, Meta, MinProtocol, Reset, Sibling, Value};
+use crate::types::{Births, Expiry, LegacyValue, Meta, MinProtocol, Reset, Sibling, Value};
 
 impl Sibling {
     /// Passes on all that must be equal on every node, field by field.
@@ -28,7 +28,7 @@ impl Sibling {
 }
 
 fn of_meta(meta: &Meta, field: &mut impl FnMut(&[u8])) {
-    let Meta { since, written, resets, name, ignores_parts, over, ordinal, is_hyperloglog } = meta;
+    let Meta { since, written, resets, name, ignores_parts, over, ordinal, is_hyperloglog, births } = meta;
     field([since.0, written.0, (*ignores_parts).into(), over.0].map(u64::to_be_bytes).as_flattened());
     field(name.as_deref().unwrap_or_default());
     for Reset { part, run, total, at } in resets {
@@ -39,5 +39,15 @@ fn of_meta(meta: &Meta, field: &mut impl FnMut(&[u8])) {
     }
     if *is_hyperloglog {
         field(b"hyperloglog");
+    }
+    births.fingerprint("names", field);
+}
+
+impl Births {
+    /// Passes on a field for each birth. `role` tells the births of a record from those that its last sibling names.
+    pub fn fingerprint(&self, role: &str, field: &mut impl FnMut(&[u8])) {
+        for birth in self.iter() {
+            field(format!("{role} {birth}").as_bytes());
+        }
     }
 }

@@ -50,6 +50,9 @@ pub struct StoredIdentity {
     /// Releases before 0.8.0 drop this field, and the waits then begin anew.
     #[n(11)]
     pub removal_wait: Option<StoredWait>,
+    /// For the address of each peer that has named session databases, a bit for each. Releases before 0.8.0 drop this field.
+    #[cbor(n(12), skip_if = "BTreeMap::is_empty")]
+    pub peer_sessions: BTreeMap<String, u16>,
 }
 
 /// The [progress](crate::replica::WaitProgress) of a removal's wait for the peers.

@@ -9,9 +9,7 @@ use minicbor::{Decode, Encode};
 use super::dto::List;
 use super::{FormatError, dto, op};
 use crate::causality::{Dot, Incarnation, NodeId, WallMs};
-use crate::replica::{
-    CacheDatabases, CacheRoom, CacheSettings, Echo, Protocol, Push, PushAnswer, Rejection, Statement,
-};
+use crate::replica::{CacheRoom, CacheSettings, DatabaseSet, Echo, Protocol, Push, PushAnswer, Rejection, Statement};
 
 /// The media type of messages between nodes.
 pub const CONTENT_TYPE: &str = "application/vnd.causeway.replication";
@@ -82,6 +80,9 @@ struct StatementDto {
     refuses_cache_writes: bool,
     #[n(20)]
     incarnation: Option<u64>,
+    /// A bit for each database.
+    #[n(21)]
+    sessions: Option<u16>,
 }
 
 /// The oldest and the newest version.
@@ -227,6 +228,7 @@ fn write_statement(statement: &Statement) -> StatementDto {
         confirmed_time: statement.confirmed_time,
         removed: statement.removed.clone(),
         incarnation: statement.incarnation.map(|incarnation| incarnation.0),
+        sessions: Some(statement.sessions.0).filter(|bits| *bits != 0),
     }
 }
 
@@ -250,7 +252,7 @@ fn read_statement(what: &'static str, dto: StatementDto) -> Result<Statement, Fo
         clock: dto.clock,
         synced: dto.synced.map(|synced| dto::read_vector(what, synced)).transpose()?,
         caches: CacheSettings {
-            databases: CacheDatabases(dto.caches.unwrap_or(0)),
+            databases: DatabaseSet(dto.caches.unwrap_or(0)),
             max_bytes: dto.max_cache_bytes.unwrap_or(0),
         },
         cache_room: match (dto.holds_cache_writes, dto.refuses_cache_writes) {
@@ -262,5 +264,6 @@ fn read_statement(what: &'static str, dto: StatementDto) -> Result<Statement, Fo
         confirmed_time: dto.confirmed_time,
         removed: dto.removed,
         incarnation: dto.incarnation.map(Incarnation),
+        sessions: DatabaseSet(dto.sessions.unwrap_or(0)),
     })
 }

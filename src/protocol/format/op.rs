@@ -14,8 +14,8 @@ use crate::causality::{Dot, Hlc, WallMs};
 use crate::replica::{MAX_IDEMPOTENCY_KEY_BYTES, Op, Publication, RequestRecord, TraceContext};
 pub use crate::types::MAX_KEY_BYTES;
 use crate::types::{
-    BulkRemoval, Cause, ElementEntry, End, Entry, Expiry, Invalidation, KeyCause, Message, Meta, MinProtocol, Name,
-    Value,
+    BirthChange, BulkRemoval, Cause, ElementEntry, End, Entry, Expiry, Invalidation, KeyCause, Message, Meta,
+    MinProtocol, Name, Value,
 };
 
 const WHAT: &str = "op";
@@ -25,6 +25,7 @@ const VERSION_OF_PROTOCOL_3: u8 = 2;
 const VERSION_OF_PROTOCOL_4: u8 = 3;
 const VERSION_OF_PROTOCOL_5: u8 = 4;
 const VERSION_OF_PROTOCOL_7: u8 = 5;
+const VERSION_OF_PROTOCOL_8: u8 = 6;
 
 /// The number of the field with the idempotency key; and the first byte of a CBOR text (RFC 8949). The length of a
 /// text below 24 bytes is added to that byte, a greater length follows it.
@@ -85,6 +86,21 @@ struct EntryDto<'a> {
     cause: Option<u8>,
     #[n(9)]
     invalidation: Option<u8>,
+    #[n(10)]
+    births: Option<BirthChange>,
+}
+
+impl<C> Encode<C> for BirthChange {
+    fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
+        let Self { ended, named, is_birth } = self;
+        (ended, named, is_birth).encode(to, context)
+    }
+}
+
+impl<'b, C> Decode<'b, C> for BirthChange {
+    fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
+        from.decode_with(context).map(|(ended, named, is_birth)| Self { ended, named, is_birth })
+    }
 }
 
 impl<C> Encode<C> for TraceContext {
@@ -102,12 +118,17 @@ impl<'b, C> Decode<'b, C> for TraceContext {
 
 impl<C> Encode<C> for Entry {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
-        let Entry { key, value, replaces, expiry, touches, meta, elements, removals, cause, invalidation } = self;
+        let Entry { key, value, replaces, expiry, touches, meta, elements, removals, cause, invalidation, births } =
+            self;
         let key = &**key;
         let replaces = List::Borrowed(replaces);
         let expiry = expiry.is_set().then_some(expiry);
         let cause = cause.map(|cause| cause as u8);
-        if let Some(scope) = invalidation {
+        if let Some(births) = births {
+            let scope = invalidation.map(|scope| scope as u8);
+            (key, value, replaces, expiry, touches, meta.as_deref(), elements, removals, cause, scope, &**births)
+                .encode(to, context)
+        } else if let Some(scope) = invalidation {
             (key, value, replaces, expiry, touches, meta.as_deref(), elements, removals, cause, *scope as u8)
                 .encode(to, context)
         } else if cause.is_some() {
@@ -126,7 +147,7 @@ impl<C> Encode<C> for Entry {
 
 impl<'b, C> Decode<'b, C> for Entry {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let EntryDto { key, value, replaces, expiry, touches, meta, elements, removals, cause, invalidation } =
+        let EntryDto { key, value, replaces, expiry, touches, meta, elements, removals, cause, invalidation, births } =
             from.decode_with(context)?;
         let expiry = expiry.unwrap_or(Expiry::UNSET);
         let touches = touches.unwrap_or_default();
@@ -142,7 +163,9 @@ impl<'b, C> Decode<'b, C> for Entry {
         let known = |number| Invalidation::of_number(number).ok_or(decode::Error::message("a mark is unknown"));
         let invalidation = invalidation.map(known).transpose()?;
         let replaces = replaces.into_vec();
-        Ok(Self { key: key.into(), value, replaces, expiry, touches, meta, elements, removals, cause, invalidation })
+        let births = births.and_then(BirthChange::boxed);
+        let key = key.into();
+        Ok(Self { key, value, replaces, expiry, touches, meta, elements, removals, cause, invalidation, births })
     }
 }
 
@@ -264,12 +287,13 @@ fn version_of(op: &Op) -> u8 {
         MinProtocol::V4 => VERSION_OF_PROTOCOL_4,
         MinProtocol::V5 => VERSION_OF_PROTOCOL_5,
         MinProtocol::V7 => VERSION_OF_PROTOCOL_7,
+        MinProtocol::V8 => VERSION_OF_PROTOCOL_8,
     }
 }
 
 /// Decodes an op and checks all rules for ops, so that no later code can fail because of the op's content.
 pub fn decode(bytes: &[u8]) -> Result<Op, FormatError> {
-    let (version, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_7, bytes)?;
+    let (version, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_8, bytes)?;
     let dto: OpDto<'_> = dto::read(WHAT, payload)?;
     // Refuse an op whose encoding is not canonical. This node encodes the op again to store and forward it, which would change its
     // bytes and drop unknown fields.
@@ -330,7 +354,7 @@ impl<'a> OpOutline<'a> {
 
 /// Reads an op of this node's log without its values and elements. Verifies the checksum, but not the rules for ops.
 pub fn outline(bytes: &[u8]) -> Result<OpOutline<'_>, FormatError> {
-    let (_, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_7, bytes)?;
+    let (_, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_8, bytes)?;
     dto::read(WHAT, payload)
 }
 
@@ -353,7 +377,7 @@ pub fn may_have_idempotency_key(bytes: &[u8]) -> bool {
 
 /// Decodes an op in any encoding, and without checks of its content. Tests compare [`decode()`] with this function.
 pub fn read_loosely(bytes: &[u8]) -> Result<Op, FormatError> {
-    let (_, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_7, bytes)?;
+    let (_, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_8, bytes)?;
     dto::read::<OpDto<'_>>(WHAT, payload).map(Op::from)
 }
 
@@ -419,6 +443,25 @@ fn entries_problem(op: &Op) -> Option<&'static str> {
         if let Some(problem) = entry.removals.iter().find_map(|removal| removal::problem(removal, op.dot)) {
             return Some(problem);
         }
+        if let Some(problem) = births_problem(entry) {
+            return Some(problem);
+        }
     }
     dto::has_one_twice(op.entries.iter().map(|entry| &entry.key)).then_some("it writes a key twice")
+}
+
+fn births_problem(entry: &Entry) -> Option<&'static str> {
+    let mut metas = entry.elements.iter().map(|element| &element.meta).chain([&entry.meta]).flatten();
+    if metas.any(|meta| !meta.births.is_empty()) {
+        return Some("its metadata names births");
+    }
+    let BirthChange { ended, named, is_birth } = entry.births.as_deref()?;
+    if ended.iter().chain(named.iter()).any(|birth| !dto::is_counter(birth.counter)) {
+        return Some("a counter is out of range");
+    }
+    if *is_birth && !named.is_empty() {
+        return Some("a birth names other births");
+    }
+    let is_session = entry.value.as_ref().is_some_and(Value::names_births);
+    (!is_session && (*is_birth || !named.is_empty())).then_some("it names births without a string or a hash")
 }

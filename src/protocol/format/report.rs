@@ -127,6 +127,21 @@ pub struct NodeReport {
     /// Whether the node sends clients away until it has older writes. Release 0.7.0 does not report that.
     #[cbor(n(29), default, skip_if = "std::ops::Not::not")]
     pub is_catching_up: bool,
+    /// `None` if the node's settings name no session database.
+    #[n(30)]
+    pub sessions: Option<SessionReport>,
+}
+
+/// The session databases of a node, with a bit for each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct SessionReport {
+    /// The databases that the node's settings name.
+    #[n(0)]
+    pub configured: u16,
+    /// Those of them that all members have named.
+    #[n(1)]
+    pub common: u16,
 }
 
 /// What a node knows of the continuous backup. Its durations are by the monotonic clock.

@@ -3,7 +3,7 @@
 //! Version 1 contains all values. Version 2 exists only in the store: it leaves out the values that are stored
 //! elsewhere. Versions 3 and 4 are the same two for keys that [need](Siblings::min_protocol) protocol 3,
 //! versions 5 and 6 for protocol 4, and 7 and 8 for protocol 5. Versions 9 and 10 have archives of parts, and exist only in the store.
-//! The records of elements have the same format.
+//! Versions 11 and 12 are the two for protocol 8. The records of elements have the same format.
 
 use std::sync::Arc;
 
@@ -14,17 +14,17 @@ use minicbor::{Decode, Encode};
 
 use super::cursor::{self, CborCursor, MajorType};
 use super::dto::List;
-use super::value::{CborValue, collection_type, read_meta};
+use super::value::{CborValue, collection_type, read_births, read_meta};
 use super::writer::CborWriter;
 use super::{FormatError, dto, frame};
 use crate::causality::{Dot, Hlc, WallMs};
 use crate::types::{
-    Expiry, Meta, MinProtocol, Name, PartArchive, PlainRecord, RecordClass, RecordGroup, Sibling, Siblings,
+    Births, Expiry, Meta, MinProtocol, Name, PartArchive, PlainRecord, RecordClass, RecordGroup, Sibling, Siblings,
     StringDigest, Tally, Value,
 };
 
 const WHAT: &str = "key record";
-const NEWEST_VERSION: u8 = 10;
+const NEWEST_VERSION: u8 = 12;
 /// How a [`SiblingsDto`] with one sibling and nothing else begins: a map of one, the field 0, an array of one.
 const ONLY_SIBLING: &[u8] = &[0xa1, 0x00, 0x81];
 
@@ -80,16 +80,19 @@ impl KeyRecord {
     fn read(from: &mut CborCursor<'_>) -> cursor::Result<Self> {
         let mut record = Self::default();
         let mut tally = Tally::default();
+        let mut births = Births::NONE;
         for _ in 0..from.head(MajorType::Map)? {
             match from.number()? {
                 0 => record.siblings = read_siblings(from)?,
                 1 => record.pointers = from.decode()?,
                 2 => tally = from.decode::<List<_>>()?.into_vec().into(),
                 3 => record.digests = from.decode()?,
+                4 => births = read_births(from)?,
                 _ => from.skip(1)?,
             }
         }
         record.siblings.tally = tally;
+        record.siblings.births = births;
         Ok(record)
     }
 }
@@ -140,8 +143,17 @@ impl<'a> EncodedRecord<'a> {
         // These patterns name every field. A new one then does not compile until someone decides whether a reader needs it.
         let EncodedSibling { value, meta, dot: _, hlc: _, arrival: _, expiry: _, archive: _ } =
             EncodedSibling::read(&mut from).ok()?;
-        let Meta { since, ordinal, written: _, resets: _, name: _, ignores_parts: _, over: _, is_hyperloglog: _ } =
-            meta?;
+        let Meta {
+            since,
+            ordinal,
+            written: _,
+            resets: _,
+            name: _,
+            ignores_parts: _,
+            over: _,
+            is_hyperloglog: _,
+            births: _,
+        } = meta?;
         let value = value?.of_element()?;
         from.0.is_empty().then_some(PlainRecord { since, ordinal, value })
     }
@@ -161,6 +173,9 @@ struct SiblingsDto<'a> {
     #[b(3)]
     #[cbor(skip_if = "List::is_empty")]
     digests: List<'a, (Dot, StringDigest)>,
+    #[b(4)]
+    #[cbor(skip_if = "List::is_empty")]
+    births: List<'a, Dot>,
 }
 
 impl<C> Encode<C> for StringDigest {
@@ -273,6 +288,7 @@ fn encode_with(siblings: &Siblings, pointers: &[ValuePointer], digests: &[(Dot, 
         pointers: List::Borrowed(pointers),
         tally: List::Borrowed(siblings.tally.groups()),
         digests: List::Borrowed(digests),
+        births: List::Borrowed(siblings.births.as_slice()),
     };
     dto::seal_with_room(
         version_of(siblings),
@@ -293,6 +309,7 @@ fn version_of(siblings: &Siblings) -> u8 {
         MinProtocol::V4 => 5,
         MinProtocol::V5 => 7,
         MinProtocol::V7 => 9,
+        MinProtocol::V8 => 11,
     };
     whole + u8::from(!siblings.is_loaded())
 }
@@ -300,6 +317,9 @@ fn version_of(siblings: &Siblings) -> u8 {
 fn check(siblings: &Siblings) -> Result<(), FormatError> {
     for sibling in siblings.iter() {
         dto::check_dot(WHAT, sibling.dot)?;
+    }
+    for birth in siblings.births.iter() {
+        dto::check_dot(WHAT, birth)?;
     }
     if siblings.is_empty() {
         Err(FormatError::malformed(WHAT, "it has no siblings"))

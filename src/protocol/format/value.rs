@@ -12,8 +12,8 @@ use super::cursor::{self, CborCursor, MajorType, invalid};
 use super::writer::CborWriter;
 use crate::causality::{Dot, Hlc, WallMs};
 use crate::types::{
-    ByteString, CollectionType, DataType, Decimal, Expiry, Field, LegacyValue, Map, Meta, Name, Number, Part, Reset,
-    Score, Value,
+    Births, ByteString, CollectionType, DataType, Decimal, Expiry, Field, LegacyValue, Map, Meta, Name, Number, Part,
+    Reset, Score, Value,
 };
 
 /// Text is a CBOR text. Every other value is `[kind, bytes]`, with one of these kinds.
@@ -211,9 +211,26 @@ impl<'b, C> Decode<'b, C> for Name {
 /// An array that leaves out the unset fields at its end.
 impl<C> Encode<C> for Meta {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
-        let Self { since, written, ref resets, ref name, ignores_parts, over: Hlc(over), ordinal, is_hyperloglog } =
-            *self;
-        let are_set = [!resets.is_empty(), name.is_some(), ignores_parts, over > 0, ordinal > 0, is_hyperloglog];
+        let Self {
+            since,
+            written,
+            ref resets,
+            ref name,
+            ignores_parts,
+            over: Hlc(over),
+            ordinal,
+            is_hyperloglog,
+            ref births,
+        } = *self;
+        let are_set = [
+            !resets.is_empty(),
+            name.is_some(),
+            ignores_parts,
+            over > 0,
+            ordinal > 0,
+            is_hyperloglog,
+            !births.is_empty(),
+        ];
         let further = &mut to.begin_fields(2, &are_set)?;
         to.number(since.0)?.number(written.0)?;
         to.optional(further, (!resets.is_empty()).then_some(resets))?;
@@ -221,7 +238,8 @@ impl<C> Encode<C> for Meta {
         to.optional(further, ignores_parts.then_some(true))?;
         to.optional(further, (over > 0).then_some(over))?;
         to.optional(further, (ordinal > 0).then_some(ordinal))?;
-        to.optional(further, is_hyperloglog.then_some(true))?.ok()
+        to.optional(further, is_hyperloglog.then_some(true))?;
+        to.optional(further, (!births.is_empty()).then_some(births))?.ok()
     }
 }
 
@@ -243,9 +261,30 @@ pub(super) fn read_meta(from: &mut CborCursor<'_>) -> cursor::Result<Meta> {
         over: Hlc(if from.has_field(&mut further) { from.number()? } else { 0 }),
         ordinal: if from.has_field(&mut further) { from.number()? } else { 0 },
         is_hyperloglog: from.optional(&mut further)?.unwrap_or(false),
+        births: if from.has_field(&mut further) { read_births(from)? } else { Births::NONE },
     };
     from.skip(further)?;
     Ok(meta)
+}
+
+impl<C> Encode<C> for Births {
+    fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
+        to.head(MajorType::Array, self.as_slice().len() as u64)?;
+        self.iter().try_for_each(|birth| birth.encode(to, context))
+    }
+}
+
+impl<'b, C> Decode<'b, C> for Births {
+    fn decode(from: &mut Decoder<'b>, _: &mut C) -> Result<Self, decode::Error> {
+        CborCursor::within(from, read_births)
+    }
+}
+
+pub(super) fn read_births(from: &mut CborCursor<'_>) -> cursor::Result<Births> {
+    match from.head(MajorType::Array)? {
+        1 => Ok(from.dot()?.into()),
+        count => (0..count).map(|_| from.dot()).collect(),
+    }
 }
 
 impl<C> Encode<C> for Reset {

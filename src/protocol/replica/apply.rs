@@ -173,7 +173,15 @@ impl KeyBefore {
             }
             changes.push(RecordChange { name: name.clone(), before, after });
         }
-        KeyUpdate { key: entry.key.clone(), before: summary, siblings, removals, elements: changes, sum: None }
+        KeyUpdate {
+            key: entry.key.clone(),
+            before: summary,
+            siblings,
+            removals,
+            elements: changes,
+            sum: None,
+            ending: None,
+        }
     }
 }
 

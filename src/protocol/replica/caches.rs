@@ -17,12 +17,12 @@
 use super::effect::View;
 use super::op::Op;
 use crate::causality::{NodeId, VersionVector};
-use crate::types::CacheDatabases;
+use crate::types::DatabaseSet;
 
 /// What the settings of a node say of its caches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheSettings {
-    pub databases: CacheDatabases,
+    pub databases: DatabaseSet,
     /// The limit for the bytes of all keys and values in caches; 0 without cache databases.
     pub max_bytes: u64,
 }
@@ -32,11 +32,11 @@ pub struct CacheSettings {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheAgreement {
     /// The caches in the node's settings.
-    pub named: CacheDatabases,
+    pub named: DatabaseSet,
     /// The caches that no member is known to lack.
-    pub undisputed: CacheDatabases,
+    pub undisputed: DatabaseSet,
     /// The caches that all members have named.
-    pub confirmed: CacheDatabases,
+    pub confirmed: DatabaseSet,
 }
 
 /// Whether the disk of a node has room for writes to caches. If not, writes to caches wait or fail at all nodes that reach this node.
@@ -49,7 +49,7 @@ pub enum CacheRoom {
     Exhausted,
 }
 
-impl CacheDatabases {
+impl DatabaseSet {
     /// Whether the commit of an op may skip its sync. An op with an idempotency key is always synced, because a repeated request
     /// must find that op even after a power cut.
     pub(super) fn may_lose(self, op: &Op) -> bool {

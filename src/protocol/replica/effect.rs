@@ -13,11 +13,12 @@ use super::members::AgreedRemovals;
 use super::message::{Push, PushAnswer, Rejection};
 use super::op::{Op, TraceContext};
 use super::protocol::Protocol;
+use super::sessions::KeyEnding;
 use super::two_primaries::TwoPrimaries;
 use crate::causality::{Ancestry, CausalContext, Dot, Hlc, NodeId, Origin, VersionVector, WallMs};
 use crate::types::{
-    CacheDatabases, Change, ChangeError, Entry, Key, KeySummary, Message, NameRange, Number, RecordChange,
-    RemovalHorizon, RemovalMask, Siblings, StableOps,
+    Change, ChangeError, DatabaseSet, Entry, Key, KeySummary, Message, NameRange, Number, RecordChange, RemovalHorizon,
+    RemovalMask, Siblings, StableOps,
 };
 
 /// Milliseconds since the process started; never goes back. The code around the replica supplies it.
@@ -350,6 +351,8 @@ pub struct KeyUpdate {
     /// After an add, a delete or a reset, the sum that this node shows, if any. It depends on the order of arrival, so the log keeps
     /// it beside the op, for watches.
     pub sum: Option<Number>,
+    /// Like `sum`, it depends on the order of arrival, and is for watches.
+    pub ending: Option<Box<KeyEnding>>,
 }
 
 /// A bulk removal, with the ranges of this node's records that it affects.
@@ -507,10 +510,14 @@ pub struct View {
     /// The visible ops that are on the disk; `None` if all are.
     pub synced: Option<SyncedOps>,
     /// The databases that all members last reported as caches.
-    pub caches: CacheDatabases,
+    pub caches: DatabaseSet,
     pub cache_agreement: CacheAgreement,
     /// The largest limit for caches that a member has named.
     pub max_cache_bytes: u64,
+    /// The session databases in this node's settings.
+    pub named_sessions: DatabaseSet,
+    /// Those of them that all members have named.
+    pub confirmed_sessions: DatabaseSet,
     /// The values in caches that wait for a [search](Self::suspect_search).
     pub suspects: Suspects,
     /// The ancestry that belongs to `vector`.
@@ -559,6 +566,8 @@ pub struct View {
     pub expired_keys: u64,
     /// How many keys of caches this node has [cleaned up](super::invalidation) since the start.
     pub stale_keys: u64,
+    /// How many writes to sessions have become [stale](Siblings::stale) by an op since the start.
+    pub stale_writes: u64,
     /// How many messages this node has dropped since the start, because they came too late.
     pub late_messages: u64,
     /// How many [double pops](super::double_pops) this node has noticed since the start.
@@ -609,6 +618,8 @@ pub struct LinkView {
     pub wants_state: bool,
     /// The cache settings that the peer last reported; `None` if it has reported none, or may have got other settings since.
     pub caches: Option<CacheSettings>,
+    /// The session databases that the peer last named, maybe before this node's start.
+    pub sessions: DatabaseSet,
     /// The room for caches on the peer's disk, according to its newest statement.
     pub cache_room: CacheRoom,
 }

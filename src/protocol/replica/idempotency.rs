@@ -227,7 +227,8 @@ fn change_hash(key: &str, change: &Change) -> u128 {
         | Change::RemoveExpired(_)
         | Change::RemoveSpent(_)
         | Change::Caused(..)
-        | Change::Invalidating(..) => (0, 0, None),
+        | Change::Invalidating(..)
+        | Change::OfSession(..) => (0, 0, None),
         Change::Set(_, ExpiryChange::Set(ttl)) => (1, 0, Some(*ttl)),
         Change::Touch(ttl) => (2, 0, Some(*ttl)),
         Change::Add(add) => (3, add.amount.truncated() as i64, add.ttl),

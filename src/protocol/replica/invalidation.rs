@@ -41,7 +41,7 @@ use super::preparation::Preparation;
 use super::{KeyStates, Replica, Unreadable};
 use crate::causality::{Ancestry, Dot, NodeId, VersionVector};
 use crate::types::key_name::database_of;
-use crate::types::{CacheDatabases, Change, Entry, Invalidation, Key, NameRange, Siblings, Value};
+use crate::types::{Change, DatabaseSet, Entry, Invalidation, Key, NameRange, Siblings, Value};
 
 /// The most keys in one clean-up.
 const MAX_KEYS: usize = 256;
@@ -55,7 +55,7 @@ pub struct Suspects {
     /// itself wrote with these ops are suspect.
     pub merged: Option<VersionVector>,
     /// The caches whose clean-up is postponed. When all members have named one of them, the values that this node wrote become suspect.
-    pub postponed: CacheDatabases,
+    pub postponed: DatabaseSet,
 }
 
 impl Suspects {
@@ -64,7 +64,7 @@ impl Suspects {
     }
 
     /// Whether a clean-up is due in one of these caches.
-    pub fn concern(&self, caches: CacheDatabases) -> bool {
+    pub fn concern(&self, caches: DatabaseSet) -> bool {
         let is_due =
             |database| self.merged.is_some() || self.flushed.contains_key(&database) || self.postponed.has(database);
         caches.numbers().any(is_due)
@@ -83,7 +83,7 @@ impl Suspects {
         self.merged.take_if(|ops| walked.merged.as_ref() == Some(ops));
     }
 
-    fn postpone(&mut self, caches: CacheDatabases) {
+    fn postpone(&mut self, caches: DatabaseSet) {
         self.postponed = self.postponed.union(caches);
     }
 
@@ -212,7 +212,7 @@ impl Replica {
         let has_come_back = is_of_peer && op.dot.origin.node == self.options.node && !entry.is_delete();
         let is_postponed = has_come_back && !self.links.cache_agreement().confirmed.has_key(&entry.key);
         if is_postponed {
-            self.log.suspects_mut().postpone(CacheDatabases::only(database_of(&entry.key)));
+            self.log.suspects_mut().postpone(DatabaseSet::only(database_of(&entry.key)));
         }
         let is_stale = (has_come_back && !is_postponed)
             || (is_of_peer && entry.invalidation.is_some() && leaves_value())

@@ -21,7 +21,7 @@ use super::peer_progress::{self, PeerProgress};
 use super::window::{BEAT_MS, HURRY_MS, InFlight, PushPayload, SendWindow};
 use super::{ReplicaOptions, TICK_MS};
 use crate::causality::{Ancestry, Dot, NodeId, Origin, WallMs};
-use crate::types::CacheDatabases;
+use crate::types::DatabaseSet;
 
 /// The longest and the first pause between attempts to reach a peer.
 const MAX_RETRY_MS: u64 = 400;
@@ -49,7 +49,7 @@ pub(super) struct Links {
     /// The time of the last [`Input::Hurry`](super::Input).
     hurried: Option<MonoMs>,
     /// The caches that the sender of the last push has named. They stand in for the peers' cache settings while no link knows any.
-    caches_of_sender: Option<CacheDatabases>,
+    caches_of_sender: Option<DatabaseSet>,
 }
 
 #[derive(Debug, Default)]
@@ -70,6 +70,8 @@ struct Link {
     /// The cache settings in the peer's last statement, which may be from before this start; `None` if there is no statement,
     /// or its report is [void](caches).
     caches: Option<CacheSettings>,
+    /// The session databases in the peer's last statement, which may be from before this start.
+    sessions: DatabaseSet,
     failures: u32,
     /// How many pushes with ops failed in a row. Digests between them do not count.
     refusals: u32,
@@ -136,6 +138,7 @@ impl Link {
             protocol: statement.map(|statement| statement.protocol),
             wants_state: self.wants_state(),
             caches: self.caches,
+            sessions: self.sessions,
             cache_room: statement.map(|statement| statement.cache_room).unwrap_or_default(),
         }
     }
@@ -275,10 +278,16 @@ impl Links {
     pub(super) fn new(options: ReplicaOptions) -> Self {
         let link = |(index, node): (usize, &Option<NodeId>)| {
             let caches = options.caches_of_peers.get(index).copied().flatten();
-            Link { node: *node, configured: node.is_some(), caches, ..Link::default() }
+            let sessions = options.sessions_of_peers.get(index).copied().unwrap_or_default();
+            Link { node: *node, configured: node.is_some(), caches, sessions, ..Link::default() }
         };
         let links = options.peers.iter().enumerate().map(link).collect();
         Self { links, options, hurried: None, caches_of_sender: None }
+    }
+
+    /// Iterates over the session databases that each peer last named.
+    pub(super) fn sessions(&self) -> impl Iterator<Item = DatabaseSet> {
+        self.links.iter().map(|link| link.sessions)
     }
 
     pub(super) fn nodes(&self) -> impl Iterator<Item = Option<NodeId>> {

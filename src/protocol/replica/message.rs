@@ -9,6 +9,7 @@ use super::caches::{CacheRoom, CacheSettings};
 use super::op::Op;
 use super::protocol::Protocol;
 use crate::causality::{Dot, Incarnation, NodeId, Origin, VersionVector, WallMs};
+use crate::types::DatabaseSet;
 
 /// A node's message about its own state. Of two statements of one boot, the one with the higher `number` *replaces* the
 /// other. Statements are never merged, because the vector of a restored node goes back.
@@ -40,6 +41,8 @@ pub struct Statement {
     pub synced: Option<VersionVector>,
     pub caches: CacheSettings,
     pub cache_room: CacheRoom,
+    /// The session databases in the node's settings.
+    pub sessions: DatabaseSet,
     /// In a push: whether the answer must wait until the receiver has synced.
     pub wants_sync: bool,
 }
@@ -62,6 +65,7 @@ impl Statement {
             synced: None,
             caches: CacheSettings::default(),
             cache_room: CacheRoom::Free,
+            sessions: DatabaseSet::default(),
             wants_sync: false,
         }
     }

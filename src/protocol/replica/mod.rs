@@ -78,6 +78,10 @@
 //! There is one exception to the rule that only durable ops are applied: a commit that only writes to cache databases skips its
 //! sync ([`caches`]). And in a cache, a delete also removes the concurrent writes of its key ([`invalidation`]).
 //!
+//! # Sessions
+//!
+//! In a session database, a delete wins by the record alone, without further ops ([`sessions`]).
+//!
 //! # Versions
 //!
 //! A node works beside the release before it. A statement names the versions of the protocol that its node speaks, and a node
@@ -122,6 +126,7 @@ mod protocol;
 mod receive;
 mod removal;
 mod removal_scan;
+mod sessions;
 mod staged_keys;
 mod staging;
 mod state_transfer;
@@ -165,6 +170,7 @@ pub use protocol::{COMMON_OP_BYTES, Protocol};
 use receive::PendingAnswer;
 use removal::RemovalState;
 pub use removal::{DiskShortage, RemovalWaits, WaitProgress};
+pub use sessions::KeyEnding;
 use staged_keys::StagedKeys;
 pub use state_transfer::{IncomingState, InvalidState, LEAP, PeerState, StateMerge};
 use statements::OwnStatements;
@@ -174,7 +180,7 @@ pub use two_primaries::TwoPrimaries;
 pub use window::{BEAT_MS, HURRY_MS, MAX_IN_FLIGHT};
 
 use crate::causality::{Dot, Incarnation, MAX_INCARNATIONS, NodeId, WallMs};
-pub use crate::types::{CacheDatabases, KeyStates, RecordChange, Unreadable};
+pub use crate::types::{DatabaseSet, KeyStates, RecordChange, Unreadable};
 use crate::types::{Key, PeerKnowledge, RemovalBudgets};
 
 /// [`Replica::due`] rounds most times up to a multiple of this, so that one tick serves everything that is due at about
@@ -230,6 +236,10 @@ pub struct ReplicaOptions {
     pub caches: CacheSettings,
     /// For each peer, its [`LinkView::caches`] before this start. Items may be missing at the end.
     pub caches_of_peers: Vec<Option<CacheSettings>>,
+    /// The session databases in this node's settings.
+    pub sessions: DatabaseSet,
+    /// For each peer, its [`LinkView::sessions`] before this start. Items may be missing at the end.
+    pub sessions_of_peers: Vec<DatabaseSet>,
     pub removal_waits: RemovalWaits,
     /// A [`Replica::wait_progress`] from before this start.
     pub wait_progress: WaitProgress,
@@ -262,6 +272,8 @@ impl ReplicaOptions {
             max_message_age_ms: 60_000,
             caches: CacheSettings::default(),
             caches_of_peers: Vec::new(),
+            sessions: DatabaseSet::default(),
+            sessions_of_peers: Vec::new(),
             removal_waits: RemovalWaits::default(),
             wait_progress: WaitProgress::default(),
         }
@@ -308,6 +320,7 @@ impl Replica {
     /// Creates a replica that continues from what its store holds.
     pub fn new(options: ReplicaOptions, seed: Seed, recovered: Recovered) -> Self {
         let Recovered { checkpoint, ancestry, keyed, floor } = recovered;
+        let position = checkpoint.position;
         Self {
             now: Now::default(),
             cluster_clock: ClusterClock::new(options.peers.len()),
@@ -323,7 +336,7 @@ impl Replica {
             answers: VecDeque::new(),
             statements: OwnStatements::new(&options, seed.boot),
             links: Links::new(options.clone()),
-            removal: RemovalState::new(&options),
+            removal: RemovalState::new(&options, position),
             unknown_members: UnknownMembers::default(),
             agreed_removals: AgreedRemovals::at_start(&options),
             duplicate_ids: DuplicateIds::new(options.node, seed.boot),
@@ -471,6 +484,8 @@ impl Replica {
             caches: self.links.common_caches(),
             cache_agreement: self.links.cache_agreement(),
             max_cache_bytes: self.links.max_cache_bytes(),
+            named_sessions: self.options.sessions,
+            confirmed_sessions: self.confirmed_sessions(),
             suspects: self.log.suspects().clone(),
             ancestry: self.log.ancestry().clone(),
             floor: self.log.floor().clone(),
@@ -497,6 +512,7 @@ impl Replica {
             stable_ops: self.stable_ops(),
             expired_keys: self.statistics.expired_keys,
             stale_keys: self.statistics.stale_keys,
+            stale_writes: self.statistics.stale_writes,
             late_messages: self.statistics.late_messages,
             double_pops: self.statistics.pops.count,
             double_deliveries: self.statistics.pops.deliveries,

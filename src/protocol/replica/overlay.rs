@@ -13,7 +13,7 @@ use siphasher::sip::SipHasher13;
 use super::effect::{AppliedRemoval, KeyUpdate};
 use crate::causality::{Dot, NodeId, WallMs};
 use crate::types::{
-    BlockCounts, CacheDatabases, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, OpSettings,
+    BlockCounts, CollectionType, DatabaseSet, ElementRecords, Key, KeyStates, Name, NameRange, OpSettings,
     RecordChange, RecordCursor, ResetNeed, Sibling, Siblings, StringChunk, StringDigest, Unreadable, join,
 };
 
@@ -197,8 +197,8 @@ pub struct StagedState<'a> {
     /// The log position of the last staged op.
     pub position: u64,
     pub cluster_time: WallMs,
-    pub(super) writable: u32,
-    pub(super) invalidated: CacheDatabases,
+    pub(super) sessions: DatabaseSet,
+    pub(super) invalidated: DatabaseSet,
 }
 
 impl<'a> StagedState<'a> {
@@ -208,7 +208,7 @@ impl<'a> StagedState<'a> {
             id: self.overlay.0.hasher().hash_one(self.position),
             node: self.node,
             process: self.overlay.0.hasher().hash_one(()),
-            writable: self.writable,
+            sessions: self.sessions,
             max_trimmed: self.max_trimmed,
             invalidated: self.invalidated,
         }

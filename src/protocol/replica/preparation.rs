@@ -9,7 +9,9 @@ use super::log::LogState;
 use super::own_ops::OwnOps;
 use super::staged_keys::{SiblingDots, StagedKeys};
 use super::{KeyStates, Replica, Unreadable};
-use crate::types::{Change, ClientKnowledge, Entry, EntryWriter, Key, Message, PreparedEntry, RemovalNotes, Siblings};
+use crate::types::{
+    Change, ClientKnowledge, Entry, EntryWriter, Key, Message, PreparedEntry, RemovalNotes, SessionWrite, Siblings,
+};
 
 /// The entries of an op that is not staged yet.
 pub(super) struct PreparedWrite {
@@ -47,7 +49,10 @@ impl Preparation<'_> {
     ) -> Result<Option<PreparedWrite>, WriteError> {
         let prepared = self.entries(changes, write)?;
         self.check_size(&prepared.entries, &write.messages)?;
-        let is_writable = |entry: &Entry| entry.min_protocol() as u32 <= self.replica.writable;
+        // A peer that lacks births could not get past the op that has made them, either.
+        let is_writable = |entry: &Entry| {
+            entry.min_protocol() as u32 <= self.replica.writable || entry.births.as_ref().is_some_and(|it| !it.is_birth)
+        };
         debug_assert!(prepared.entries.iter().all(is_writable), "a peer could not read this op");
         Ok(self.scan(prepared, scans, matches!(write.replaces, Replaces::Seen(_)))?)
     }
@@ -119,10 +124,12 @@ impl Preparation<'_> {
         let mut known_siblings = write.known_siblings.iter().peekable();
         for (key, change) in changes {
             let known = known_siblings.next_if(|(known, _)| *known == key).map(|(_, siblings)| siblings);
+            let (change, marks) = change.without_session_marks();
+            let session = SessionWrite { is_listed: self.replica.options.sessions.has_key(&key), marks };
             let (change, invalidation) = change.without_invalidation();
             let (change, cause) = change.without_cause();
             let is_removal = matches!(change, Change::RemoveExpired(_));
-            let Some((entry, before)) = self.entry(&mut writer, key, known, change, &mut prepared)? else {
+            let Some((entry, before)) = self.entry(&mut writer, key, known, change, session, &mut prepared)? else {
                 continue;
             };
             prepared.removals += u64::from(is_removal && before.summary.values > 0 && !entry.replaces.is_empty());
@@ -140,13 +147,15 @@ impl Preparation<'_> {
         key: Key,
         known: Option<&Siblings>,
         change: Change,
+        session: SessionWrite,
         write: &mut PreparedWrite,
     ) -> Result<Option<(Entry, KeyBefore)>, WriteError> {
         debug_assert!(
             known.is_none_or(|known| self.dots(&key).ok().is_none_or(|dots| dots == known.into())),
             "a transaction knows the present siblings of {key}"
         );
-        if let Change::Set(..) | Change::Delete = change {
+        // A transaction replaces all siblings, so it meets no limit on them. Its write to a session needs the whole record.
+        if matches!(change, Change::Set(..) | Change::Delete) && !session.marks.may_begin {
             let SiblingDots { mut dots, summary } = known.map_or_else(|| self.dots(&key), |known| Ok(known.into()))?;
             let held = dots.len();
             dots.retain(|dot| writer.seen.covers(*dot));
@@ -166,7 +175,7 @@ impl Preparation<'_> {
             }
         }
         let siblings = known.cloned().map_or_else(|| self.keys.siblings(&key, self.states), Ok)?;
-        let prepared = writer.entry(key, change, &siblings, self.replica)?;
+        let prepared = writer.entry(key, change, session, &siblings, self.replica)?;
         Ok(prepared.map(|PreparedEntry { entry, elements, notes, sum }| {
             write.sums.extend(sum);
             if !entry.removals.is_empty() {

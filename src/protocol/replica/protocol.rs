@@ -24,8 +24,8 @@ pub struct Protocol {
 }
 
 impl Protocol {
-    /// The versions that this program speaks. `oldest` is the newest version that release 0.6.0 speaks.
-    pub const OWN: Self = Self { oldest: 7, newest: 7 };
+    /// The versions that this program speaks. `oldest` is the newest version that release 0.7.0 speaks.
+    pub const OWN: Self = Self { oldest: 7, newest: 8 };
 
     /// Whether the two ranges have a version in common.
     pub fn meets(self, other: Self) -> bool {
@@ -58,7 +58,8 @@ impl Append {
         let has_archive = |update: &KeyUpdate| {
             update.siblings.is_packed() || update.elements.iter().any(|change| change.after.is_packed())
         };
-        if self.states.iter().any(has_archive) { MinProtocol::V7 } else { self.op.min_protocol() }
+        let of_records = if self.states.iter().any(has_archive) { MinProtocol::V7 } else { MinProtocol::V1 };
+        of_records.max(self.op.min_protocol())
     }
 }
 

@@ -17,6 +17,9 @@
 //! No wait replaces the horizon of a majority: a node that is cut off removes nothing. Collections also wait for the horizon of all
 //! members, silent or not, but for at most a day, and not if the disk is low. A late renewal would otherwise leave half a collection.
 //!
+//! The removal of a session ends its births, and so would log a user out at a member that has renewed it. So a session waits for the
+//! horizon of all members, and nothing shortens that wait.
+//!
 //! A node whose disk has no room for its peers' ops can't advance its horizon. It asks for the state of a peer that has room, and
 //! so has removed the expired values. If all peers that the node reaches are full, too, there is a deadlock: a removal needs the
 //! horizon, and the horizon needs room. But full nodes soon accept no renewals any more. So each of them *passes* the full
@@ -31,7 +34,7 @@ use super::horizon::{Horizon, SILENCE_MS, of_majority};
 use super::majority_time::MajorityTime;
 use super::{Replica, ReplicaOptions};
 use crate::causality::{NodeId, WallMs};
-use crate::types::{PeerKnowledge, Removal, RemovalHorizon, StableOps};
+use crate::types::{MIN_GRACE_MS, PeerKnowledge, Removal, RemovalHorizon, RemovalWait, StableOps};
 
 /// How long each member leaves a removal to the member whose turn comes before its own.
 const TURN_MS: u64 = 60_000;
@@ -74,14 +77,21 @@ pub(super) struct RemovalState {
     passed: Vec<Option<MonoMs>>,
     /// [`RemovalHorizon::values`] as of the last answer or push. Writes need it, and are too frequent to compute it.
     resets_end: WallMs,
+    /// See [`RemovalHorizon::settled_position`].
+    settled_position: u64,
+    /// The position that settles next, and a moment at which the log had it.
+    settling: (u64, MonoMs),
 }
 
 impl RemovalState {
-    pub(super) fn new(options: &ReplicaOptions) -> Self {
+    /// `position` is that of the log at the start.
+    pub(super) fn new(options: &ReplicaOptions, position: u64) -> Self {
         let mut progress = options.wait_progress.clone();
         progress.silent_ms.resize(options.peers.len(), 0);
         let resets_end = if options.peers.is_empty() { WallMs::NEVER } else { WallMs(0) };
-        Self { progress, passed: vec![None; options.peers.len()], resets_end }
+        let settled_position = if options.peers.is_empty() { u64::MAX } else { 0 };
+        let passed = vec![None; options.peers.len()];
+        Self { progress, passed, resets_end, settled_position, settling: (position, MonoMs(0)) }
     }
 }
 
@@ -104,6 +114,22 @@ impl Replica {
         }
         progress.silent_ms[link.0] = 0;
         self.update_resets_end();
+        self.settle_position();
+    }
+
+    fn settle_position(&mut self) {
+        let (position, since) = self.removal.settling;
+        if self.links.horizons().all(|peer| peer.reached.is_some_and(|reached| reached.since(since) >= MIN_GRACE_MS)) {
+            self.removal.settled_position = position;
+            self.removal.settling = (self.log.applied().position, self.now.mono);
+        }
+    }
+
+    /// Returns the cluster time up to which this node has the ops of all members. Unlike the other horizons, it passes no peer.
+    fn horizon_of_all(&self) -> WallMs {
+        let time = self.cluster_clock.time();
+        let peers = self.links.horizons().map(|peer| peer.reached.and_then(|reached| time.of_past(reached)));
+        peers.map(Option::unwrap_or_default).fold(self.cluster_time(), Ord::min)
     }
 
     /// Returns the longest pause between two answers that still counts as majority time.
@@ -146,7 +172,7 @@ impl Replica {
 impl PeerKnowledge for Replica {
     fn removal_horizon(&self) -> Option<RemovalHorizon> {
         let time = self.cluster_clock.time();
-        let RemovalState { progress, passed, .. } = &self.removal;
+        let RemovalState { ref progress, ref passed, settled_position, .. } = self.removal;
         let horizons =
             || self.links.horizons().zip(passed).map(|(peer, passed)| time.of_past(peer.reached.max(*passed)?));
         let known = Horizon::of_members(self.cluster_time(), horizons(), self.statements.disk_shortage)?;
@@ -159,7 +185,9 @@ impl PeerKnowledge for Replica {
             let wait_ms = if is_silent { waits.silent_ms } else { waits.stalled_ms.max(waits.silent_ms) };
             values = values.min(horizon.max(progress.majority_time.before(wait_ms))?);
         }
-        time.is_agreed.then_some(RemovalHorizon { values, collections: known.all.min(values) })
+        let collections = known.all.min(values);
+        let sessions = self.horizon_of_all().min(collections);
+        time.is_agreed.then_some(RemovalHorizon { values, collections, sessions, settled_position })
     }
 
     /// Returns `None` until, for each peer, this node has had all ops of one of that peer's statements.
@@ -188,15 +216,20 @@ impl View {
 
     fn removals_by_turn(&self, turn_for: impl Fn(NodeId) -> u64) -> Vec<Removal> {
         let Some(horizon) = self.removal_horizon else { return Vec::new() };
-        let mut writers: Vec<NodeId> = self.vector.entries().map(|last| last.origin.node).collect();
-        writers.dedup();
         let due = |writer: NodeId| {
             let turn = turn_for(writer);
-            [false, true].map(|waits_for_all| {
-                let at = WallMs(horizon.of(waits_for_all).0.saturating_sub(turn * TURN_MS));
-                Removal { waits_for_all, writer, at }
+            RemovalWait::ALL.map(|wait| {
+                let at = WallMs(horizon.of(wait).0.saturating_sub(turn * TURN_MS));
+                Removal { wait, writer, at }
             })
         };
-        writers.into_iter().flat_map(due).collect()
+        self.writers().into_iter().flat_map(due).collect()
+    }
+
+    /// Returns the nodes that ever wrote.
+    pub fn writers(&self) -> Vec<NodeId> {
+        let mut writers: Vec<NodeId> = self.vector.entries().map(|last| last.origin.node).collect();
+        writers.dedup();
+        writers
     }
 }

@@ -34,7 +34,7 @@ impl Replica {
             max_trimmed: self.options.max_trimmed_elements,
             position: self.log.staged().position,
             cluster_time: self.cluster_time(),
-            writable: self.writable,
+            sessions: self.confirmed_sessions(),
             invalidated: self.links.cache_agreement().undisputed,
         }
     }
@@ -74,7 +74,11 @@ impl Replica {
             key.least_packed = Some(self.options.min_packed_parts);
             self.statistics.note_entry(entry, &key, !matches!(source, OpSource::Peer(_)), effects);
             self.note_stale_key(&op, entry, &key, &source);
+            let ended_before = key.siblings.is_ended().then(|| key.siblings.clone());
             let mut update = key.apply(&op, position, entry);
+            if ended_before.is_some() || entry.births.is_some() {
+                self.note_ending(op.dot, ended_before, &mut update);
+            }
             if entry.may_change_sum() {
                 update.sum = update.siblings.sum(self.cluster_time());
             }

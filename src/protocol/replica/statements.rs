@@ -12,6 +12,7 @@ use super::message::{Echo, Statement};
 use super::own_ops::OwnOps;
 use super::removal::DiskShortage;
 use crate::causality::NodeId;
+use crate::types::DatabaseSet;
 
 #[derive(Debug)]
 pub(super) struct OwnStatements {
@@ -22,6 +23,7 @@ pub(super) struct OwnStatements {
     pub(super) is_damaged: bool,
     pub(super) disk_shortage: DiskShortage,
     caches: CacheSettings,
+    sessions: DatabaseSet,
     removed: BTreeSet<NodeId>,
     pub(super) cache_room: CacheRoom,
 }
@@ -35,6 +37,7 @@ impl OwnStatements {
             is_damaged: false,
             disk_shortage: DiskShortage::Nothing,
             caches: options.caches,
+            sessions: options.sessions,
             removed: options.removed.clone(),
             cache_room: CacheRoom::Free,
         }
@@ -64,6 +67,7 @@ impl OwnStatements {
             removed: self.removed.clone(),
             synced: log.synced().map(|synced| synced.vector.clone()),
             caches: self.caches,
+            sessions: self.sessions,
             cache_room: self.cache_room,
             ..Statement::new(self.node, self.boot, self.count, log.applied().vector.clone())
         }

@@ -25,6 +25,7 @@ pub(super) struct ReplicaStatistics {
     pub(super) installations: u64,
     pub(super) expired_keys: u64,
     pub(super) stale_keys: u64,
+    pub(super) stale_writes: u64,
     pub(super) late_messages: u64,
     pub(super) late_entries: u64,
     pub(super) lost_updates: u64,

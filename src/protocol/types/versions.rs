@@ -5,7 +5,7 @@ use super::record::{
     ByteString, CollectionType, DataType, Entry, Expiry, LegacyValue, Meta, Number, Sibling, Siblings, Ttl, Value,
 };
 use super::write::{Change, ExpiryChange};
-use MinProtocol::{V1, V3, V4, V5, V7};
+use MinProtocol::{V1, V3, V4, V5, V7, V8};
 
 /// The oldest version of the protocol that can carry a value, an op or a key. Formats follow it, so that older releases
 /// can read all that needs no newer one.
@@ -22,6 +22,8 @@ pub enum MinProtocol {
     V5 = 5,
     /// Invalidations. A store may have archives of parts.
     V7 = 7,
+    /// Births.
+    V8 = 8,
 }
 
 impl Change {
@@ -35,7 +37,7 @@ impl Change {
             Self::Elements(changes, _) if changes.kind != CollectionType::Hash => changes.kind.min_protocol(),
             Self::Touch(_) | Self::Add(_) | Self::Restart(..) | Self::Elements(..) => V3,
             Self::Delete | Self::RemoveExpired(_) | Self::RemoveSpent(_) => V1,
-            Self::Caused(_, change) => change.min_protocol(),
+            Self::Caused(_, change) | Self::OfSession(_, change) => change.min_protocol(),
             Self::Invalidating(..) => V7,
         }
     }
@@ -43,6 +45,9 @@ impl Change {
 
 impl Entry {
     pub(crate) fn min_protocol(&self) -> MinProtocol {
+        if self.births.is_some() {
+            return V8;
+        }
         if self.invalidation.is_some() {
             return V7;
         }
@@ -60,6 +65,9 @@ impl Entry {
 
 impl Siblings {
     pub fn min_protocol(&self) -> MinProtocol {
+        if !self.births.is_empty() {
+            return V8;
+        }
         let of_tally = if self.tally.is_empty() { V1 } else { V4 };
         self.iter().map(Sibling::min_protocol).fold(of_tally, MinProtocol::max)
     }
@@ -100,6 +108,9 @@ fn of_value(value: &Value) -> MinProtocol {
 }
 
 fn of_meta(meta: &Meta) -> MinProtocol {
+    if !meta.births.is_empty() {
+        return V8;
+    }
     let of_fields = if meta.ordinal > 0 || meta.is_hyperloglog { V5 } else { V4 };
     meta.resets.iter().map(|reset| of_total(reset.total)).fold(of_fields, MinProtocol::max)
 }

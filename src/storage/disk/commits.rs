@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use causeway_protocol::causality::{Ancestry, VersionVector};
 use causeway_protocol::format::base::Base;
-use causeway_protocol::replica::{Append, CacheDatabases, Checkpoint, InstalledState};
+use causeway_protocol::replica::{Append, Checkpoint, DatabaseSet, InstalledState};
 use foldhash::fast::RandomState;
 use indexmap::IndexMap;
 
@@ -89,7 +89,7 @@ impl CommitState {
     /// If the clean-up of one of `caches` is newly postponed, flushes a checkpoint that says so. This must happen before the log
     /// gets the ops that caused the postponement, because a replay can't derive it from them. Skips the flush if the disk has no
     /// room: the node is then emptying its caches anyway.
-    fn store_postponed(&mut self, caches: CacheDatabases) -> Result<(), StorageError> {
+    fn store_postponed(&mut self, caches: DatabaseSet) -> Result<(), StorageError> {
         let stored = self.checkpoint.suspects.postponed;
         self.checkpoint.suspects.postponed = stored.union(caches);
         if self.checkpoint.suspects.postponed != stored {

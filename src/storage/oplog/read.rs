@@ -16,7 +16,7 @@ use causeway_protocol::replica::OpRange;
 use super::index::{self, Anchor, LogPlace};
 use super::large_records::LARGE_RECORD_BYTES;
 use super::opening::open_segment;
-use super::record::{self, LogRecord, SumBytes};
+use super::record::{self, LogRecord, NoteBytes};
 use super::segment::{RecordOutcome, RecordWalk};
 use super::{Committed, CommittedSegment, OpLog, broken, unreadable};
 use crate::{BatchLimit, LimitedBatch, StorageError, StoredOp};
@@ -74,10 +74,10 @@ impl OpLog {
         loop {
             match scan.advance()? {
                 ScanOutcome::Op { position: found, .. } if found <= position => {}
-                ScanOutcome::Op { position, dot, bytes, sums } => {
+                ScanOutcome::Op { position, dot, bytes, notes } => {
                     // The batch ends at a gap in the positions, which a trim during this scan can leave.
                     let goes_on = batch.items.last().is_none_or(|last| last.position + 1 == position);
-                    if !goes_on || !batch.add(bytes.0.len(), stored(position, dot, bytes, sums)) {
+                    if !goes_on || !batch.add(bytes.0.len(), stored(position, dot, bytes, notes)) {
                         return Ok(batch.items);
                     }
                 }
@@ -131,8 +131,8 @@ impl OpLog {
                 let Some(walk) = self.walk_to_first(&mut wanted, batch) else { return Ok(()) };
                 scan.skip_to(walk);
             }
-            let (position, dot, bytes, sums) = match scan.advance()? {
-                ScanOutcome::Op { position, dot, bytes, sums } => (position, dot, bytes, sums),
+            let (position, dot, bytes, notes) = match scan.advance()? {
+                ScanOutcome::Op { position, dot, bytes, notes } => (position, dot, bytes, notes),
                 ScanOutcome::Other => continue,
                 ScanOutcome::End => return self.scan_again(wanted, batch, missing),
             };
@@ -141,7 +141,7 @@ impl OpLog {
                 let missing = dot.origin.dot(range.first);
                 return self.scan_again(wanted, batch, missing);
             }
-            if !batch.add(bytes.0.len(), stored(position, dot, bytes, sums)) {
+            if !batch.add(bytes.0.len(), stored(position, dot, bytes, notes)) {
                 return Ok(());
             }
             range.first += 1;
@@ -233,7 +233,7 @@ struct LogScan<'a> {
 }
 
 enum ScanOutcome<'s> {
-    Op { position: u64, dot: Dot, bytes: OpBytes<'s>, sums: &'s [SumBytes] },
+    Op { position: u64, dot: Dot, bytes: OpBytes<'s>, notes: &'s [NoteBytes] },
     Other,
     End,
 }
@@ -260,10 +260,10 @@ impl LogScan<'_> {
         }
         let log = self.log;
         match self.walk.advance() {
-            Ok(RecordOutcome::Record(_, LogRecord::Op { position, bytes, sums })) => {
+            Ok(RecordOutcome::Record(_, LogRecord::Op { position, bytes, notes })) => {
                 let dot = format::op::dot(bytes).map_err(|error| unreadable(position, error))?;
                 let shared = if bytes.len() > LARGE_RECORD_BYTES { segment.large_records.get(offset) } else { None };
-                Ok(ScanOutcome::Op { position, dot, bytes: OpBytes(bytes, shared), sums })
+                Ok(ScanOutcome::Op { position, dot, bytes: OpBytes(bytes, shared), notes })
             }
             Ok(RecordOutcome::Record(..) | RecordOutcome::End) => Ok(ScanOutcome::Other),
             Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(StorageError::File(error)),
@@ -276,9 +276,9 @@ impl LogScan<'_> {
     }
 }
 
-fn stored(position: u64, dot: Dot, OpBytes(bytes, shared): OpBytes, sums: &[SumBytes]) -> StoredOp {
+fn stored(position: u64, dot: Dot, OpBytes(bytes, shared): OpBytes, notes: &[NoteBytes]) -> StoredOp {
     let bytes = shared.map_or_else(|| Bytes::copy_from_slice(bytes), |record| record.slice_ref(bytes));
-    StoredOp { position, dot, bytes, sums: sums.iter().map(record::read_sum).collect() }
+    StoredOp { position, dot, bytes, notes: notes.iter().map(record::read_note).collect() }
 }
 
 fn merge_tail(committed: &Committed, wanted: Vec<OpRange>, batch: &mut OpBatch) {

@@ -8,21 +8,23 @@ use causeway_protocol::causality::{Dot, Hlc, Incarnation, NodeId, Origin};
 use causeway_protocol::replica::Totals;
 use causeway_protocol::types::{Decimal, Number};
 
-use crate::{EntrySum, StoredOp};
+use crate::{EntryFact, EntryNote, EntrySum, StoredOp};
 
 /// The bytes of length and checksum.
 pub(super) const HEADER_BYTES: usize = 8;
 const OP: u8 = 1;
 const COMMIT: u8 = 2;
 const BASE: u8 = 3;
-const OP_WITH_SUMS: u8 = 4;
+const OP_WITH_NOTES: u8 = 4;
 /// A commit that began while earlier ones were not synced. It has one more number, which says where these begin.
 const COMMIT_AFTER_UNSYNCED: u8 = 5;
 
-/// An [`EntrySum`] as nine numbers: the entry, the low and the high half of the sum, and two dots or zeros.
-pub(super) type SumBytes = [[u8; 8]; 9];
-/// Set in the first of these numbers if the sum is a [`Decimal`].
+/// An [`EntryNote`] as nine numbers: the entry, the low and the high half of a sum, and two dots or zeros.
+pub(super) type NoteBytes = [[u8; 8]; 9];
+/// The first of these numbers has one of these flags, unless the note is a whole sum.
 const DECIMAL_FLAG: u64 = 1 << 32;
+const ENDED_FLAG: u64 = 2 << 32;
+const REVEALED_FLAG: u64 = 4 << 32;
 const COMMIT_BYTES: usize = 1 + 6 * 8;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -31,7 +33,7 @@ pub(super) enum LogRecord<'a> {
         position: u64,
         /// `format::op` bytes.
         bytes: &'a [u8],
-        sums: &'a [SumBytes],
+        notes: &'a [NoteBytes],
     },
     /// Ends a commit, which has the ops since the last such record. Without it, they don't count.
     Commit(CommitRecord),
@@ -56,32 +58,40 @@ pub(crate) struct CommitRecord {
 /// Writes the record of an op, up to the op's bytes.
 pub(super) fn write_op_head(buffer: &mut Vec<u8>, salt: u32, op: &StoredOp) {
     write(buffer, salt, &op.bytes, |buffer| {
-        buffer.push(if op.sums.is_empty() { OP } else { OP_WITH_SUMS });
+        buffer.push(if op.notes.is_empty() { OP } else { OP_WITH_NOTES });
         buffer.extend_from_slice(&op.position.to_le_bytes());
-        if !op.sums.is_empty() {
-            buffer.extend_from_slice(&(op.sums.len() as u32).to_le_bytes());
+        if !op.notes.is_empty() {
+            buffer.extend_from_slice(&(op.notes.len() as u32).to_le_bytes());
         }
-        op.sums.iter().for_each(|sum| write_sum(buffer, sum));
+        op.notes.iter().for_each(|note| write_note(buffer, note));
     });
 }
 
-fn write_sum(buffer: &mut Vec<u8>, &EntrySum { entry, sum, previous }: &EntrySum) {
-    let numbers = |Dot { origin, counter }| [origin.node.0.into(), origin.incarnation.0, counter];
-    let [latest, newest] = previous.map_or([[0; 3]; 2], |dots| dots.map(numbers));
-    let (flag, sum) = match sum {
-        Number::Whole(whole) => (0, whole),
-        Number::Decimal(decimal) => (DECIMAL_FLAG, decimal.units),
+fn write_note(buffer: &mut Vec<u8>, &EntryNote { entry, fact }: &EntryNote) {
+    let (flag, sum, dots) = match fact {
+        EntryFact::Sum(EntrySum { sum: Number::Whole(whole), previous }) => (0, whole, previous),
+        EntryFact::Sum(EntrySum { sum: Number::Decimal(decimal), previous }) => (DECIMAL_FLAG, decimal.units, previous),
+        EntryFact::Ended { hidden } => (ENDED_FLAG, 0, hidden.map(|dot| [dot; 2])),
+        EntryFact::Revealed => (REVEALED_FLAG, 0, None),
     };
-    let all = [[u64::from(entry) | flag, sum as u64, (sum >> 64) as u64], latest, newest];
+    let numbers = |Dot { origin, counter }| [origin.node.0.into(), origin.incarnation.0, counter];
+    let [first, second] = dots.map_or([[0; 3]; 2], |dots| dots.map(numbers));
+    let all = [[u64::from(entry) | flag, sum as u64, (sum >> 64) as u64], first, second];
     buffer.extend(all.into_iter().flatten().flat_map(u64::to_le_bytes));
 }
 
-pub(super) fn read_sum(bytes: &SumBytes) -> EntrySum {
+pub(super) fn read_note(bytes: &NoteBytes) -> EntryNote {
     let [entry, low, high, dots @ ..] = bytes.map(u64::from_le_bytes);
     let dots = [0, 3].map(|at| Origin::new(NodeId(dots[at] as u32), Incarnation(dots[at + 1])).dot(dots[at + 2]));
+    let previous = (dots[0].counter > 0).then_some(dots);
     let units = i128::from(high) << 64 | i128::from(low);
-    let sum = if entry & DECIMAL_FLAG == 0 { Number::Whole(units) } else { Number::Decimal(Decimal { units }) };
-    EntrySum { entry: entry as u32, sum, previous: (dots[0].counter > 0).then_some(dots) }
+    let fact = match entry & !u64::from(u32::MAX) {
+        ENDED_FLAG => EntryFact::Ended { hidden: previous.map(|[dot, _]| dot) },
+        REVEALED_FLAG => EntryFact::Revealed,
+        DECIMAL_FLAG => EntryFact::Sum(EntrySum { sum: Number::Decimal(Decimal { units }), previous }),
+        _ => EntryFact::Sum(EntrySum { sum: Number::Whole(units), previous }),
+    };
+    EntryNote { entry: entry as u32, fact }
 }
 
 pub(super) fn write_base(buffer: &mut Vec<u8>, salt: u32, base: &[u8]) {
@@ -136,13 +146,13 @@ fn read(body: &[u8]) -> Option<LogRecord<'_>> {
     match *kind {
         OP => {
             let (position, bytes) = payload.split_first_chunk()?;
-            Some(LogRecord::Op { position: u64::from_le_bytes(*position), bytes, sums: &[] })
+            Some(LogRecord::Op { position: u64::from_le_bytes(*position), bytes, notes: &[] })
         }
-        OP_WITH_SUMS => {
+        OP_WITH_NOTES => {
             let (position, rest) = payload.split_first_chunk()?;
             let (count, rest) = rest.split_first_chunk()?;
-            let sums: &[SumBytes] = rest.as_chunks().0.as_chunks().0.get(..u32::from_le_bytes(*count) as usize)?;
-            Some(LogRecord::Op { position: u64::from_le_bytes(*position), bytes: &rest[size_of_val(sums)..], sums })
+            let notes: &[NoteBytes] = rest.as_chunks().0.as_chunks().0.get(..u32::from_le_bytes(*count) as usize)?;
+            Some(LogRecord::Op { position: u64::from_le_bytes(*position), bytes: &rest[size_of_val(notes)..], notes })
         }
         BASE => Some(LogRecord::Base(payload)),
         COMMIT | COMMIT_AFTER_UNSYNCED => {
@@ -198,13 +208,29 @@ mod tests {
     #[test]
     fn sums_match_golden_bytes() {
         for (sum, flag) in [(Number::Whole(-2), 0), (Number::Decimal(Decimal { units: -2 }), 1)] {
-            let mut golden = SumBytes::default();
+            let mut golden = NoteBytes::default();
             golden[..3].copy_from_slice(&[[7, 0, 0, 0, flag, 0, 0, 0], (-2_i64).to_le_bytes(), [0xff; 8]]);
-            let sum = EntrySum { entry: 7, sum, previous: None };
+            let sum = EntryNote { entry: 7, fact: EntryFact::Sum(EntrySum { sum, previous: None }) };
             let mut written = Vec::new();
-            write_sum(&mut written, &sum);
+            write_note(&mut written, &sum);
             assert_eq!(written, golden.as_flattened());
-            assert_eq!(read_sum(&golden), sum);
+            assert_eq!(read_note(&golden), sum);
+        }
+    }
+
+    #[test]
+    fn endings_match_golden_bytes() {
+        let dot = Origin::new(NodeId(1), Incarnation(2)).dot(3);
+        for (fact, numbers) in [
+            (EntryFact::Ended { hidden: Some(dot) }, [2 << 32 | 7, 0, 0, 1, 2, 3, 1, 2, 3]),
+            (EntryFact::Ended { hidden: None }, [2 << 32 | 7, 0, 0, 0, 0, 0, 0, 0, 0]),
+            (EntryFact::Revealed, [4 << 32 | 7, 0, 0, 0, 0, 0, 0, 0, 0]),
+        ] {
+            let golden = numbers.map(u64::to_le_bytes);
+            let mut written = Vec::new();
+            write_note(&mut written, &EntryNote { entry: 7, fact });
+            assert_eq!(written, golden.as_flattened());
+            assert_eq!(read_note(&golden), EntryNote { entry: 7, fact });
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::StoredOp;
 const OP_BYTES: usize = 120;
 
 fn memory_of(op: &StoredOp) -> usize {
-    OP_BYTES + op.bytes.len() + size_of_val(op.sums.as_slice())
+    OP_BYTES + op.bytes.len() + size_of_val(op.notes.as_slice())
 }
 
 #[derive(Debug)]

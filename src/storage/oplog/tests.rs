@@ -67,7 +67,7 @@ impl Subject {
             self.checkpoint.position += 1;
             let position = self.checkpoint.position;
             self.checkpoint.vector.raise(dot);
-            self.all.push(StoredOp { position, dot, bytes: format::op::encode(&op).into(), sums: Vec::new() });
+            self.all.push(StoredOp { position, dot, bytes: format::op::encode(&op).into(), notes: Vec::new() });
         }
         self.all[first..].to_vec()
     }

@@ -1,6 +1,7 @@
 //! `causeway undo`, and the node's part of it.
 
 mod accounts;
+mod sessions;
 
 use causeway_protocol::causality::{Dot, VersionVector};
 use causeway_protocol::format::undo::UndoRequest;

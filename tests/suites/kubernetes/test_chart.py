@@ -183,6 +183,14 @@ def test_caches_reach_the_nodes(size: str | int, setting: str | None) -> None:
     assert (settings["CAUSEWAY_REDIS_CACHE"], settings.get("CAUSEWAY_REDIS_CACHE_MAX_BYTES")) == ("1,2", setting)
 
 
+@pytest.mark.parametrize(
+    ("sessions", "setting"), [(0, "0"), ([3, 4], "3,4"), ("all", "all"), ("none", None), (None, None)]
+)
+def test_session_databases_reach_the_nodes(sessions: object, setting: str | None) -> None:
+    settings = variables(documents(template({"redis": {"ordered": "all", "sessions": sessions}})))
+    assert settings.get("CAUSEWAY_REDIS_SESSIONS") == setting
+
+
 def test_ordered_majority_counts_the_nodes_of_all_sites() -> None:
     values = {"replicas": 1, "site": {"peers": {"10": "west:7000", "20": "south:7000"}}}
     settings = variables(documents(template(values, "--set", "redis.ordered={0,2},redis.orderedMajority=true")))
@@ -266,6 +274,11 @@ def test_alerts_and_dashboard_arrive_unchanged(everything: Documents) -> None:
         ({"redis": {"ordered": "all,1"}}, "ordered"),
         ({"redis": {"ordered": 0, "enabled": False}}, "needs the Redis port"),
         ({"redis": {"ordered": [0, 1], "cache": 1}}, "database 1 is in"),
+        ({"redis": {"ordered": [2, 3], "sessions": 3}}, "database 3 is in redis.ordered and in redis.sessions"),
+        ({"redis": {"cache": "all", "sessions": "3, 4"}}, "database 3 is in redis.cache and in redis.sessions"),
+        ({"redis": {"cache": 0, "sessions": "all"}}, "database 0 is in redis.cache and in redis.sessions"),
+        ({"redis": {"sessions": [16]}}, "sessions"),
+        ({"settings": {"CAUSEWAY_REDIS_SESSIONS": "3"}}, "CAUSEWAY_REDIS_SESSIONS"),
         ({"redis": {"cacheMaxBytes": "much"}}, "cacheMaxBytes"),
         ({"redis": {"orderedMajority": True}}, "needs ordered databases"),
         ({"redis": {"ordered": "none", "orderedMajority": True}}, "needs ordered databases"),

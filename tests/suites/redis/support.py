@@ -11,13 +11,19 @@ from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
+from zipfile import ZipFile
 
 from nodes import ROOT, WAIT_LIMIT_SECONDS, Cluster, Node, free_ports, until
 
 KITS = Path(os.environ["CAUSEWAY_TEST_KITS"])
 TIMEOUT_SECONDS = 300
-# The databases that the docs advise: 0 is local, 1 is a cache, and 2 is ordered.
-LAYOUT = {"CAUSEWAY_REDIS_CACHE": "1", "CAUSEWAY_REDIS_ORDERED": "2", "CAUSEWAY_REDIS_ORDERED_MAJORITY": "1"}
+# The databases that the docs advise: 0 is local, 1 is a cache, 2 is ordered, and 3 is for sessions.
+LAYOUT = {
+    "CAUSEWAY_REDIS_CACHE": "1",
+    "CAUSEWAY_REDIS_ORDERED": "2",
+    "CAUSEWAY_REDIS_ORDERED_MAJORITY": "1",
+    "CAUSEWAY_REDIS_SESSIONS": "3",
+}
 # Commands for `sites_at`.
 DJANGO = "{python} -m django runserver --settings django_app --noreload 127.0.0.1:{port}"
 FLASK = "{python} -m flask --app {name} run --host 127.0.0.1 --port {port}"
@@ -43,6 +49,14 @@ def apps_python() -> str:
 def more_apps_python() -> str:
     """Returns the interpreter for the drivers in more-apps, whose libraries conflict with those of the others."""
     return os.environ["CAUSEWAY_TEST_MORE_APPS_PYTHON"]
+
+
+@cache
+def java_class_path() -> str:
+    """Unpacks the libraries of the Java kit, and returns their class path."""
+    with ZipFile(KITS / "java/redis-kit-java.jar") as jar:
+        jar.extractall(KITS / "java/unpacked")
+    return f"{KITS}/java/unpacked/BOOT-INF/lib/*"
 
 
 def documented(page: str, heading: str, *ports: int) -> str:
@@ -170,7 +184,7 @@ def sites_at(nodes: Sequence[Node], heading: str, name: str, command: str) -> It
         for node, port in zip(nodes, free_ports(len(nodes)), strict=True):
             directory = stack.enter_context(installed(node, heading, name, port))
             values = {"python": kit_python(), "apps_python": apps_python(), "name": name, "port": port}
-            words = [word.format(**values) for word in command.split()]
+            words = [word.format(**values, class_path=java_class_path()) for word in command.split()]
             until_listening(stack.enter_context(running(words, cwd=directory, stdin=subprocess.DEVNULL)), port)
             sites.append(f"http://127.0.0.1:{port}")
         yield sites

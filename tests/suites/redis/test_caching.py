@@ -1,10 +1,9 @@
 """Libraries that cache, in a cache database or in the client."""
 
 import subprocess
-from zipfile import ZipFile
 
 from nodes import ROOT, Cluster
-from support import KITS, TIMEOUT_SECONDS, ask, documented, installed_with, kit_python, output_of
+from support import TIMEOUT_SECONDS, ask, documented, installed_with, java_class_path, kit_python, output_of
 
 ROUNDS = 200
 
@@ -24,9 +23,8 @@ def test_redis_py(cluster: Cluster) -> None:
 
 def run_java(name: str, settings: str, *arguments: str) -> list[str]:
     """Returns the lines that a file of apps/ prints, without those of its logger."""
-    with installed_with(settings, name) as directory, ZipFile(KITS / "java/redis-kit-java.jar") as jar:
-        jar.extractall(directory)
-        command = ["java", "--class-path", "BOOT-INF/lib/*", name, *arguments]
+    with installed_with(settings, name) as directory:
+        command = ["java", "--class-path", java_class_path(), name, *arguments]
         printed = subprocess.check_output(command, cwd=directory, text=True, timeout=TIMEOUT_SECONDS)
     return [line for line in printed.splitlines() if " -- " not in line]
 
@@ -43,5 +41,5 @@ def test_spring_keeps_its_sessions_apart_from_its_cache(cluster: Cluster) -> Non
     properties += ["server.address=127.0.0.1", "server.port=0", "spring.main.banner-mode=off"]
     options = [f"--{line}" for line in [*properties, "logging.level.root=error"] if not line.startswith("#")]
     assert run_java("SpringCache.java", recipe.replace("6390", str(node.redis_port)), *options) == ["welcome", "ann"]
-    assert len(ask(node, "-n", "0", "KEYS", "spring:session:*").split()) == 1
+    assert len(ask(node, "-n", "3", "KEYS", "spring:session:*").split()) == 1
     assert ask(node, "-n", "1", "TTL", "pages::home") == "-1"

@@ -53,7 +53,8 @@ def sentinel(nodes: list[Node]) -> JobQueue:
 
 def shop(nodes: list[Node]) -> JobQueue:
     settings = f"""import os, sys
-os.environ.update(SHOP_SECRET="only for tests", SESSIONS_URL="", CACHE_URL="", JOBS_URL="{url_of(nodes[0])}")
+os.environ.update(SHOP_SECRET="only for tests", DATA_URL="", SESSIONS_URL="", CACHE_URL="")
+os.environ["JOBS_URL"] = "{url_of(nodes[0])}"
 sys.path.append("{ROOT}/examples/shop")
 from shop import jobs as app
 """

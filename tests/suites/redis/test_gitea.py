@@ -60,7 +60,7 @@ def gitea_at(node: Node) -> Iterator[str]:
             yield f"http://127.0.0.1:{port}"
 
 
-def test_gitea_uses_all_three_databases(cluster: Cluster) -> None:
+def test_gitea_uses_all_its_databases(cluster: Cluster) -> None:
     _, near, far = primary_first(cluster)
     with gitea_at(near) as url, httpx.Client(base_url=url, timeout=WAIT_LIMIT_SECONDS, trust_env=False) as browser:
 
@@ -82,7 +82,7 @@ def test_gitea_uses_all_three_databases(cluster: Cluster) -> None:
         assert "README.md" in browser.get(f"/{USER}/new").text
         session = browser.cookies["i_like_gitea"]
     cluster.until_equal()
-    assert ask(far, "-n", "0", "EXISTS", session) == "1"
+    assert ask(far, "-n", "3", "EXISTS", session) == "1"
     assert ask(far, "-n", "1", "DBSIZE") != "0"
 
 

@@ -6,12 +6,21 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from statistics import median
 from typing import NamedTuple, TextIO
-from zipfile import ZipFile
 
 import pytest
 
 from nodes import Cluster, Node, until
-from support import KITS, Tokens, agreed_primary, ask_port, documented, installed_with, primary_first, running, scaled
+from support import (
+    Tokens,
+    agreed_primary,
+    ask_port,
+    documented,
+    installed_with,
+    java_class_path,
+    primary_first,
+    running,
+    scaled,
+)
 
 CLIENTS = ("Lettuce", "Jedis", "Spring")
 SWITCHES = scaled(30)
@@ -44,16 +53,14 @@ class JavaClients(NamedTuple):
 def java_clients(cluster: Cluster, token: str = "", names: Sequence[str] = CLIENTS) -> Iterator[JavaClients]:
     settings = documented("failover.md", "Lettuce and Jedis", *(node.redis_port for node in cluster.nodes))
     environment = os.environ | ({"TOKEN": token} if token else {})
-    command = ["java", "-XX:TieredStopAtLevel=1", "--class-path", "BOOT-INF/lib/*", "Clients.java", *names]
+    command = ["java", "-XX:TieredStopAtLevel=1", "--class-path", java_class_path(), "Clients.java", *names]
     with (
         installed_with(settings, "Clients.java") as directory,
-        ZipFile(KITS / "java/redis-kit-java.jar") as jar,
         (directory / "output").open("w") as output,
         (directory / "errors").open("w") as errors,
         open(output.name) as printed,
         open(errors.name) as logged,
     ):
-        jar.extractall(directory)
         with running(command, cwd=directory, env=environment, stdout=output, stderr=errors):
             yield JavaClients(names, token, printed, logged)
         assert "NOPERM" not in logged.read()

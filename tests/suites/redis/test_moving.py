@@ -24,7 +24,7 @@ def documented_copies(source: int, target: int) -> list[list[str]]:
 
 def shop_environment(redis_port: int) -> dict[str, str]:
     url = f"redis://127.0.0.1:{redis_port}"
-    urls = {"SESSIONS_URL": f"{url}/0", "CACHE_URL": f"{url}/1", "JOBS_URL": f"{url}/2"}
+    urls = {"DATA_URL": f"{url}/0", "CACHE_URL": f"{url}/1", "JOBS_URL": f"{url}/2", "SESSIONS_URL": f"{url}/3"}
     return os.environ | urls | {"SHOP_SECRET": "only for tests", "PYTHONPATH": f"{ROOT}/examples/shop"}
 
 

@@ -1,5 +1,6 @@
 //! Nodes that return with an old state. Node 2 stays up, and renews what the others believe to have expired.
 
+mod sessions;
 mod waits;
 
 use std::time::{Duration, SystemTime};

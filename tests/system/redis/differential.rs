@@ -169,6 +169,14 @@ async fn random_commands_get_the_replies_of_redis() {
 
 #[tokio::test]
 #[ignore = "needs redis-server 7.2"]
+async fn random_commands_get_the_replies_of_redis_in_session_databases() {
+    let node = RedisNode::start(&[("CAUSEWAY_REDIS_SESSIONS", "all")]).await;
+    let redis = RealRedis::start(&[]).await;
+    compare_random_commands(COMMANDS, |_| {}, || [node.client(), redis.client()]);
+}
+
+#[tokio::test]
+#[ignore = "needs redis-server 7.2"]
 async fn forwarded_commands_and_scripts_get_the_replies_of_redis() {
     compare_at_follower(COMMANDS / 20).await;
 }

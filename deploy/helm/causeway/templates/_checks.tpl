@@ -25,9 +25,17 @@
 {{- if and (include "causeway.ordered" .) (not .Values.redis.enabled) }}
 {{- fail "redis.ordered needs the Redis port: set redis.enabled=true" }}
 {{- end }}
-{{- range splitList "," (include "causeway.ordered" .) }}
-{{- if and . (ne . "all") (or (eq (include "causeway.cache" $) "all") (has . (splitList "," (include "causeway.cache" $)))) }}
-{{- fail (printf "database %s is in redis.ordered and in redis.cache: choose one" .) }}
+{{- range $database := until 16 }}
+{{- $values := list }}
+{{- range $kind := list "ordered" "cache" "sessions" }}
+{{- $listed := include (print "causeway." $kind) $ | splitList "," }}
+{{- /* `ordered: all` leaves the other kinds out. */}}
+{{- if or (has (toString $database) $listed) (and (has "all" $listed) (ne $kind "ordered")) }}
+{{- $values = append $values (print "redis." $kind) }}
+{{- end }}
+{{- end }}
+{{- if gt (len $values) 1 }}
+{{- fail (printf "database %d is in %s: choose one" $database (join " and in " $values)) }}
 {{- end }}
 {{- end }}
 {{- if .Values.redis.orderedMajority }}

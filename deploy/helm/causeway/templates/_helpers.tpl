@@ -47,6 +47,11 @@ The policy of a StatefulSet can't change, and a slower readiness probe would pro
 {{ join "," .Values.redis.cache | nospace | replace "none" "" }}
 {{- end }}
 
+{{/* The same for the session databases. */}}
+{{- define "causeway.sessions" -}}
+{{ join "," .Values.redis.sessions | nospace | replace "none" "" }}
+{{- end }}
+
 {{/* The ids of this site's nodes, with or without a pod, separated by blanks. */}}
 {{- define "causeway.ids" -}}
 {{- $first := int .Values.site.firstId -}}
@@ -125,6 +130,9 @@ CAUSEWAY_REDIS_CACHE: {{ quote . }}
 {{- end }}
 {{- with .Values.redis.cacheMaxBytes }}
 CAUSEWAY_REDIS_CACHE_MAX_BYTES: {{ kindIs "string" . | ternary . (int64 .) | quote }}
+{{- end }}
+{{- with include "causeway.sessions" . }}
+CAUSEWAY_REDIS_SESSIONS: {{ quote . }}
 {{- end }}
 {{- if .Values.redis.orderedMajority }}
 CAUSEWAY_REDIS_ORDERED_MAJORITY: "1"

@@ -118,10 +118,24 @@ fn a_database_is_a_cache_or_ordered_but_not_both() {
     };
     for (caches, ordered, bits) in [("", "all", (0, 0xffff)), ("2, 1", "all", (6, 0xfff9)), ("1", "0", (2, 1))] {
         let config = load(&with(caches, ordered)).unwrap();
-        assert_eq!((config.caches.0, config.ordered.unwrap().databases), bits, "{caches} and {ordered}");
+        assert_eq!((config.kinds.caches.0, config.ordered.unwrap().databases), bits, "{caches} and {ordered}");
     }
     assert!(problems(&with("1,2", "0,2"))[0].contains("CAUSEWAY_REDIS_CACHE names, too"));
     assert!(problems(&with("16", ""))[0].contains("such as 0,2"));
     assert_eq!(load(&node0(&[("CAUSEWAY_REDIS_CACHE_MAX_BYTES", "1MiB")])).unwrap().redis_cache_max_bytes, 1 << 20);
     assert!(problems(&node0(&[("CAUSEWAY_REDIS_CACHE_MAX_BYTES", "1048575")]))[0].contains("1048576"));
+}
+
+#[test]
+fn session_database_is_of_no_other_kind() {
+    let with = |sessions, caches, ordered| {
+        let port = ("CAUSEWAY_REDIS_LISTEN", "127.0.0.1:6379");
+        let sessions = ("CAUSEWAY_REDIS_SESSIONS", sessions);
+        node0(&[port, sessions, ("CAUSEWAY_REDIS_CACHE", caches), ("CAUSEWAY_REDIS_ORDERED", ordered)])
+    };
+    let config = load(&with("3, 4", "1", "all")).unwrap();
+    assert_eq!((config.kinds.sessions.0, config.ordered.unwrap().databases), (0b11000, !0b11010));
+    assert!(load(&with("", "", "")).unwrap().kinds.sessions.is_empty());
+    assert!(problems(&with("3", "1,3", ""))[0].contains("CAUSEWAY_REDIS_CACHE names, too"));
+    assert!(problems(&with("3", "1", "2,3"))[0].contains("CAUSEWAY_REDIS_SESSIONS names, too"));
 }

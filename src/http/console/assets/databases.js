@@ -6,14 +6,17 @@ const KINDS = {
   local: "is local: each node takes writes on its own, and they merge.",
   ordered: "is ordered: the primary runs its Redis writes.",
   cache: "is a cache: the nodes evict keys when it is full.",
+  sessions: "is for sessions: a delete wins against concurrent writes, so a log-out holds at every node.",
 };
 
 export const describe = (database, kind) => `Database ${database} ${KINDS[kind]}`;
 
 /** Returns the kind of a database by this node's report. */
 export function kindIn(cluster, database) {
-  const { ordered, caches } = cluster.self.facts;
-  return ordered.databases.includes(database) ? "ordered" : caches?.databases.includes(database) ? "cache" : "local";
+  const { ordered, caches, sessions } = cluster.self.facts;
+  if (ordered.databases.includes(database)) return "ordered";
+  if (caches?.databases.includes(database)) return "cache";
+  return sessions?.databases.includes(database) ? "sessions" : "local";
 }
 
 /** Returns the warning that belongs before each control that writes to an ordered database. */

@@ -131,7 +131,7 @@ export class KeyPane {
       } else this.#write(this.#field.value, lastExpiry(held.siblings));
     };
     render(this.element, h("h2", { "data-key": `title ${key}`, tabindex: -1 }, keyName(key)),
-      this.#kind === "cache" ? h("p", { class: "muted", "data-key": "kind" }, describe(databaseOf(key), this.#kind)) : null,
+      ["cache", "sessions"].includes(this.#kind) ? h("p", { class: "muted", "data-key": "kind" }, describe(databaseOf(key), this.#kind)) : null,
       this.#error ? problem(this.#error) : null,
       held ? h("div", { "data-key": "values" }, this.#values(held), this.#groups?.view()) : null,
       held && this.#kind === "ordered" ? unorderedWriteNotice(databaseOf(key)) : null,

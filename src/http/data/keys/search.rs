@@ -2,7 +2,7 @@
 //! them, and tells its client where to go on.
 
 use causeway_node::{Glob, NodeHandle};
-use causeway_protocol::replica::CacheDatabases;
+use causeway_protocol::replica::DatabaseSet;
 use causeway_protocol::types::key_name::{DATABASES, database_of, name_of, skip_database, stored_prefix};
 use causeway_protocol::types::{Key, Siblings};
 use causeway_storage::{Snapshot, StoredKeys};
@@ -45,7 +45,7 @@ impl KeySearch {
     }
 
     pub(super) fn database_kind(&self, node: &NodeHandle) -> &'static str {
-        let caches = CacheDatabases(node.caches().report().map_or(0, |report| report.common));
+        let caches = DatabaseSet(node.caches().report().map_or(0, |report| report.common));
         if node.ordering().is_ordered(self.database) {
             "ordered"
         } else if caches.has(self.database) {

@@ -3,6 +3,9 @@
 //! A client keeps each value of a key under a dot. A counter or a collection has several siblings, and the client holds
 //! it under the dot of one of them. So an entry that changes such a value names them all in `replaces`. If a write leaves
 //! a rest of such a value, the rest gets an entry of its own, with the dot of a sibling that stays.
+//!
+//! An op that leaves a session ended has no value, and replaces all values of the key. If a later op takes the stale sibling, each
+//! value that is shown again is such a rest.
 
 use std::sync::{Arc, OnceLock};
 
@@ -10,7 +13,7 @@ use axum::body::Bytes;
 use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::Op;
 use causeway_protocol::types::{CollectionType, Entry, ShownValue, Value};
-use causeway_storage::{EntrySum, LogId};
+use causeway_storage::{EntryFact, EntryNote, EntrySum, LogId};
 use serde::Serialize;
 
 use super::collections::{CollectionDetail, CollectionReader, CurrentCollection};
@@ -39,7 +42,7 @@ pub(super) struct LoggedChange {
     log: LogId,
     position: u64,
     op: Op,
-    sums: Vec<EntrySum>,
+    notes: Vec<EntryNote>,
     /// The size of the op in the log.
     pub(super) bytes: usize,
     /// Caches the encoded event with all entries of the op, unless the event shows a collection. Watches can share it, because
@@ -122,12 +125,40 @@ struct KeyEntries<'a> {
     /// One entry for each counter or collection of the key that the op has removed only in part, with the value that remains.
     rests: Vec<EntryView<'a>>,
     replaces: Vec<Dot>,
+    is_ended: bool,
+    /// Whether the entry shows values again that a stale write had hidden.
+    reveals: bool,
 }
 
 impl<'a> KeyEntries<'a> {
-    fn new(entry: &'a Entry, sum: Option<EntrySum>) -> Self {
+    fn new(entry: &'a Entry, notes: &[EntryNote]) -> Self {
+        let mut entries = Self {
+            written: None,
+            rests: Vec::new(),
+            replaces: entry.replaces.clone(),
+            is_ended: false,
+            reveals: false,
+        };
+        let mut sum = None;
+        for note in notes {
+            match note.fact {
+                EntryFact::Sum(noted) => sum = Some(noted),
+                EntryFact::Ended { hidden } => {
+                    entries.is_ended = true;
+                    entries.replaces.extend(hidden);
+                }
+                EntryFact::Revealed => entries.reveals = true,
+            }
+        }
+        if !entries.is_ended {
+            entries.add_value(entry, sum);
+        }
+        entries
+    }
+
+    /// Adds the string or the counter that the entry has written or left.
+    fn add_value(&mut self, entry: &'a Entry, sum: Option<EntrySum>) {
         let key = &*entry.key;
-        let mut replaces = entry.replaces.clone();
         let mut written = match &entry.value {
             // Clients see a counter's sum, never one node's part. An add has no sum if its counter had expired when the op arrived.
             _ if entry.is_add() => sum.map(|sum| EntryView::of_sum(key, sum)),
@@ -135,7 +166,7 @@ impl<'a> KeyEntries<'a> {
             _ => None,
         };
         if let Some(Value::Part(part)) = &entry.value {
-            replaces.extend(part.continues);
+            self.replaces.extend(part.continues);
         }
         let rest = sum.filter(|_| !entry.is_add()).map(|sum| EntryView {
             dot: sum.previous.map(|[latest, _]| latest.to_string()),
@@ -144,7 +175,26 @@ impl<'a> KeyEntries<'a> {
         if let Some(view) = &mut written {
             view.details.expires_at = entry.expiry.end().map(time);
         }
-        Self { written, rests: rest.into_iter().collect(), replaces }
+        self.written = written;
+        self.rests.extend(rest);
+    }
+
+    /// Adds the values that the entry shows again, unless it has changed them and so reports them anyway.
+    fn add_revealed(&mut self, entry: &'a Entry, position: u64, reader: &mut CollectionReader) -> Result<(), Problem> {
+        for value in reader.earlier_values(&entry.key, position)? {
+            let dot = Some(value.dot.to_string());
+            let mut view = match &value.value {
+                ShownValue::Collection(it) if changed_collections(entry).any(|kind| kind == it.kind) => continue,
+                ShownValue::Collection(it) => {
+                    EntryView::of_collection(entry, it.kind, &reader.find(&entry.key, it.kind, position)?, reader)?
+                }
+                ShownValue::Counter(_) | ShownValue::Float(_) if entry.may_change_sum() => continue,
+                shown => EntryView::of_value(&entry.key, shown),
+            };
+            view.details.expires_at = value.expiry.end().map(time);
+            self.rests.push(EntryView { dot, ..view });
+        }
+        Ok(())
     }
 
     fn add_collections(
@@ -153,6 +203,12 @@ impl<'a> KeyEntries<'a> {
         position: u64,
         reader: &mut CollectionReader,
     ) -> Result<(), Problem> {
+        if self.is_ended {
+            return Ok(());
+        }
+        if self.reveals {
+            self.add_revealed(entry, position, reader)?;
+        }
         for kind in changed_collections(entry) {
             let current = reader.find(&entry.key, kind, position)?;
             if entry.collection_type() == Some(kind) {
@@ -169,8 +225,8 @@ impl<'a> KeyEntries<'a> {
 
     /// Appends the entries to `views`, the written value last. Appends nothing if the op only removes hidden elements.
     fn finish(self, entry: &'a Entry, views: &mut Vec<EntryView<'a>>) {
-        let Self { written, rests, replaces } = self;
-        let is_delete = rests.is_empty() && (!entry.changes_elements() || !replaces.is_empty());
+        let Self { written, rests, replaces, is_ended, reveals: _ } = self;
+        let is_delete = rests.is_empty() && (is_ended || !entry.changes_elements() || !replaces.is_empty());
         let last = written.or_else(|| is_delete.then(|| EntryView { key: &entry.key, ..EntryView::default() }));
         let first = views.len();
         views.extend(rests.into_iter().chain(last));
@@ -191,8 +247,8 @@ fn changed_collections(entry: &Entry) -> impl Iterator<Item = CollectionType> {
 }
 
 impl LoggedChange {
-    pub(super) fn new(log: LogId, position: u64, op: Op, sums: Vec<EntrySum>, bytes: usize) -> Self {
-        Self { log, position, op, sums, bytes, whole: OnceLock::new() }
+    pub(super) fn new(log: LogId, position: u64, op: Op, notes: Vec<EntryNote>, bytes: usize) -> Self {
+        Self { log, position, op, notes, bytes, whole: OnceLock::new() }
     }
 
     pub(super) fn position(&self) -> u64 {
@@ -205,11 +261,12 @@ impl LoggedChange {
     }
 
     /// Whether the event for a watch needs [`Self::event_with`].
-    pub(super) fn shows_collection(&self, keys: &WatchedKeys) -> bool {
-        self.watched(keys).any(|(_, entry)| changed_collections(entry).next().is_some())
+    pub(super) fn needs_store(&self, keys: &WatchedKeys) -> bool {
+        let reveals = |index| self.notes_of(index).iter().any(|note| note.fact == EntryFact::Revealed);
+        self.watched(keys).any(|(index, entry)| changed_collections(entry).next().is_some() || reveals(index))
     }
 
-    /// Returns the event for a watch that shows no collection; `None` if the op changes no value of its keys.
+    /// Returns the event for a watch that [needs no store](Self::needs_store); `None` if the op changes no value of its keys.
     pub(super) fn event(&self, keys: &WatchedKeys) -> Option<Bytes> {
         let event = || {
             let mut views = Vec::new();
@@ -223,13 +280,13 @@ impl LoggedChange {
         }
     }
 
-    /// Like [`Self::event`], but the event may show collections. Reading them from the store can take long.
+    /// Like [`Self::event`], but the event may show collections and revealed values. Reading them from the store can take long.
     pub(super) fn event_with(
         &self,
         keys: &WatchedKeys,
         reader: &mut CollectionReader,
     ) -> Result<Option<Bytes>, Problem> {
-        if !self.shows_collection(keys) {
+        if !self.needs_store(keys) {
             return Ok(self.event(keys));
         }
         reader.begin_event();
@@ -252,7 +309,12 @@ impl LoggedChange {
     }
 
     fn key_entries<'a>(&self, index: u32, entry: &'a Entry) -> KeyEntries<'a> {
-        KeyEntries::new(entry, self.sums.binary_search_by_key(&index, |sum| sum.entry).ok().map(|at| self.sums[at]))
+        KeyEntries::new(entry, self.notes_of(index))
+    }
+
+    fn notes_of(&self, entry: u32) -> &[EntryNote] {
+        let rest = &self.notes[self.notes.partition_point(|note| note.entry < entry)..];
+        &rest[..rest.partition_point(|note| note.entry == entry)]
     }
 
     fn encode(&self, entries: Vec<EntryView>) -> Bytes {

@@ -80,6 +80,12 @@ impl<'a> CollectionReader<'a> {
         Ok(CurrentCollection { earlier_heads, shown: shown.filter(|_| !is_empty) })
     }
 
+    /// Returns the values of a key that no op from `position` on has written.
+    pub(super) fn earlier_values(&self, key: &str, position: u64) -> Result<Vec<Sibling<ShownValue>>, Problem> {
+        let shown = self.snapshot.siblings(key)?.show(self.now);
+        Ok(shown.iter().filter(|value| value.arrival < position).cloned().collect())
+    }
+
     pub(super) fn count(&self, key: &str, collection: &Collection) -> Result<u64, Problem> {
         Ok(collection.len(key, self.snapshot.records())?)
     }

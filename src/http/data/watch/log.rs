@@ -149,14 +149,14 @@ async fn read_alone(
 }
 
 fn decode(log: LogId, stored: &StoredOp) -> Result<Arc<LoggedChange>, Problem> {
-    let StoredOp { position, dot, bytes, sums } = stored;
+    let StoredOp { position, dot, bytes, notes } = stored;
     let op = format::op::decode(bytes).map_err(|error| {
         tracing::error!(%dot, %error, "an op of the log can't be read");
         Problem::new(Kind::StorageUnreadable, format!("op {dot}: {error}"))
     })?;
     // Watches show no messages, and many short ones take far more memory than the cache counts.
     let op = Op { publication: None, ..op };
-    Ok(Arc::new(LoggedChange::new(log, *position, op, sums.clone(), bytes.len())))
+    Ok(Arc::new(LoggedChange::new(log, *position, op, notes.clone(), bytes.len())))
 }
 
 #[cfg(test)]

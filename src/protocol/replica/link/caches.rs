@@ -8,7 +8,7 @@ use crate::causality::NodeId;
 use crate::replica::caches::{CacheAgreement, CacheSettings};
 use crate::replica::log::LogState;
 use crate::replica::message::Statement;
-use crate::types::CacheDatabases;
+use crate::types::DatabaseSet;
 
 /// Whether the statement is still current: no staged op of its node comes from a later start of that node.
 fn is_current(statement: &Statement, log: &LogState) -> bool {
@@ -47,9 +47,9 @@ impl Links {
     }
 
     /// Returns the databases that all members last reported as caches.
-    pub(in crate::replica) fn common_caches(&self) -> CacheDatabases {
+    pub(in crate::replica) fn common_caches(&self) -> DatabaseSet {
         let reported = self.links.iter().map(|link| link.caches.unwrap_or_default().databases);
-        reported.fold(self.options.caches.databases, CacheDatabases::common)
+        reported.fold(self.options.caches.databases, DatabaseSet::common)
     }
 
     pub(in crate::replica) fn cache_agreement(&self) -> CacheAgreement {
@@ -58,7 +58,7 @@ impl Links {
             return CacheAgreement::default();
         }
         let reported = self.links.iter().filter_map(|link| Some(link.caches?.databases));
-        let of_heard_peers = reported.reduce(CacheDatabases::common).or(self.caches_of_sender);
+        let of_heard_peers = reported.reduce(DatabaseSet::common).or(self.caches_of_sender);
         let undisputed = of_heard_peers.unwrap_or(named).common(named);
         CacheAgreement { named, undisputed, confirmed: self.common_caches() }
     }

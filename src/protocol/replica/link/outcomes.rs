@@ -176,6 +176,7 @@ impl Links {
         }
         let before = link.lacks(log);
         let peer = statement.node;
+        link.sessions = statement.sessions;
         link.replace_progress(statement, implied, log.ancestry());
         link.update_caches(log);
         let lacks = link.lacks(log);

@@ -2,14 +2,14 @@
 //!
 //! The rule is that of dotted version vector sets. A sibling stays if both states have it, or if the other state's
 //! version vector does not cover it. (If a state's vector covers a sibling that this state lacks, a later write has
-//! replaced the sibling.) If both have it, the greater expiry wins.
+//! replaced the sibling.) If both have it, the greater expiry wins. The same rule decides which births stay.
 //!
 //! Siblings that this node held keep their place in its order of arrival. The peer's siblings keep their order, too,
 //! but must come after all ops that arrive during the transfer. The number of these ops is not known in advance. So the
 //! peer's siblings get positions that are [`LEAP`] ahead, and the log continues after them.
 
 use crate::causality::{Ancestry, Coverage, Dot, VersionVector};
-use crate::types::{Sibling, Siblings};
+use crate::types::{Births, Sibling, Siblings};
 
 /// How far the log's positions jump when a state is installed. Far fewer than this many ops arrive during a state
 /// transfer, and no key has half this many siblings.
@@ -62,6 +62,16 @@ impl StateMerge {
         let added = theirs.iter().filter(|sibling| !has(own, sibling) && !self.own.covers(sibling.dot));
         let arrivals = self.arrival..self.position();
         let added = added.zip(arrivals).map(|(sibling, arrival)| Sibling { arrival, ..sibling.clone() });
-        Siblings::new(kept.chain(added).collect())
+        let mut merged = Siblings::new(kept.chain(added).collect());
+        merged.births = self.merge_births(&own.births, &theirs.births);
+        if !own.is_ended() {
+            merged.note_if_ended(self.arrival);
+        }
+        merged
+    }
+
+    fn merge_births(&self, own: &Births, theirs: &Births) -> Births {
+        let kept = own.iter().filter(|birth| theirs.contains(*birth) || !self.theirs.covers(*birth));
+        kept.chain(theirs.iter().filter(|birth| !self.own.covers(*birth))).collect()
     }
 }

@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::address::{End, Key, Name};
+use super::births::BirthChange;
 use super::data_type::CollectionType;
 use super::expiry::Expiry;
 use super::meta::Meta;
@@ -38,6 +39,7 @@ pub struct Entry {
     pub removals: Vec<BulkRemoval>,
     pub cause: Option<KeyCause>,
     pub invalidation: Option<Invalidation>,
+    pub births: Option<Box<BirthChange>>,
 }
 
 /// Marks a client's delete in a cache. The entry is applied like any other, but it also asks each node to delete the values that
@@ -195,6 +197,7 @@ impl Entry {
             removals: Vec::new(),
             cause: None,
             invalidation: None,
+            births: None,
         }
     }
 
@@ -222,6 +225,11 @@ impl Entry {
     /// Whether the entry is a delete that has found a value.
     pub fn deletes_key(&self) -> bool {
         self.is_delete() && !self.replaces.is_empty() && !self.removes_only_tombstones()
+    }
+
+    /// Whether the entry ends a session that its node held.
+    pub fn ends_births(&self) -> bool {
+        self.births.as_ref().is_some_and(|change| !change.ended.is_empty())
     }
 
     /// Whether the entry deletes a key because a client empties its database.
@@ -255,6 +263,9 @@ impl Entry {
     /// Returns an upper bound for the length of the entry's encoding.
     pub fn max_encoded_bytes(&self) -> usize {
         let mut dots = self.replaces.len() + self.touches.len();
+        if let Some(change) = &self.births {
+            dots += 1 + change.ended.as_slice().len() + change.named.as_slice().len();
+        }
         let mut bytes = ENTRY_BYTES + self.key.len() + sibling_bytes(self.value.as_ref(), self.meta.as_deref());
         for removal in &self.removals {
             dots += removal.seen.vector.len() + removal.seen.dots.len();
@@ -264,7 +275,7 @@ impl Entry {
     }
 
     /// Whether the entry may change the sum of a counter.
-    pub(crate) fn may_change_sum(&self) -> bool {
+    pub fn may_change_sum(&self) -> bool {
         self.is_add() || self.is_delete() || (!self.is_touch() && !self.replaces.is_empty())
     }
 

@@ -34,10 +34,21 @@ pub struct Expiry {
 /// When the first sibling of a key may be removed, and which node wrote it. Stores keep an index in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Removal {
-    /// Whether it is due by the [horizon](RemovalHorizon) for collections, which waits longer for silent members.
-    pub waits_for_all: bool,
+    pub wait: RemovalWait,
     pub writer: NodeId,
     pub at: WallMs,
+}
+
+/// The time of the [`RemovalHorizon`] by which a removal is due. Each waits longer for silent members than the one before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RemovalWait {
+    Values,
+    Collections,
+    Sessions,
+}
+
+impl RemovalWait {
+    pub(crate) const ALL: [Self; 3] = [Self::Values, Self::Collections, Self::Sessions];
 }
 
 /// The cluster times up to which a node may remove garbage, because it waits for no renewal from before them.
@@ -47,11 +58,19 @@ pub struct RemovalHorizon {
     pub values: WallMs,
     /// Never after `values`.
     pub collections: WallMs,
+    /// The node has the writes of all members up to this time. Never after `collections`.
+    pub sessions: WallMs,
+    /// The node has the writes that all members made until a grace period after its log had this position.
+    pub settled_position: u64,
 }
 
 impl RemovalHorizon {
-    pub(crate) fn of(self, waits_for_all: bool) -> WallMs {
-        if waits_for_all { self.collections } else { self.values }
+    pub(crate) fn of(self, wait: RemovalWait) -> WallMs {
+        match wait {
+            RemovalWait::Values => self.values,
+            RemovalWait::Collections => self.collections,
+            RemovalWait::Sessions => self.sessions,
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::births::Births;
 use super::part::Reset;
 use crate::causality::{Hlc, WallMs};
 
@@ -25,6 +26,8 @@ pub struct Meta {
     pub ordinal: u64,
     /// Whether the sibling is a valid [HyperLogLog](super::HyperLogLog) that the Redis port wrote, or the renewal of one.
     pub is_hyperloglog: bool,
+    /// The births that the sibling names. An op has them in its [entry](super::BirthChange) instead, and an element has none.
+    pub births: Births,
 }
 
 pub(super) static NO_META: Meta = Meta {
@@ -36,6 +39,7 @@ pub(super) static NO_META: Meta = Meta {
     over: Hlc(0),
     ordinal: 0,
     is_hyperloglog: false,
+    births: Births::NONE,
 };
 
 impl Meta {
@@ -45,6 +49,9 @@ impl Meta {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        size_of::<Self>() + size_of_val(&self.resets[..]) + self.name.as_ref().map_or(0, |name| name.len())
+        size_of::<Self>()
+            + size_of_val(&self.resets[..])
+            + size_of_val(self.births.as_slice())
+            + self.name.as_ref().map_or(0, |name| name.len())
     }
 }

@@ -3,11 +3,12 @@
 
 mod address;
 mod archive;
+mod births;
 mod block_counts;
 mod bulk_removal;
-mod cache_databases;
 mod compact_bytes;
 mod data_type;
+mod database_set;
 mod entry;
 mod expiry;
 mod hyperloglog;
@@ -27,15 +28,16 @@ mod value;
 
 pub use address::{Address, End, Key, MAX_KEY_BYTES, Name, NameRange};
 pub use archive::PartArchive;
+pub use births::{BirthChange, Births};
 pub(crate) use block_counts::MixedMembers;
 pub use block_counts::{BlockCounts, BlockCut};
 pub use bulk_removal::RemovalMask;
-pub use cache_databases::CacheDatabases;
 pub use compact_bytes::CompactBytes;
 pub use data_type::{CollectionType, DataType};
+pub use database_set::DatabaseSet;
 pub use entry::{BulkRemoval, Cause, ElementEntry, Entry, Invalidation, KeyCause};
-pub(super) use expiry::MIN_GRACE_MS;
-pub use expiry::{Expiry, MAX_TTL_MS, Removal, RemovalHorizon, Ttl};
+pub(crate) use expiry::MIN_GRACE_MS;
+pub use expiry::{Expiry, MAX_TTL_MS, Removal, RemovalHorizon, RemovalWait, Ttl};
 pub use hyperloglog::{HyperLogLog, HyperLogLogError, Registers};
 pub(crate) use legacy::Field;
 pub use legacy::{LegacyValue, Map};

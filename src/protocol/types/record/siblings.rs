@@ -8,6 +8,7 @@ use std::slice;
 use std::sync::Arc;
 
 use super::address::Name;
+use super::births::Births;
 use super::data_type::CollectionType;
 use super::entry::Entry;
 use super::expiry::Expiry;
@@ -77,17 +78,19 @@ pub struct Siblings<V = Value> {
     all: Option<Arc<[Sibling<V>]>>,
     /// The counts of a key's element records. Like the order of arrival, the tally is not replicated.
     pub tally: Tally,
+    /// Only a key that has siblings has births.
+    pub births: Births,
 }
 
 impl<V> Default for Siblings<V> {
     fn default() -> Self {
-        Self { all: None, tally: Tally::default() }
+        Self { all: None, tally: Tally::default(), births: Births::NONE }
     }
 }
 
 impl<V> From<Sibling<V>> for Siblings<V> {
     fn from(only: Sibling<V>) -> Self {
-        Self { all: Some(Arc::new([only])), tally: Tally::default() }
+        Self { all: Some(Arc::new([only])), tally: Tally::default(), births: Births::NONE }
     }
 }
 
@@ -95,12 +98,12 @@ impl<V> Siblings<V> {
     /// Sorts the siblings by arrival.
     pub fn new(mut siblings: Vec<Sibling<V>>) -> Self {
         siblings.sort_by_key(|sibling| (sibling.arrival, sibling.dot));
-        Self { all: (!siblings.is_empty()).then(|| siblings.into()), tally: Tally::default() }
+        Self { all: (!siblings.is_empty()).then(|| siblings.into()), tally: Tally::default(), births: Births::NONE }
     }
 
-    /// Returns a record with these siblings and the tally of `self`.
+    /// Returns a record with these siblings and with the tally and the births of `self`.
     pub fn with(&self, siblings: Vec<Sibling<V>>) -> Self {
-        Self { tally: self.tally.clone(), ..Self::new(siblings) }
+        Self { tally: self.tally.clone(), births: self.births.clone(), ..Self::new(siblings) }
     }
 
     pub fn as_slice(&self) -> &[Sibling<V>] {
@@ -170,10 +173,10 @@ impl Siblings {
         self.iter().any(|sibling| matches!(&sibling.value, Value::Part(part) if reset.concerns(sibling.dot, part)))
     }
 
-    /// Returns the sibling of a key that holds one string and nothing else, as most keys do.
+    /// Returns the sibling of a key that holds one string and nothing else, as most keys do. An ended key holds none.
     pub(crate) fn only_string(&self) -> Option<&Sibling> {
         match self.as_slice() {
-            [only] if only.value.is_string() && self.tally.is_empty() => Some(only),
+            [only] if only.value.is_string() && self.tally.is_empty() && !self.is_ended() => Some(only),
             _ => None,
         }
     }
@@ -181,7 +184,9 @@ impl Siblings {
     /// Like [`only_string`](Self::only_string), but also for a counter that has one part.
     pub(crate) fn only_value(&self) -> Option<&Sibling> {
         match self.as_slice() {
-            [only] if (only.value.is_string() || only.value.part().is_some()) && self.tally.is_empty() => Some(only),
+            [only] if only.value.is_string() || only.value.part().is_some() => {
+                (self.tally.is_empty() && !self.is_ended()).then_some(only)
+            }
             _ => None,
         }
     }
@@ -301,8 +306,14 @@ impl Siblings {
                 sibling.expiry = sibling.expiry.max(entry.expiry);
             }
         }
-        self.set(kept, sibling(&entry.value, entry.expiry, &entry.meta));
+        if let Some(change) = &entry.births {
+            self.set(kept, sibling(&entry.value, entry.expiry, &change.meta_of_sibling(dot, entry.meta.as_deref())));
+            self.change_births(dot, arrival, change);
+        } else {
+            self.set(kept, sibling(&entry.value, entry.expiry, &entry.meta));
+        }
         if self.is_empty() {
+            self.births = Births::NONE;
             self.tally = Tally::default();
         }
     }

@@ -80,6 +80,11 @@ impl Value {
         matches!(self, Self::Tombstone)
     }
 
+    /// Whether the value names the births of its key: it is a string, a part or the head of a hash.
+    pub(crate) fn names_births(&self) -> bool {
+        matches!(self, Self::String(_) | Self::Part(_) | Self::Head(CollectionType::Hash))
+    }
+
     /// Returns the type to which the value belongs in the record of a key.
     fn data_type(&self) -> Option<DataType> {
         match self {

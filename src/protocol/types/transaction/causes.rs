@@ -1,5 +1,5 @@
 //! What an op keeps of its commands besides their effects: the order of their keys and their [causes](KeyCause), for keyspace
-//! notifications, and the [marks](Invalidation) of deletes in caches.
+//! notifications, the [marks](Invalidation) of deletes in caches, and [those](SessionMarks) of writes to sessions.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::keyspace::Keyspace;
 use super::limits::Result;
 use crate::types::record::key_name::stored_key;
 use crate::types::record::{Invalidation, Key, KeyCause, MAX_KEY_BYTES};
-use crate::types::write::Change;
+use crate::types::write::{Change, SessionMarks};
 
 /// Describes the commands that made a draft.
 #[derive(Clone, Copy)]
@@ -90,6 +90,8 @@ impl Keyspace<'_> {
             _ => Some(KeyCause::Set),
         };
         let invalidation = draft.source.invalidation;
+        let marks = SessionMarks { follows_delete: draft.follows_delete, may_begin: self.op.sessions.has_key(key) };
+        let is_marked = draft.item.is_some() && marks != SessionMarks::default();
         let change = self.change(key, draft)?;
         let of_effect = match &change {
             Change::Touch(_) if is_set => Some(KeyCause::Set),
@@ -101,10 +103,11 @@ impl Keyspace<'_> {
             Some(cause) => Change::Caused(cause, change.into()),
             None => change,
         };
-        Ok(match invalidation {
+        let change = match invalidation {
             Some(scope) => Change::Invalidating(scope, change.into()),
             None => change,
-        })
+        };
+        Ok(if is_marked && !change.is_touch() { Change::OfSession(marks, change.into()) } else { change })
     }
 }
 

@@ -53,6 +53,15 @@ pub(super) struct Draft {
     /// What the draft adds to the size of the op.
     pub(super) size: OpSize,
     pub(super) source: DraftSource,
+    /// Whether a command has deleted the key, before a later one has changed it again.
+    pub(super) follows_delete: bool,
+}
+
+impl Draft {
+    /// Whether the key has disappeared at some point of the transaction.
+    pub(super) fn has_deleted(&self) -> bool {
+        self.follows_delete || self.item.is_none()
+    }
 }
 
 /// What commands did to a key, besides changing its expiry.

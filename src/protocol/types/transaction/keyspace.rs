@@ -208,13 +208,16 @@ impl<'a> Keyspace<'a> {
         };
         self.check_room_for(self.len(from, collection.kind)? as usize)?;
         let elements = self.elements_to_write(from, collection.kind)?;
+        // The target never disappears for a client, so its session goes on.
+        let follows_delete = self.drafts.get(to).is_some_and(Draft::has_deleted);
         self.delete_stored(to)?;
         self.fill(to, collection.kind, elements.into_iter().map(|element| (element.name, element.value)))?;
         if collection.kind == CollectionType::Stream {
             self.copy_groups(from, to)?;
         }
-        if let Some(Draft { item: Some(copied), .. }) = self.drafts.get_mut(to) {
+        if let Some(Draft { item: Some(copied), follows_delete: is_marked, .. }) = self.drafts.get_mut(to) {
             copied.expiry = expiry;
+            *is_marked = follows_delete;
         }
         Ok(())
     }
@@ -290,9 +293,12 @@ impl<'a> Keyspace<'a> {
             (_, Some(item)) => size.bytes += item.value.size(),
         }
         self.size += size;
-        let draft = Draft { item, edit, size, source: self.source_of(key) };
+        let draft = Draft { item, edit, size, source: self.source_of(key), follows_delete: false };
         match self.drafts.get_mut(key) {
-            Some(earlier) => self.size -= std::mem::replace(earlier, draft).size,
+            Some(earlier) => {
+                let follows_delete = earlier.has_deleted();
+                self.size -= std::mem::replace(earlier, Draft { follows_delete, ..draft }).size;
+            }
             None => _ = self.drafts.insert(key.into(), draft),
         }
         self.check_op()

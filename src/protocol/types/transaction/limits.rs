@@ -1,7 +1,7 @@
 //! The limits of a transaction, and why its commands fail.
 
 use crate::causality::NodeId;
-use crate::types::record::{CacheDatabases, Unreadable};
+use crate::types::record::{DatabaseSet, Unreadable};
 
 pub(super) type Result<T, E = KeyspaceError> = std::result::Result<T, E>;
 
@@ -67,10 +67,10 @@ pub struct OpSettings {
     pub node: NodeId,
     /// A number that only this run of the node has.
     pub process: u64,
-    /// The newest version of the protocol whose forms the op may have.
-    pub writable: u32,
     /// The most elements that a trim removes by name. A larger trim is a bulk removal.
     pub max_trimmed: u64,
     /// The databases in which a client's delete is an [invalidation](crate::types::Invalidation).
-    pub invalidated: CacheDatabases,
+    pub invalidated: DatabaseSet,
+    /// The databases in which a write may make a [birth](crate::types::Births).
+    pub sessions: DatabaseSet,
 }

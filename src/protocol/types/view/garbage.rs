@@ -3,6 +3,8 @@
 //! A removal must change nothing that readers see. So the newest value of a key stays for as long as an older one, which the
 //! Redis port would show in its place. The heads of a collection never go before its elements, nor the notes of a stream
 //! before its entries.
+//!
+//! A [session](Siblings::is_session) goes only as a whole, because its removal is a delete, and ends its births.
 
 use super::legacy::{self, Clearing};
 use super::number::precision_of;
@@ -10,7 +12,8 @@ use super::shown::{KeyValue, Port};
 use super::{counter, heads, values};
 use crate::causality::{Dot, WallMs};
 use crate::types::record::{
-    CollectionType, MIN_GRACE_MS, Name, RecordClass, RecordGroup, Removal, RemovalHorizon, Sibling, Siblings, Tally,
+    CollectionType, MIN_GRACE_MS, Name, RecordClass, RecordGroup, Removal, RemovalHorizon, RemovalWait, Sibling,
+    Siblings, Tally,
 };
 
 #[derive(Clone, Copy, PartialEq)]
@@ -23,17 +26,23 @@ enum Garbage {
     Tombstones(CollectionType, RecordClass),
     /// What a clearing hides, and then the clearing.
     Cleared(Clearing),
+    /// All values of a session, and its births.
+    Session,
 }
 
 impl Garbage {
-    /// A node that is cut off may have renewed a collection. It would lose the elements that it did not write since.
-    fn waits_for_all(self) -> bool {
-        matches!(self, Self::Lives { .. })
+    fn wait(self) -> RemovalWait {
+        match self {
+            Self::Sibling(_) | Self::Tombstones(..) | Self::Cleared(_) => RemovalWait::Values,
+            // A node that is cut off may have renewed the collection. It would lose the elements that it did not write since.
+            Self::Lives { .. } => RemovalWait::Collections,
+            Self::Session => RemovalWait::Sessions,
+        }
     }
 
     fn takes_element(self, name: &Name, record: &Siblings, sibling: &Sibling) -> bool {
         match self {
-            Self::Sibling(_) => false,
+            Self::Sibling(_) | Self::Session => false,
             Self::Lives { kind, before } => {
                 name.element_type() == Some(kind) && !sibling.value.is_tombstone() && sibling.meta().since < before
             }
@@ -50,7 +59,7 @@ impl Garbage {
                 let is_spent = !has_elements && heads::life(key, sibling).is_none_or(|life| life.since < before);
                 legacy::is_garbage(key, sibling, before, has_elements).unwrap_or(is_spent)
             }
-            Self::Lives { .. } | Self::Tombstones(..) => false,
+            Self::Lives { .. } | Self::Tombstones(..) | Self::Session => false,
             Self::Cleared(clearing) => clearing.takes_head(sibling, tally),
         }
     }
@@ -58,17 +67,26 @@ impl Garbage {
 
 /// Returns the first removal that a key needs.
 pub(super) fn first_removal(key: &Siblings) -> Option<Removal> {
+    let unless_session = |wait| if key.births.is_empty() { wait } else { RemovalWait::Sessions };
     let first = if let Some(only) = key.only_value() {
-        Removal { waits_for_all: false, writer: only.dot.origin.node, at: only.expiry.removable_at() }
+        Removal {
+            wait: unless_session(RemovalWait::Values),
+            writer: only.dot.origin.node,
+            at: only.expiry.removable_at(),
+        }
     } else if let Some((head, _)) = heads::only_collection(key) {
-        Removal { waits_for_all: true, writer: head.dot.origin.node, at: head.expiry.at.plus(MIN_GRACE_MS) }
+        Removal {
+            wait: unless_session(RemovalWait::Collections),
+            writer: head.dot.origin.node,
+            at: head.expiry.at.plus(MIN_GRACE_MS),
+        }
     } else {
         let newest = key.newest()?.dot;
         let removals = GarbageSchedule::of(key).items.into_iter().map(|(at, garbage)| {
             let dot = if let Garbage::Sibling(dot) = garbage { dot } else { newest };
-            Removal { waits_for_all: garbage.waits_for_all(), writer: dot.origin.node, at }
+            Removal { wait: garbage.wait(), writer: dot.origin.node, at }
         });
-        removals.min_by_key(|removal| (removal.at, removal.writer, removal.waits_for_all))?
+        removals.min_by_key(|removal| (removal.at, removal.writer, removal.wait))?
     };
     (first.at < WallMs::NEVER).then_some(first)
 }
@@ -79,12 +97,19 @@ pub struct DueGarbage(Vec<Garbage>);
 impl DueGarbage {
     pub(super) fn of(key: &Siblings, horizon: RemovalHorizon) -> Self {
         let mut due = Vec::new();
+        // A member that has not seen the stale write may still use the session that it hides. So the wait for an ended key begins
+        // when this node has found it ended, however old its writes are.
+        let is_settled = key.ended_at().is_none_or(|position| position <= horizon.settled_position);
         for (at, garbage) in GarbageSchedule::of(key).items {
-            if at <= horizon.of(garbage.waits_for_all()) {
+            if at <= horizon.of(garbage.wait()) && (is_settled || garbage != Garbage::Session) {
                 due.push(garbage);
             }
         }
         Self(due)
+    }
+
+    pub(crate) fn takes_session(&self) -> bool {
+        self.0.contains(&Garbage::Session)
     }
 
     /// Whether all values of the elements of a type are among it, and nothing else hides these.
@@ -101,9 +126,9 @@ impl DueGarbage {
         })
     }
 
-    /// Whether elements may be among it.
+    /// Whether the removal must name elements that may be among it. That of a session finds them itself.
     pub fn concerns_elements(&self) -> bool {
-        self.0.iter().any(|garbage| !matches!(garbage, Garbage::Sibling(_)))
+        !self.takes_session() && self.0.iter().any(|garbage| !matches!(garbage, Garbage::Sibling(_)))
     }
 
     /// Whether the record of an element has siblings that may be removed. Records must be removed in the order of their
@@ -138,6 +163,11 @@ impl<'a> GarbageSchedule<'a> {
             return schedule;
         }
         let values = values::all(key, Port::Redis, WallMs(0));
+        if key.is_session() {
+            schedule.add_session(&values);
+            schedule.add_tombstones();
+            return schedule;
+        }
         let leftovers_due = schedule.add_leftovers(&values);
         for value in &values {
             schedule.add_value(value, &values, leftovers_due);
@@ -156,6 +186,15 @@ impl<'a> GarbageSchedule<'a> {
         if at < WallMs::NEVER {
             self.items.push((at, garbage));
         }
+    }
+
+    /// Adds a session, with the time at which its last value is due. A session without a value is ended, or has lost its last fields
+    /// to concurrent removals.
+    fn add_session(&mut self, values: &[KeyValue<'_>]) {
+        let written = self.key.iter().map(|sibling| sibling.meta().written.max(sibling.hlc.wall())).max();
+        // An ended key settles within two grace periods. Until then, it should not stand before due keys in the index.
+        let without_value = written.unwrap_or_default().plus(2 * MIN_GRACE_MS);
+        self.add(values.iter().map(|value| self.due(value)).max().unwrap_or(without_value), Garbage::Session);
     }
 
     fn add_value(&mut self, value: &KeyValue<'_>, values: &[KeyValue<'_>], leftovers_due: WallMs) {

@@ -41,6 +41,7 @@ pub(crate) fn only_collection(key: &Siblings) -> Option<(&Sibling, Collection)> 
     let Value::Head(kind) = head.value else { return None };
     let since = head.meta().since;
     let is_whole = !key.tally.is_empty()
+        && !key.is_ended()
         && key.tally.groups().iter().all(|group| group.kind == kind && group.class.since() == Some(since));
     is_whole.then(|| (head, Collection::whole(kind, since, &key.tally).numbered_by(&[head])))
 }

@@ -131,9 +131,13 @@ impl Siblings {
         DueGarbage::of(self, horizon)
     }
 
-    /// Returns when a key that holds one value and nothing else expires; 0 if the key does not exist, and `None` for all other keys.
+    /// Returns when a key that holds one value and nothing else expires; 0 if the key does not exist or is ended, and `None` for all
+    /// other keys.
     pub fn shown_until(&self) -> Option<WallMs> {
-        if self.is_empty() { Some(WallMs(0)) } else { Some(self.only()?.expiry.at) }
+        match self.only() {
+            Some(only) => Some(only.expiry.at),
+            None => (self.is_empty() || self.is_ended()).then_some(WallMs(0)),
+        }
     }
 
     /// Calls `note` for each span during which the Redis port shows the key. With legacy forms, a key may return after it expired.

@@ -142,6 +142,8 @@ pub struct KeyTransition<'a> {
     /// The end of the previous value; `None` if there was none.
     pub old_end: Option<WallMs>,
     pub after: Option<ShownKey>,
+    /// Whether the key is [ended](Siblings::is_ended) afterwards.
+    pub is_ended: bool,
     /// Whether all elements that the entry names [have the same score](ShownKey::has_same_score) as before.
     pub keeps_scores: bool,
 }
@@ -206,6 +208,8 @@ impl KeyTransition<'_> {
     ) -> Result<Vec<KeyEvent>, Unreadable> {
         let Some(old_end) = self.old_end else { return Ok(Vec::new()) };
         let mut events = match self.entry.cause {
+            // The cause of a stale write names a change that no reader sees.
+            _ if self.is_ended && !self.entry.is_delete() => Vec::new(),
             Some(KeyCause::Flush) => return Ok(Vec::new()),
             Some(KeyCause::Evict) => return Ok(vec![KeyEvent { class: b'e', name: "evicted" }]),
             Some(KeyCause::Rename) => return Ok(vec![KeyEvent { name: "rename_from", ..KeyEvent::DEL }]),

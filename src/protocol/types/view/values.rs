@@ -6,10 +6,13 @@ use super::{counter, heads, hyperloglog, legacy};
 use crate::causality::WallMs;
 use crate::types::record::{CollectionType, KeyStates, Siblings, Unreadable};
 
-/// Returns the values of a key, expired ones included. Only legacy forms depend on `now`.
+/// Returns the values of a key, expired ones included. An ended key has none. Only legacy forms depend on `now`.
 pub(crate) fn all(siblings: &Siblings, port: Port, now: WallMs) -> Vec<KeyValue<'_>> {
     if let Some(only) = only_collection(siblings) {
         return vec![only];
+    }
+    if siblings.is_ended() {
+        return Vec::new();
     }
     let mut values = legacy::values(siblings, now).unwrap_or_else(|| with_heads(siblings, port));
     let has_counter = values.iter().any(KeyValue::is_counter);

@@ -10,6 +10,7 @@ use super::legacy;
 use super::next_op::{NextOp, Replacement};
 use super::removal::RemovalBudgets;
 use super::seen::ClientKnowledge;
+use super::session::{self, SessionWrite};
 use crate::causality::Dot;
 use crate::types::record::{
     BulkRemoval, ElementEntry, Entry, Expiry, Key, KeyStates, Meta, Name, Sibling, Siblings, Tally, Ttl, Unreadable,
@@ -59,6 +60,7 @@ pub(super) struct EntryBuilder<'a> {
     pub(super) records: &'a dyn KeyStates,
     pub(super) seen: ClientKnowledge<'a>,
     pub(super) budgets: &'a mut RemovalBudgets,
+    pub(super) session: SessionWrite,
     pub(super) key: Key,
     /// The present record of the key.
     pub(super) siblings: &'a Siblings,
@@ -154,9 +156,18 @@ impl<'a> EntryBuilder<'a> {
             meta,
             elements: self.elements,
             removals: self.removals,
+            births: self.session.of_value(self.siblings, &value),
             ..Entry::new(self.key, Some(value), replaces)
         };
         PreparedEntry { entry, elements: self.before, notes: self.notes, sum: None }
+    }
+
+    /// Finishes an entry that makes its key disappear.
+    pub(super) fn finish_delete(self, replacement: Replacement) -> PreparedEntry {
+        let births = session::of_delete(self.siblings);
+        let mut prepared = self.finish_removal(replacement);
+        prepared.entry.births = births;
+        prepared
     }
 
     /// Finishes an entry without a value.

@@ -32,6 +32,17 @@ pub enum Change {
     Caused(KeyCause, Box<Change>),
     /// Wraps a change, which may be a `Caused`, and marks its entry as an invalidation.
     Invalidating(Invalidation, Box<Change>),
+    /// Wraps a write, which may be an `Invalidating` or a `Caused`, and says what it does with births.
+    OfSession(SessionMarks, Box<Change>),
+}
+
+/// What only a transaction knows of a write to a session.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SessionMarks {
+    /// Whether an earlier command has deleted the key, so that the write also ends its births.
+    pub(crate) follows_delete: bool,
+    /// Whether the write makes a birth if the key has none.
+    pub(crate) may_begin: bool,
 }
 
 /// Which expiry a written value gets.
@@ -67,7 +78,9 @@ impl Change {
     pub fn only_removes(&self) -> bool {
         match self {
             Self::Delete | Self::RemoveExpired(_) | Self::RemoveSpent(_) => true,
-            Self::Caused(_, change) | Self::Invalidating(_, change) => change.only_removes(),
+            Self::Caused(_, change) | Self::Invalidating(_, change) | Self::OfSession(_, change) => {
+                change.only_removes()
+            }
             Self::Elements(changes, None | Some(ExpiryChange::Keep(_))) => {
                 let is_continued = changes.continued.is_some();
                 changes
@@ -83,9 +96,13 @@ impl Change {
     /// Whether the change only gives a key another expiry.
     pub fn is_touch(&self) -> bool {
         match self {
-            Self::Caused(_, change) | Self::Invalidating(_, change) => change.is_touch(),
+            Self::Caused(_, change) | Self::Invalidating(_, change) | Self::OfSession(_, change) => change.is_touch(),
             change => matches!(change, Self::Touch(_)),
         }
+    }
+
+    pub(crate) fn without_session_marks(self) -> (Self, SessionMarks) {
+        if let Self::OfSession(marks, change) = self { (*change, marks) } else { (self, SessionMarks::default()) }
     }
 
     pub(crate) fn without_invalidation(self) -> (Self, Option<Invalidation>) {
@@ -107,7 +124,7 @@ impl Change {
             Self::Set(value, _) => value.size(),
             Self::HyperLogLog(write) => write.string.as_bytes().len(),
             Self::Elements(changes, _) => changes.bytes,
-            Self::Caused(_, change) | Self::Invalidating(_, change) => change.size(),
+            Self::Caused(_, change) | Self::Invalidating(_, change) | Self::OfSession(_, change) => change.size(),
             Self::RemoveExpired(names) | Self::RemoveSpent(names) => {
                 names.iter().map(|name| name.as_bytes().len()).sum()
             }

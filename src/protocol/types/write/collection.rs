@@ -44,7 +44,7 @@ pub(super) fn empty(mut entry: EntryBuilder<'_>, changes: ElementChanges) -> Res
     debug_assert!(changes.elements.values().all(|element| element.value.is_none()));
     begin_life(&mut entry, changes)?;
     let replacement = entry.next.replace_all(entry.siblings);
-    Ok(entry.finish_removal(replacement))
+    Ok(entry.finish_delete(replacement))
 }
 
 /// Writes the changed elements in place of all stored ones. Returns the times of the new life.

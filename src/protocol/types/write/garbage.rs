@@ -19,6 +19,9 @@ pub(super) fn remove(
 ) -> Result<Option<PreparedEntry>, Unreadable> {
     let key = entry.siblings;
     let garbage = key.garbage(horizon);
+    if garbage.takes_session() {
+        return super::key::delete(entry).map(Some);
+    }
     for kind in CollectionType::ALL.into_iter().filter(|kind| garbage.takes_all(*kind)) {
         if key.tally.values(kind) > names.len() as u64 {
             removal::remove_expired(&mut entry, kind)?;

@@ -36,10 +36,12 @@ pub(super) fn set_hyperloglog(
     Ok(entry.finish(Value::String(write.string), expiry, dots, meta.shared()))
 }
 
+/// A delete ends the session that its node holds, whatever the client has seen of it.
 pub(super) fn delete(mut entry: EntryBuilder<'_>) -> Result<PreparedEntry, Unreadable> {
+    entry.seen.context.take_if(|_| entry.siblings.is_session());
     remove_collections(&mut entry, None)?;
     let replacement = entry.replace_seen(entry.siblings);
-    Ok(entry.finish_removal(replacement))
+    Ok(entry.finish_delete(replacement))
 }
 
 /// A touch names its siblings by dot, so it can't bring back a deleted value. For a counter, a collection or a HyperLogLog it

@@ -10,13 +10,15 @@ mod legacy;
 mod next_op;
 mod removal;
 mod seen;
+mod session;
 mod writer;
 
 pub(crate) use builder::{PreparedEntry, RemovalNotes};
 pub(crate) use change::ChangeError;
-pub use change::{Add, Change, ElementChanges, ExpiryChange, HyperLogLogWrite, Restart};
+pub use change::{Add, Change, ElementChanges, ExpiryChange, HyperLogLogWrite, Restart, SessionMarks};
 pub(super) use change::{ElementChange, ElementEdit, ListTrim};
 pub(crate) use next_op::NextOp;
 pub use removal::{NamingBudget, READ_BYTES_PER_BYTE, RemovalBudgets};
 pub(crate) use seen::ClientKnowledge;
+pub(crate) use session::SessionWrite;
 pub(crate) use writer::{EntryWriter, PeerKnowledge};

@@ -5,6 +5,7 @@ use super::change::{Change, ChangeError};
 use super::next_op::NextOp;
 use super::removal::RemovalBudgets;
 use super::seen::ClientKnowledge;
+use super::session::SessionWrite;
 use super::{collection, counter, garbage, key};
 use crate::types::record::{Key, KeyStates, RemovalHorizon, Siblings};
 use crate::types::view::StableOps;
@@ -31,10 +32,13 @@ impl EntryWriter<'_> {
         &mut self,
         key: Key,
         change: Change,
+        session: SessionWrite,
         siblings: &Siblings,
         peers: &impl PeerKnowledge,
     ) -> Result<Option<PreparedEntry>, ChangeError> {
-        let Self { next, records, seen, ref mut budgets } = *self;
+        let Self { next, records, mut seen, ref mut budgets } = *self;
+        // No client can have seen all of an ended key, and a write must leave nothing stale.
+        seen.context.take_if(|_| siblings.is_ended());
         let siblings = &*match change {
             Change::Add(_) if seen.context.is_none() => next.with_own_part(siblings),
             _ => siblings.unpacked(),
@@ -44,6 +48,7 @@ impl EntryWriter<'_> {
             records,
             seen,
             budgets,
+            session,
             key,
             siblings,
             elements: Vec::new(),
@@ -60,7 +65,9 @@ impl EntryWriter<'_> {
             Change::Restart(restart, expiry) => counter::restart(entry, restart, expiry)?,
             Change::Elements(changes, Some(expiry)) => collection::write(entry, *changes, expiry)?,
             Change::Elements(changes, None) => collection::empty(entry, *changes)?,
-            Change::Caused(..) | Change::Invalidating(..) => unreachable!("the caller has taken the marks"),
+            Change::Caused(..) | Change::Invalidating(..) | Change::OfSession(..) => {
+                unreachable!("the caller has taken the marks")
+            }
             Change::RemoveExpired(names) => {
                 let Some(horizon) = peers.removal_horizon() else { return Ok(None) };
                 return Ok(garbage::remove(entry, names, horizon)?);

@@ -206,6 +206,7 @@ fn begin(path: &Path, identity: &StoreIdentity) -> io::Result<StoredIdentity> {
         is_plain: false,
         is_new: true,
         peer_caches: BTreeMap::new(),
+        peer_sessions: BTreeMap::new(),
         peer_cache_bytes: BTreeMap::new(),
         removals: StoredRemovals::default(),
         removal_wait: None,

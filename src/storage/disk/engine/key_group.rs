@@ -19,7 +19,7 @@ pub(super) enum KeyGroup {
     Scores,
     /// Likewise, all other records of elements.
     Names,
-    /// The index of removals, without the keys that wait for all members.
+    /// The index of removals, without collections and sessions.
     Removals,
 }
 

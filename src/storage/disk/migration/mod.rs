@@ -13,7 +13,7 @@ use std::path::Path;
 
 use causeway_protocol::format::FormatError;
 use causeway_protocol::format::identity::{self, StoredIdentity};
-use causeway_protocol::replica::{CacheDatabases, CacheSettings};
+use causeway_protocol::replica::{CacheSettings, DatabaseSet};
 use causeway_protocol::types::MinProtocol;
 
 use super::DiskStorage;
@@ -39,7 +39,9 @@ const PROTOCOL_5_FORMAT: u32 = 9;
 const PROTOCOL_6_FORMAT: u32 = 10;
 /// Adds the forms of protocol 7.
 const PROTOCOL_7_FORMAT: u32 = 11;
-pub(super) const NEWEST_FORMAT: u32 = PROTOCOL_7_FORMAT;
+/// Adds births, and the log's notes on ended keys.
+const PROTOCOL_8_FORMAT: u32 = 12;
+pub(super) const NEWEST_FORMAT: u32 = PROTOCOL_8_FORMAT;
 
 /// What a store remembers about the versions in its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -67,7 +69,7 @@ impl DiskStorage {
         let identity = self.generations.directory.identity.lock();
         let settings = |(address, bits): (&String, &u16)| {
             let max_bytes = identity.peer_cache_bytes.get(address).copied().unwrap_or(0);
-            (address.clone(), CacheSettings { databases: CacheDatabases(*bits), max_bytes })
+            (address.clone(), CacheSettings { databases: DatabaseSet(*bits), max_bytes })
         };
         identity.peer_caches.iter().map(settings).collect()
     }
@@ -80,11 +82,25 @@ impl DiskStorage {
             identity.peer_cache_bytes = with_limit.map(|(address, it)| (address.clone(), it.max_bytes)).collect();
         })?)
     }
+
+    /// Returns the session databases that the peer at each address last named.
+    pub fn peer_sessions(&self) -> BTreeMap<String, DatabaseSet> {
+        let identity = self.generations.directory.identity.lock();
+        identity.peer_sessions.iter().map(|(address, bits)| (address.clone(), DatabaseSet(*bits))).collect()
+    }
+
+    /// Replaces the [`peer_sessions`](Self::peer_sessions), durably.
+    pub fn store_peer_sessions(&self, peers: BTreeMap<String, DatabaseSet>) -> Result<(), StorageError> {
+        let named = peers.into_iter().filter(|(_, sessions)| !sessions.is_empty());
+        let bits = named.map(|(address, sessions)| (address, sessions.0)).collect();
+        Ok(self.generations.directory.update(|identity| identity.peer_sessions = bits)?)
+    }
 }
 
 fn held_protocol(identity: &StoredIdentity) -> MinProtocol {
     match identity.format {
-        PROTOCOL_7_FORMAT.. => MinProtocol::V7,
+        PROTOCOL_8_FORMAT.. => MinProtocol::V8,
+        PROTOCOL_7_FORMAT => MinProtocol::V7,
         PROTOCOL_5_FORMAT.. => MinProtocol::V5,
         PROTOCOL_4_FORMAT => MinProtocol::V4,
         PROTOCOL_3_FORMAT.. if !identity.is_plain => MinProtocol::V3,
@@ -118,6 +134,7 @@ impl LockedDirectory {
     pub(super) fn allow(&self, needed: MinProtocol) -> io::Result<()> {
         match needed {
             MinProtocol::V1 => Ok(()),
+            MinProtocol::V8 => self.raise_format(PROTOCOL_8_FORMAT),
             MinProtocol::V7 => self.raise_format(PROTOCOL_7_FORMAT),
             MinProtocol::V5 => self.raise_format(PROTOCOL_5_FORMAT),
             MinProtocol::V4 => self.raise_format(PROTOCOL_4_FORMAT),

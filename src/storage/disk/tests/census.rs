@@ -94,8 +94,15 @@ fn commit_at_random(store: &mut TestStore, random: &mut fastrand::Rng) {
         elements.extend(records.first().map(|record| (key, record.clone())));
         let changed = entry.elements.iter().map(|element| element.name.clone()).zip(records).map(Into::into).collect();
         store.states.insert(key.into(), siblings.clone());
-        let update =
-            KeyUpdate { key: key.into(), before, siblings, removals: Vec::new(), elements: changed, sum: None };
+        let update = KeyUpdate {
+            key: key.into(),
+            before,
+            siblings,
+            removals: Vec::new(),
+            elements: changed,
+            sum: None,
+            ending: None,
+        };
         let op = Arc::new(Op { entries: vec![entry], ..Arc::unwrap_or_clone(op) });
         batch.push(Append { position, op, states: vec![update] });
     }

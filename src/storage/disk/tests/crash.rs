@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use causeway_protocol::replica::{self, CacheDatabases, CacheSettings, Input, ReplicaOptions, RequestId};
+use causeway_protocol::replica::{self, CacheSettings, DatabaseSet, Input, ReplicaOptions, RequestId};
 use causeway_protocol::types::{Change, Invalidation};
 use proptest::prelude::*;
 
@@ -123,7 +123,7 @@ fn unfinished_log_file_does_not_prevent_opening() {
 /// A commit's record in the log does not list the *suspects*, the cache values that may be stale. A start finds them in the ops.
 #[test]
 fn search_after_a_flush_is_still_due_after_a_crash() {
-    let caches = CacheSettings { databases: CacheDatabases(0b10), max_bytes: 1 << 20 };
+    let caches = CacheSettings { databases: DatabaseSet(0b10), max_bytes: 1 << 20 };
     let mut node = StoredNode::open(OnDisk::new(), ReplicaOptions { caches, ..options(0) }, 0);
     let flush = Change::Invalidating(Invalidation::Database, Change::Delete.into());
     for (key, change) in [("db1/page", Change::Delete), ("db1/", flush)] {

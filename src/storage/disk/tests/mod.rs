@@ -79,6 +79,7 @@ fn identity_of_format(format: u32) -> StoredIdentity {
         is_plain: false,
         is_new: false,
         peer_caches: Default::default(),
+        peer_sessions: Default::default(),
         peer_cache_bytes: Default::default(),
         removals: Default::default(),
         removal_wait: None,

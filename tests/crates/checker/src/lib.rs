@@ -24,6 +24,7 @@ pub mod renewals;
 mod replaced;
 mod replay;
 mod report;
+pub mod sessions;
 pub mod streams;
 pub mod values;
 

@@ -40,6 +40,8 @@ use crate::{free_port, free_ports, until};
 /// The smallest size that a log may be limited to, which [`heal_by_state_transfer`] exceeds.
 pub const SHORT_LOG_BYTES: u64 = 4 << 20;
 pub const SHORT_LOG: (&str, &str) = ("CAUSEWAY_LOG_MAX_BYTES", "4194304");
+/// Makes database 0 a session database.
+pub const SESSIONS: (&str, &str) = ("CAUSEWAY_REDIS_SESSIONS", "0");
 /// The databases that the manual advises: 0 is local, 1 is a cache, and 2 is ordered with the majority setting.
 pub const LAYOUT: [(&str, &str); 3] = [caches::CACHE, ("CAUSEWAY_REDIS_ORDERED", "2"), ordered::MAJORITY];
 
@@ -143,6 +145,13 @@ pub async fn expect_everywhere(cluster: &Cluster, ports: [u16; 3], commands: &st
     cluster.until_converged().await;
     for port in ports {
         Client::connect(port).expect(commands, replies.clone());
+    }
+}
+
+/// Waits until each node has heard all members name its session databases.
+pub async fn until_sessions_are_protected(cluster: &Cluster) {
+    for node in &cluster.nodes {
+        node.api.until_status(|status| status["sessions"]["differing"] == Value::Array(Vec::new())).await;
     }
 }
 

@@ -220,6 +220,7 @@ impl Coverage {
                 streams::SITUATIONS,
                 mixed::CACHE_SITUATIONS,
                 mixed::SITUATIONS,
+                mixed::SESSION_SITUATIONS,
                 EXPECTED,
                 EXTENDED,
                 MESSAGES,
@@ -261,7 +262,7 @@ impl Coverage {
             Suite::Types => &[TYPES],
             Suite::HyperLogLogs => &[&["states with conflicts merged", "staged ops lost", "volume replaced"]],
             Suite::Invalidations => &[mixed::CACHE_SITUATIONS],
-            Suite::Mixed => &[mixed::CACHE_SITUATIONS, mixed::SITUATIONS],
+            Suite::Mixed => &[mixed::CACHE_SITUATIONS, mixed::SITUATIONS, mixed::SESSION_SITUATIONS],
             Suite::Streams => &[streams::SITUATIONS],
         };
         lists.concat().into_iter().map(|what| (what, self.0.get(what).copied().unwrap_or(0)))

@@ -37,7 +37,7 @@ struct Arguments {
     /// Play short schedules with deletes, flushes and evictions in a cache, and judge what stays.
     #[arg(long, global = true, conflicts_with_all = ["extended", "types", "messages", "hyperloglogs", "streams", "caches"])]
     invalidations: bool,
-    /// Play short schedules that mix data types, a cache, power cuts, differing settings and replaced disks.
+    /// Play short schedules that mix data types, a cache, sessions, power cuts, differing settings and replaced disks.
     #[arg(long, global = true, conflicts_with_all = ["extended", "types", "messages", "hyperloglogs", "streams", "caches", "invalidations"])]
     mixed: bool,
 }

@@ -143,10 +143,8 @@ impl Volume {
     pub fn due_removals(&self, view: &View, node: NodeId) -> Vec<(Key, Change)> {
         let Some(horizon) = view.removal_horizon else { return Vec::new() };
         let due = view.due_removals(node);
-        let is_due = |it: Removal| {
-            due.iter()
-                .any(|last| (last.waits_for_all, last.writer) == (it.waits_for_all, it.writer) && it.at <= last.at)
-        };
+        let is_due =
+            |it: Removal| due.iter().any(|last| (last.wait, last.writer) == (it.wait, it.writer) && it.at <= last.at);
         let removal = |(key, siblings): (&Key, &Siblings)| {
             let garbage = siblings.garbage(horizon);
             let elements = self.elements(key, &NameRange::all()).flatten();

@@ -199,6 +199,7 @@ fn new_cluster_prints_a_url_for_each_kind_of_database() {
     for (options, expected) in [
         ("--dir=plain", "SESSIONS_URL 0"),
         ("--dir=layout --cache=1 --ordered=2", "SESSIONS_URL 0, CACHE_URL 1, JOBS_URL 2"),
+        ("--dir=sessions --cache=1 --ordered=2 --sessions=3", "DATA_URL 0, SESSIONS_URL 3, CACHE_URL 1, JOBS_URL 2"),
         ("--dir=ordered --cache=0 --ordered=all", "CACHE_URL 0, JOBS_URL 1"),
     ] {
         let printed = place.init(&Vec::from_iter(options.split(' ').chain(["a", "b"]))).out;
@@ -288,6 +289,19 @@ fn first_and_added_hosts_get_the_ordered_databases() {
     for config in ["b/causeway.toml", "d/causeway.toml"].map(|file| place.read(file)) {
         assert!(config.contains("\nredis_ordered = \"0,2\"\n"), "{config}");
         assert!(config.contains("\nredis_ordered_majority = 1\n"), "{config}");
+    }
+}
+
+#[test]
+fn first_and_added_hosts_get_the_session_databases() {
+    let place = InitDirectory::with(&["--sessions", "3, 4", "--ordered", "all", "a", "b"]);
+    place.init_succeeds(&["--add", "c"]);
+    for config in ["a/causeway.toml", "c/causeway.toml"].map(|file| place.read(file)) {
+        assert!(config.contains("\nredis_sessions = \"3,4\"\n"), "{config}");
+    }
+    for other in ["--cache=3", "--cache=all", "--ordered=2,3"] {
+        let run = place.init(&["--dir=new", "--sessions=3", other, "a"]);
+        assert!(run.code == Some(2) && run.err.contains("database 3 is in"), "{run:?}");
     }
 }
 

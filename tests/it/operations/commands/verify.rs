@@ -73,6 +73,7 @@ fn store(directory: &Path, node: u32, values: &[(String, String)]) {
             removals: Vec::new(),
             elements: Vec::new(),
             sum: None,
+            ending: None,
         }
     });
     let op = Op::new(dot, hlc, entries.collect());

@@ -10,7 +10,7 @@ class Site < Rails::Application
   config.secret_key_base = "only for tests"
   config.logger = Logger.new($stderr)
   # SETTINGS
-  routes.append { %w[login logout user].each { |name| get name, to: "pages##{name}" } }
+  routes.append { %w[login logout page user].each { |name| get name, to: "pages##{name}" } }
 end
 Site.initialize!
 
@@ -24,6 +24,11 @@ class PagesController < ActionController::Base
   def logout
     reset_session
     head :ok
+  end
+
+  def page
+    session[:views] = session[:views].to_i + 1
+    render plain: session[:user] || "nobody"
   end
 
   def user

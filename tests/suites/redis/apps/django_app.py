@@ -16,6 +16,8 @@ def page(request: HttpRequest, name: str) -> HttpResponse:
         request.session.update({"user": request.GET["user"], "roles": ["buyer", "seller"]})
     elif name == "logout":
         request.session.flush()
+    elif name == "page":
+        request.session["views"] = request.session.get("views", 0) + 1
     return HttpResponse(request.session.get("user", "nobody"))
 
 

@@ -13,6 +13,8 @@ def page(name: str) -> str:
         session.update(user=request.args["user"], roles=["buyer", "seller"])
     elif name == "logout":
         session.clear()
+    elif name == "page":
+        session["views"] = session.get("views", 0) + 1
     return str(session.get("user", "nobody"))
 
 

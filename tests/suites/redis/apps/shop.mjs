@@ -15,6 +15,10 @@ app.get("/login", (request, response) => {
 });
 app.get("/logout", (request, response, next) => request.session.destroy((error) => (error ? next(error) : response.end())));
 app.get("/user", (request, response) => response.send(request.session.user ?? "nobody"));
+app.get("/page", ({ session }, response) => {
+  session.views = (session.views ?? 0) + 1;
+  response.send(session.user ?? "nobody");
+});
 app.get("/cart", async ({ session: { user }, query: { add, remove } }, response) => {
   if (!user) return response.sendStatus(401);
   const cart = `cart:${user}`;

@@ -125,13 +125,14 @@ async fn every_row_has_the_replies_events_and_invalidations_of_redis_in_each_kin
     let settings = [
         ("CAUSEWAY_REDIS_ORDERED", "0"),
         ("CAUSEWAY_REDIS_CACHE", "1"),
+        ("CAUSEWAY_REDIS_SESSIONS", "3"),
         ("CAUSEWAY_REDIS_NOTIFY_KEYSPACE_EVENTS", "EAn"),
     ];
     let nodes = OrderedNodes::start(&settings).await;
     let redis = RealRedis::start(&["--notify-keyspace-events", "EAn"]).await;
     let mut differences = Vec::new();
     for example in Example::comparable() {
-        for (database, resp) in [0, 1, 2].into_iter().flat_map(|database| [(database, 2), (database, 3)]) {
+        for (database, resp) in [0, 1, 2, 3].into_iter().flat_map(|database| [(database, 2), (database, 3)]) {
             let ports = [nodes.ports[nodes.followers[0]], redis.port];
             let [ours, theirs] = ports.map(|port| observe(port, database, resp, &example));
             if !is_like_redis(&example, &ours, &theirs) {

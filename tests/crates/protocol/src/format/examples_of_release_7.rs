@@ -1,7 +1,7 @@
 //! The examples of what release 0.7.0 adds: only fields that release 0.6.0 skips.
 
 use causeway_protocol::causality::Incarnation;
-use causeway_protocol::replica::{CacheDatabases, Checkpoint, PushAnswer, Suspects};
+use causeway_protocol::replica::{Checkpoint, DatabaseSet, PushAnswer, Suspects};
 
 use super::examples;
 
@@ -12,6 +12,6 @@ pub(super) fn answer_with_incarnation() -> PushAnswer {
 }
 
 pub(super) fn checkpoint_with_postponed() -> Checkpoint {
-    let suspects = Suspects { postponed: CacheDatabases(0b110), ..Suspects::default() };
+    let suspects = Suspects { postponed: DatabaseSet(0b110), ..Suspects::default() };
     Checkpoint { suspects, ..examples::checkpoint() }
 }

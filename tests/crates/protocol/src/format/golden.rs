@@ -155,6 +155,11 @@ golden!(report_with_duplicate_ids, "protocol2", examples::report_with_duplicate_
 golden!(report_with_damage, "protocol2", examples::report_with_damage(), encode_report, decode_report);
 golden!(answer_with_duplicate_id, "protocol7", examples::answer_with_duplicate_id(), encode_answer, decode_answer);
 golden!(push_with_echo, "protocol7", examples::push_with_echo(), write_push, message::decode_push);
+golden!(op_with_births, "protocol8", eighth::op_with_births(), op::encode, op::decode);
+golden!(siblings_with_births, "protocol8", eighth::siblings_with_births(), siblings::encode, siblings::decode);
+golden!(answer_with_sessions, "protocol8", eighth::answer_with_sessions(), encode_answer, decode_answer);
+golden!(identity_with_sessions, "protocol8", eighth::identity_with_sessions(), identity::encode, identity::decode);
+golden!(report_with_sessions, "protocol8", eighth::report_with_sessions(), encode_report, decode_report);
 golden!(answer, "protocol7", examples::answer(), encode_answer, decode_answer);
 golden!(ancestry, examples::parents(), |parents: &Vec<_>| ancestry::encode(parents), |bytes: &[u8]| ancestry::decode(
     examples::op().dot.origin,

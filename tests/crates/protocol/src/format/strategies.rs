@@ -9,12 +9,13 @@ use causeway_protocol::format::backup::BackupHead;
 use causeway_protocol::format::base::Base;
 use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use causeway_protocol::replica::{
-    CacheDatabases, CacheRoom, CacheSettings, Checkpoint, Echo, Op, Protocol, Publication, Push, PushAnswer, Rejection,
+    CacheRoom, CacheSettings, Checkpoint, DatabaseSet, Echo, Op, Protocol, Publication, Push, PushAnswer, Rejection,
     RequestRecord, Statement, Suspects, Totals, TraceContext,
 };
 use causeway_protocol::types::{
-    Address, BulkRemoval, Cause, CollectionType, DataType, Decimal, ElementEntry, End, Entry, Expiry, Invalidation,
-    KeyCause, LegacyValue, Map, Message, Meta, MinProtocol, Name, Number, Part, Reset, Score, Sibling, Siblings, Value,
+    Address, BirthChange, Births, BulkRemoval, Cause, CollectionType, DataType, Decimal, ElementEntry, End, Entry,
+    Expiry, Invalidation, KeyCause, LegacyValue, Map, Message, Meta, MinProtocol, Name, Number, Part, Reset, Score,
+    Sibling, Siblings, Value,
 };
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option;
@@ -96,7 +97,17 @@ fn any_meta() -> impl Strategy<Value = Option<Arc<Meta>>> {
     let ordinal = any::<Option<u64>>().prop_map(Option::unwrap_or_default);
     let fields = (any_time(), any_time(), resets, name, any::<bool>(), any_hlc(), ordinal, any::<bool>());
     let meta = fields.prop_map(|(since, written, resets, name, ignores_parts, over, ordinal, is_hyperloglog)| {
-        Arc::new(Meta { since, written, resets, name, ignores_parts, over, ordinal, is_hyperloglog })
+        Arc::new(Meta {
+            since,
+            written,
+            resets,
+            name,
+            ignores_parts,
+            over,
+            ordinal,
+            is_hyperloglog,
+            births: Births::NONE,
+        })
     });
     option::weighted(0.1, meta)
 }
@@ -191,7 +202,15 @@ fn any_op_without_messages() -> impl Strategy<Value = Op> {
             let removals = removals.take().into_iter().collect();
             let cause = KeyCause::of_number(hlc as u8);
             let invalidation = [Invalidation::Key, Invalidation::Database].get(hlc as usize % 9).copied();
-            Entry { key: key.into(), value, replaces, expiry, touches, meta, elements, removals, cause, invalidation }
+            let is_string = value.as_ref().is_some_and(|value| value.string().is_some());
+            let others = Births::from_iter(replaces.iter().copied().filter(|_| hlc % 5 == 0));
+            let births = match hlc % 3 {
+                0 if is_string => BirthChange { named: others, ..BirthChange::default() },
+                choice => BirthChange { ended: others, is_birth: is_string && choice == 1, ..BirthChange::default() },
+            };
+            let key = key.into();
+            let births = births.boxed().filter(|_| hlc % 2 == 0);
+            Entry { key, value, replaces, expiry, touches, meta, elements, removals, cause, invalidation, births }
         });
         let is_ordered = hlc % 7 == 0;
         let op = Op { parents, deps, trace, idempotency_key, is_ordered, ..Op::new(dot, Hlc(hlc), entries.collect()) };
@@ -210,7 +229,7 @@ pub(super) fn any_siblings() -> impl Strategy<Value = Siblings> {
 pub(super) fn any_checkpoint() -> impl Strategy<Value = Checkpoint> {
     let totals = any::<[u64; 3]>().prop_map(|[keys, conflicts, siblings]| Totals { keys, conflicts, siblings });
     let suspects =
-        (btree_map(0..16_usize, any_vector(), 0..3), option::of(any_vector()), any::<u16>().prop_map(CacheDatabases))
+        (btree_map(0..16_usize, any_vector(), 0..3), option::of(any_vector()), any::<u16>().prop_map(DatabaseSet))
             .prop_map(|(flushed, merged, postponed)| Suspects { flushed, merged, postponed });
     (any_vector(), any::<u64>(), any_hlc(), totals, suspects)
         .prop_map(|(vector, position, hlc, totals, suspects)| Checkpoint { vector, position, hlc, totals, suspects })
@@ -229,7 +248,7 @@ fn any_statement() -> impl Strategy<Value = Statement> {
     });
     (statements, of_caches).prop_map(|(statement, (synced, (databases, max_bytes, room, wants_sync)))| Statement {
         synced,
-        caches: CacheSettings { databases: CacheDatabases(databases), max_bytes },
+        caches: CacheSettings { databases: DatabaseSet(databases), max_bytes },
         cache_room: [CacheRoom::Free, CacheRoom::Awaited, CacheRoom::Exhausted][room % 3],
         wants_sync,
         ..statement

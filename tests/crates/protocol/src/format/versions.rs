@@ -48,7 +48,8 @@ fn unknown_rejection_kind_is_reported() {
 #[test]
 fn only_the_release_before_and_later_ones_have_a_common_version() {
     let Protocol { oldest, newest } = Protocol::OWN;
-    for (from, to, is_common) in [(1, oldest - 1, false), (1, oldest, true), (newest, 9, true), (newest + 1, 9, false)]
+    for (from, to, is_common) in
+        [(1, oldest - 1, false), (1, oldest, true), (newest, 99, true), (newest + 1, 99, false)]
     {
         assert_eq!(message::decode_push(&push_speaking(from, to)).is_ok(), is_common, "{from} to {to}");
     }

@@ -15,8 +15,15 @@ fn events<T>(
     let new = &node.records;
     let old_end = Some(old.of(KEY).last_end(KEY, &old).unwrap()).filter(|end| *end > node.now.wall);
     let after = new.of(KEY).shown_before(new.of(KEY).last_end(KEY, new).unwrap(), KEY, new).unwrap();
-    let transition =
-        KeyTransition { dot: op.dot, hlc: op.hlc, entry: &op.entries[0], old_end, after, keeps_scores: false };
+    let transition = KeyTransition {
+        dot: op.dot,
+        hlc: op.hlc,
+        entry: &op.entries[0],
+        old_end,
+        after,
+        is_ended: false,
+        keeps_scores: false,
+    };
     let events = transition.events(|end| old.of(KEY).shown_before(end, KEY, &old)).unwrap();
     events.iter().map(|event| event.name).collect()
 }

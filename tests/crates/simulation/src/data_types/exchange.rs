@@ -165,6 +165,7 @@ impl SmallCluster {
         let member = &mut self.nodes[node];
         member.replica.set_time(member.now(self.time));
         let mut entries = member.volume.due_removals(&member.replica.view(), NodeId(node as u32));
+        entries.retain(|(key, _)| !self.spared_keys.contains(&&**key));
         // The garbage of a large collection takes several ops.
         for (_, change) in &mut entries {
             if let Change::RemoveExpired(names) = change {

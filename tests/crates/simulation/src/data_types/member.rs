@@ -5,7 +5,7 @@ use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::replica::{
     Append, Checkpoint, Effect, Input, LinkId, MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder,
 };
-use causeway_protocol::types::{KeyStates, Keyspace, NamingBudget};
+use causeway_protocol::types::{DatabaseSet, KeyStates, Keyspace, NamingBudget};
 
 use super::ports::LIMITS;
 use super::scenario::Layout;
@@ -32,6 +32,8 @@ pub(super) struct SimulatedMember {
     pub(super) incoming: Option<(StateBuilder, OpMask)>,
     pub(super) copy: (Volume, OpMask),
     pub(super) skew_ms: i64,
+    /// Whether the settings of the next start name the session database.
+    pub(super) has_sessions: bool,
     pub(super) release: Release,
     id: NodeId,
     started: Millis,
@@ -62,6 +64,7 @@ impl SimulatedMember {
             incoming: None,
             copy: (Volume::default(), 0),
             skew_ms: 0,
+            has_sessions: layout.has_sessions,
             release: layout.forms.first_release(),
             id,
             started: time,
@@ -78,9 +81,10 @@ impl SimulatedMember {
 
     /// Loses the staged ops, and starts from the volume.
     pub(super) fn restart(&mut self, layout: Layout, seed: Seed, time: Millis) {
-        let mut options = options(self.id, layout, seed);
+        let mut options = options(self.id, Layout { has_sessions: self.has_sessions, ..layout }, seed);
         if !std::mem::take(&mut self.is_replaced) {
             options.caches_of_peers = self.replica.view().links.iter().map(|link| link.caches).collect();
+            options.sessions_of_peers = self.replica.view().links.iter().map(|link| link.sessions).collect();
             options.wait_progress = self.replica.wait_progress().clone();
         }
         self.replica = Replica::new(options, seed, self.volume.recover());
@@ -165,5 +169,6 @@ fn options(id: NodeId, layout: Layout, seed: Seed) -> ReplicaOptions {
     options.dot_cache_bytes = (seed.random % 2) << 18;
     options.removal_waits = layout.removal_waits;
     options.caches = layout.caches.settings_of(id);
+    options.sessions = DatabaseSet(u16::from(layout.has_sessions) << 3);
     options
 }

@@ -48,6 +48,8 @@ struct SmallCluster {
     nodes: Vec<SimulatedMember>,
     keys: Vec<Key>,
     oracles: Vec<KeyOracle>,
+    /// The keys whose garbage no node removes.
+    spared_keys: &'static [&'static str],
     /// All ops in the order of their bits, each with the ops that its node had.
     ops: Vec<(Arc<Op>, OpMask)>,
     /// What the client of HTTP has seen.
@@ -87,6 +89,7 @@ impl SmallCluster {
             nodes: (0..layout.nodes).map(node).collect(),
             keys: (0..layout.keys).map(|key| format!("k{key}").into()).collect(),
             oracles: (0..layout.keys).map(|_| KeyOracle::default()).collect(),
+            spared_keys: &[],
             ops: Vec::new(),
             context: None,
             durable: vec![(0, 0)],

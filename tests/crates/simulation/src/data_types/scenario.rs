@@ -46,6 +46,8 @@ pub struct Layout {
     pub forms: Forms,
     /// The nodes that name database 1 as a cache.
     pub caches: CacheNodes,
+    /// Whether the nodes begin with database 3 as a session database.
+    pub has_sessions: bool,
     /// Whether each node has other limits: they grow with its id.
     pub has_uneven_limits: bool,
     pub removal_waits: RemovalWaits,
@@ -59,6 +61,7 @@ impl Default for Layout {
             size_limit: 2,
             forms: Forms::New,
             caches: CacheNodes::None,
+            has_sessions: false,
             has_uneven_limits: false,
             removal_waits: NO_WAITS,
         }

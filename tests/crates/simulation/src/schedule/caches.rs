@@ -4,13 +4,13 @@
 //! node's lost values come back from a peer, the node deletes them with a clean-up op.
 
 use causeway_protocol::causality::NodeId;
-use causeway_protocol::replica::{CacheDatabases, CacheSettings};
+use causeway_protocol::replica::{CacheSettings, DatabaseSet};
 use fastrand::Rng;
 
 use super::{Action, Fault, SECOND, Schedule, TransferFault, generate, push};
 
 /// Database 1.
-pub const CACHES: CacheDatabases = CacheDatabases(0b10);
+pub const CACHES: DatabaseSet = DatabaseSet(0b10);
 
 /// Which nodes have the cache in their settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -112,6 +112,7 @@ fn accepted(write: &Write, op: &Op) -> journal::Write {
             | Change::Elements(..)
             | Change::HyperLogLog(_)
             | Change::Caused(..)
+            | Change::OfSession(..)
             | Change::Invalidating(..)
             | Change::RemoveSpent(_) => {
                 unreachable!("extended schedules have only strings, and counters that get only adds")

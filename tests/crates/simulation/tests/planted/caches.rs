@@ -5,7 +5,7 @@ use crate::extended::REMOVAL;
 
 const CACHES: &str = "src/protocol/replica/caches.rs";
 const CAUSES: &str = "src/protocol/types/transaction/causes.rs";
-const DATABASES: &str = "src/protocol/types/record/cache_databases.rs";
+const DATABASES: &str = "src/protocol/types/record/database_set.rs";
 const INCOMING: &str = "src/protocol/replica/state_transfer/incoming.rs";
 const INVALIDATION: &str = "src/protocol/replica/invalidation.rs";
 const LINK: &str = "src/protocol/replica/link.rs";

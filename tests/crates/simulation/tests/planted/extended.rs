@@ -17,8 +17,8 @@ pub(crate) const EXTENDED_BUGS: &[Bug] = &[
     bug("time-by-the-median-of-two", CLUSTER_CLOCK).replace("«agreeing[(agreeing.len() - 1) / 2]»", "median"),
     bug("end-by-the-own-clock", OWN_OPS).replace("now: «cluster_time»", "wall"),
     bug("removal-by-the-own-clock", REMOVAL).replace(
-        "then_some(«RemovalHorizon { values, collections: known.all.min(values) }»)",
-        "{ let values = WallMs((self.now.wall.0 + values.0).saturating_sub(self.cluster_time().0)); RemovalHorizon { values, collections: known.all.min(values) } }",
+        "then_some(«RemovalHorizon { values, collections, sessions, settled_position }»)",
+        "{ let values = WallMs((self.now.wall.0 + values.0).saturating_sub(self.cluster_time().0)); RemovalHorizon { values, collections: known.all.min(values), sessions, settled_position } }",
     ),
     bug("removal-before-clocks-agree", REMOVAL).replace("«time.is_agreed».then_some", "true"),
     bug("removal-before-clocks-agree", REMOVAL).replace("filter(|_| «time.is_agreed»)", "true"),

@@ -14,6 +14,7 @@ mod data_types;
 mod extended;
 mod messages;
 mod plant;
+mod sessions;
 mod streams;
 
 use std::collections::BTreeMap;
@@ -31,7 +32,7 @@ const SEEDS: &str = "tests/crates/simulation/tests/planted/seeds.txt";
 const CONSENSUS_SEEDS: &str = "tests/crates/simulation/tests/planted/consensus-seeds.txt";
 
 /// The bugs, and the options of the simulator that find them.
-const SUITES: [(&[Bug], &[&str]); 9] = [
+const SUITES: [(&[Bug], &[&str]); 10] = [
     (BUGS, &[]),
     (extended::EXTENDED_BUGS, &["--extended"]),
     (data_types::TYPES_BUGS, &["--types"]),
@@ -41,6 +42,7 @@ const SUITES: [(&[Bug], &[&str]); 9] = [
     (caches::CACHE_BUGS, &["--caches"]),
     (caches::INVALIDATION_BUGS, &["--invalidations"]),
     (caches::MIXED_BUGS, &["--mixed"]),
+    (sessions::SESSION_BUGS, &["--mixed"]),
 ];
 
 /// The directory of the two simulators that have all bugs.

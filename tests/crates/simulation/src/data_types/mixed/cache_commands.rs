@@ -97,7 +97,7 @@ pub(super) fn execute(
     Ok(vec![(key, step)])
 }
 
-fn tokens_of_sum(sum: i128) -> BTreeSet<Token> {
+pub(super) fn tokens_of_sum(sum: i128) -> BTreeSet<Token> {
     assert!((0..1 << MAX_TOKENS).contains(&sum), "no increments make the sum {sum}");
     (0..MAX_TOKENS).filter(|token| sum >> token & 1 == 1).collect()
 }

@@ -1,4 +1,4 @@
-//! Plays scenarios that mix the data types with a cache, with settings that differ between nodes, and with lost disks.
+//! Plays scenarios that mix the data types with a cache, with [`sessions`], with settings that differ between nodes, and with lost disks.
 //!
 //! The keys of the data types keep their oracle, which judges each state. The cache has keys and an oracle of its own, which judges
 //! what stays when all nodes have met. So has the [`outage`] with which some scenarios end.
@@ -6,6 +6,8 @@
 mod cache_commands;
 mod outage;
 mod scenario;
+mod session_commands;
+mod sessions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +22,8 @@ use causeway_protocol::types::{Change, Key, KeyCause};
 use outage::RenewedKey;
 use scenario::MixedMove;
 pub use scenario::{MixedScenario, generate, generate_invalidations};
+pub use sessions::SITUATIONS as SESSION_SITUATIONS;
+use sessions::{SessionMove, SessionRun};
 
 use super::ports::READABLE;
 use super::scenario::{Move, TypesScenario};
@@ -55,10 +59,13 @@ pub const SITUATIONS: &[&str] = &[
 pub fn play(scenario: &MixedScenario, only: Option<&[usize]>, traced: bool) -> (Record, Report) {
     let mut run = MixedRun::new(scenario, traced);
     let violation = violation_of(|| run.play(scenario, only));
+    let of_sessions = || run.sessions.iter().flat_map(|sessions| &sessions.oracles);
     let checked = [
         ("states, by all rules", run.cluster.oracles.iter().map(|oracle| oracle.exact_states).sum()),
         ("stale tokens", run.oracle.stale_tokens),
         ("tokens that must stay", run.oracle.kept_tokens),
+        ("reads after log-outs", of_sessions().map(|oracle| oracle.reads_after_log_outs).sum()),
+        ("sessions that must stay", of_sessions().map(|oracle| oracle.needed_values).sum()),
     ];
     (run.cluster.record, Report { violations: violation.into_iter().collect(), checked: checked.into() })
 }
@@ -74,6 +81,7 @@ struct MixedRun {
     searches: BTreeMap<usize, (Vec<Key>, Suspects)>,
     renewals: RenewalOracle,
     renewed: Vec<RenewedKey>,
+    sessions: Option<SessionRun>,
 }
 
 impl MixedRun {
@@ -83,6 +91,7 @@ impl MixedRun {
         if scenario.has_types_in_disputed_cache {
             cluster.keys.iter_mut().for_each(|key| *key = format!("db1/{key}").into());
         }
+        cluster.spared_keys = &sessions::TWINS;
         let disputing_node = (layout.caches == CacheNodes::AllButFirst).then_some(0);
         let oracle = CacheOracle { disputing_node, ..CacheOracle::default() };
         let RemovalWaits { silent_ms, stalled_ms } = layout.removal_waits;
@@ -95,6 +104,7 @@ impl MixedRun {
             searches: BTreeMap::new(),
             renewals,
             renewed: Vec::new(),
+            sessions: scenario.session_use.map(SessionRun::new),
         }
     }
 
@@ -106,10 +116,12 @@ impl MixedRun {
             self.cluster.record.length += pause * 1_000;
             if only.is_none_or(|places| places.contains(&place)) {
                 self.make(next)?;
+                self.judge_sessions()?;
             }
         }
         self.judge_cache()?;
-        self.delete_cache()?;
+        self.judge_sessions()?;
+        self.delete_keys()?;
         self.cluster.finish()
     }
 
@@ -130,6 +142,7 @@ impl MixedRun {
                 self.search(other)
             }
             MixedMove::Outage(ref next) => self.make_in_outage(next),
+            MixedMove::Session(ref next) => self.make_for_sessions(next),
             MixedMove::Search(node) => self.search(node),
             MixedMove::Wipe(node) => {
                 // A wipe restores an empty volume. The real copy is kept: a later move may restore it, and bring back ops that
@@ -162,6 +175,24 @@ impl MixedRun {
             self.cluster.record.coverage.count_if(has_suspects, "restart with suspects");
         }
         Ok(())
+    }
+
+    fn make_for_sessions(&mut self, next: &SessionMove) -> Judgement {
+        let sessions = self.sessions.as_mut().expect("a scenario with such a move has sessions");
+        match *next {
+            SessionMove::Request { node, key, request, commits } => {
+                sessions.request(&mut self.cluster, node, key, request)?;
+                if commits { self.cluster.commit(node) } else { Ok(()) }
+            }
+            SessionMove::ToggleSetting(node) => {
+                sessions.toggle_setting(&mut self.cluster, node);
+                self.make_in_cluster(&Move::Restart(node))
+            }
+        }
+    }
+
+    fn judge_sessions(&mut self) -> Judgement {
+        self.sessions.as_mut().map_or(Ok(()), |sessions| sessions.judge(&mut self.cluster))
     }
 
     fn hear_everywhere(&mut self) -> Judgement {
@@ -271,9 +302,14 @@ impl MixedRun {
         Err(Violation { property: "clean-ups-end", events: Vec::new(), message })
     }
 
-    /// Deletes the keys of the cache's clients, so that the nodes must end without records.
-    fn delete_cache(&mut self) -> Judgement {
-        self.write(0, KEYS.map(|key| (key.into(), Change::Delete)).into())
+    /// Deletes the keys of the cache's clients and the lasting sessions, so that the nodes must end without records.
+    fn delete_keys(&mut self) -> Judgement {
+        let mut deletes = Vec::from(KEYS.map(|key| (key.into(), Change::Delete)));
+        if self.sessions.is_some() {
+            deletes.extend(sessions::last_deletes(&self.cluster.nodes[0].volume));
+        }
+        self.cluster.spared_keys = &[];
+        self.write(0, deletes)
     }
 }
 
@@ -296,8 +332,11 @@ mod tests {
         ];
         let layout = Layout { keys: 0, caches: CacheNodes::All, ..Layout::default() };
         let moves = moves.map(|next| (100, next)).into();
-        let (_, report) =
-            play(&MixedScenario { seed: 0, layout, has_types_in_disputed_cache: false, moves }, None, false);
+        let (_, report) = play(
+            &MixedScenario { seed: 0, layout, has_types_in_disputed_cache: false, session_use: None, moves },
+            None,
+            false,
+        );
         assert!(report.violations.is_empty(), "{:?}", report.violations);
     }
 }

@@ -5,6 +5,8 @@ use fastrand::Rng;
 
 use super::cache_commands::{CacheCommand, KEYS, any_commands};
 use super::outage::{self, OutageMove};
+use super::session_commands::SessionUse;
+use super::sessions::{self, SessionMove};
 use crate::data_types::scenario::{Forms, Layout, Move, Types, TypesScenario, generate_with};
 use crate::schedule::{CacheNodes, pick};
 
@@ -15,6 +17,8 @@ pub struct MixedScenario {
     /// Whether the keys of the data types are in a database that only some nodes call a cache. All rules of the data types must
     /// still hold there.
     pub(super) has_types_in_disputed_cache: bool,
+    /// `None` if the scenario has no session database.
+    pub(super) session_use: Option<SessionUse>,
     /// Each move, with the milliseconds that pass before it.
     pub(super) moves: Vec<(Millis, MixedMove)>,
 }
@@ -42,6 +46,7 @@ pub(super) enum MixedMove {
     /// The node loses the commits that it has not synced.
     PowerCut(usize),
     Outage(OutageMove),
+    Session(SessionMove),
 }
 
 struct Features {
@@ -72,6 +77,9 @@ pub fn generate(seed: u64) -> MixedScenario {
         replaced_disks: rng.usize(0..4),
     };
     let mut scenario = Mixer::new(features, rng).mix(seed);
+    if seed % 4 >= 2 {
+        sessions::mix_in(&mut scenario, &mut Rng::with_seed(seed ^ 0x7365_7373));
+    }
     // With a wrong clock, the oracle could not tell whether a renewal was made in time.
     let sets_clock = |(_, next): &(Millis, MixedMove)| matches!(next, MixedMove::Cluster(Move::Clock(..)));
     if seed % 2 == 1 && !scenario.moves.iter().any(sets_clock) {
@@ -128,6 +136,7 @@ impl Mixer {
             seed,
             layout: Layout { caches, has_uneven_limits, ..layout },
             has_types_in_disputed_cache: caches == CacheNodes::AllButFirst && cache_requests == 0,
+            session_use: None,
             moves,
         }
     }

@@ -1,12 +1,12 @@
-//! The databases that are caches.
+//! Sets of Redis databases, such as those that are caches.
 
 use super::key_name::{DATABASES, database_of};
 
 /// A set of databases, with a bit for each.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct CacheDatabases(pub u16);
+pub struct DatabaseSet(pub u16);
 
-impl CacheDatabases {
+impl DatabaseSet {
     pub(crate) fn only(database: usize) -> Self {
         Self(1 << database)
     }
@@ -40,7 +40,7 @@ impl CacheDatabases {
         Self(self.0 | other.0)
     }
 
-    pub(crate) fn without(self, other: Self) -> Self {
+    pub fn without(self, other: Self) -> Self {
         Self(self.0 & !other.0)
     }
 }
@@ -52,7 +52,7 @@ mod tests {
     #[test]
     fn prefix_meets_a_cache_if_one_of_its_keys_can() {
         let prefixes = ["", "d", "db1", "db1/", "db1/k", "db12/k", "db2/", "k"];
-        let met = |bits| Vec::from_iter(prefixes.into_iter().filter(|it| CacheDatabases(bits).may_have_prefix(it)));
+        let met = |bits| Vec::from_iter(prefixes.into_iter().filter(|it| DatabaseSet(bits).may_have_prefix(it)));
         assert_eq!(met(0b10), ["", "d", "db1", "db1/", "db1/k"]);
         assert_eq!(met(0b01), ["", "d", "db1", "k"]);
         assert!(met(0).is_empty());

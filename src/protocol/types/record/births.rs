@@ -1,0 +1,130 @@
+//! Births, by which a delete in a *session database* wins against concurrent writes.
+//!
+//! A key's record has a second list of dots. The write that begins a session adds its dot, the *birth*. Each string, part and head
+//! of a hash *names* all births of its record. Only a delete ends births. A sibling that names a missing birth is *stale*, and its
+//! key is *ended*: it has no value until the next write, which replaces all siblings and elements.
+//!
+//! ```text
+//! op   command                   births   siblings after all ops so far      shown
+//! a1   SET k one                 a1       a1 names a1                        one
+//! a2   DEL k                                                                 nothing
+//! b1   SET k two (unaware of a2)          b1 names a1, which is missing      nothing
+//! a3   SET k three               a3       a3 names a3                        three
+//! ```
+//!
+//! A stale sibling hides its whole key, because the fields of a hash don't tell to which session they belong.
+
+use std::sync::Arc;
+
+use super::meta::Meta;
+use super::siblings::{Sibling, Siblings};
+use crate::causality::Dot;
+
+/// The dots of the ops that began a session, in ascending order. Nodes that begin it concurrently make one birth each.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Births(Option<Arc<[Dot]>>);
+
+impl Births {
+    pub const NONE: Self = Self(None);
+
+    pub fn as_slice(&self) -> &[Dot] {
+        self.0.as_deref().unwrap_or_default()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = Dot> {
+        self.as_slice().iter().copied()
+    }
+
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    pub fn contains(&self, birth: Dot) -> bool {
+        self.as_slice().contains(&birth)
+    }
+}
+
+impl From<Dot> for Births {
+    fn from(only: Dot) -> Self {
+        Self(Some(Arc::new([only])))
+    }
+}
+
+impl FromIterator<Dot> for Births {
+    fn from_iter<I: IntoIterator<Item = Dot>>(dots: I) -> Self {
+        let mut dots = Vec::from_iter(dots);
+        dots.sort_unstable();
+        dots.dedup();
+        Self((!dots.is_empty()).then(|| dots.into()))
+    }
+}
+
+/// What an entry does with the births of its key.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BirthChange {
+    /// The births that a delete ends.
+    pub ended: Births,
+    /// The births that the entry's value names.
+    pub named: Births,
+    /// Whether the entry's op is a new birth. The value then names only that one.
+    pub is_birth: bool,
+}
+
+impl BirthChange {
+    /// Returns the change as an entry holds it: `None` if it changes nothing.
+    pub fn boxed(self) -> Option<Box<Self>> {
+        (self.is_birth || !self.named.is_empty() || !self.ended.is_empty()).then(|| self.into())
+    }
+
+    /// Returns the metadata of the sibling that the op `dot` writes. `meta` is that of its entry.
+    pub(super) fn meta_of_sibling(&self, dot: Dot, meta: Option<&Meta>) -> Option<Arc<Meta>> {
+        let births = if self.is_birth { dot.into() } else { self.named.clone() };
+        Meta { births, ..meta.cloned().unwrap_or_default() }.shared()
+    }
+}
+
+impl Siblings {
+    #[inline]
+    fn is_stale(&self, sibling: &Sibling) -> bool {
+        sibling.meta.as_ref().is_some_and(|meta| meta.births.iter().any(|birth| !self.births.contains(birth)))
+    }
+
+    /// Iterates over the siblings that continue a session which a delete has ended.
+    pub fn stale(&self) -> impl Iterator<Item = &Sibling> {
+        self.iter().filter(|sibling| self.is_stale(sibling))
+    }
+
+    /// Whether a stale sibling hides the key.
+    #[inline]
+    pub fn is_ended(&self) -> bool {
+        self.iter().any(|sibling| self.is_stale(sibling))
+    }
+
+    /// Whether the key has births or is ended. Such a key is deleted and removed only as a whole.
+    pub fn is_session(&self) -> bool {
+        !self.births.is_empty() || self.is_ended()
+    }
+
+    /// Applies the change of the op `dot`, after the rest of its entry. `position` is that of the op in this node's log.
+    pub(super) fn change_births(&mut self, dot: Dot, position: u64, change: &BirthChange) {
+        if change.is_birth || !change.ended.is_empty() {
+            let kept = self.births.iter().filter(|birth| !change.ended.contains(*birth));
+            self.births = kept.chain(change.is_birth.then_some(dot)).collect();
+        }
+        self.note_if_ended(position);
+    }
+
+    /// Lets the last arrival of an ended key tell when this node found it ended. No reader sees that arrival, and the order of
+    /// arrival stays.
+    pub(crate) fn note_if_ended(&mut self, position: u64) {
+        if let Some(latest) = self.latest().filter(|latest| latest.arrival < position && self.is_ended()) {
+            self.arrived(latest.dot, position);
+        }
+    }
+
+    /// Returns a position of this node's log at which the key was already ended, unless it is not.
+    pub(crate) fn ended_at(&self) -> Option<u64> {
+        self.latest().filter(|_| self.is_ended()).map(|latest| latest.arrival)
+    }
+}

@@ -1,0 +1,31 @@
+//! What an entry does with the [births](crate::types::Births) of its key.
+
+use super::change::SessionMarks;
+use crate::types::record::{BirthChange, Births, Siblings, Value};
+
+#[derive(Clone, Copy)]
+pub(crate) struct SessionWrite {
+    /// Whether this node's settings name the key's database as a session database. If not, a write names no births. A delete
+    /// still ends those that are left.
+    pub(crate) is_listed: bool,
+    pub(crate) marks: SessionMarks,
+}
+
+impl SessionWrite {
+    /// Returns the change of an entry that writes `value`. A write to an expired or ended key keeps its births: otherwise two busy
+    /// nodes would hide each other's writes for ever.
+    pub(super) fn of_value(self, key: &Siblings, value: &Value) -> Option<Box<BirthChange>> {
+        let SessionMarks { follows_delete, may_begin } = self.marks;
+        if key.births.is_empty() && !may_begin {
+            return None;
+        }
+        let (ended, kept) = if follows_delete { (&key.births, &Births::NONE) } else { (&Births::NONE, &key.births) };
+        let is_session = self.is_listed && value.names_births();
+        let named = if is_session { kept.clone() } else { Births::NONE };
+        BirthChange { ended: ended.clone(), named, is_birth: is_session && may_begin && kept.is_empty() }.boxed()
+    }
+}
+
+pub(super) fn of_delete(key: &Siblings) -> Option<Box<BirthChange>> {
+    BirthChange { ended: key.births.clone(), ..BirthChange::default() }.boxed()
+}

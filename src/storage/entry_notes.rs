@@ -1,0 +1,63 @@
+//! What the log keeps beside an op for watches: effects of its entries that depend on the order of arrival at this node.
+
+use causeway_protocol::causality::Dot;
+use causeway_protocol::replica::{KeyEnding, KeyUpdate};
+use causeway_protocol::types::Number;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EntryNote {
+    /// The index of the entry. An entry can have several notes.
+    pub entry: u32,
+    pub fact: EntryFact,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EntryFact {
+    Sum(EntrySum),
+    /// See [`KeyEnding::Ended`]. Each hidden sibling has a note of its own.
+    Ended {
+        hidden: Option<Dot>,
+    },
+    /// See [`KeyEnding::Revealed`].
+    Revealed,
+}
+
+/// The [sum](KeyUpdate::sum) that this node showed after an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EntrySum {
+    pub sum: Number,
+    /// The two dots under which a client may hold the previous sum. Both name parts of the counter that this op did not write:
+    /// the part that arrived last (which a watch reports), and the newest by the clock (which a read reports).
+    pub previous: Option<[Dot; 2]>,
+}
+
+impl EntrySum {
+    fn of(op: Dot, update: &KeyUpdate) -> Option<Self> {
+        let sum = update.sum?;
+        let mut others = update.siblings.parts().filter(|part| part.dot != op);
+        let newest = others.clone().max_by_key(|part| (part.hlc, part.dot));
+        let previous = others.next_back().zip(newest).map(|(latest, newest)| [latest.dot, newest.dot]);
+        Some(Self { sum, previous })
+    }
+}
+
+impl EntryNote {
+    pub(crate) fn of_op(op: Dot, updates: &[KeyUpdate]) -> Vec<Self> {
+        let mut notes = Vec::new();
+        for (entry, update) in (0..).zip(updates) {
+            let mut note = |fact| notes.push(Self { entry, fact });
+            if let Some(sum) = EntrySum::of(op, update) {
+                note(EntryFact::Sum(sum));
+            }
+            match update.ending.as_deref() {
+                None => {}
+                Some(KeyEnding::Revealed) => note(EntryFact::Revealed),
+                Some(KeyEnding::Ended { hidden }) if hidden.is_empty() => note(EntryFact::Ended { hidden: None }),
+                Some(KeyEnding::Ended { hidden }) => {
+                    hidden.iter().for_each(|dot| note(EntryFact::Ended { hidden: Some(*dot) }));
+                }
+            }
+        }
+        notes
+    }
+}

@@ -1,0 +1,141 @@
+//! The removal of an expired session is a delete, so it waits for all members. Node 2 renews the sessions, and nobody may be logged out.
+
+use causeway_testkit::redis::{SESSIONS, start_with_full_disk, until_sessions_are_protected};
+use causeway_testkit::{Link, back_up, restore, until_done, until_removal_ran};
+use itertools::Itertools;
+use serde_json::json;
+
+use super::{DAY, LOG_IN, Outage, RENEW, RETURNING};
+
+const MONTH: i64 = 30 * DAY;
+/// Other expired values wait for a member for only a second.
+const SHORT_WAITS: [(&str, &str); 2] = [("CAUSEWAY_EXPIRY_WAIT_MS", "1000"), ("CAUSEWAY_EXPIRY_MAX_WAIT_MS", "1000")];
+
+impl Outage {
+    async fn with_sessions() -> Self {
+        let outage = Self::start(&[SHORT_WAITS[0], SHORT_WAITS[1], SESSIONS]).await;
+        until_sessions_are_protected(&outage.cluster).await;
+        outage.client(0).call(&format!("{LOG_IN}; SELECT 1; SET local 1 EX 60"));
+        outage.cluster.until_converged().await;
+        outage
+    }
+
+    /// Waits until the returned nodes have removed the expired local key, and checks that they keep the four sessions.
+    async fn expect_sessions_to_pile_up(&self) {
+        let api = self.cluster.api(1);
+        api.until_metric("causeway_keys", |keys| keys == 4.0).await;
+        api.until_finding_says("sessions-pile-up", "the writes of node 2").await;
+        until_removal_ran(api).await;
+        assert_eq!(api.metric("causeway_keys").await, Some(4.0));
+    }
+
+    async fn expect_renewed_sessions(&self) {
+        self.expect_renewed_keys().await;
+        self.cluster.api(1).until_no_finding("sessions-pile-up").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libfaketime"]
+async fn sessions_survive_a_partition_of_a_month() {
+    let outage = Outage::with_sessions().await;
+    outage.cluster.cut_off(2);
+    outage.client(2).call(RENEW);
+    outage.clocks.set_all(MONTH);
+    outage.expect_sessions_to_pile_up().await;
+    outage.expect_renewed_sessions().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libfaketime"]
+async fn sessions_survive_a_majority_that_returns_after_a_month_with_a_full_disk() {
+    let mut outage = Outage::with_sessions().await;
+    outage.crash_majority();
+    outage.cluster.cut_off(2);
+    outage.client(2).call(RENEW);
+    outage.clocks.set_all(MONTH);
+    outage.cluster.nodes[0] = start_with_full_disk(&outage.cluster.launches[0]).await;
+    outage.cluster.nodes[1] = start_with_full_disk(&outage.cluster.launches[1]).await;
+    outage.expect_sessions_to_pile_up().await;
+    outage.restart_majority().await;
+    outage.expect_sessions_to_pile_up().await;
+    outage.expect_renewed_sessions().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libfaketime"]
+async fn sessions_survive_an_old_backup_that_meets_a_wiped_node() {
+    let mut outage = Outage::with_sessions().await;
+    let backup = outage.cluster.directory.path().join("backup");
+    back_up(outage.cluster.launches[0].port, &backup);
+    outage.client(2).expect(&format!("{RENEW}; WAIT 2 0"), json!([1, 1, 1, 2]));
+    RETURNING.into_iter().for_each(|node| outage.cluster.wipe(node));
+    restore(&backup, &outage.cluster.launches[0].data_dir(0), 0).printed();
+    outage.links_from(2).chain(outage.links_to(2)).for_each(Link::cut);
+    outage.clocks.set_all(MONTH);
+    outage.restart_majority().await;
+    outage.expect_sessions_to_pile_up().await;
+    outage.expect_renewed_sessions().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libfaketime"]
+async fn expired_sessions_go_when_the_absent_member_is_removed() {
+    let mut outage = Outage::with_sessions().await;
+    outage.cluster.nodes[2].crash();
+    outage.clocks.set_all(MONTH);
+    outage.expect_sessions_to_pile_up().await;
+    let peers =
+        RETURNING.map(|node| format!("{node}=http://127.0.0.1:{}", outage.cluster.launches[node].port)).join(",");
+    for node in RETURNING {
+        let launch = outage.cluster.launches[node].clone();
+        outage.cluster.launches[node] = launch.with("CAUSEWAY_PEERS", &peers).with("CAUSEWAY_REMOVED", "2");
+    }
+    outage.restart_majority().await;
+    outage.cluster.api(1).until_metric("causeway_keys", |keys| keys == 0.0).await;
+}
+
+/// Each round logs 100,000 users in. Half of them log out, a twentieth of these with a stale write, and the rest expire.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libfaketime; takes long"]
+async fn endurance_log_ins_log_outs_and_expiries_leave_disk_and_memory_flat() {
+    const ROUNDS: i64 = 10;
+    const USERS: usize = 100_000;
+    let outage =
+        Outage::start(&[SESSIONS, ("CAUSEWAY_MEMORY_BYTES", "256Mi"), ("CAUSEWAY_LOG_MAX_BYTES", "16Mi")]).await;
+    until_sessions_are_protected(&outage.cluster).await;
+    let api = outage.cluster.api(0);
+    let run = |node, command: &str, users: std::ops::Range<usize>, round: i64| {
+        let mut client = outage.client(node);
+        for batch in &users.chunks(500) {
+            client.call(&batch.map(|user| command.replace('#', &format!("{round}:{user}"))).join("; "));
+        }
+    };
+    let mut usage = Vec::new();
+    for round in 1..=ROUNDS {
+        run(0, &format!("SET # {} EX 3600", "v".repeat(200)), 0..USERS * 9 / 10, round);
+        run(0, "HSET # user ann views 1; EXPIRE # 3600", USERS * 9 / 10..USERS, round);
+        outage.cluster.until_converged().await;
+        outage.cluster.cut_off(2);
+        run(1, "DEL #", 0..USERS / 2, round);
+        run(2, "SET # page", 0..USERS / 40, round);
+        outage.heal();
+        outage.cluster.until_converged().await;
+        outage.clocks.set_all(round * DAY);
+        until_done(async || api.metric("causeway_keys").await, |keys| *keys == Some(0.0)).await;
+        usage.push((api.metric("causeway_disk_bytes").await.unwrap(), outage.cluster.nodes[0].most_memory() as f64));
+    }
+    println!("disk and memory after each round: {usage:?}");
+    let most =
+        |rounds: &[(f64, f64)]| rounds.iter().fold((0_f64, 0_f64), |most, it| (most.0.max(it.0), most.1.max(it.1)));
+    let (early, late) = usage.split_at(usage.len() / 2);
+    assert!(most(late).0 < 1.25 * most(early).0 && most(late).1 < 1.25 * most(early).1, "{usage:?}");
+    // The ended keys go, too.
+    let backup = outage.cluster.directory.path().join("backup");
+    let backup_bytes = async || {
+        _ = std::fs::remove_file(&backup);
+        back_up(outage.cluster.launches[0].port, &backup);
+        backup.metadata().unwrap().len()
+    };
+    until_done(backup_bytes, |bytes| *bytes < 1 << 10).await;
+}
