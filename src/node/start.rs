@@ -114,18 +114,12 @@ pub fn start(
     let (request_senders, report_requests) = channel_per_peer(&options.replica, MAX_REPORT_REQUESTS);
     let (order_senders, orders) = channel_per_peer(&options.replica, options.replica.max_in_flight);
     let addresses: Arc<[String]> = options.addresses.clone().into();
-    let stored = storage.disk().peer_caches();
-    let caches_of_peers = addresses.iter().map(|address| stored.get(address).copied());
-    let stored_sessions = storage.disk().peer_sessions();
-    let sessions_of_peers = addresses.iter().map(|address| stored_sessions.get(address).copied().unwrap_or_default());
     let removed_nodes = RemovedNodes::at_start(addresses.clone(), storage.disk().agreed_removals());
     let waits = WaitRecorder::at_start(addresses.clone(), options.replica.removal_waits, storage.disk().removal_wait());
     let replica_options = ReplicaOptions {
-        caches_of_peers: caches_of_peers.collect(),
-        sessions_of_peers: sessions_of_peers.collect(),
         agreed_removals: removed_nodes.stored.clone(),
         wait_progress: waits.stored.clone(),
-        ..options.replica.clone()
+        ..with_databases_of_peers(&options, &*storage)
     };
     let (replica, epoch) = start_replica(replica_options, options.seed, recovered);
     let (view, published) = watch::channel(Arc::new(replica.view()));
@@ -175,6 +169,18 @@ pub fn start(
         writers,
         space_watch,
     })
+}
+
+/// Returns the replica's options, with the cache and session databases that each peer has last named.
+fn with_databases_of_peers(options: &NodeOptions, storage: &dyn Storage) -> ReplicaOptions {
+    let caches = storage.disk().peer_caches();
+    let sessions = storage.disk().peer_sessions();
+    let addresses = || options.addresses.iter();
+    ReplicaOptions {
+        caches_of_peers: addresses().map(|address| caches.get(address).copied()).collect(),
+        sessions_of_peers: addresses().map(|address| sessions.get(address).copied().unwrap_or_default()).collect(),
+        ..options.replica.clone()
+    }
 }
 
 fn components(

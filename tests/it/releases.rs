@@ -167,6 +167,11 @@ async fn data_of_0_6_0_opens() {
     check(6).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn data_of_0_7_0_opens() {
+    check(7).await;
+}
+
 /// The first write goes to the node that lags, which must not continue from its own data.
 async fn check_ordered(name: &str) {
     let fixture = unpack(name);
@@ -194,4 +199,9 @@ async fn ordered_cluster_of_0_5_0_continues_its_group() {
 #[tokio::test(flavor = "multi_thread")]
 async fn ordered_cluster_of_0_6_0_continues_its_group() {
     check_ordered("0.6.0-ordered").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ordered_cluster_of_0_7_0_continues_its_group() {
+    check_ordered("0.7.0-ordered").await;
 }

@@ -22,7 +22,7 @@ const SESSION_COMMANDS: [&str; 2] = ["SETEX key:__rand_int__ 3600 __rand_int__",
 /// Runs servers under Callgrind, and reads its counts.
 struct Callgrind {
     counts: TempDir,
-    requests: usize,
+    requests: u64,
 }
 
 impl Callgrind {

@@ -69,7 +69,7 @@ struct KeysPage {
     /// The value of `after` for the next page; `null` on the last page.
     #[schema(required)]
     next: Option<String>,
-    /// With `database` or `match`: whether this node treats the database as `local`, `ordered` or a `cache`.
+    /// With `database` or `match`: whether this node treats the database as `local`, `ordered`, a `cache`, or one for `sessions`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String)]
     database_kind: Option<&'static str>,

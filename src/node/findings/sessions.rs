@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::format::report::Symptom;
-use causeway_protocol::replica::{LinkView, MonoMs, View};
-use causeway_protocol::types::{MinProtocol, Removal, RemovalWait};
+use causeway_protocol::replica::{LinkView, MonoMs, Protocol, View};
+use causeway_protocol::types::{Removal, RemovalWait};
 use causeway_storage::StorageError;
 
 use super::FindingKind;
@@ -18,7 +18,7 @@ pub(super) fn symptoms(node: &NodeHandle, view: &View) -> Vec<Symptom> {
         let peer = || link.node.map_or_else(|| format!("the peer at {address}"), |peer| format!("node {peer}"));
         for database in view.named_sessions.without(link.sessions).numbers() {
             let Some(obstacle) = obstacle(link) else { continue };
-            let text = format!("new sessions are not protected, because {} {obstacle}", peer());
+            let text = format!("sessions are not protected, because {} {obstacle}", peer());
             symptoms
                 .push(Symptom { database: Some(database as u32), ..FindingKind::SessionsUnprotected.at(own, text) });
         }
@@ -33,7 +33,7 @@ pub(super) fn symptoms(node: &NodeHandle, view: &View) -> Vec<Symptom> {
 /// Says why a peer has not named a session database. Returns `None` while the first push to it is under way.
 fn obstacle(link: &LinkView) -> Option<&'static str> {
     match link.protocol {
-        Some(spoken) if spoken.newest < MinProtocol::V8 as u32 => Some("runs an older release"),
+        Some(spoken) if !Protocol::has_births(spoken.newest) => Some("runs an older release"),
         Some(_) => Some("lacks the database in CAUSEWAY_REDIS_SESSIONS"),
         None => link.away_since.map(|_| "has never been heard with this setting"),
     }

@@ -1,15 +1,18 @@
 //! The format of ops. An op has exactly one encoding: on the wire, on disk, and on every node. So the checksum that its
 //! first node computed protects it wherever it goes.
 
+mod checks;
+
 use minicbor::bytes::{ByteArray, ByteSlice};
 use minicbor::decode::{self, Decoder};
 use minicbor::encode::{self, Encoder, Write};
 use minicbor::{Decode, Encode};
 
+use self::checks::problem;
 use super::dto::List;
 use super::value::Wide;
 use super::writer::CborWriter;
-use super::{FormatError, ancestry, dto, frame, removal};
+use super::{FormatError, dto, frame};
 use crate::causality::{Dot, Hlc, WallMs};
 use crate::replica::{MAX_IDEMPOTENCY_KEY_BYTES, Op, Publication, RequestRecord, TraceContext};
 pub use crate::types::MAX_KEY_BYTES;
@@ -379,89 +382,4 @@ pub fn may_have_idempotency_key(bytes: &[u8]) -> bool {
 pub fn read_loosely(bytes: &[u8]) -> Result<Op, FormatError> {
     let (_, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_8, bytes)?;
     dto::read::<OpDto<'_>>(WHAT, payload).map(Op::from)
-}
-
-fn problem(op: &Op) -> Option<&'static str> {
-    let of_elements = op.entries.iter().flat_map(|entry| &entry.elements).flat_map(|element| &element.replaces);
-    let replaced = op.entries.iter().flat_map(|entry| entry.replaces.iter().chain(&entry.touches)).chain(of_elements);
-    let mut dots = op.parents.iter().chain(&op.deps).chain(replaced).chain([&op.dot]);
-    if dots.any(|dot| !dto::is_counter(dot.counter)) {
-        return Some("a counter is out of range");
-    }
-    if op.dot.counter > 1 && !op.parents.is_empty() {
-        return Some("only the first op of an incarnation has parents");
-    }
-    if let Some(problem) = ancestry::problem(op.dot.origin, &op.parents) {
-        return Some(problem);
-    }
-    if !dto::has_one_dot_an_origin(&op.deps) {
-        return Some("its dependencies are not in order");
-    }
-    if op.deps.iter().any(|dep| dep.origin == op.dot.origin) {
-        return Some("it depends on its own origin");
-    }
-    if op.publication.is_some() && op.messages().is_empty() {
-        return Some("its list of messages is empty");
-    }
-    if op.publication.is_some() && op.idempotency_key.is_some() {
-        return Some("it has messages and an idempotency key");
-    }
-    let adds = || op.entries.iter().filter(|entry| entry.is_add()).count();
-    let expected_sums = (op.idempotency_key.is_some() && op.min_protocol() > MinProtocol::V1).then(adds);
-    if op.request.as_ref().map(|request| request.sums.len()) != expected_sums {
-        return Some("its record of the request does not match its entries");
-    }
-    entries_problem(op)
-}
-
-fn entries_problem(op: &Op) -> Option<&'static str> {
-    if op.entries.is_empty() && op.publication.is_none() {
-        return Some("it writes nothing");
-    }
-    for entry in &op.entries {
-        if entry.key.is_empty() {
-            return Some("a key is empty");
-        }
-        if entry.key.len() > MAX_KEY_BYTES {
-            return Some("a key is too long");
-        }
-        if dto::has_one_twice(entry.replaces.iter()) {
-            return Some("it replaces a sibling twice");
-        }
-        if entry.is_touch() && entry.value.is_none() && !entry.replaces.is_empty() {
-            return Some("a touch replaces a sibling");
-        }
-        if entry.replaces.contains(&op.dot) {
-            return Some("it replaces itself");
-        }
-        if dto::has_one_twice(entry.elements.iter().map(|element| &element.name)) {
-            return Some("it writes an element twice");
-        }
-        if dto::has_one_twice(entry.removals.iter().map(|removal| removal.kind)) {
-            return Some("it removes a collection twice");
-        }
-        if let Some(problem) = entry.removals.iter().find_map(|removal| removal::problem(removal, op.dot)) {
-            return Some(problem);
-        }
-        if let Some(problem) = births_problem(entry) {
-            return Some(problem);
-        }
-    }
-    dto::has_one_twice(op.entries.iter().map(|entry| &entry.key)).then_some("it writes a key twice")
-}
-
-fn births_problem(entry: &Entry) -> Option<&'static str> {
-    let mut metas = entry.elements.iter().map(|element| &element.meta).chain([&entry.meta]).flatten();
-    if metas.any(|meta| !meta.births.is_empty()) {
-        return Some("its metadata names births");
-    }
-    let BirthChange { ended, named, is_birth } = entry.births.as_deref()?;
-    if ended.iter().chain(named.iter()).any(|birth| !dto::is_counter(birth.counter)) {
-        return Some("a counter is out of range");
-    }
-    if *is_birth && !named.is_empty() {
-        return Some("a birth names other births");
-    }
-    let is_session = entry.value.as_ref().is_some_and(Value::names_births);
-    (!is_session && (*is_birth || !named.is_empty())).then_some("it names births without a string or a hash")
 }

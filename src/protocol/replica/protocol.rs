@@ -31,6 +31,11 @@ impl Protocol {
     pub fn meets(self, other: Self) -> bool {
         self.oldest <= other.newest && other.oldest <= self.newest
     }
+
+    /// Whether a version has the births of sessions.
+    pub fn has_births(version: u32) -> bool {
+        version >= MinProtocol::V8 as u32
+    }
 }
 
 impl fmt::Display for Protocol {

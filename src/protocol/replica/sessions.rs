@@ -3,10 +3,10 @@
 //! A birth needs protocol 8, and raises the format of each member's data directory. So a node makes births only in databases that
 //! all members have named, and one wrong setting changes no directory. Readers and deletes go by the record alone.
 
-use super::Replica;
 use super::effect::KeyUpdate;
+use super::{Protocol, Replica};
 use crate::causality::Dot;
-use crate::types::{DatabaseSet, MinProtocol, Siblings};
+use crate::types::{DatabaseSet, Siblings};
 
 /// How an entry has changed whether its key is [ended](Siblings::is_ended). The op alone does not tell that.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub enum KeyEnding {
 impl Replica {
     /// Returns the session databases that all members have named.
     pub(super) fn confirmed_sessions(&self) -> DatabaseSet {
-        if self.options.sessions.is_empty() || self.writable < MinProtocol::V8 as u32 {
+        if self.options.sessions.is_empty() || !Protocol::has_births(self.writable) {
             return DatabaseSet::default();
         }
         self.links.sessions().fold(self.options.sessions, DatabaseSet::common)

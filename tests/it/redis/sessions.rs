@@ -80,6 +80,7 @@ async fn each_delete_beats_each_write_on_both_ports() {
             assert_eq!(node.api.get("/read?key=k6&resolve=all").await.status, 404);
             assert_eq!(node.api.metric("causeway_conflicts").await, Some(0.0));
         }
+        assert_eq!(cluster.api(0).get("/keys?database=0").await.json()["database_kind"], "sessions");
         assert_eq!(cluster.api(0).metric(STALE_WRITES).await, Some(cases.len() as f64));
         cluster.verify(&[]);
 
@@ -87,6 +88,30 @@ async fn each_delete_beats_each_write_on_both_ports() {
         let fresh = Value::from(vec![json!(["fresh", "1"]); cases.len()]);
         expect_everywhere(&cluster, ports, &all(|_| "HGETALL #"), fresh).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn overwriting_a_session_ends_it_only_if_the_key_disappears() {
+    let (cluster, ports) = protected(&[]).await;
+    let cases = [
+        ("SUNIONSTORE # set", 1),
+        ("ZUNIONSTORE # 1 set", 1),
+        ("SORT set STORE #", 1),
+        ("COPY hash # REPLACE", 1),
+        ("BITOP NOT # text", 1),
+        ("SUNIONSTORE # missing", 0),
+        ("SORT missing STORE #", 0),
+        ("DEL #; SUNIONSTORE # set", 0),
+    ];
+    let all = |command: fn(&'static str) -> &'static str| {
+        let commands = cases.iter().enumerate().map(|(key, case)| command(case.0).replace('#', &format!("k{key}")));
+        Vec::from_iter(commands).join("; ")
+    };
+    let log_in = format!("SADD set 1; HSET hash f v; SET text t; {}", all(|_| "SET # ann"));
+    let [mut here, _, mut there] = log_in_and_cut(&cluster, ports, &log_in).await;
+    here.call(&all(|overwrite| overwrite));
+    there.call(&all(|_| "SET # page"));
+    expect_everywhere(&cluster, ports, &all(|_| "EXISTS #"), json!(cases.map(|case| case.1))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

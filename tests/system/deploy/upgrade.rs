@@ -8,6 +8,7 @@ mod backlog;
 mod databases;
 mod going_back;
 mod kinds;
+mod sessions;
 mod streams;
 
 use std::collections::BTreeMap;

@@ -18,7 +18,7 @@ components:
 images:
   - name: causeway
     newName: registry.example.org/causeway
-    newTag: 0.7.0
+    newTag: 0.8.0
 
 configMapGenerator:
   - name: causeway

@@ -50,6 +50,8 @@ impl KeySearch {
             "ordered"
         } else if caches.has(self.database) {
             "cache"
+        } else if node.view().confirmed_sessions.has(self.database) {
+            "sessions"
         } else {
             "local"
         }

@@ -208,16 +208,25 @@ impl<'a> Keyspace<'a> {
         };
         self.check_room_for(self.len(from, collection.kind)? as usize)?;
         let elements = self.elements_to_write(from, collection.kind)?;
-        // The target never disappears for a client, so its session goes on.
-        let follows_delete = self.drafts.get(to).is_some_and(Draft::has_deleted);
-        self.delete_stored(to)?;
-        self.fill(to, collection.kind, elements.into_iter().map(|element| (element.name, element.value)))?;
+        self.overwrite(to, |keys| {
+            keys.delete_stored(to)?;
+            keys.fill(to, collection.kind, elements.into_iter().map(|element| (element.name, element.value)))
+        })?;
         if collection.kind == CollectionType::Stream {
             self.copy_groups(from, to)?;
         }
-        if let Some(Draft { item: Some(copied), follows_delete: is_marked, .. }) = self.drafts.get_mut(to) {
+        if let Some(Draft { item: Some(copied), .. }) = self.drafts.get_mut(to) {
             copied.expiry = expiry;
-            *is_marked = follows_delete;
+        }
+        Ok(())
+    }
+
+    /// Runs a change that deletes a key and writes it again. No client sees the key disappear, so that ends no session.
+    pub fn overwrite(&mut self, key: &str, change: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        let follows_delete = self.drafts.get(key).is_some_and(Draft::has_deleted);
+        change(self)?;
+        if let Some(draft) = self.drafts.get_mut(key) {
+            draft.follows_delete = follows_delete;
         }
         Ok(())
     }

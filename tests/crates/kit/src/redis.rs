@@ -42,7 +42,7 @@ pub const SHORT_LOG_BYTES: u64 = 4 << 20;
 pub const SHORT_LOG: (&str, &str) = ("CAUSEWAY_LOG_MAX_BYTES", "4194304");
 /// Makes database 0 a session database.
 pub const SESSIONS: (&str, &str) = ("CAUSEWAY_REDIS_SESSIONS", "0");
-/// The databases that the manual advises: 0 is local, 1 is a cache, and 2 is ordered with the majority setting.
+/// The first three databases that the manual advises: 0 is local, 1 is a cache, and 2 is ordered with the majority setting.
 pub const LAYOUT: [(&str, &str); 3] = [caches::CACHE, ("CAUSEWAY_REDIS_ORDERED", "2"), ordered::MAJORITY];
 
 /// The only node of a cluster.

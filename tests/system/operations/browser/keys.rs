@@ -124,14 +124,19 @@ async fn search_by_pattern_goes_on_past_pages_without_a_match() {
 async fn database_shows_its_kind_and_ordered_keys_have_a_warning() {
     const WARNING: &str = "Database 2 is ordered, but a change from this page is not.";
     let browser = Browser::start().await;
-    let (cluster, ports) = cluster(&[ORDERED, CACHE]).await;
-    Client::connect(ports[0]).call("SELECT 1; SET page html; SELECT 3; SET cart tea");
+    let (cluster, ports) = cluster(&[ORDERED, CACHE, ("CAUSEWAY_REDIS_SESSIONS", "4")]).await;
+    Client::connect(ports[0]).call("SELECT 1; SET page html; SELECT 3; SET cart tea; SELECT 4; SET visit ann");
     cluster.api(0).set("db2/lock", "ann").await;
     cluster.api(0).until_shows("/keys?database=1", |page| page["database_kind"] == "cache").await;
+    cluster.api(0).until_shows("/keys?database=4", |page| page["database_kind"] == "sessions").await;
     browser.open(&cluster.nodes[0], "/#/keys").await;
     browser.until("#key-count", "This database has no key.").await;
-    for (database, kind, name) in [("1", "is a cache", "page"), ("3", "is local", "cart"), ("2", "is ordered", "lock")]
-    {
+    for (database, kind, name) in [
+        ("1", "is a cache", "page"),
+        ("3", "is local", "cart"),
+        ("4", "is for sessions", "visit"),
+        ("2", "is ordered", "lock"),
+    ] {
         choose(&browser, "#key-database", database).await;
         browser.until("#database-kind", &format!("Database {database} {kind}")).await;
         until_lists(&browser, &[name]).await;
