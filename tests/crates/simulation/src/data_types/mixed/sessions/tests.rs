@@ -1,5 +1,7 @@
 //! The rules that random scenarios can't judge: when a node removes an ended key, and what a node without the setting does.
 
+#![allow(clippy::unwrap_used)]
+
 use causeway_protocol::types::{KeyStates, Siblings};
 
 use super::super::MixedRun;
