@@ -111,5 +111,8 @@ fn message_of(panic: &dyn Any) -> String {
 }
 
 fn without_cause(change: &Change) -> &Change {
-    if let Change::Caused(_, change) = change { change } else { change }
+    match change {
+        Change::Caused(_, change) | Change::OfSession(_, change) => without_cause(change),
+        change => change,
+    }
 }
