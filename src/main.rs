@@ -336,6 +336,8 @@ fn start_node(config: &Config, options: NodeOptions, observer: Arc<dyn Observer>
     let disk = DiskOptions::with_caches(cache_bytes).with_log_limit(config.disk.max_log_bytes);
     let disk = disk.with_write_buffer(config.memory.write_buffer_bytes());
     let (storage, recovered) = DiskStorage::open_with(&config.data_dir, &identity, disk)?;
+    let slots = config.sharding.as_ref().map(|sharding| &sharding.own.slots);
+    storage.claim_slots(slots, recovered.checkpoint.totals.keys > 0)?;
     if config.disk.slow_reads {
         storage.read_speed().assume_slow();
     }
@@ -394,6 +396,7 @@ fn banner(config: &Config) {
         listen = %config.listen,
         redis_listen = config.redis_listen.map(tracing::field::display),
         sentinel_listen = config.sentinel_listen.map(tracing::field::display),
+        shards = config.sharding.as_ref().map(|sharding| tracing::field::display(&sharding.map)),
         peer_listen = %config.peer_listen,
         peers = peers.join(","),
         memory_bytes = config.memory.0,

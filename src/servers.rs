@@ -249,6 +249,7 @@ pub(super) fn http_options(config: &Config) -> HttpOptions {
         traces_url,
         traces_keys: config.telemetry.traces_keys,
         flush_needs_admin: config.flush_needs_admin,
+        sharding: config.sharding.clone(),
         revision: REVISION,
         ..HttpOptions::default()
     }
@@ -272,6 +273,7 @@ fn redis_options(
         pubsub_bytes: config.max_pubsub_bytes,
         port: config.redis_listen.map_or(0, |address| address.port()),
         only_sentinel: false,
+        sharding: config.sharding.clone(),
         master_names: MasterNames::with_aliases(
             &config.sentinel_aliases.nearest,
             &config.sentinel_aliases.primary,

@@ -74,6 +74,7 @@ pub fn server_with(node: NodeHandle, limits: RedisLimits, bodies: Arc<Budget>, a
         pubsub_bytes: 1 << 20,
         port: 0,
         only_sentinel: false,
+        sharding: None,
         master_names: MasterNames::with_aliases(&[], &[], &[]),
         clients,
         flush_needs_admin: false,

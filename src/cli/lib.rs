@@ -194,7 +194,7 @@ pub enum CliCommand {
         after_help = "Exit codes: 0 copied, 1 something was left out or still being written, or the selection looks mistaken, 2 wrong command line, 3 no answer or a refusal"
     )]
     Copy(copy::CopyArgs),
-    /// Writes a folder for each host of a cluster, with TLS and a first token; adds, removes and replaces hosts
+    /// Writes a folder for each host of a cluster or a set of shards, with TLS and a first token; adds, removes and replaces hosts
     ///
     /// Each folder is ready to start, with systemd or Compose. The command needs no node, and prints the steps that
     /// remain. It saves each file that it replaces.

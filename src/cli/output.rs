@@ -98,6 +98,11 @@ pub(super) fn escaped(text: &str) -> String {
     shown
 }
 
+/// Returns the text as one word of a shell.
+pub(super) fn quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
 /// Returns a count with its noun, such as `1 key` or `2 keys`.
 pub(super) fn counted(count: u64, what: &str) -> String {
     format!("{count} {what}{}", if count == 1 { "" } else { "s" })

@@ -54,7 +54,7 @@ pub struct NodeOptions {
     pub incident_lifetime: Duration,
     /// The age above which the continuous backup is a finding; `None` if no backup is expected.
     pub backup_max_age_ms: Option<u64>,
-    /// The limits that all nodes should share, by the names of their variables.
+    /// The settings that all nodes should share, by the names of their variables.
     pub shared_settings: BTreeMap<String, String>,
 }
 

@@ -11,6 +11,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 
 use self::waits::Wakeup;
+use super::ServerState;
 use super::batch::{self, Attempt, BatchResult};
 use super::call::{ClientSession, ReplyMode, SharedSession};
 use super::clients::ClientEntry;
@@ -27,7 +28,6 @@ use super::reply::{Reply, ReplyBuffer};
 use super::socket::{ClientStream, Socket};
 use super::telemetry::BatchTelemetry;
 use super::tracking::Tracking;
-use super::{RedisOptions, ServerState};
 
 mod waits;
 
@@ -59,12 +59,11 @@ pub(super) fn serve<'a>(
     client: &'a Arc<ClientEntry>,
     stream: &'a mut dyn ClientStream,
 ) -> BoxFuture<'a, io::Result<()>> {
-    let RedisOptions { limits, only_sentinel, .. } = server.options;
     let mut connection = RedisConnection {
         server,
         client,
         socket: Socket::new(server, client, stream),
-        pipeline: Pipeline::new(limits.request_bytes, only_sentinel, server.missing.clone()),
+        pipeline: Pipeline::new(&server.options, server.missing.clone()),
         writes: PipelineWrites::None,
         session: ClientSession::new(client.id, server).into(),
         subscriber: None,

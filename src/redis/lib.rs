@@ -11,6 +11,7 @@
 //!
 //! Messages travel in ops, too, and reach subscribers through [`pubsub`]. [`tracking`] and [`monitor`] send [`notices`].
 //! The port also answers as a Redis Sentinel ([`sentinel`]). The node can have a second port that is only a Sentinel.
+//! If the cluster is a shard, the port answers as a master of a Redis Cluster, and sends clients to the owners of other [`slots`].
 //!
 //! Invariants:
 //! - A reply is sent only when all that its command read or wrote is durable, or stored in a cache.
@@ -48,6 +49,7 @@ mod reply;
 pub mod scripts;
 mod sentinel;
 mod shared_op;
+mod slots;
 mod slow_log;
 mod slow_readers;
 mod socket;
@@ -66,6 +68,7 @@ use std::time::Instant;
 
 use causeway_net::listen::{ConnectionRefusal, Endpoints, ListenOptions, ListenerMetrics, WireProtocol};
 use causeway_net::security::auth::ClientAccess;
+use causeway_net::shards::Sharding;
 use causeway_node::NodeHandle;
 use causeway_util::budget::{Budget, Lease};
 use futures_util::stream::FuturesUnordered;
@@ -104,6 +107,8 @@ pub struct RedisOptions {
     pub port: u16,
     /// Whether the port is only a Sentinel: it has no keys, and no messages but the node's own.
     pub only_sentinel: bool,
+    /// `None` if the cluster is no shard.
+    pub sharding: Option<Arc<Sharding>>,
     pub master_names: MasterNames,
     pub clients: ClientAccess,
     /// Whether only a token with the scope `admin` may empty a database that is no cache.
@@ -145,7 +150,11 @@ struct ServerState {
 impl ServerState {
     /// Returns the mode for `INFO` and `HELLO`.
     fn mode(&self) -> &'static str {
-        if self.options.only_sentinel { "sentinel" } else { "standalone" }
+        match self.options {
+            RedisOptions { only_sentinel: true, .. } => "sentinel",
+            RedisOptions { sharding: Some(_), .. } => "cluster",
+            _ => "standalone",
+        }
     }
 
     /// Counts memory that a connection keeps between commands. `purpose` completes the error message "there is no room …".

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use causeway_net::shards::Sharding;
+
+use super::RedisOptions;
 use super::byte_queue::ByteQueue;
 use super::clients::ClientActivity;
 use super::commands::{self, CommandSpec, Flag};
@@ -9,6 +12,7 @@ use super::error::{CommandError, Result, coded, error, over_limit, within};
 use super::framing::{Parser, RawCommand, Request, SizeLimit, Words};
 use super::memory::ALLOWANCE_BYTES;
 use super::missing::MissingNames;
+use super::slots::{self, TransactionSlots};
 
 /// The limits for the number and the total size of the steps that are parsed ahead.
 const MAX_STEPS: usize = 512;
@@ -100,6 +104,7 @@ struct OpenTransaction {
     /// The bytes that count towards the size limit of a request.
     size: usize,
     memory_bytes: usize,
+    slots: TransactionSlots,
 }
 
 #[derive(Default)]
@@ -108,6 +113,7 @@ pub(super) struct Pipeline {
     transaction: Option<OpenTransaction>,
     request_bytes: usize,
     only_sentinel: bool,
+    sharding: Option<Arc<Sharding>>,
     missing: Arc<MissingNames>,
     last_command: Option<&'static str>,
     /// Set by the connection while it [only listens](super::call::ClientSession::only_listens).
@@ -117,8 +123,15 @@ pub(super) struct Pipeline {
 }
 
 impl Pipeline {
-    pub(super) fn new(request_bytes: usize, only_sentinel: bool, missing: Arc<MissingNames>) -> Self {
-        Self { request_bytes, only_sentinel, missing, ..Self::default() }
+    pub(super) fn new(options: &RedisOptions, missing: Arc<MissingNames>) -> Self {
+        let RedisOptions { limits, only_sentinel, ref sharding, .. } = *options;
+        Self {
+            request_bytes: limits.request_bytes,
+            only_sentinel,
+            sharding: sharding.clone(),
+            missing,
+            ..Self::default()
+        }
     }
 
     /// Returns the memory of the commands that are not steps yet.
@@ -188,7 +201,9 @@ impl Pipeline {
 
     /// Drops any incomplete command and open transaction. Returns the connection's last step, which replies with `error`.
     pub(super) fn end(&mut self, error: CommandError) -> Step {
-        *self = Self { has_ended: true, ..Self::new(self.request_bytes, self.only_sentinel, self.missing.clone()) };
+        self.parser = Parser::default();
+        self.transaction = None;
+        self.has_ended = true;
         Step::Fail(error)
     }
 
@@ -216,6 +231,19 @@ impl Pipeline {
             }
         };
         self.last_command = Some(spec.name);
+        let command = Invocation { spec, raw };
+        let Some(sharding) = self.sharding.as_ref().filter(|_| is_authenticated) else {
+            return self.place(command, None, is_authenticated);
+        };
+        match slots::check(sharding, spec, command.args()) {
+            Ok(slot) => self.place(command, slot, is_authenticated),
+            Err(error) => self.fail(error),
+        }
+    }
+
+    /// Queues a valid command, or makes it a step. It has a slot only at a shard.
+    fn place(&mut self, command: Invocation, slot: Option<u16>, is_authenticated: bool) -> Step {
+        let spec = command.spec;
         match &mut self.transaction {
             _ if spec.has(Flag::Closes) => self.has_ended = true,
             _ if !is_authenticated => {}
@@ -230,14 +258,12 @@ impl Pipeline {
             Some(_) if spec.has(Flag::Begins) => return misplaced(spec, "calls can not be nested"),
             Some(_) if spec.has(Flag::NotInMulti) => return misplaced(spec, "inside MULTI is not allowed"),
             Some(_) if spec.has(Flag::Discards) => self.transaction = None,
-            Some(_) if spec.has(Flag::Commits) => {
-                return Step::Exec(self.transaction.take().and_then(|open| open.commands).ok_or(DISCARDED));
-            }
+            Some(_) if spec.has(Flag::Commits) => return Step::Exec(self.take_transaction()),
             Some(OpenTransaction { commands: None, .. }) => return Step::Queued,
-            Some(OpenTransaction { commands: Some(commands), size, memory_bytes }) => {
-                *size += raw.size().max(MIN_QUEUED_BYTES);
-                *memory_bytes += raw.memory_bytes();
-                let command = Invocation { spec, raw };
+            Some(OpenTransaction { commands: Some(commands), size, memory_bytes, slots }) => {
+                slots.add(slot);
+                *size += command.raw.size().max(MIN_QUEUED_BYTES);
+                *memory_bytes += command.raw.memory_bytes();
                 let fits = within(*size, self.request_bytes, "bytes in a transaction", "CAUSEWAY_MAX_REQUEST_BYTES");
                 if let Err(error) = fits {
                     return self.fail(command.blame(error));
@@ -246,12 +272,18 @@ impl Pipeline {
                 return Step::Queued;
             }
         }
-        Step::Command(Invocation { spec, raw })
+        Step::Command(command)
+    }
+
+    fn take_transaction(&mut self) -> Result<Vec<Invocation>> {
+        let OpenTransaction { commands, slots, .. } = self.transaction.take().unwrap_or_default();
+        slots.check()?;
+        commands.ok_or(DISCARDED)
     }
 
     fn fail(&mut self, error: CommandError) -> Step {
         if let Some(open) = &mut self.transaction {
-            *open = OpenTransaction::default();
+            *open = OpenTransaction { slots: open.slots, ..OpenTransaction::default() };
         }
         Step::Fail(error)
     }

@@ -42,6 +42,11 @@ pub enum OpenError {
     InUse { path: PathBuf },
     #[error("{path} holds the data of node {} of cluster '{}', not of node {} of cluster '{}'", found.node, found.cluster, expected.node, expected.cluster)]
     OtherIdentity { path: PathBuf, found: StoreIdentity, expected: StoreIdentity },
+    #[error(
+        "{path} holds the slots {owned}, but the settings give this node {wanted}. A cluster's slots never change: correct \
+         CAUSEWAY_REDIS_SHARDS, or copy the keys to new shards, as docs/redis/sharding.md says"
+    )]
+    OtherSlots { path: PathBuf, owned: String, wanted: String },
     #[error("{path} has format {found}; this version reads up to {newest}: start it with a newer version")]
     NewerFormat { path: PathBuf, found: u32, newest: u32 },
     #[error("{path} has format {found}; this version reads formats from {oldest} on: start with an empty directory")]

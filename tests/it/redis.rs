@@ -35,6 +35,7 @@ mod replaced_disks;
 mod scripts;
 mod sentinel;
 mod sessions;
+mod shards;
 mod shared_ops;
 mod slow_readers;
 mod stalls;

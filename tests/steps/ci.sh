@@ -6,7 +6,7 @@ ci_steps=(tools 'format scripts&' lint build 'python&' 'seeds&' test slow_reads 
 step_tools() {
   command -v cargo >/dev/null || fail "cargo is missing: install Rust with rustfmt and clippy."
   need_packages age bindfs build-essential curl e2fsprogs iproute2 iptables jq libfaketime mergerfs procps python3-venv rsync \
-    shellcheck strace stunnel4 systemd xz-utils zstd
+    shellcheck strace systemd xz-utils zstd
   need_nextest
   need_redis_server
   need_server haproxy liblua5.3-0 libopentracing-c-wrapper0

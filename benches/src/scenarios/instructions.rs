@@ -3,6 +3,7 @@
 use std::fs;
 use std::process::Command;
 
+use causeway_testkit::redis::shards::as_shard;
 use causeway_testkit::redis::{RealRedis, RedisNode, SESSIONS};
 use causeway_testkit::succeed;
 use tempfile::TempDir;
@@ -65,4 +66,10 @@ pub(super) fn run(bench: &Bench) {
     let nodes = [launch().with(SESSIONS.0, SESSIONS.1), launch()].map(|launch| block_on(RedisNode::launched(launch)));
     let targets = [redis_target("session database", &nodes[0]), redis_target("local database", &nodes[1])];
     callgrind.compare(bench, &targets, &SESSION_COMMANDS, "of a session");
+    drop(nodes);
+
+    // The only shard checks each key as any other shard does.
+    let nodes = [as_shard(launch(), 0, &[1]), launch()].map(|launch| block_on(RedisNode::launched(launch)));
+    let targets = [redis_target("with a map", &nodes[0]), redis_target("without a map", &nodes[1])];
+    callgrind.compare(bench, &targets, &COMMANDS[..2], "at a shard");
 }

@@ -15,6 +15,7 @@ mod reads;
 mod redis;
 mod replicas;
 mod restarts;
+mod shards;
 mod writes;
 
 use clap::ValueEnum;
@@ -54,6 +55,8 @@ pub(crate) enum Scenario {
     Failover,
     /// Ten thousand to ten million keys: reads, memory, disk, and the time for a start
     Keys,
+    /// The same commands on one, two and four shards: the CPU time and the disk of a node
+    Shards,
     /// Writes after 500 restarts, and after 500 changes of the primary
     Restarts,
     /// The cost of a continuous backup beside that of a peer, and the time for a restore
@@ -70,7 +73,9 @@ impl Scenario {
     /// Returns the programs that must be in `PATH`.
     pub(crate) fn tools(self) -> &'static [&'static str] {
         match self {
-            Self::Reads | Self::Distance | Self::Links | Self::Keys | Self::Restarts | Self::Archive => &[],
+            Self::Reads | Self::Distance | Self::Links | Self::Keys | Self::Shards | Self::Restarts | Self::Archive => {
+                &[]
+            }
             Self::Collections | Self::Writes | Self::Replicas | Self::Forwarding => &[VALKEY],
             Self::Redis => &[VALKEY, GENERATOR],
             Self::Instructions => &[VALKEY, GENERATOR, "valgrind", "callgrind_control"],
@@ -98,6 +103,7 @@ impl Scenario {
             Self::Forwarding => forwarding::run(bench),
             Self::Failover => failover::run(bench),
             Self::Keys => keys::run(bench),
+            Self::Shards => shards::run(bench),
             Self::Restarts => restarts::run(bench),
             Self::Archive => archive::run(bench),
             Self::Commands => commands::run(bench),

@@ -13,6 +13,7 @@ mod problem;
 mod protection;
 mod redis;
 mod settings;
+mod shards;
 mod system_memory;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,7 @@ use std::sync::Arc;
 use causeway_net::security::auth::{Secrets, Tokens};
 use causeway_net::security::secrets::TlsFiles;
 use causeway_net::security::tls::TlsMaterial;
+use causeway_net::shards::Sharding;
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::op::MAX_KEY_BYTES;
 use causeway_protocol::format::role::OrderedSettings;
@@ -43,6 +45,7 @@ pub use problem::{ConfigProblem, ConfigProblems};
 pub(crate) use redis::CACHE_BYTES;
 pub use redis::SentinelAliases;
 pub(crate) use settings::{SETTINGS, Setting};
+pub(crate) use shards::{SHARDS_KEY, parse_shard};
 pub(crate) use system_memory::usable_bytes;
 
 #[derive(Clone, Debug)]
@@ -66,6 +69,8 @@ pub struct Config {
     /// Whether the user has set `redis_ordered` explicitly, even if to `none`.
     pub has_ordered_setting: bool,
     pub kinds: redis::DatabaseKinds,
+    /// `None` if the cluster is no shard.
+    pub sharding: Option<Arc<Sharding>>,
     /// The limit for the keys and values of all cache databases.
     pub redis_cache_max_bytes: u64,
     /// The address of the port that is only a Sentinel, if there is one.
@@ -119,7 +124,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// Returns the limits that all nodes should share, by the names of their variables.
+    /// Returns the limits and the map that all nodes should share, by the names of their variables.
     pub fn shared_settings(&self) -> BTreeMap<String, String> {
         let mut limits = vec![
             ("max_key_bytes", self.limits.key_bytes),
@@ -134,7 +139,9 @@ impl Config {
         if !self.kinds.caches.is_empty() {
             limits.push(("redis_cache_max_bytes", self.redis_cache_max_bytes as usize));
         }
-        limits.into_iter().map(|(key, value)| (layers::variable(key), value.to_string())).collect()
+        let map = self.sharding.iter().map(|sharding| (SHARDS_KEY, sharding.map.to_string()));
+        let settings = limits.into_iter().map(|(key, value)| (key, value.to_string())).chain(map);
+        settings.map(|(key, value)| (layers::variable(key), value)).collect()
     }
 
     /// Returns how much of the node's memory all requests, replies and ops in progress may use together.
@@ -305,6 +312,7 @@ fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Confi
         ordered: redis::take_ordered(values, node, redis_listen.is_some(), peers.as_deref(), kinds),
         has_ordered_setting: !values.is_default("redis_ordered"),
         kinds,
+        sharding: shards::take(values, cluster.as_deref()).map(Arc::new),
         redis_cache_max_bytes: values.limit("redis_cache_max_bytes", CACHE_BYTES),
         sentinel_listen,
         sentinel_advertise,

@@ -47,6 +47,11 @@ pub(crate) const SETTINGS: &[Setting] = &[
     ),
     setting("redis_ordered", None, "Databases whose writes run at the primary: all, or such as 0,2 [default: none]"),
     setting("redis_ordered_majority", Some("0"), "1: refuse these writes unless a majority follows the primary"),
+    setting(
+        "redis_shards",
+        None,
+        "All shards, for clients of Redis Cluster: one=localhost:7001/0-8191,two=localhost:7002/8192-16383 [default: none]",
+    ),
     setting("sentinel_names", None, "More names for Sentinel clients, such as mymaster=primary,cache=nearest"),
     setting("sentinel_listen", None, "Address and port for a Redis Sentinel without data commands [default: none]"),
     setting("sentinel_advertise", None, "HOST:PORT by which clients reach it [default: the Redis host, with its port]"),

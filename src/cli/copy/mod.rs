@@ -13,10 +13,12 @@ mod info;
 mod login;
 mod nested;
 mod pages;
+mod pairs;
 mod progress;
 mod selection;
 mod separation;
 mod side;
+mod slots;
 mod source;
 mod streams;
 mod transfer;
@@ -37,6 +39,7 @@ use self::progress::Progress;
 use self::selection::KeySelection;
 use self::separation::ServerRelation;
 use self::side::CopySide;
+use self::slots::{CopySlots, SlotMap};
 use self::source::Database;
 use self::transfer::Transfer;
 use super::failure::CliError;
@@ -61,9 +64,12 @@ pub struct CopyArgs {
     /// Follows although the target has keys in these databases, or with this prefix. Deletes those that the source lacks
     #[arg(long, requires = "follow")]
     take_over: bool,
-    /// The memory for the names of changed keys; with more changes, the command compares all keys again
-    #[arg(long, value_name = "SIZE", default_value = "128MiB", requires = "follow")]
-    max_behind: ByteSize,
+    /// The memory for the names of changed keys; with more changes, the command compares all keys again [default: 128MiB]
+    #[arg(long, value_name = "SIZE", requires = "follow")]
+    max_behind: Option<ByteSize>,
+    /// Copies nothing, but prints the command for each pair of shards, or masters of a Redis Cluster, with a slot in common
+    #[arg(long)]
+    pairs: bool,
     /// A file with the password of the source, which keeps it out of the list of processes [default: CAUSEWAY_TOKEN or
     /// CAUSEWAY_TOKEN_FILE, if the server demands a password]
     #[arg(long, value_name = "FILE")]
@@ -106,12 +112,15 @@ struct CopyJob {
     selection: Option<KeySelection>,
 }
 
-/// The connections to the source and the target, and their replies to `INFO`.
+/// The connections to the source and the target, and what they say of themselves.
 struct CopyServers {
     source: CopySide,
     target: CopySide,
     source_info: ServerInfo,
     target_info: ServerInfo,
+    source_map: SlotMap,
+    target_map: SlotMap,
+    slots: CopySlots,
     relation: ServerRelation,
 }
 
@@ -142,21 +151,28 @@ impl CopyJob {
         let changes_database = self.to.database.is_some() && self.to.database != self.from.database;
         let relation =
             if changes_database { ServerRelation::Unrelated } else { ServerRelation::of(&source_info, &target_info) };
-        Ok(CopyServers { source, target, source_info, target_info, relation })
+        let source_map = SlotMap::of(&mut source, &source_info).await?;
+        let target_map = SlotMap::of(&mut target, &target_info).await?;
+        let slots = CopySlots::new(&source_map, &target_map);
+        source.copied_slots = slots.common.clone();
+        target.copied_slots = slots.common.clone();
+        Ok(CopyServers { source, target, source_info, target_info, source_map, target_map, slots, relation })
     }
 }
 
 pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
     let job = CopyJob::of(copy)?;
+    if copy.pairs {
+        return pairs::run(&job, copy).await;
+    }
     if copy.follow {
         return follow::run(&job, copy).await;
     }
-    let CopyServers { mut source, mut target, source_info, target_info, relation } = job.connect().await?;
+    let CopyServers { mut source, mut target, source_info, target_info, source_map, slots, relation, .. } =
+        job.connect().await?;
+    slots.require_common()?;
     source.watch = HistoryWatch::new(&source_info);
     let key_pattern = job.key_pattern();
-    if source_info.has("cluster_enabled", "1") {
-        source::note_other_masters(&mut source).await?;
-    }
     if target_info.is_node() && !source_info.is_node() {
         source::warn_of_differences(&mut source, &source_info, &mut target).await?;
     }
@@ -168,7 +184,7 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
     }
     let databases = source::databases(&mut transfer.source, &source_info, job.from.database).await?;
     let expected: Option<u64> = databases.iter().map(|database| database.keys).sum();
-    transfer.progress = Progress::new(expected.filter(|_| key_pattern.is_none()));
+    transfer.progress = Progress::new(expected.filter(|_| key_pattern.is_none() && slots.common == slots.source));
     let plan =
         CopyPlan { target_database: job.to.database, key_pattern, relation, target_is_node: target_info.is_node() };
     copy_databases(&mut transfer, databases, plan).await?;
@@ -178,12 +194,14 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
             .leave_out("any keys that have expired too early at TO", "a clock has jumped during the copy")?;
     }
     let final_info = ServerInfo::of(&mut transfer.source).await?;
+    slots.check(&mut transfer.source, &mut transfer.target).await?;
     if let Some(why) = staleness.or_else(|| source::staleness(&final_info)) {
         transfer.progress.leave_out("any writes that FROM has missed", why)?;
     }
     let unmatched = job.selection.filter(|_| !transfer.progress.has_met_keys());
     transfer.progress.finish()?;
-    unmatched.map_or(Ok(()), |selection| selection.report_no_match())
+    slots::note_other_pairs(&source_map, &slots);
+    unmatched.map_or(Ok(()), |selection| selection.report_no_match(&slots.common))
 }
 
 fn refuse_sentinel(argument: &str, info: &ServerInfo) -> Result<(), CliError> {

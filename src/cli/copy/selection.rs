@@ -4,6 +4,7 @@ use std::ffi::OsString;
 
 use causeway_protocol::types::key_name::database_of;
 
+use super::slots::SlotSet;
 use crate::failure::CliError;
 use crate::output::{self, shown_bytes};
 
@@ -47,9 +48,10 @@ impl KeySelection {
     }
 
     /// Reports that no key of the source matches. Fails only if the option looks mistaken.
-    pub(super) fn report_no_match(&self) -> Result<(), CliError> {
+    pub(super) fn report_no_match(&self, slots: &SlotSet) -> Result<(), CliError> {
         let option = if matches!(self, Self::Prefix(_)) { "--prefix" } else { "--pattern" };
-        let finding = format!("no key of FROM matches {option} '{}'", shown_bytes(self.text()));
+        let within = if slots.is_all() { String::new() } else { format!(" in {slots}") };
+        let finding = format!("no key of FROM{within} matches {option} '{}'", shown_bytes(self.text()));
         let Some(remedy) = self.mistake() else {
             output::note(finding);
             return Ok(());

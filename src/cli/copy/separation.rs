@@ -24,6 +24,7 @@ use super::connection::Commands;
 use super::info::{ServerInfo, pairs};
 use super::pages::number;
 use super::side::CopySide;
+use super::slots::SlotSet;
 use super::transfer::first_error;
 use crate::failure::CliError;
 
@@ -130,7 +131,7 @@ pub(super) async fn check(
         ServerRelation::Unrelated => (0, 1_000, 500),
     };
     let probes = if target_is_node { 1 } else { PROXY_PROBES };
-    let keys = Vec::from_iter((0..probes).map(|_| probe_key()));
+    let keys = Vec::from_iter((0..probes).map(|_| probe_key(&target.copied_slots)));
     write_each(target, &keys, b"SET", &[b"", b"EX", b"60"]).await?;
     let wait = target.try_command(&[b"WAIT", replicas.to_string().as_bytes(), wait_ms.to_string().as_bytes()]).await?;
     if wait.is_err() {
@@ -152,9 +153,10 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// Returns a key that no client has.
-pub(super) fn probe_key() -> String {
-    format!("causeway-copy-{:032x}", fastrand::u128(..))
+/// Returns a key that no client has, in one of the slots. So copies of other slots never see it.
+pub(super) fn probe_key(slots: &SlotSet) -> String {
+    let mut keys = (fastrand::u128(..u128::MAX / 2)..).map(|number| format!("causeway-copy-{number:032x}"));
+    keys.find(|key| slots.has_key(key.as_bytes())).expect("a copy has a slot")
 }
 
 fn for_each(keys: &[String], command: &[u8], options: &[&[u8]]) -> Commands {

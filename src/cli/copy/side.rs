@@ -6,6 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use super::address::ServerAddress;
 use super::connection::{RedisClient, Reply};
 use super::login::{self, SharedTls};
+use super::slots::SlotSet;
 use crate::failure::CliError;
 
 pub(super) struct CopySide {
@@ -13,6 +14,8 @@ pub(super) struct CopySide {
     tls: SharedTls,
     client: RedisClient,
     database: u64,
+    /// The slots that both sides own. Scans skip the keys of all others.
+    pub(super) copied_slots: SlotSet,
     /// Whether the server has `PEXPIRETIME`, which came with Redis 7.0.
     pub(super) tells_expiry_time: bool,
 }
@@ -20,7 +23,8 @@ pub(super) struct CopySide {
 impl CopySide {
     pub(super) async fn connect(address: ServerAddress, tls: SharedTls) -> Result<Self, CliError> {
         let client = login::connect(&address, &tls).await?;
-        let mut side = Self { address, tls, client, database: 0, tells_expiry_time: false };
+        let mut side =
+            Self { address, tls, client, database: 0, copied_slots: SlotSet::all(), tells_expiry_time: false };
         side.tells_expiry_time = side.try_command(&[b"PEXPIRETIME", b"any"]).await?.is_ok();
         Ok(side)
     }

@@ -7,7 +7,7 @@ use super::info::{ServerInfo, pairs};
 use super::pages::number;
 use super::side::CopySide;
 use crate::failure::CliError;
-use crate::output::{self, counted, shown};
+use crate::output::{self, counted};
 
 /// No Redis has a database with this number.
 const NO_DATABASE: u64 = i32::MAX as u64;
@@ -25,7 +25,7 @@ pub(super) struct Database {
     pub(super) with_field_expiry: u64,
 }
 
-/// Returns the databases that have keys. If the URL has `named` a database, only that one counts. It also works for a target.
+/// Returns the databases that have keys. If the URL has `named` a database, it returns only that one. The server may also be the target.
 pub(super) async fn databases(
     source: &mut CopySide,
     info: &ServerInfo,
@@ -109,30 +109,6 @@ pub(super) fn staleness(info: &ServerInfo) -> Option<&'static str> {
         Some("it reaches none of its peers; copy again when `causeway verify` succeeds")
     } else {
         None
-    }
-}
-
-/// Tells the user of a Redis Cluster which runs remain. These are no omissions: each master takes one run.
-pub(super) async fn note_other_masters(source: &mut CopySide) -> Result<(), CliError> {
-    const NOTE: &str = "FROM has only its own part of a Redis Cluster: copy from each other master, too";
-    let Ok(nodes) = source.try_command(&[b"CLUSTER", b"NODES"]).await? else {
-        output::note(NOTE);
-        return Ok(());
-    };
-    let others: Vec<_> = String::from_utf8_lossy(&nodes.concat()).lines().filter_map(other_master).collect();
-    if !others.is_empty() {
-        output::note(format_args!("{NOTE}: {}", others.join(", ")));
-    }
-    Ok(())
-}
-
-/// Returns the address in a line of `CLUSTER NODES`, if that is another server with slots.
-fn other_master(line: &str) -> Option<String> {
-    match line.split_whitespace().collect::<Vec<_>>()[..] {
-        [_id, address, flags, _master, _ping, _pong, _epoch, _link, _slots, ..] if !flags.contains("myself") => {
-            address.split('@').next().map(shown)
-        }
-        _ => None,
     }
 }
 

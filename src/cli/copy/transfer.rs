@@ -94,6 +94,7 @@ impl KeyScan {
             match side.ask(&scan).await? {
                 Ok(mut keys) => {
                     self.cursor = take_cursor(&mut keys).map_err(CliError::Failed)?;
+                    keys.retain(|key| side.copied_slots.has_key(key));
                     return Ok(Some(keys));
                 }
                 Err(why) if self.count == 1 => return Err(CliError::Failed(format!("SCAN failed: {why}"))),

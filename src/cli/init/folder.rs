@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use bytesize::ByteSize;
+use causeway_net::shards::{Shard, ShardMap};
 use causeway_util::text;
 use config::{Config, ConfigError, File, FileFormat, Source, Value, ValueKind};
 use serde::{Deserialize, Deserializer};
@@ -17,7 +18,7 @@ use super::own_settings::{CLIENT_PORT, OwnSettings, PEER_PORT, port_of};
 use super::plan::FilePlan;
 use super::{InitArgs, read_text, toml_list};
 use crate::comma_separated;
-use crate::config::MAX_MEMBERS;
+use crate::config::{MAX_MEMBERS, SHARDS_KEY, parse_shard};
 use crate::failure::CliError;
 
 pub(super) const CONFIG: &str = "causeway.toml";
@@ -105,6 +106,17 @@ impl MemberSettings {
             added: BTreeMap::from([("flush_needs_admin".to_owned(), "1".to_owned())]),
             ..Self::default()
         }
+    }
+
+    /// Makes the cluster a shard. The map counts as added by the user, so a host that joins later gets it.
+    pub(super) fn of_shard(mut self, name: &str, map: &ShardMap) -> Self {
+        self.added.insert(SHARDS_KEY.to_owned(), map.to_string());
+        Self { cluster: Some(name.to_owned()), ..self }
+    }
+
+    /// Returns the valid entries of the map, if the cluster is a shard.
+    pub(super) fn shards(&self) -> Vec<Shard> {
+        self.added.get(SHARDS_KEY).into_iter().flat_map(|map| comma_separated(map)).filter_map(parse_shard).collect()
     }
 
     fn parse(text: &str) -> Result<Self, ConfigError> {
@@ -265,12 +277,14 @@ impl HostFolder {
         port_of(self.settings.own.get(setting)?)
     }
 
-    /// Returns the names for the node's certificate: its host, the loopback names for local clients, and the setting `hosts`.
+    /// Returns the names for the node's certificate: its host, the loopback names for local clients, the setting `hosts`,
+    /// and the hosts in the map of the shards.
     pub(super) fn names(&self) -> Vec<String> {
         let mut names = BTreeSet::from([self.host.to_string(), "localhost".to_owned(), "127.0.0.1".to_owned()]);
         for name in self.settings.hosts.iter().filter(|name| *name != "*") {
             names.insert(if name.starts_with('.') { format!("*{name}") } else { name.clone() });
         }
+        names.extend(self.settings.shards().into_iter().map(|shard| shard.host));
         names.into_iter().collect()
     }
 
@@ -290,6 +304,8 @@ impl HostFolder {
             "redis_cache_max_bytes"
         } else if databases_text(&ours.redis_sessions) != databases_text(&theirs.redis_sessions) {
             "redis_sessions"
+        } else if ours.shards() != theirs.shards() {
+            SHARDS_KEY
         } else if ours.cluster() != theirs.cluster() {
             "cluster"
         } else {

@@ -6,8 +6,9 @@
 use std::path::{Path, PathBuf};
 
 use super::folder::{CA, COMPOSE, HostFolder, TOKENS};
+use super::new_cluster::NewToken;
 use super::plan::FilePlan;
-use super::{client_env, create_token, read_text};
+use super::{client_env, read_text};
 use crate::failure::CliError;
 use crate::output;
 
@@ -30,8 +31,13 @@ pub(super) fn file(name: &str) -> PathBuf {
     Path::new(FOLDER).join(name)
 }
 
-/// Adds the folder's files to `plan`. Returns the line for the nodes' tokens file that admits the backup's token.
-pub(super) fn create(plan: &mut FilePlan, ca: &str, members: &[HostFolder]) -> Result<String, CliError> {
+/// The token also gets the scope `write`, because `causeway undo` runs on the backup machine with the same token.
+pub(super) fn new_token() -> Result<NewToken, CliError> {
+    NewToken::issue("backup", &["write", "admin"])
+}
+
+/// Adds the folder's files to `plan`.
+pub(super) fn create(plan: &mut FilePlan, ca: &str, members: &[HostFolder], token: &NewToken) -> Result<(), CliError> {
     if members.iter().any(|member| member.name == Path::new(FOLDER)) {
         return Err(CliError::Usage(format!(
             "{FOLDER} names the backup's folder: use the host's full name or its address"
@@ -43,8 +49,8 @@ pub(super) fn create(plan: &mut FilePlan, ca: &str, members: &[HostFolder]) -> R
     plan.create(file(CA), ca);
     plan.create(file(UNIT), concat!(include_str!("follower.service"), include_str!("sandbox.service")));
     plan.create(file(COMPOSE), include_str!("follower.yml").replace("VERSION", env!("CARGO_PKG_VERSION")));
-    // The token also gets the scope `write`, because `causeway undo` runs on the backup machine with the same token.
-    create_token(plan, file(TOKEN), "backup", &["write", "admin"])
+    plan.create(file(TOKEN), &token.file);
+    Ok(())
 }
 
 /// Adds the folder to a cluster that lacks it.
@@ -52,9 +58,10 @@ pub(super) fn add(dir: &Path) -> Result<(), CliError> {
     let members = HostFolder::read_all(dir)?;
     members[0].settings.check_folders(dir, &members)?;
     let mut plan = FilePlan::new(dir);
-    let line = create(&mut plan, &read_text(&dir.join(members[0].file(CA)))?, &members)?;
+    let token = new_token()?;
+    create(&mut plan, &read_text(&dir.join(members[0].file(CA)))?, &members, &token)?;
     for tokens in members.iter().map(|member| member.file(TOKENS)) {
-        plan.replace(&tokens, format!("{}\n{line}", read_text(&dir.join(&tokens))?.trim_end()));
+        plan.replace(&tokens, format!("{}\n{}", read_text(&dir.join(&tokens))?.trim_end(), token.line));
     }
     plan.write()?;
     output::line(format!(

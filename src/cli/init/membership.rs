@@ -53,6 +53,11 @@ pub(super) fn change(init: &InitArgs, leaving: &[SiteHost], joining: &[SiteHost]
     old.iter().for_each(|folder| plan.remove(&folder.name));
     plan.replace(CLIENT_ENV, client_env::changed(&read_text(&dir.join(CLIENT_ENV))?, leaving, &staying, &new));
     let mut steps = MemberChange { leaving, old: &old, staying: &staying, new: &new }.steps(dir)?;
+    if !settings.shards().is_empty() {
+        steps.push(
+            "This cluster is a shard: change its servers in each site's HAProxy file, and reload HAProxy.".into(),
+        );
+    }
     let variables = follower::file(follower::VARIABLES);
     if dir.join(&variables).exists() {
         plan.replace(&variables, client_env::changed(&read_text(&dir.join(&variables))?, leaving, &staying, &new));

@@ -1,4 +1,4 @@
-//! `causeway init`: writes a folder for each host of a cluster, changes the hosts, and renews certificates.
+//! `causeway init`: writes a folder for each host of a cluster or of a set of shards, changes the hosts, and renews certificates.
 //!
 //! The hosts' folders are the only record of the members, so the user may edit them. Each action first computes all its
 //! files ([`FilePlan`]), so wrong input changes nothing. docs/operating/sites.md lists the files.
@@ -9,8 +9,10 @@ mod folder;
 mod follower;
 mod host;
 mod membership;
+mod new_cluster;
 mod own_settings;
 mod plan;
+mod shard_set;
 mod toml_list;
 
 use std::fs;
@@ -23,13 +25,13 @@ use causeway_util::text;
 use clap::Args;
 
 use self::authority::ClusterAuthority;
-use self::folder::{CA, COMPOSE, HostFolder, MemberSettings, NODE_FILES, SharedFiles};
+use self::folder::{CA, COMPOSE, HostFolder, NODE_FILES};
 use self::host::SiteHost;
-use self::own_settings::REDIS_PORT;
 use self::plan::FilePlan;
+use self::shard_set::NamedShard;
 use super::config::CACHE_BYTES;
 use super::failure::CliError;
-use super::{credentials, output};
+use super::output;
 
 // The files beside the hosts' folders.
 const CA_KEY: &str = "ca-key.pem";
@@ -43,13 +45,10 @@ const MIN_MAJORITY_HOSTS: usize = 3;
 /// Words that users mistakenly type after a flag that takes no value. Unless refused, they would become host names.
 const SWITCH_VALUES: [&str; 6] = ["true", "false", "yes", "no", "on", "off"];
 
-const MAJORITY_ADVICE: &str = "\nA node that is cut off will go on writing to the ordered databases, and ids can repeat.\n\
-     For ids, locks and queues, use three hosts or more, and set redis_ordered_majority = 1 in each folder.";
-
 #[derive(Clone, Debug, Args)]
 pub struct InitArgs {
     /// The names or IP addresses by which nodes and clients reach the hosts, without ports
-    #[arg(value_name = "HOST", required_unless_present_any = ["renew", "install", "add_backup"])]
+    #[arg(value_name = "HOST", required_unless_present_any = ["renew", "install", "add_backup", "shards"])]
     hosts: Vec<String>,
     /// The directory with the folders
     #[arg(long, default_value = "causeway-cluster")]
@@ -89,6 +88,12 @@ pub struct InitArgs {
     /// The Redis databases in which a log-out holds at every site: a list such as 3
     #[arg(long, value_name = "DATABASES", default_value = "none", value_parser = databases, conflicts_with = "action")]
     sessions: String,
+    /// Writes a set of shards for clients of Redis Cluster. Repeat it for each shard, with one host for each site
+    #[arg(long = "shard", value_name = "NAME=HOST,...", value_parser = NamedShard::parse, conflicts_with_all = ["action", "hosts"])]
+    shards: Vec<NamedShard>,
+    /// The address at which programs reach the first shard, the same at all sites. The other shards get the next ports
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7001", value_parser = shard_set::parse_address, conflicts_with_all = ["action", "hosts"])]
+    shard_address: (SiteHost, u16),
     /// For systemd and Compose: copies a service's files from its FOLDER to DIR, where the group may read them
     #[arg(long, group = "action", value_name = "FOLDER", conflicts_with = "hosts")]
     install: Option<PathBuf>,
@@ -127,6 +132,8 @@ pub(super) fn run(init: &InitArgs) -> Result<(), CliError> {
         renew(init, &hosts)
     } else if init.add_backup {
         follower::add(&init.dir)
+    } else if !init.shards.is_empty() {
+        shard_set::create(init)
     } else if hosts.is_empty() {
         Err(CliError::Usage("name the hosts, as in: causeway init a.example.com b.example.com".to_owned()))
     } else if init.add {
@@ -140,106 +147,8 @@ pub(super) fn run(init: &InitArgs) -> Result<(), CliError> {
         }
         membership::change(init, &old, &hosts)
     } else {
-        create(init, &hosts)
+        new_cluster::create(init, &hosts)
     }
-}
-
-fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
-    let dir = &init.dir;
-    if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
-        return Err(CliError::Usage(format!(
-            "{} is not empty, and stays as it is: use --add, --remove, --replace or --renew for its cluster, or --dir for a new one",
-            dir.display()
-        )));
-    }
-    check_kinds(init)?;
-    if init.ordered_majority && hosts.len() < MIN_MAJORITY_HOSTS {
-        return Err(CliError::Usage(format!("--ordered-majority needs at least {MIN_MAJORITY_HOSTS} hosts")));
-    }
-    let (authority, ca) = ClusterAuthority::generate()?;
-    let secret = secrets::new_secret().map_err(|error| CliError::Failed(format!("no random bits: {error}")))?;
-    let mut plan = FilePlan::new(dir);
-    plan.create(".gitignore", "*\n");
-    plan.create(CA, &ca);
-    plan.create(CA_KEY, authority.key_pem());
-    let folders = MemberSettings::new_cluster(init).join(hosts, own_settings::defaults)?;
-    plan.create(CLIENT_ENV, client_env::new(dir, &folders)?);
-    let tokens = [
-        create_token(&mut plan, ADMIN_TOKEN.into(), "admin", &["read", "write", "status", "admin"])?,
-        create_token(&mut plan, APP_TOKEN.into(), "app", &["read", "write"])?,
-        follower::create(&mut plan, &ca, &folders)?,
-    ];
-    let shared = SharedFiles { ca, secret, tokens: tokens.concat() };
-    for folder in &folders {
-        folder.create(&mut plan, &shared, authority.issue(folder, &shared.ca, init.days)?);
-    }
-    plan.write()?;
-    let advice = if init.ordered != "none" && !init.ordered_majority { MAJORITY_ADVICE } else { "" };
-    output::line(format!(
-        "Copy each host's folder to it, as /etc/causeway, and start the node there with one of:\n  \
-         systemctl enable --now /etc/causeway/causeway.service\n  docker compose up -d\nThen, on this machine:\n  . {}\n  causeway status\n\
-         Give a program the URLs of its site's host, with copies of {APP_TOKEN} and {CA}. The options are those of Django, Celery and redis-py:\n  \
-         token=$(cat {APP_TOKEN})\n{}{}\n\
-         Keep {} private. The certificates last {} days; 'causeway init --renew' makes new ones.{advice}",
-        shell_word(&dir.join(CLIENT_ENV))?,
-        redis_urls(init, &hosts[0]),
-        follower::HOW_TO_START,
-        dir.display(),
-        init.days
-    ))
-}
-
-/// Refuses the lists of databases with which the nodes would not start.
-fn check_kinds(init: &InitArgs) -> Result<(), CliError> {
-    // `--ordered all` leaves the other kinds out.
-    let ordered = if init.ordered == "all" { "none" } else { &init.ordered };
-    let kinds = [("--ordered", ordered), ("--cache", &init.cache), ("--sessions", &init.sessions)];
-    let mut has_ordered = false;
-    for number in (0..DATABASES.len()).map(|number| number.to_string()) {
-        match Vec::from_iter(kinds.iter().filter(|(_, databases)| lists(databases, &number)))[..] {
-            [(one, _), (other, _), ..] => {
-                return Err(CliError::Usage(format!("database {number} is in {one} and in {other}: choose one")));
-            }
-            [] => has_ordered |= init.ordered == "all",
-            [_] => has_ordered |= lists(ordered, &number),
-        }
-    }
-    if init.ordered_majority && !has_ordered {
-        return Err(CliError::Usage("--ordered-majority needs ordered databases: add --ordered 2".to_owned()));
-    }
-    Ok(())
-}
-
-/// Adds a file with a new token for all keys to `plan`. Returns the token's line for the nodes' tokens file.
-fn create_token(plan: &mut FilePlan, file: PathBuf, name: &str, scopes: &[&str]) -> Result<String, CliError> {
-    let scopes = Vec::from_iter(scopes.iter().copied().map(String::from));
-    let (token, line) = credentials::issue_token(name, &scopes, &[])?;
-    plan.create(file, token + "\n");
-    Ok(line + "\n")
-}
-
-/// Whether `databases`, the value of an option such as `--cache`, includes the database `number`.
-fn lists(databases: &str, number: &str) -> bool {
-    databases == "all" || databases.split(',').any(|listed| listed == number)
-}
-
-/// Returns an example URL for each kind of database that the cluster has. Without a session database, sessions get a local one.
-fn redis_urls(init: &InitArgs, host: &SiteHost) -> String {
-    let variable_for = |database: usize| match database.to_string() {
-        number if lists(&init.cache, &number) => "CACHE_URL",
-        number if lists(&init.sessions, &number) => "SESSIONS_URL",
-        number if lists(&init.ordered, &number) => "JOBS_URL",
-        _ if init.sessions == "none" => "SESSIONS_URL",
-        _ => "DATA_URL",
-    };
-    let address = host.with_port(REDIS_PORT);
-    let line = |variable| {
-        let database = (0..DATABASES.len()).find(|database| variable_for(*database) == variable)?;
-        Some(format!(
-            "  {variable}=\"rediss://:$token@{address}/{database}?ssl_cert_reqs=required&ssl_ca_certs={CA}\"\n"
-        ))
-    };
-    ["DATA_URL", "SESSIONS_URL", "CACHE_URL", "JOBS_URL"].into_iter().filter_map(line).collect()
 }
 
 fn renew(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
@@ -285,7 +194,7 @@ fn install(folder: &Path, volume: &Path) -> Result<(), CliError> {
 
 fn shell_word(path: &Path) -> Result<String, CliError> {
     let not_text = || CliError::Usage(format!("the path {} is not UTF-8: choose another --dir", path.display()));
-    Ok(format!("'{}'", path.to_str().ok_or_else(not_text)?.replace('\'', r"'\''")))
+    path.to_str().map(output::quoted).ok_or_else(not_text)
 }
 
 fn read_text(path: &Path) -> Result<String, CliError> {

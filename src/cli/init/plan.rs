@@ -92,7 +92,8 @@ impl FilePlan {
 }
 
 fn mode(file: &Path) -> u32 {
-    if PUBLIC.iter().any(|name| file.ends_with(name)) { 0o644 } else { 0o600 }
+    let is_for_haproxy = file.extension().is_some_and(|extension| extension == "cfg");
+    if is_for_haproxy || PUBLIC.iter().any(|name| file.ends_with(name)) { 0o644 } else { 0o600 }
 }
 
 fn create_parent(file: &Path) -> Result<(), CliError> {

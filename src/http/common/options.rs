@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use causeway_net::security::auth::ClientAccess;
+use causeway_net::shards::Sharding;
 use causeway_util::budget::Budget;
 use opentelemetry_sdk::trace::Sampler;
 use tokio::sync::watch;
@@ -79,6 +80,8 @@ pub struct HttpOptions {
     pub clients: ClientAccess,
     /// Whether only a token with the scope `admin` may empty a database that is no cache.
     pub flush_needs_admin: bool,
+    /// `None` if the cluster is no shard.
+    pub sharding: Option<Arc<Sharding>>,
     /// Decides which requests get a span. Without it, none does.
     pub sampler: Option<Sampler>,
     /// Whether the listener speaks TLS.
@@ -106,6 +109,7 @@ impl Default for HttpOptions {
             hosts: AllowedHosts::default(),
             clients: ClientAccess::default(),
             flush_needs_admin: false,
+            sharding: None,
             sampler: None,
             tls: false,
             metrics: HttpMetrics::default(),

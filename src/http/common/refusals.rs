@@ -142,6 +142,7 @@ pub(crate) const fn members(kind: Kind) -> &'static [&'static str] {
         Kind::NotAllowed => &["scope", "key", "prefix"],
         Kind::CrossOrigin => &["origin"],
         Kind::WrongHost => &["host"],
+        Kind::WrongShard => &["key", "slot", "shard"],
         Kind::UnknownPeer => &["peer"],
         Kind::TooManySiblings => &["key", "siblings", "limit"],
         Kind::KeyTooLong | Kind::ValueTooLong | Kind::CollectionTooLarge => &["key", "limit"],

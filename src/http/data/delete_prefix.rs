@@ -121,7 +121,7 @@ pub(super) async fn delete_prefix(State(state): SharedDataState, request: Reques
         return Ok(view::json_with_context(&answer, context));
     }
     let held = body::hold_entries(&state.options, entries.len(), entries.iter().map(|(key, _)| key.len()).sum())?;
-    let outcome = write.submit(entries, held).await?;
+    let outcome = write.submit_stored(entries, held).await?;
     let dot = Some(outcome.dot.to_string());
     let context = &outcome.context;
     Ok(outcome.answer_with(&DeletedPrefix {

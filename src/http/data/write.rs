@@ -7,11 +7,12 @@ use std::time::Instant;
 
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::Response;
+use causeway_net::shards::{Shard, Sharding, slot_of};
 use causeway_node::{FindingKind, NodeHandle};
 use causeway_protocol::causality::{CausalContext, Dot};
 use causeway_protocol::format::context;
 use causeway_protocol::replica::{AcceptedWrite, IdempotentRequest, Replaces, TraceContext, Write, WriteResults};
-use causeway_protocol::types::key_name::database_of;
+use causeway_protocol::types::key_name::{database_of, name_of};
 use causeway_protocol::types::{Change, Key};
 use causeway_util::budget::Lease;
 use serde::Serialize;
@@ -22,7 +23,7 @@ use super::DataState;
 use super::session::RequestSession;
 use crate::common::body;
 use crate::common::options::HttpOptions;
-use crate::common::problem::{Kind, Problem};
+use crate::common::problem::{self, Kind, Problem};
 use crate::common::{headers, query, spans, view};
 
 /// Why the headers and parameters of a write can be refused.
@@ -33,6 +34,7 @@ pub(super) const REFUSALS: &[Kind] = &[
     Kind::ContextNeeded,
     Kind::TooManyAcks,
     Kind::CollectionTooLarge,
+    Kind::WrongShard,
 ];
 
 const MAX_DOT_CHARS: usize = 48;
@@ -73,6 +75,14 @@ impl<'a> WriteRequest<'a> {
 
     /// Waits for the client's context, writes, and waits for acknowledgements. `held` counts the memory of the entries.
     pub(super) async fn submit(self, entries: Vec<(Key, Change)>, held: Lease) -> Result<WriteOutcome, Problem> {
+        if let Some(sharding) = &self.state.options.sharding {
+            entries.iter().try_for_each(|(key, _)| check_shard(sharding, key))?;
+        }
+        self.submit_stored(entries, held).await
+    }
+
+    /// Like [`submit`](Self::submit), for keys that the node has found in its store. After a restore, these may be of any slot.
+    pub(super) async fn submit_stored(self, entries: Vec<(Key, Change)>, held: Lease) -> Result<WriteOutcome, Problem> {
         let DataState { node, options, .. } = self.state;
         spans::note_key(options, entries.first().map(|(key, _)| &**key));
         self.session.reached(node).await?;
@@ -116,6 +126,14 @@ impl<'a> WriteRequest<'a> {
             trace_url: trace_url(options, self.trace.filter(|_| !replayed)),
         })
     }
+}
+
+fn check_shard(sharding: &Sharding, key: &str) -> Result<(), Problem> {
+    let slot = slot_of(&name_of(key));
+    let Some(Shard { name, .. }) = sharding.foreign_owner(slot) else { return Ok(()) };
+    let key = problem::shown(key);
+    let detail = format!("'{key}' has the slot {slot}: write it at a node of the cluster '{name}'");
+    Err(Problem::new(Kind::WrongShard, detail).with("key", key).with("slot", slot).with("shard", name.as_str()))
 }
 
 /// Returns the URL at which a user can view the trace, if this node records the trace.

@@ -70,6 +70,9 @@ kinds! {
     OrderedSettingMissing "ordered-setting-missing" Critical
         "Ids, locks and jobs can repeat."
         "Set CAUSEWAY_REDIS_ORDERED, CAUSEWAY_REDIS_ORDERED_MAJORITY, CAUSEWAY_REDIS_CACHE and CAUSEWAY_REDIS_SESSIONS as they were, and restart the node. With Compose, put them in .env and run docker compose up -d. If no database should be ordered, set CAUSEWAY_REDIS_ORDERED=none."
+    ShardMapsDiffer "shard-maps-differ" Critical
+        "Clients are sent to different addresses. If the slots differ, keys can land in the wrong shard."
+        "Give all nodes of all shards the same CAUSEWAY_REDIS_SHARDS, and restart them one at a time. Wipe a node that refuses the right map."
     Unreachable "unreachable" Critical
         "Replication waits, unless another node can relay writes. Keys that clients write on both sides can get several values."
         "Start the peer, or repair the network, the address, the secret or the certificate. Remove a node that is gone for good."

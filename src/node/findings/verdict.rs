@@ -9,6 +9,8 @@ use causeway_protocol::members::{MemberList, disagreements, nodes};
 
 use super::{Finding, FindingKind, MAX_REPORT_AGE, add_key, reported, unreachable};
 
+const SHARDS_SETTING: &str = "CAUSEWAY_REDIS_SHARDS";
+
 /// `current` has `own` and the reports of the peers that this node reaches, in the order of their ids.
 pub(super) fn judge(own: &NodeReport, current: &[&NodeReport], now: WallMs) -> Vec<Finding> {
     let mut symptoms = Vec::new();
@@ -24,6 +26,7 @@ pub(super) fn judge(own: &NodeReport, current: &[&NodeReport], now: WallMs) -> V
     findings.extend(merge(&symptoms));
     findings.extend(differing_members(&lists));
     findings.extend(differing_settings(current));
+    findings.extend(differing_maps(current));
     findings.extend(several_primaries(current));
     let versions = Vec::from_iter(current.iter().map(|report| (report.node, report.version.clone())));
     findings.extend(difference(FindingKind::VersionsDiffer, "The release", &versions));
@@ -108,7 +111,7 @@ fn differing_settings(current: &[&NodeReport]) -> Vec<Finding> {
         if let Some(ordered) = report.ordered {
             add("CAUSEWAY_REDIS_ORDERED_MAJORITY", u8::from(ordered.needs_majority).to_string());
         }
-        for (name, value) in &report.settings {
+        for (name, value) in report.settings.iter().filter(|(name, _)| *name != SHARDS_SETTING) {
             add(name, value.clone());
         }
     }
@@ -124,6 +127,12 @@ fn differing_settings(current: &[&NodeReport]) -> Vec<Finding> {
         findings.push(finding);
     }
     findings
+}
+
+fn differing_maps(current: &[&NodeReport]) -> Option<Finding> {
+    let map_of = |report: &NodeReport| report.settings.get(SHARDS_SETTING).map_or("none", String::as_str).to_owned();
+    let maps = Vec::from_iter(current.iter().map(|report| (report.node, map_of(report))));
+    difference(FindingKind::ShardMapsDiffer, SHARDS_SETTING, &maps)
 }
 
 /// Spells a set of databases as the settings do.

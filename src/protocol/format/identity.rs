@@ -53,6 +53,9 @@ pub struct StoredIdentity {
     /// For the address of each peer that has named session databases, a bit for each. Releases before 0.8.0 drop this field.
     #[cbor(n(12), skip_if = "BTreeMap::is_empty")]
     pub peer_sessions: BTreeMap<String, u16>,
+    /// Whether the directory was restored from a backup, and no node has started with it. Releases before 0.8.0 drop this field.
+    #[cbor(n(13), default, skip_if = "std::ops::Not::not")]
+    pub awaits_first_start: bool,
 }
 
 /// The [progress](crate::replica::WaitProgress) of a removal's wait for the peers.

@@ -118,7 +118,7 @@ pub struct NodeReport {
     /// The faults that the other fields don't show. Release 0.5.0 reports none.
     #[cbor(n(26), skip_if = "Vec::is_empty")]
     pub symptoms: Vec<Symptom>,
-    /// The limits that all nodes should share, by the names of their variables. Release 0.5.0 reports none.
+    /// The settings that all nodes should share, by the names of their variables. Release 0.5.0 reports none.
     #[cbor(n(27), skip_if = "BTreeMap::is_empty")]
     pub settings: BTreeMap<String, String>,
     /// `None` for release 0.7.0 or an older one.

@@ -38,7 +38,7 @@ const SECTIONS: [Section; 11] = [
     ("CPU", cpu),
     (NOT_BY_DEFAULT, commands),
     ("Errorstats", errors),
-    ("Cluster", |_, text| text.field("cluster_enabled", 0)),
+    ("Cluster", |call, text| text.field("cluster_enabled", u8::from(call.server.options.sharding.is_some()))),
     ("Keyspace", keyspace),
 ];
 

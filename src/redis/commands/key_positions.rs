@@ -29,7 +29,7 @@ pub(super) enum KeyPositions {
     Counted(usize),
     /// A key, a number, and so many more keys.
     KeyAndCounted,
-    /// The first half of the arguments after `STREAMS`.
+    /// The first half of the arguments after `STREAMS`, if their number is even.
     AfterStreams,
     /// The first argument is a shard channel. That is no key, but `COMMAND INFO` shows it as one.
     Channel,
@@ -100,7 +100,8 @@ impl KeyPositions {
             Self::AllButFirst => 1..args.len(),
             Self::TwoKeys => 0..2,
             Self::AfterStreams => {
-                let rest = after_read_option(args.clone(), "streams")?.len();
+                let rest =
+                    Some(after_read_option(args.clone(), "streams")?.len()).filter(|rest| rest.is_multiple_of(2))?;
                 let first = args.len() - rest;
                 first..first + rest / 2
             }

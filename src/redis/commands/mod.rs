@@ -5,6 +5,7 @@ mod bitfields;
 mod bits;
 mod blocking;
 mod client;
+mod cluster;
 mod combinations;
 mod config;
 mod element_positions;

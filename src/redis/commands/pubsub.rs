@@ -4,6 +4,7 @@
 use causeway_node::Glob;
 use causeway_protocol::types::Message;
 
+use super::cluster::require_one_shard;
 use super::server::subcommand_error;
 use crate::call::Call;
 use crate::error::{Result, error};
@@ -12,6 +13,10 @@ use crate::reply::{OK, Reply};
 use crate::sentinel;
 
 pub(super) fn publish(call: &mut Call, is_sharded: bool) -> Result<Reply> {
+    if !is_sharded {
+        let why = "PUBLISH would not reach the subscribers at other shards: use SPUBLISH, or a cluster of its own for these messages";
+        require_one_shard(call.server, why)?;
+    }
     let message = Message { channel: call.bytes()?.into(), payload: call.bytes()?.into(), is_sharded };
     call.check_covered(text_of(&message.channel), "the channel")?;
     if sentinel::is_channel(&message.channel) {

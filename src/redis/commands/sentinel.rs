@@ -5,6 +5,7 @@ use std::time::Duration;
 use causeway_node::{ClientAddress, Directory, ListedPeer, SentinelDemand};
 use tokio::time::timeout;
 
+use super::cluster::require_one_shard;
 use super::server::subcommand_error;
 use crate::ServerState;
 use crate::call::Call;
@@ -36,6 +37,10 @@ pub(crate) async fn wait_for_primary(server: &ServerState, mut command: Words<'_
 }
 
 pub(super) fn sentinel(call: &mut Call) -> Result<Reply> {
+    require_one_shard(
+        call.server,
+        "this cluster is one of several shards: connect as to a Redis Cluster, without SENTINEL",
+    )?;
     let subcommand = call.bytes()?;
     let names = &call.server.options.master_names;
     let name = || {

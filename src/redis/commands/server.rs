@@ -15,6 +15,20 @@ use crate::slow_log::SlowEntry;
 pub(crate) const REDIS_VERSION: &str = "7.2.0";
 const DEFAULT_SLOW_ENTRIES: i64 = 10;
 
+/// The subcommands whose first argument is a key, with their arities. Clients of Redis Cluster route them by `COMMAND`.
+const SUBCOMMANDS_WITH_KEYS: [(&str, i64); 10] = [
+    ("memory|usage", -3),
+    ("object|encoding", 3),
+    ("xgroup|create", -5),
+    ("xgroup|createconsumer", 5),
+    ("xgroup|delconsumer", 5),
+    ("xgroup|destroy", 4),
+    ("xgroup|setid", -5),
+    ("xinfo|consumers", 4),
+    ("xinfo|groups", 3),
+    ("xinfo|stream", -3),
+];
+
 /// Returns the error for a subcommand that is unknown, or has the wrong number of arguments.
 pub(super) fn subcommand_error(call: &Call, subcommand: &[u8]) -> CommandError {
     let usage = call.spec.usage;
@@ -25,11 +39,6 @@ pub(super) fn subcommand_error(call: &Call, subcommand: &[u8]) -> CommandError {
     }
     call.server.missing.note_command(&[call.spec.name.as_bytes(), subcommand]);
     format!("unknown subcommand '{name}'. Try {} {usage}", call.spec.name.to_ascii_uppercase()).into()
-}
-
-/// Answers the commands of Redis Cluster. Tools look for this exact error: `valkey-cli` stops after any other.
-pub(super) fn no_cluster(_: &mut Call) -> Result<Reply> {
-    Err(error("This instance has cluster support disabled"))
 }
 
 pub(super) fn time(call: &mut Call) -> Result<Reply> {
@@ -80,6 +89,13 @@ fn getkeys(call: &mut Call) -> Result<Reply> {
 }
 
 fn describe(spec: &CommandSpec) -> Reply {
+    let own = SUBCOMMANDS_WITH_KEYS.iter().filter(|(name, _)| name.split('|').next() == Some(spec.name));
+    let subcommands = own.map(|(name, arity)| entry(spec, name, *arity, [2, 2, 1], Vec::new()));
+    entry(spec, spec.name, spec.arity, spec.key_positions.fixed(), subcommands.collect())
+}
+
+/// Returns the entry in `COMMAND INFO` of a command, or of one of its subcommands.
+fn entry(spec: &CommandSpec, name: &str, arity: i64, key_positions: [i64; 3], subcommands: Vec<Reply>) -> Reply {
     let flag = match spec.access {
         Access::Open => Some("no_auth"),
         _ if spec.group == Group::Messages => Some("pubsub"),
@@ -92,10 +108,13 @@ fn describe(spec: &CommandSpec) -> Reply {
     let blocking = spec.may_block().then_some("blocking");
     let movable = spec.key_positions.are_movable().then_some("movablekeys");
     let flags = [flag, deny_oom, no_script, blocking, movable].into_iter().flatten();
-    let head = [spec.name.into(), spec.arity.into(), Reply::Set(flags.map(Reply::Status).collect())];
+    let head = [name.into(), arity.into(), Reply::Set(flags.map(Reply::Status).collect())];
     // Categories, tips, key specifications and subcommands.
-    let details = [(); 4].map(|()| Reply::Set(Vec::new()));
-    Reply::array(head.into_iter().chain(spec.key_positions.fixed().map(Reply::from)).chain(details))
+    let details = [Vec::new(), Vec::new(), Vec::new(), subcommands].map(|items| {
+        // Libraries can't put the entries of subcommands into a set.
+        if items.is_empty() { Reply::Set(items) } else { Reply::Array(items) }
+    });
+    Reply::array(head.into_iter().chain(key_positions.map(Reply::from)).chain(details))
 }
 
 /// Returns a command's entry in `COMMAND DOCS`, which `redis-cli` shows as help and hints.

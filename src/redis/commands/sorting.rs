@@ -13,6 +13,7 @@ use crate::element_list::{Columns, ElementList, Grouping, ReplySize};
 use crate::error::{Result, SYNTAX, error};
 use crate::numbers::lenient_double;
 use crate::reply::Reply;
+use crate::slots::check_pattern;
 
 #[derive(Default)]
 struct SortOptions<'a> {
@@ -123,8 +124,13 @@ fn look_up(call: &Call, pattern: &[u8], element: &[u8]) -> Result<Option<Compact
 }
 
 pub(super) fn sort(call: &mut Call, is_read_only: bool) -> Result<Reply> {
-    let key = call.key()?;
+    let name = call.bytes()?;
+    let key = call.key_in(call.session.database, name)?;
     let options = SortOptions::take(call, is_read_only)?;
+    if call.server.options.sharding.is_some() {
+        options.by.iter().try_for_each(|pattern| check_pattern("BY", pattern, name))?;
+        options.gets.iter().try_for_each(|pattern| check_pattern("GET", pattern, name))?;
+    }
     if options.gets.is_empty() {
         let mut elements = ElementList::new(Columns::Names);
         options.select(call, &key, |element| elements.push(call.turn, element, &[]))?;

@@ -245,6 +245,11 @@ impl CommandSpec {
         positions.select(args)
     }
 
+    /// Iterates over the keys and the shard channels among `args`.
+    pub(crate) fn names_with_slots<'a>(&self, args: Words<'a>) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        self.key_positions.select(args)
+    }
+
     /// Returns the command's key; `None` if the command has none, or may use more than one.
     pub(crate) fn only_key<'a>(&self, mut args: Words<'a>) -> Option<&'a [u8]> {
         if self.key_positions == KeyPositions::OneKey {

@@ -21,9 +21,9 @@ use super::key_positions::KeyPositions::{
     Pairs, TwoKeys,
 };
 use super::{
-    CommandSpec, ScriptArgument, Subscription, bitfields, bits, client, command, config, expiry, hyperloglogs, info,
-    inspection, keys, pubsub, replication, scans, scripting, sentinel, server, session, sorting, strings, tracking,
-    transactions, waits,
+    CommandSpec, ScriptArgument, Subscription, bitfields, bits, client, cluster, command, config, expiry, hyperloglogs,
+    info, inspection, keys, pubsub, replication, scans, scripting, sentinel, server, session, sorting, strings,
+    tracking, transactions, waits,
 };
 use crate::pubsub::Topic;
 use crate::reply::OK;
@@ -31,7 +31,7 @@ use crate::reply::OK;
 pub(crate) static COMMANDS: LazyLock<Vec<CommandSpec>> =
     LazyLock::new(|| [OF_KEYS, collections::ROWS, OF_NODE].concat());
 
-const NO_CLUSTER: &str = "Tells tools that this is no Redis Cluster";
+const FOR_CLUSTER_CLIENTS: &str = "Does nothing; clients of Redis Cluster send it";
 
 /// Group, name, [arity](CommandSpec::arity), access, key positions and function; then the help, and the optional columns.
 #[rustfmt::skip]
@@ -238,10 +238,11 @@ const OF_NODE: &[CommandSpec] = &[
     command(Server, "command", -1, Keyless, NoKeys, server::command)
         .help("[COUNT|LIST|GETKEYS name arg [arg ...]|INFO [name ...]|DOCS [name ...]]", "Describes the commands")
         .with(&[ForSentinel]),
-    command(Server, "cluster", -2, Keyless, NoKeys, server::no_cluster).help("subcommand [arg ...]", NO_CLUSTER),
-    command(Server, "asking", 1, Keyless, NoKeys, server::no_cluster).help("", NO_CLUSTER),
-    command(Server, "readonly", 1, Keyless, NoKeys, server::no_cluster).help("", NO_CLUSTER),
-    command(Server, "readwrite", 1, Keyless, NoKeys, server::no_cluster).help("", NO_CLUSTER),
+    command(Server, "cluster", -2, Keyless, NoKeys, cluster::cluster)
+        .help("SLOTS|SHARDS|NODES|INFO|MYID|MYSHARDID|KEYSLOT key|REPLICAS id", "Describes the shards"),
+    command(Server, "asking", 1, Keyless, NoKeys, cluster::accept).help("", FOR_CLUSTER_CLIENTS),
+    command(Server, "readonly", 1, Keyless, NoKeys, cluster::accept).help("", FOR_CLUSTER_CLIENTS),
+    command(Server, "readwrite", 1, Keyless, NoKeys, cluster::accept).help("", FOR_CLUSTER_CLIENTS),
     command(Server, "role", 1, Keyless, NoKeys, replication::role)
         .help("", "Returns master if the node is serving, else slave").with(&[NotInScripts, ForSentinel]),
     command(Server, "sentinel", -2, Keyless, NoKeys, sentinel::sentinel)

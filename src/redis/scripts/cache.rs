@@ -33,7 +33,7 @@ const MAX_ORDINARY_SOURCE_BYTES: usize = 64 << 10;
 /// The hexadecimal digits of a SHA-1, in lower case.
 pub(super) type Sha = [u8; 40];
 
-pub(super) fn sha_of(bytes: &[u8]) -> Sha {
+pub(crate) fn sha_of(bytes: &[u8]) -> Sha {
     let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes);
     let nibble = |at: usize| hash.as_ref()[at / 2] >> (4 - at % 2 * 4) & 15;
     std::array::from_fn(|at| b"0123456789abcdef"[usize::from(nibble(at))])
@@ -53,6 +53,8 @@ pub(crate) struct Script {
 pub(super) struct Shebang {
     pub(super) writes: bool,
     pub(super) allows_oom: bool,
+    pub(super) allows_shards: bool,
+    pub(super) allows_several_slots: bool,
 }
 
 impl Script {
@@ -77,7 +79,7 @@ impl Script {
 
 fn parse_shebang(line: &str) -> Result<Shebang> {
     let mut words = line.split_ascii_whitespace();
-    let mut shebang = Shebang { writes: true, allows_oom: false };
+    let mut shebang = Shebang { writes: true, allows_oom: false, allows_shards: true, allows_several_slots: false };
     let unexpected = |what: &str, word: &str| format!("{what}: {}", shown(word.as_bytes()));
     if let Some(engine) = words.next().filter(|engine| *engine != "#!lua") {
         return Err(unexpected("Unexpected engine in script shebang", engine).into());
@@ -88,7 +90,9 @@ fn parse_shebang(line: &str) -> Result<Shebang> {
             match flag {
                 "no-writes" => shebang.writes = false,
                 "allow-oom" => shebang.allows_oom = true,
-                "allow-stale" | "no-cluster" | "allow-cross-slot-keys" => {}
+                "no-cluster" => shebang.allows_shards = false,
+                "allow-cross-slot-keys" => shebang.allows_several_slots = true,
+                "allow-stale" => {}
                 _ => return Err(unexpected("Unexpected flag in script shebang", flag).into()),
             }
         }

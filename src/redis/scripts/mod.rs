@@ -27,7 +27,7 @@ mod thread;
 use std::time::Duration;
 
 use self::cache::ScriptCache;
-pub(super) use self::cache::{learn, load};
+pub(super) use self::cache::{learn, load, sha_of};
 pub(super) use self::run::run;
 use self::thread::ScriptThread;
 

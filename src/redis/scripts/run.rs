@@ -2,10 +2,11 @@
 
 use std::time::Instant;
 
+use causeway_net::shards::slot_of;
 use causeway_node::Growth;
 use mlua::{Lua, MultiValue, Table, Value};
 
-use super::cache::Script;
+use super::cache::{Script, Shebang};
 use super::conversions::{ResultEncoder, error_to_lua, reply_to_lua, with_word};
 use super::counters::{ScriptCounters, count_first_hit};
 use super::interpreter::{Interpreter, LoadedScript};
@@ -17,9 +18,11 @@ use crate::framing::RawCommand;
 use crate::limits::RESULT_SETTING;
 use crate::need::Need;
 use crate::reply::{Reply, Resp};
+use crate::slots::ScriptSlots;
 
 /// Runs a script with the remaining arguments, of which the first `keys` are its `KEYS`.
 pub(crate) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: bool) -> Result<Reply> {
+    let slots = slots_of(call, script, keys)?;
     if script.shebang.is_some_and(|shebang| shebang.writes) {
         if is_read_only {
             return Err(error("Can not execute a script with write flag using *_ro command."));
@@ -39,7 +42,7 @@ pub(crate) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: b
     let outer_deadline = call.turn.deadline.replace(Some(deadline));
     call.turn.runs_script.set(true);
     let growth = script.shebang.map(|shebang| if shebang.allows_oom { Growth::AfterRemoval } else { Growth::Any });
-    let mut run = ScriptRun { counters, call, began, deadline, memory_bytes, may_write, growth, refusal: None };
+    let mut run = ScriptRun { counters, call, began, deadline, memory_bytes, may_write, growth, slots, refusal: None };
     let result = run.evaluate(&interpreter, loaded, keys);
     let stop = limits::end(&interpreter.lua);
     let refusal = run.refusal;
@@ -61,6 +64,18 @@ pub(crate) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: b
         return Err(Need::LargeTurn.into());
     }
     Err(past_limit(call, reason))
+}
+
+fn slots_of(call: &Call, script: &Script, keys: usize) -> Result<ScriptSlots> {
+    match script.shebang.filter(|_| call.server.options.sharding.is_some()) {
+        Some(Shebang { allows_shards: false, .. }) => {
+            Err(error("Can not run script on cluster, 'no-cluster' flag is set."))
+        }
+        Some(Shebang { allows_several_slots: false, .. }) => {
+            Ok(ScriptSlots::One(call.args.clone().take(keys).next().map(slot_of)))
+        }
+        _ => Ok(ScriptSlots::Any),
+    }
 }
 
 /// Returns the error for a script that has exceeded a limit. In a short turn, the error only asks for a long turn. So the
@@ -92,6 +107,7 @@ struct ScriptRun<'c, 'a, 'k> {
     /// How the disk reserve counts the script's commands that add data. As in Redis, the shebang decides, or else the first write.
     growth: Option<Growth>,
     counters: ScriptCounters<'a>,
+    slots: ScriptSlots,
     /// The error that ends the script and its batch.
     refusal: Option<CommandError>,
 }
@@ -182,6 +198,9 @@ impl ScriptRun<'_, '_, '_> {
                 return Err(error("Write commands are not allowed from read-only scripts."));
             }
             turn.write_refusal.cloned().map_or(Ok(()), Err)?;
+        }
+        if let Some(sharding) = &server.options.sharding {
+            self.slots.admit(sharding, spec, args.clone())?;
         }
         if spec.adds() {
             turn.note_growth(*self.growth.get_or_insert(Growth::Any));

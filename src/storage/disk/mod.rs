@@ -23,6 +23,7 @@ mod journal;
 mod migration;
 mod rebuild;
 mod record;
+mod slots;
 mod snapshot;
 mod space;
 #[cfg(test)]

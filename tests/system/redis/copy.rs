@@ -25,7 +25,7 @@ const DEBUG: [&str; 2] = ["--enable-debug-command", "yes"];
 const END: u64 = 4_102_444_800_123;
 
 /// Starts nodes with the databases that the docs advise, and waits until they can be the source of a copy.
-pub(super) async fn layout_cluster() -> (Cluster, [u16; 3]) {
+async fn layout_cluster() -> (Cluster, [u16; 3]) {
     let (cluster, ports) = cluster(&LAYOUT).await;
     until_primary_among(&cluster, &[0, 1, 2]).await;
     for port in ports {
@@ -168,7 +168,7 @@ async fn master_of_a_redis_cluster_is_a_source() {
     let written = async || (master.client().pipeline(&format!("SET b v PXAT {END}")) == ["+OK"]).then_some(());
     until(written, async || "the cluster does not form".into()).await;
     let Run { code, err, .. } = copy(master.port, node.port);
-    assert!(code == Some(0) && err.ends_with(&format!("each other master, too: 127.0.0.1:{}\n", other.port)), "{err}");
+    assert!(code == Some(0) && err.contains("covers only the slots 3300-3300"), "{err}");
     node.client().expect("KEYS *; PEXPIRETIME b", json!([["b"], END]));
 }
 

@@ -9,6 +9,7 @@ mod libraries;
 mod pubsub;
 mod rows;
 mod scripts;
+mod shards;
 mod small_collections;
 mod streams;
 mod tracking;

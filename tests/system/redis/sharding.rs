@@ -1,186 +1,157 @@
-//! Runs the recipes of docs/redis/sharding.md with a real twemproxy.
+//! Runs the recipe of docs/redis/sharding.md for resizing. `tests/suites/redis/test_shards.py` has the rest of the page.
 
 use std::fs;
+use std::io::Write;
 use std::net::TcpStream;
-use std::process::Command;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
+use std::thread;
 
-use causeway_testkit::init::InitDirectory;
-use causeway_testkit::pages::lines_to_type;
-use causeway_testkit::redis::copy::{copy, copy_with, url};
-use causeway_testkit::redis::ordered::{ALL, MAJORITY, OrderedNodes};
-use causeway_testkit::redis::{Client, RedisNode, encode, strings};
-use causeway_testkit::{KillOnDrop, causeway, free_ports, succeed, until};
+use causeway_testkit::redis::copy::{copy, copy_with, follow, url};
+use causeway_testkit::redis::shards::{RedisCluster, RoutingClient, ShardSet, contents_of_all};
+use causeway_testkit::redis::{Client, RedisNode, assert_same_contents, fill};
+use causeway_testkit::{KillOnDrop, causeway, free_ports, until, until_done};
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::copy::layout_cluster;
-
 const PAGE: &str = include_str!("../../../docs/redis/sharding.md");
-const KEYS: usize = 300;
+const USERS: usize = 200;
+const MAX_ROUNDS: usize = 1_000_000;
 
-fn block(language: &str) -> &'static str {
-    PAGE.split(&format!("```{language}\n")).nth(1).and_then(|rest| rest.split("```").next()).unwrap()
+/// One write of each type. `@` is a tag, and `#` the number of the round.
+const WRITES: &str = "INCR @visits; SET @name # EX 9000; HSET @hash f# v; SADD @set #; ZADD @scores # m; RPUSH @list #; \
+    PFADD @seen #; XADD @stream * n #; DEL @gone#; SET @gone#1 v";
+
+fn write_round(client: &mut RoutingClient, round: usize) {
+    client.call(&format!("{{user{}}}", round % USERS), &WRITES.replace('#', &round.to_string()));
 }
 
-/// A running twemproxy or stunnel.
-struct Proxy {
-    port: u16,
-    _process: KillOnDrop,
-    _directory: TempDir,
+fn fill_all(ports: &[u16]) {
+    let mut client = RoutingClient::connect(ports);
+    (0..USERS).for_each(|round| write_round(&mut client, round));
+    fill(client.at_owner_of("large"), "HSET large", "f# #", 3_000);
+    client.call("{user1}stream", "XGROUP CREATE @ workers 0; XREADGROUP GROUP workers ann STREAMS @ >");
 }
 
-impl Proxy {
-    /// The last argument of the command is the file with the configuration.
-    async fn start(command: &mut Command, config: &str, port: u16) -> Self {
-        let directory = TempDir::new().unwrap();
-        let file = directory.path().join("config");
-        fs::write(&file, config).unwrap();
-        let process = KillOnDrop(command.arg(file).spawn().expect("a program is missing: tests/run tools gets it"));
-        until(async || TcpStream::connect(("127.0.0.1", port)).ok(), async || "the proxy does not listen".into()).await;
-        Self { port, _process: process, _directory: directory }
-    }
-
-    /// Starts the page's twemproxy for the nodes of one site. `more` is appended to its configuration.
-    async fn of_site([one, two]: [u16; 2], more: &str) -> Self {
-        let [port, statistics] = free_ports();
-        let config = block("yaml")
-            .replace("22121", &port.to_string())
-            .replace("one.a.example.com:6379", &format!("127.0.0.1:{one}"))
-            .replace("two.a.example.com:6379", &format!("127.0.0.1:{two}"));
-        let mut command = Command::new("nutcracker");
-        command.args(["--output", "/dev/stderr", "--verbose", "3", "--stats-addr", "127.0.0.1"]);
-        command.args(["--stats-port", &statistics.to_string(), "--conf-file"]);
-        Self::start(&mut command, &(config + more), port).await
-    }
-
-    fn client(&self) -> Client {
-        Client::connect(self.port)
-    }
+fn logs_in(directory: &Path) -> Vec<String> {
+    let count = fs::read_to_string(directory.join("copies")).unwrap_or_default().lines().count();
+    (0..count).map(|at| fs::read_to_string(directory.join(format!("copy-{at}.log"))).unwrap_or_default()).collect()
 }
 
-/// Types the commands of a section. Each host stands for a port on this machine.
-fn type_section(heading: &str, hosts: &[(&str, u16)]) {
-    for line in lines_to_type(PAGE, heading) {
-        let mut line = line.to_owned();
-        for (host, port) in hosts {
-            line = line.replace(host, &format!("127.0.0.1:{port}"));
-            line = line.replace(&format!("-h {}", host.replace(':', " -p ")), &format!("-p {port}"));
-        }
-        let mut words = line.split_whitespace();
-        let mut command = if words.next() == Some("causeway") { causeway() } else { Command::new("redis-cli") };
-        succeed(command.args(words));
-    }
-}
+/// Types the page's commands, while a program writes to the old set. All keys must then be in the new set, each in its shard.
+async fn resize(old: &[u16], new: &[u16], options: &str) {
+    let section = PAGE.split("\n## Resize, or move in\n").nth(1).unwrap().split("\n## ").next().unwrap();
+    let [begin, end] = [1, 2].map(|at| section.split("```sh\n").nth(at).unwrap().split("```").next().unwrap());
+    let begin = begin.replace("redis://127.0.0.1:7001", &url(old[0])).replace("redis://127.0.0.1:7101", &url(new[0]));
+    let directory = TempDir::new().unwrap();
+    let programs = Path::new(causeway().get_program()).parent().unwrap().to_owned();
+    let mut shell = Command::new("bash");
+    shell.env("PATH", format!("{}:/usr/bin:/bin", programs.display())).current_dir(&directory);
+    let mut shell = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut input = shell.stdin.take().unwrap();
 
-fn for_each_key(command: fn(usize) -> String) -> String {
-    Vec::from_iter((0..KEYS).map(command)).join("; ")
-}
-
-fn key_count(port: u16, database: u8) -> usize {
-    strings(&Client::connect(port).call(&format!("SELECT {database}; KEYS *"))).len()
+    let is_stopped = Arc::new(AtomicBool::new(false));
+    let (mut client, stop) = (RoutingClient::connect(old), is_stopped.clone());
+    let program = thread::spawn(move || {
+        (USERS..MAX_ROUNDS).take_while(|_| !stop.load(SeqCst)).for_each(|round| write_round(&mut client, round));
+    });
+    // The trap ends the copies if the test fails.
+    writeln!(input, "trap 'jobs -p | xargs -r kill -KILL' EXIT\n{}", begin.replace("--follow", options)).unwrap();
+    let all_follow = |logs: &Vec<String>| !logs.is_empty() && logs.iter().all(|log| log.contains("following: "));
+    until_done(async || logs_in(directory.path()), all_follow).await;
+    is_stopped.store(true, SeqCst);
+    program.join().unwrap();
+    writeln!(input, "{end}").unwrap();
+    drop(input);
+    let printed = shell.wait_with_output().unwrap().stdout;
+    let logs = logs_in(directory.path());
+    assert_eq!(String::from_utf8_lossy(&printed), "complete\n", "{logs:#?}");
+    println!("{} to {} shards: {:?}", old.len(), new.len(), Vec::from_iter(logs.iter().map(|log| log.lines().last())));
+    let contents = contents_of_all(old, 0);
+    assert!(contents.len() > 8 * USERS);
+    assert_same_contents(&contents_of_all(new, 0), &contents);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs twemproxy and redis-cli"]
-async fn keys_move_in_stay_writable_in_a_partition_and_move_to_a_third_cluster() {
-    let ((one, one_ports), (two, two_ports)) = tokio::join!(layout_cluster(), layout_cluster());
-    let site = async |node: usize, more: &str| Proxy::of_site([one_ports[node], two_ports[node]], more).await;
-    let (near, far, old) = (site(0, "").await, site(1, "").await, RedisNode::start(&[]).await);
-    old.client().call(&for_each_key(|at| format!("SADD cart:{at} old; EXPIRE cart:{at} 10000")));
-    old.client().call_in_batches("RPUSH long", (0..2_000).map(|at| at.to_string()));
-    type_section("## Move the keys in", &[("old.example.com:6379", old.port), ("127.0.0.1:22121", near.port)]);
-    let shares = [one_ports[0], two_ports[0]].map(|port| key_count(port, 0));
-    assert!(shares[0] + shares[1] == KEYS + 1 && shares.iter().all(|share| *share > KEYS / 4), "{shares:?}");
-    tokio::join!(one.until_converged(), two.until_converged());
+#[ignore = "takes long"]
+async fn one_cluster_becomes_two_shards_then_three_and_goes_back() {
+    let (one, two, three) = tokio::join!(RedisNode::start(&[]), ShardSet::start(2, &[]), ShardSet::start(3, &[]));
+    fill_all(&[one.port]);
+    resize(&[one.port], &two.ports, "--follow").await;
+    resize(&two.ports, &three.ports, "--follow").await;
+    RoutingClient::connect(&three.ports).call("large", "DEL @");
+    resize(&three.ports, &[one.port], "--follow --take-over").await;
+}
 
-    one.cut_off(1);
-    two.cut_off(1);
-    near.client().call(&for_each_key(|at| format!("SADD cart:{at} near")));
-    far.client().call(&for_each_key(|at| format!("SADD cart:{at} far")));
-    let sizes = |proxy: &Proxy| proxy.client().pipeline(&for_each_key(|at| format!("SCARD cart:{at}")));
-    assert_eq!([sizes(&near), sizes(&far)], [[2; KEYS]; 2]);
-    one.heal();
-    two.heal();
-    tokio::join!(one.until_converged(), two.until_converged());
-    assert_eq!([sizes(&near), sizes(&far)], [[3; KEYS]; 2]);
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs redis-server 7.2"]
+async fn redis_cluster_moves_in_and_back() {
+    let (redis, set) = tokio::join!(RedisCluster::start(3), ShardSet::start(2, &[]));
+    fill_all(&redis.ports);
+    resize(&redis.ports, &set.ports, "--follow").await;
+    resize(&set.ports, &redis.ports, "--follow --take-over").await;
+}
 
-    // Some keys would be deleted before they are read.
-    assert!(copy(one_ports[0], near.port).failed(2).contains("hold the same data"));
-    let three = RedisNode::start(&[]).await;
-    let grown = site(0, &format!("    - 127.0.0.1:{}:1 three\n  redis_db: 3\n", three.port)).await;
-    let hosts = [
-        ("one.a.example.com:6379", one_ports[0]),
-        ("two.a.example.com:6379", two_ports[0]),
-        ("127.0.0.1:22121", grown.port),
-    ];
-    type_section("## Add a cluster", &hosts);
-    assert_eq!(sizes(&grown), [3; KEYS]);
-    assert_eq!(grown.client().call("LLEN long"), 2_000);
-    assert!((1..=10_000).contains(&grown.client().call("TTL cart:7").as_i64().unwrap()));
-    let ports = [one_ports[0], two_ports[0], three.port];
-    assert_eq!(ports.map(|port| key_count(port, 0)), [0; 3]);
-    assert!(key_count(three.port, 3) > 0 && ports.iter().map(|port| key_count(*port, 3)).sum::<usize>() == KEYS + 1);
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs redis-server 7.2"]
+async fn copy_stops_if_the_slots_of_its_source_change() {
+    let (redis, node) = tokio::join!(RedisCluster::start(2), RedisNode::start(&[]));
+    let [mut first, mut second] = [0, 1].map(|at| redis.masters[at].client());
+    let [first_id, second_id] = [&mut first, &mut second].map(|client| client.call("CLUSTER MYID"));
+    let [first_id, second_id] = [&first_id, &second_id].map(|id| id.as_str().unwrap());
+    // The slot of `b` is 3300.
+    first.call("SET b v");
+    let mut copies = Vec::new();
+    for port in &redis.ports {
+        copies.push(follow(&[&url(*port), &url(node.port)]).await);
+    }
+    second.call(&format!("CLUSTER SETSLOT 3300 IMPORTING {first_id}"));
+    first.call(&format!("CLUSTER SETSLOT 3300 MIGRATING {second_id}; MIGRATE 127.0.0.1 {} b 0 5000", redis.ports[1]));
+    assert!(copy(redis.ports[0], node.port).failed(1).contains("FROM is moving slots"));
+    for client in [&mut second, &mut first] {
+        client.call(&format!("CLUSTER SETSLOT 3300 NODE {second_id}"));
+    }
+    for mut command in copies {
+        let run = command.ended().await;
+        assert!(run.code == Some(1) && run.err.contains("slots"), "{run:?}");
+    }
+    assert_eq!(node.client().call("GET b"), "v");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs twemproxy"]
-async fn commands_work_as_the_page_says() {
-    let (one, two) = tokio::join!(OrderedNodes::start(&[ALL, MAJORITY]), RedisNode::start(&[]));
-    let proxy = Proxy::of_site([one.ports[0], two.port], "").await;
-    let mut client = proxy.client();
-    let ids = client.pipeline(&for_each_key(|at| format!("INCR id:{at}; INCR id:{at}")));
-    assert_eq!(ids, [1, 2].repeat(KEYS));
-    client.expect("SET lock a NX; SET lock b NX; HSET h f v; ZADD z 1 m; PFADD p a", json!(["+OK", null, 1, 1, 1]));
-    client.expect("MSET {ann}:a 1 {ann}:b 2 c 3; MGET {ann}:a c", json!(["+OK", ["1", "3"]]));
-    assert_eq!(client.ask(&[b"EVAL", b"return redis.call('GET', KEYS[2])", b"2", b"{ann}:a", b"{ann}:b"]), "2");
-    let missing = "MULTI; BLPOP l 1; XADD s * f v; PUBLISH c m; SCAN 0; KEYS *; RENAME h i; SELECT 1; INFO; HELLO 3; \
-                   CLIENT ID; SCRIPT LOAD return";
-    for command in missing.split("; ") {
-        let mut client = proxy.client();
-        client.send(&encode(command));
-        assert_eq!(client.next_reply(), None, "{command}");
-    }
+async fn twemproxy_is_a_target_without_transactions_and_no_source() {
+    let (one, two, other) = tokio::join!(RedisNode::start(&[]), RedisNode::start(&[]), RedisNode::start(&[]));
+    let [port, statistics] = free_ports();
+    let file = other.launch.directory.join("nutcracker.yml");
+    let servers = [one.port, two.port].map(|port| format!("    - 127.0.0.1:{port}:1\n")).concat();
+    fs::write(&file, format!("causeway:\n  listen: 127.0.0.1:{port}\n  redis: true\n  servers:\n{servers}")).unwrap();
+    let mut proxy = Command::new("nutcracker");
+    proxy
+        .args([
+            "--output",
+            "/dev/stderr",
+            "--stats-addr",
+            "127.0.0.1",
+            "--stats-port",
+            &statistics.to_string(),
+            "--conf-file",
+        ])
+        .arg(file);
+    let _proxy = KillOnDrop(proxy.spawn().expect("twemproxy is missing: tests/run tools gets it"));
+    until(async || TcpStream::connect(("127.0.0.1", port)).ok(), async || "the proxy does not listen".into()).await;
 
-    let other = RedisNode::start(&[]).await;
-    assert!(copy(proxy.port, other.port).failed(3).contains("copy from each server behind it"));
+    assert!(copy(port, other.port).failed(3).contains("copy from each server behind it"));
     other.client().call("XADD stream * f v; SET plain v; SELECT 1; SET far v");
-    let run = copy_with(&[&url(other.port), &url(proxy.port)]);
+    fill(&mut other.client(), "RPUSH long", "#", 2_000);
+    let run = copy_with(&[&url(other.port), &url(port)]);
     assert!(run.out.contains("'stream' in database 0: a stream needs MULTI"), "{run:?}");
     assert!(run.out.contains("left out database 1") && run.code == Some(1), "{run:?}");
-    assert_eq!(client.call("GET plain"), "v");
-
-    let keys_of_two = strings(&two.client().call("KEYS id:*"));
-    drop(two);
-    client.expect_error(&format!("GET {}", keys_of_two[0]), "ERR");
-    let key_of_one = strings(&one.client(0).call("KEYS id:*")).remove(0);
-    assert_eq!(client.call(&format!("GET {key_of_one}")), "2");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs twemproxy and stunnel"]
-async fn stunnel_and_one_token_lead_to_clusters_with_tls() {
-    let places = [(); 2].map(|()| InitDirectory::with(&["localhost", "--cache=1", "--ordered=2"]));
-    let token = places[0].shell("causeway token proxy --scope read,write --add-to causeway-cluster/*/tokens").printed();
-    fs::write(places[1].path("localhost/tokens"), places[0].read("localhost/tokens")).unwrap();
-    let mut running = Vec::new();
-    for place in &places {
-        let [http, peers, redis, port] = free_ports();
-        place.use_ports([http, peers, redis]);
-        let node = place.start("localhost", http).await;
-        let config = block("ini")
-            .replace("16379", &port.to_string())
-            .replace("one.a.example.com:6379", &format!("127.0.0.1:{redis}"))
-            .replace("one.a.example.com", "localhost")
-            .replace("/etc/stunnel/one/ca.pem", place.path("ca.pem").to_str().unwrap());
-        running.push((
-            node,
-            Proxy::start(&mut Command::new("stunnel"), &format!("foreground = yes\n{config}"), port).await,
-        ));
-    }
-    let tunnels = [running[0].1.port, running[1].1.port];
-    let proxy = Proxy::of_site(tunnels, &format!("  redis_auth: {}\n", token.trim())).await;
-    let mut client = proxy.client();
-    client.expect_error("GET k", "NOAUTH");
-    client.call(&format!("AUTH {}", token.trim()));
-    assert_eq!(client.pipeline(&for_each_key(|at| format!("INCR n:{at}"))), [1; KEYS]);
+    Client::connect(port).expect("GET plain; LLEN long", json!(["v", 2_000]));
+    // Some keys would be deleted before they are read.
+    let holder = if one.client().call("EXISTS plain") == 1 { one.port } else { two.port };
+    assert!(copy(holder, port).failed(2).contains("hold the same data"));
 }

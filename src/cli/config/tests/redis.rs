@@ -17,6 +17,36 @@ fn redis_port_is_off_without_a_valid_address() {
 }
 
 #[test]
+fn map_has_each_slot_once_and_the_own_cluster() {
+    let with = |map: &str| node0(&[("CAUSEWAY_REDIS_SHARDS", map)]);
+    let canonical = "causeway=a:1/0-0,two=[::1]:2/1-16383";
+    for map in [canonical, "\"two = [::1]:2 / 1 - 16383,\r\n causeway=A:1/0-0,\"\r"] {
+        assert_eq!(load(&with(map)).unwrap().sharding.unwrap().map.to_string(), canonical);
+    }
+    let of_size = |count: usize| {
+        let others = (1..count).map(|at| format!("s{at}=a:{at}/{0}-{0},", at - 1));
+        format!("{}causeway=b:1/{}-16383", String::from_iter(others), count - 1)
+    };
+    assert!(load(&with(&of_size(256))).is_ok());
+    for (map, expected) in [
+        (&*of_size(257), "at most 256 shards"),
+        ("causeway=a:1/0-16382", "slot 16383 has none"),
+        ("causeway=a:1/1-16383", "slot 0 has none"),
+        ("causeway=a:1/0-16384", "within 0-16383"),
+        ("causeway=a:1/0-9,two=a:2/11-16383", "slot 10 has none"),
+        ("causeway=a:1/0-9,two=a:2/9-16383", "slot 9 has two"),
+        ("causeway=a:1/0-16383,two=a:2/9-8", "within 0-16383 for two"),
+        ("causeway=a:1/0-9,causeway=a:2/10-16383", "causeway is there twice"),
+        ("causeway=a:1/0-9,two=A:1/10-16383", "share one"),
+        ("one=a:1/0-16383", "CAUSEWAY_CLUSTER, which is 'causeway'"),
+        ("causeway=a/0-16383", "CLUSTER=HOST:PORT/FIRST-LAST"),
+        ("causeway=0.0.0.0:1/0-16383", "CLUSTER=HOST:PORT/FIRST-LAST"),
+    ] {
+        assert!(matches!(&problems(&with(map))[..], [problem] if problem.contains(expected)), "{map}");
+    }
+}
+
+#[test]
 fn sentinel_port_needs_the_redis_port_and_its_protection() {
     const LISTEN: (&str, &str) = ("CAUSEWAY_SENTINEL_LISTEN", "127.0.0.1:26379");
     const ADVERTISE: (&str, &str) = ("CAUSEWAY_SENTINEL_ADVERTISE", "other:2");

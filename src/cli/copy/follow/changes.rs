@@ -12,6 +12,7 @@ use tokio::time::{sleep, timeout};
 use crate::copy::connection::RedisClient;
 use crate::copy::info::ServerInfo;
 use crate::copy::side::CopySide;
+use crate::copy::slots::SlotSet;
 use crate::failure::CliError;
 
 const PING_PAUSE: Duration = Duration::from_millis(10);
@@ -24,8 +25,9 @@ const NAME_BYTES: usize = 64;
 /// Each name, with the number of its announcements.
 pub(super) type ChangedNames = BTreeMap<Vec<u8>, usize>;
 
-#[derive(Default)]
 pub(super) struct SourceChanges {
+    /// The names of other slots are dropped.
+    slots: SlotSet,
     names: RefCell<ChangedNames>,
     bytes: Cell<u64>,
     max_bytes: u64,
@@ -74,8 +76,15 @@ async fn connect_to_same_process(source: &CopySide, info: &ServerInfo) -> Result
 }
 
 impl SourceChanges {
-    pub(super) fn new(max_bytes: u64) -> Self {
-        Self { max_bytes, ..Self::default() }
+    pub(super) fn new(max_bytes: u64, slots: SlotSet) -> Self {
+        Self {
+            slots,
+            names: RefCell::default(),
+            bytes: Cell::new(0),
+            max_bytes,
+            loss: Cell::new(None),
+            answered: Notify::new(),
+        }
     }
 
     /// Collects announcements until the connection fails. It keeps sending `PING`, and reads the announcements that precede each reply.
@@ -90,7 +99,9 @@ impl SourceChanges {
                     Some(b"invalidate") if words.len() == 0 => {
                         self.lose("FROM was flushed, or has lost track of its changes")
                     }
-                    Some(b"invalidate") => words.for_each(|name| self.add(name)),
+                    Some(b"invalidate") => {
+                        words.filter(|name| self.slots.has_key(name)).for_each(|name| self.add(name))
+                    }
                     _ => {}
                 }
                 reply = timeout(PING_TIMEOUT, client.receive()).await.map_err(silent)??;

@@ -70,7 +70,7 @@ impl TargetMirror<'_> {
     /// this first writes a test key. That write causally depends on the whole copy.
     async fn is_at_target_peers(&mut self) -> Result<bool, CliError> {
         if self.target_info.peers() > 0 {
-            let key = probe_key();
+            let key = probe_key(&self.slots.common);
             self.transfer.target.require(&[b"SET", key.as_bytes(), b"", b"EX", b"60"]).await?;
             self.transfer.target.require(&[b"DEL", key.as_bytes()]).await?;
         }
@@ -123,7 +123,7 @@ impl TargetMirror<'_> {
     /// Looks for signs that the target has changed by itself, or that the source has not announced a change. It reads only a few keys.
     async fn check_target(&mut self, number: u64) -> Result<Option<String>, CliError> {
         let evicted_before = self.target_info.number("evicted_keys");
-        let has_all_keys = self.job.selection.is_none();
+        let has_all_keys = self.job.selection.is_none() && self.slots.source == self.slots.target;
         let (database, transfer) = self.enter(number).await?;
         let (here, _) = lasting_keys(&mut transfer.source).await?;
         let (there, evicted) = lasting_keys(&mut transfer.target).await?;

@@ -9,6 +9,7 @@ use super::database::FollowedDatabase;
 use crate::copy::checks::MASTER_PING_INTERVAL;
 use crate::copy::info::ServerInfo;
 use crate::copy::pages::number;
+use crate::copy::slots::CopySlots;
 use crate::copy::transfer::{KeyScan, Transfer};
 use crate::copy::{CopyJob, CopyServers, source};
 use crate::failure::CliError;
@@ -25,6 +26,7 @@ pub(super) struct TargetMirror<'a> {
     pub(super) transfer: Transfer,
     pub(super) source_info: ServerInfo,
     pub(super) target_info: ServerInfo,
+    pub(super) slots: CopySlots,
     /// The databases in which either side has had keys, by their numbers at the source.
     pub(super) databases: BTreeMap<u64, FollowedDatabase>,
     /// The source's databases that the target refuses, with its reason.
@@ -53,13 +55,14 @@ impl<'a> TargetMirror<'a> {
         changes: &'a SourceChanges,
         servers: CopyServers,
     ) -> Result<Self, CliError> {
-        let CopyServers { source, target, source_info, target_info, .. } = servers;
+        let CopyServers { source, target, source_info, target_info, slots, .. } = servers;
         let mut mirror = Self {
             job,
             changes,
             transfer: Transfer::new(source, &source_info, target, &target_info).await?,
             source_info,
             target_info,
+            slots,
             databases: BTreeMap::new(),
             refused: BTreeMap::new(),
             scans: VecDeque::new(),
@@ -185,9 +188,10 @@ impl<'a> TargetMirror<'a> {
         Ok(ServerInfo::new(&counts.unwrap_or_default().concat()).get("cmdstat_swapdb").map(str::to_owned))
     }
 
-    /// Checks the target, and looks for the changes that the source does not announce. Returns the names of the changed streams.
+    /// Checks the slots and the target, and looks for the changes that the source does not announce. Returns the names of the changed streams.
     pub(super) async fn search(&mut self) -> Result<Vec<Vec<u8>>, CliError> {
         let began = Instant::now();
+        self.slots.check(&mut self.transfer.source, &mut self.transfer.target).await?;
         if self.transfer.check_target().await? {
             self.changes.lose("the clock of FROM or TO has jumped");
         }

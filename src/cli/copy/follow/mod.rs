@@ -16,6 +16,7 @@ mod mirror;
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
+use bytesize::ByteSize;
 use tokio::time::sleep;
 
 use self::changes::SourceChanges;
@@ -26,6 +27,7 @@ use super::info::ServerInfo;
 use super::progress::REPORT_INTERVAL;
 use super::selection::KeySelection;
 use super::side::CopySide;
+use super::slots::{self, CopySlots, SlotMap};
 use super::transfer::{KeyScan, key_name};
 use super::{CopyArgs, CopyJob, CopyServers, separation, source};
 use crate::failure::CliError;
@@ -34,14 +36,17 @@ use crate::stop::StopSignals;
 
 /// Changes of a key within this time share one copy.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
+const MAX_BEHIND: ByteSize = ByteSize::mib(128);
 const RECONNECT_PAUSE: Duration = Duration::from_secs(2);
 
 /// When the user has told the command to end.
 type EndRequest = Cell<Option<Instant>>;
 
 pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliError> {
-    let (mut servers, announcements) = open(job).await?;
+    let (mut servers, announcements) = open(job, job.connect().await?).await?;
+    let slots = servers.slots.clone();
     check_handed_over(job, &mut servers, arguments.take_over).await?;
+    slots::note_other_pairs(&servers.source_map, &slots);
     let watch = HistoryWatch::new(&servers.source_info);
     servers.source.watch.clone_from(&watch);
     if watch.is_none() {
@@ -64,7 +69,7 @@ pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliEr
             output::note(format_args!("{why}; connecting and comparing all keys again"));
             sleep(RECONNECT_PAUSE).await;
             is_last_attempt = end.get().is_some();
-            outcome = async { follow(job, arguments, reopen(job, watch.as_ref()).await?, &end).await }.await;
+            outcome = async { follow(job, arguments, reopen(job, watch.as_ref(), &slots).await?, &end).await }.await;
         }
         outcome
     };
@@ -74,15 +79,14 @@ pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliEr
     }
 }
 
-/// Connects to both sides, and checks that `--follow` can work with them. Also returns the connection for the source's announcements.
-async fn open(job: &CopyJob) -> Result<(CopyServers, RedisClient), CliError> {
-    let mut servers = job.connect().await?;
-    let CopyServers { source, target, source_info, target_info, relation } = &mut servers;
-    if source_info.has("cluster_enabled", "1") {
-        return Err(CliError::Usage(
-            "--follow can't follow a Redis Cluster: stop its writers, and copy from each master".to_owned(),
-        ));
+/// Checks that `--follow` can work with both sides. Also returns the connection for the source's announcements.
+async fn open(job: &CopyJob, mut servers: CopyServers) -> Result<(CopyServers, RedisClient), CliError> {
+    let CopyServers { source, target, source_info, target_info, source_map, target_map, slots, relation } =
+        &mut servers;
+    if [source_map, target_map].iter().any(|map| matches!(map, SlotMap::Hidden)) {
+        return Err(CliError::Usage("--follow must know the slots of FROM and TO: allow CLUSTER NODES".to_owned()));
     }
+    slots.require_common()?;
     if source_info.peers() > 0 && source_info.get("causeway_complete_ms").is_none() {
         return Err(CliError::Usage("--follow needs release 0.7.0 or later at FROM".to_owned()));
     }
@@ -103,9 +107,16 @@ async fn open(job: &CopyJob) -> Result<(CopyServers, RedisClient), CliError> {
     }
 }
 
-/// Like [`open`], but the source must still have the data that the command has seen there.
-async fn reopen(job: &CopyJob, watch: Option<&HistoryWatch>) -> Result<(CopyServers, RedisClient), CliError> {
-    let (mut servers, announcements) = open(job).await?;
+/// Like [`open`], but the source must still have the data that the command has seen there, and both sides their slots.
+async fn reopen(
+    job: &CopyJob,
+    watch: Option<&HistoryWatch>,
+    slots: &CopySlots,
+) -> Result<(CopyServers, RedisClient), CliError> {
+    let servers = job.connect().await?;
+    slots.source.require_same("FROM", &servers.slots.source)?;
+    slots.target.require_same("TO", &servers.slots.target)?;
+    let (mut servers, announcements) = open(job, servers).await?;
     HistoryWatch::resume(watch, &servers.source_info)?;
     servers.source.watch = watch.cloned();
     Ok((servers, announcements))
@@ -151,7 +162,7 @@ async fn follow(
     (servers, announcements): (CopyServers, RedisClient),
     end: &EndRequest,
 ) -> Result<Vec<String>, CliError> {
-    let changes = SourceChanges::new(arguments.max_behind.as_u64());
+    let changes = SourceChanges::new(arguments.max_behind.unwrap_or(MAX_BEHIND).as_u64(), servers.slots.common.clone());
     if servers.source_info.is_replica() {
         output::note(
             "FROM is a replica: the end waits for a ping of its master, and can't see a delay of its link; prefer the master",
@@ -180,7 +191,7 @@ async fn keep_current(mirror: &mut TargetMirror<'_>, end: &EndRequest) -> Result
         if let Some(selection) = unchecked_selection.take_if(|_| !mirror.is_comparing())
             && !mirror.databases.values().any(|database| database.has_met_keys)
         {
-            selection.report_no_match()?;
+            selection.report_no_match(&mirror.slots.common)?;
         }
         if is_news || next_report <= Instant::now() {
             let state = mirror.describe().await?;

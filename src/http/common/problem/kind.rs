@@ -66,6 +66,7 @@ kinds! {
     UnsupportedContentType UNSUPPORTED_MEDIA_TYPE "unsupported-content-type" "Unsupported content type",
     UnsupportedContentEncoding UNSUPPORTED_MEDIA_TYPE "unsupported-content-encoding" "Unsupported content encoding",
     WrongHost MISDIRECTED_REQUEST "wrong-host" "Not a name of this node",
+    WrongShard MISDIRECTED_REQUEST "wrong-shard" "The key belongs to another shard",
     BadUtf8 UNPROCESSABLE_ENTITY "bad-utf8" "Not UTF-8",
     WrongType UNPROCESSABLE_ENTITY "wrong-type" "Wrong JSON type",
     UnknownField UNPROCESSABLE_ENTITY "unknown-field" "Unknown field",

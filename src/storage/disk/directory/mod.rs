@@ -210,6 +210,7 @@ fn begin(path: &Path, identity: &StoreIdentity) -> io::Result<StoredIdentity> {
         peer_cache_bytes: BTreeMap::new(),
         removals: StoredRemovals::default(),
         removal_wait: None,
+        awaits_first_start: false,
     };
     write_identity(path, &stored)?;
     Ok(stored)

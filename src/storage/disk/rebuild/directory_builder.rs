@@ -97,8 +97,9 @@ impl DirectoryBuilder {
             let counted = store.count_keys(time).map_err(|error| directory::unusable(&self.path, error))?;
             *count = counted.databases.iter().map(|database| database.keys).sum();
         }
+        let marked = store.generations.directory.update(|identity| identity.awaits_first_start = true);
         drop(store);
-        self.put_in_place().map_err(|error| directory::io_error(&self.path, error))?;
+        marked.and_then(|()| self.put_in_place()).map_err(|error| directory::io_error(&self.path, error))?;
         Ok(counts)
     }
 

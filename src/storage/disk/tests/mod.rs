@@ -83,6 +83,7 @@ fn identity_of_format(format: u32) -> StoredIdentity {
         peer_cache_bytes: Default::default(),
         removals: Default::default(),
         removal_wait: None,
+        awaits_first_start: false,
     }
 }
 

@@ -15,6 +15,7 @@ mod info;
 pub mod ordered;
 mod readiness;
 mod server;
+pub mod shards;
 
 pub use self::bulk::*;
 pub use self::busy_client::*;

@@ -1,6 +1,7 @@
 //! `causeway init`: its files, and what it refuses. `deploy::sites` runs a whole cluster from them.
 
 mod follower;
+mod shards;
 
 use std::fs;
 

@@ -128,6 +128,7 @@ pub(super) fn identity() -> StoredIdentity {
         peer_cache_bytes: Default::default(),
         removals: Default::default(),
         removal_wait: None,
+        awaits_first_start: false,
     }
 }
 

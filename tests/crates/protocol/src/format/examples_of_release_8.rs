@@ -44,6 +44,10 @@ pub(super) fn answer_with_sessions() -> PushAnswer {
     answer
 }
 
+pub(super) fn identity_after_a_restore() -> StoredIdentity {
+    StoredIdentity { format: 4, awaits_first_start: true, ..examples::identity() }
+}
+
 pub(super) fn identity_with_sessions() -> StoredIdentity {
     StoredIdentity { format: 12, peer_sessions: [("http://a".to_owned(), 0b1000)].into(), ..examples::identity() }
 }

@@ -158,6 +158,7 @@ golden!(push_with_echo, "protocol7", examples::push_with_echo(), write_push, mes
 golden!(op_with_births, "protocol8", eighth::op_with_births(), op::encode, op::decode);
 golden!(siblings_with_births, "protocol8", eighth::siblings_with_births(), siblings::encode, siblings::decode);
 golden!(answer_with_sessions, "protocol8", eighth::answer_with_sessions(), encode_answer, decode_answer);
+golden!(identity_after_a_restore, "protocol8", eighth::identity_after_a_restore(), identity::encode, identity::decode);
 golden!(identity_with_sessions, "protocol8", eighth::identity_with_sessions(), identity::encode, identity::decode);
 golden!(report_with_sessions, "protocol8", eighth::report_with_sessions(), encode_report, decode_report);
 golden!(answer, "protocol7", examples::answer(), encode_answer, decode_answer);

@@ -1,0 +1,175 @@
+//! Writes the directory of a new cluster.
+
+use std::fs;
+use std::path::Path;
+
+use causeway_net::security::secrets;
+use causeway_protocol::types::key_name::DATABASES;
+
+use super::authority::ClusterAuthority;
+use super::folder::{CA, MemberSettings, SharedFiles};
+use super::host::SiteHost;
+use super::own_settings::{self, REDIS_PORT};
+use super::plan::FilePlan;
+use super::{
+    ADMIN_TOKEN, APP_TOKEN, CA_KEY, CLIENT_ENV, InitArgs, MIN_MAJORITY_HOSTS, client_env, follower, shell_word,
+};
+use crate::failure::CliError;
+use crate::{credentials, output};
+
+const MAJORITY_ADVICE: &str = "\nA node that is cut off will go on writing to the ordered databases, and ids can repeat.\n\
+     For ids, locks and queues, use three hosts or more, and set redis_ordered_majority = 1 in each folder.";
+
+/// A token for all keys.
+pub(super) struct NewToken {
+    /// The content of the client's file.
+    pub(super) file: String,
+    /// Its line in the nodes' tokens file.
+    pub(super) line: String,
+}
+
+impl NewToken {
+    pub(super) fn issue(name: &str, scopes: &[&str]) -> Result<Self, CliError> {
+        let scopes = Vec::from_iter(scopes.iter().copied().map(String::from));
+        let (token, line) = credentials::issue_token(name, &scopes, &[])?;
+        Ok(Self { file: token + "\n", line: line + "\n" })
+    }
+}
+
+/// The authority and the tokens by which clients and nodes trust each other.
+pub(super) struct Credentials {
+    authority: ClusterAuthority,
+    ca: String,
+    admin: NewToken,
+    app: NewToken,
+    backup: NewToken,
+}
+
+impl Credentials {
+    pub(super) fn generate() -> Result<Self, CliError> {
+        let (authority, ca) = ClusterAuthority::generate()?;
+        let admin = NewToken::issue("admin", &["read", "write", "status", "admin"])?;
+        Ok(Self {
+            authority,
+            ca,
+            admin,
+            app: NewToken::issue("app", &["read", "write"])?,
+            backup: follower::new_token()?,
+        })
+    }
+
+    /// Adds the files that a program needs, and keeps Git from taking them.
+    pub(super) fn add_for_programs(&self, plan: &mut FilePlan) {
+        plan.create(".gitignore", "*\n");
+        plan.create(CA, &self.ca);
+        plan.create(APP_TOKEN, &self.app.file);
+    }
+}
+
+pub(super) fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
+    let dir = &init.dir;
+    check_options(init, hosts.len())?;
+    plan_cluster(init, dir, &MemberSettings::new_cluster(init), hosts, &Credentials::generate()?)?.write()?;
+    output::line(format!(
+        "Copy each host's folder to it, as /etc/causeway, and start the node there with one of:\n  \
+         systemctl enable --now /etc/causeway/causeway.service\n  docker compose up -d\nThen, on this machine:\n  . {}\n  causeway status\n\
+         Give a program the URLs of its site's host, with copies of {APP_TOKEN} and {CA}. The options are those of Django, Celery and redis-py:\n  \
+         token=$(cat {APP_TOKEN})\n{}{}\n\
+         Keep {} private. The certificates last {} days; 'causeway init --renew' makes new ones.{}",
+        shell_word(&dir.join(CLIENT_ENV))?,
+        redis_urls(init, &hosts[0]),
+        follower::HOW_TO_START,
+        dir.display(),
+        init.days,
+        majority_advice(init)
+    ))
+}
+
+/// Checks the directory and the options, for clusters with this number of hosts.
+pub(super) fn check_options(init: &InitArgs, hosts: usize) -> Result<(), CliError> {
+    if fs::read_dir(&init.dir).is_ok_and(|mut entries| entries.next().is_some()) {
+        return Err(CliError::Usage(format!(
+            "{} is not empty, and stays as it is: use --add, --remove, --replace or --renew for its cluster, or --dir for a new one",
+            init.dir.display()
+        )));
+    }
+    check_kinds(init)?;
+    if init.ordered_majority && hosts < MIN_MAJORITY_HOSTS {
+        return Err(CliError::Usage(format!("--ordered-majority needs at least {MIN_MAJORITY_HOSTS} hosts")));
+    }
+    Ok(())
+}
+
+/// Returns all files of a cluster's directory. The cluster gets a secret of its own.
+pub(super) fn plan_cluster(
+    init: &InitArgs,
+    dir: &Path,
+    settings: &MemberSettings,
+    hosts: &[SiteHost],
+    credentials: &Credentials,
+) -> Result<FilePlan, CliError> {
+    let Credentials { authority, ca, admin, app, backup } = credentials;
+    let secret = secrets::new_secret().map_err(|error| CliError::Failed(format!("no random bits: {error}")))?;
+    let folders = settings.join(hosts, own_settings::defaults)?;
+    let mut plan = FilePlan::new(dir);
+    credentials.add_for_programs(&mut plan);
+    plan.create(CA_KEY, authority.key_pem());
+    plan.create(ADMIN_TOKEN, &admin.file);
+    plan.create(CLIENT_ENV, client_env::new(dir, &folders)?);
+    follower::create(&mut plan, ca, &folders, backup)?;
+    let shared =
+        SharedFiles { ca: ca.clone(), secret, tokens: [admin, app, backup].map(|token| &*token.line).concat() };
+    for folder in &folders {
+        folder.create(&mut plan, &shared, authority.issue(folder, ca, init.days)?);
+    }
+    Ok(plan)
+}
+
+pub(super) fn majority_advice(init: &InitArgs) -> &'static str {
+    if init.ordered != "none" && !init.ordered_majority { MAJORITY_ADVICE } else { "" }
+}
+
+/// Refuses the lists of databases with which the nodes would not start.
+fn check_kinds(init: &InitArgs) -> Result<(), CliError> {
+    // `--ordered all` leaves the other kinds out.
+    let ordered = if init.ordered == "all" { "none" } else { &init.ordered };
+    let kinds = [("--ordered", ordered), ("--cache", &init.cache), ("--sessions", &init.sessions)];
+    let mut has_ordered = false;
+    for number in (0..DATABASES.len()).map(|number| number.to_string()) {
+        match Vec::from_iter(kinds.iter().filter(|(_, databases)| lists(databases, &number)))[..] {
+            [(one, _), (other, _), ..] => {
+                return Err(CliError::Usage(format!("database {number} is in {one} and in {other}: choose one")));
+            }
+            [] => has_ordered |= init.ordered == "all",
+            [_] => has_ordered |= lists(ordered, &number),
+        }
+    }
+    if init.ordered_majority && !has_ordered {
+        return Err(CliError::Usage("--ordered-majority needs ordered databases: add --ordered 2".to_owned()));
+    }
+    Ok(())
+}
+
+/// Whether `databases`, the value of an option such as `--cache`, includes the database `number`.
+fn lists(databases: &str, number: &str) -> bool {
+    databases == "all" || databases.split(',').any(|listed| listed == number)
+}
+
+/// Returns an example URL for each kind of database that the cluster has. Without a session database, sessions get a local one.
+fn redis_urls(init: &InitArgs, host: &SiteHost) -> String {
+    let variable_for = |database: usize| match database.to_string() {
+        number if lists(&init.cache, &number) => "CACHE_URL",
+        number if lists(&init.sessions, &number) => "SESSIONS_URL",
+        number if lists(&init.ordered, &number) => "JOBS_URL",
+        _ if init.sessions == "none" => "SESSIONS_URL",
+        _ => "DATA_URL",
+    };
+    let address = host.with_port(REDIS_PORT);
+    let line = |variable| {
+        let database = (0..DATABASES.len()).find(|database| variable_for(*database) == variable)?;
+        Some(format!(
+            "  {variable}=\"rediss://:$token@{address}/{database}?ssl_cert_reqs=required&ssl_ca_certs={CA}\"\n"
+        ))
+    };
+    ["DATA_URL", "SESSIONS_URL", "CACHE_URL", "JOBS_URL"].into_iter().filter_map(line).collect()
+}

@@ -1,0 +1,122 @@
+//! `--shard`: writes a set of shards. Each shard gets the directory of a cluster, in which the other actions work as usual.
+//! A client of Redis Cluster has one authority and one password, so the shards share the authority and the tokens.
+
+use std::path::Path;
+
+use causeway_net::shards::{ALL_SLOTS, MAX_SHARDS, Shard, ShardMap};
+use itertools::Itertools;
+
+use super::folder::{CA, MemberSettings};
+use super::host::SiteHost;
+use super::new_cluster::{Credentials, check_options, majority_advice, plan_cluster};
+use super::own_settings::{CLIENT_PORT, REDIS_PORT};
+use super::plan::FilePlan;
+use super::{APP_TOKEN, InitArgs};
+use crate::failure::CliError;
+use crate::output;
+
+/// A value of `--shard`.
+#[derive(Clone, Debug)]
+pub(super) struct NamedShard {
+    name: String,
+    /// One for each site, in the order of the sites.
+    hosts: Vec<SiteHost>,
+}
+
+impl NamedShard {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        const MAX_NAME_BYTES: usize = 64;
+        const EXPECTED: &str = "expected NAME=HOST,HOST..., such as one=one.a.example.com,one.b.example.com";
+        let (name, hosts) = text.trim_matches(['\u{feff}', '"', '\'']).split_once('=').ok_or(EXPECTED)?;
+        let name = name.trim();
+        // Without a dot, no name is that of another file in the directory.
+        let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));
+        if !is_plain || !(1..=MAX_NAME_BYTES).contains(&name.len()) {
+            return Err(format!("a shard's name has 1 to {MAX_NAME_BYTES} letters, digits, '_' or '-'"));
+        }
+        let hosts = Some(SiteHost::parse_all(&[hosts.to_owned()])?).filter(|hosts| !hosts.is_empty());
+        Ok(Self { name: name.to_owned(), hosts: hosts.ok_or(EXPECTED)? })
+    }
+}
+
+/// Parses the value of `--shard-address`.
+pub(super) fn parse_address(text: &str) -> Result<(SiteHost, u16), String> {
+    let expected = || "expected HOST:PORT, such as 127.0.0.1:7001".to_owned();
+    let (host, port) = text.trim().rsplit_once(':').ok_or_else(expected)?;
+    Ok((SiteHost::parse(host)?, port.parse().ok().filter(|port| *port != 0).ok_or_else(expected)?))
+}
+
+pub(super) fn create(init: &InitArgs) -> Result<(), CliError> {
+    let InitArgs { dir, shards, shard_address: (entrance, first_port), .. } = init;
+    let sites = count_sites(shards)?;
+    check_options(init, sites)?;
+    let map = even_map(shards, entrance, *first_port)?;
+    let credentials = Credentials::generate()?;
+    let mut common = FilePlan::new(dir);
+    credentials.add_for_programs(&mut common);
+    for site in 0..sites {
+        common.create(format!("haproxy-{}.cfg", site + 1), haproxy_config(site, shards, &map, entrance));
+    }
+    let mut plans = vec![common];
+    for NamedShard { name, hosts } in shards {
+        let settings = MemberSettings::new_cluster(init).of_shard(name, &map);
+        plans.push(plan_cluster(init, &dir.join(name), &settings, hosts, &credentials)?);
+    }
+    plans.iter().try_for_each(FilePlan::write)?;
+    output::line(next_steps(init, dir, &entrance.with_port(*first_port)))
+}
+
+fn count_sites(shards: &[NamedShard]) -> Result<usize, CliError> {
+    if let Some(host) = shards.iter().flat_map(|shard| &shard.hosts).map(SiteHost::to_string).duplicates().next() {
+        return Err(CliError::Usage(format!("{host} is named twice: a host runs one node, of one shard")));
+    }
+    let counts = shards.iter().map(|shard| shard.hosts.len()).all_equal_value();
+    counts.map_err(|_| CliError::Usage("give each shard one host for each site, in the same order of sites".to_owned()))
+}
+
+/// Gives the shards equal shares of the slots, and consecutive ports.
+fn even_map(shards: &[NamedShard], host: &SiteHost, first_port: u16) -> Result<ShardMap, CliError> {
+    if shards.len() > MAX_SHARDS {
+        return Err(CliError::Usage(format!("a set has at most {MAX_SHARDS} shards")));
+    }
+    let first_slot = |index: usize| (index * ALL_SLOTS.len() / shards.len()) as u16;
+    let mut entries = Vec::new();
+    for (index, shard) in shards.iter().enumerate() {
+        let port = first_port.checked_add(index as u16);
+        let port =
+            port.ok_or_else(|| CliError::Usage("each shard needs a port: choose a lower --shard-address".into()))?;
+        let slots = first_slot(index)..=first_slot(index + 1) - 1;
+        entries.push(Shard { name: shard.name.clone(), host: host.to_string(), port, slots });
+    }
+    ShardMap::new(entries).map_err(|expected| CliError::Usage(format!("--shard must name {expected}")))
+}
+
+fn haproxy_config(site: usize, shards: &[NamedShard], map: &ShardMap, entrance: &SiteHost) -> String {
+    let mut text = format!(include_str!("haproxy.template"), site = site + 1);
+    for (NamedShard { name, hosts }, Shard { port, .. }) in shards.iter().zip(map.shards()) {
+        text += &format!("\nlisten {name}\n    bind {}\n", entrance.listen(*port));
+        for (index, host) in hosts.iter().enumerate().cycle().skip(site).take(hosts.len()) {
+            let role = if index == site { "" } else { " backup" };
+            text += &format!("    server site{} {} port {CLIENT_PORT}{role}\n", index + 1, host.with_port(REDIS_PORT));
+        }
+    }
+    text
+}
+
+fn next_steps(init: &InitArgs, dir: &Path, address: &str) -> String {
+    let dir = dir.display();
+    format!(
+        "Each shard is a cluster, with the directory {dir}/SHARD. Copy each folder {dir}/SHARD/HOST to its host, as /etc/causeway, \
+         and start the node there with one of:\n  \
+         systemctl enable --now /etc/causeway/causeway.service\n  docker compose up -d\n\
+         Check each shard on this machine:\n  . {dir}/SHARD/client.env\n  causeway status\n\
+         Beside the programs of site N, run HAProxy with copies of haproxy-N.cfg and {CA}. Site 1 has the first host of each shard.\n\
+         Give a program's client for Redis Cluster this URL, with copies of {APP_TOKEN} and {CA}:\n  \
+         token=$(cat {APP_TOKEN})\n  \
+         REDIS_URL=\"rediss://:$token@{address}?ssl_cert_reqs=required&ssl_ca_certs={CA}\"\n\
+         Each shard needs a continuous backup of its own, from its folder causeway-backup.\n\
+         Keep {dir} private. The certificates last {} days; 'causeway init --renew --dir {dir}/SHARD' makes new ones.{}",
+        init.days,
+        majority_advice(init)
+    )
+}
