@@ -17,7 +17,7 @@ removed: []
 
 # The name of the cluster, the same at all sites.
 cluster: causeway
-# An existing secret. Its key `secret` has the cluster's secret.
+# An existing secret. Its key `secret` has the cluster's secret. Each shard needs its own.
 secretName: causeway-secret
 
 # Kubernetes allows no change of these two after the installation.
@@ -74,6 +74,9 @@ redis:
   cacheMaxBytes: ""
   # The session databases (docs/redis/sessions.md): a list such as [3]. The same at all sites. `ordered: all` leaves them out.
   sessions: none
+  # The map of a set of shards (docs/redis/sharding.md), as a list of CLUSTER=HOST:PORT/FIRST-LAST, or as text with commas. It is the same
+  # for all shards and sites, and has `cluster` in it. A map adds the Service NAME-shard, which is this shard's address. Empty: no shard.
+  shards: ""
   # The address that a node gives to Sentinel clients; {id} stands for its id. Empty: the Service of its pod.
   advertise: ""
   # The port 26379, which is only a Sentinel, for libraries that refuse the Redis port as one.

@@ -189,10 +189,23 @@ class Clients:
                         running = [node for node in peers if node in self.pods and self.pods[node].runs()]
                         assert 2 * (len(running) + 1) > len(peers) + 1, f"{pod.name} lists {peers}; only {running} run"
 
-    def sentinels(self, port: int) -> Any:
+    def redis_options(self) -> dict[str, Any]:
         options: dict[str, Any] = {"password": self.token, "socket_timeout": 30, "socket_connect_timeout": 2}
         if self.tls:
             options |= {"ssl": True, "ssl_ca_certs": str(self.authority)}
+        return options
+
+    def of_shards(self, address: str) -> Any:
+        return redis.RedisCluster(address, 6379, **self.redis_options())
+
+    def reaches_all_shards(self, address: str) -> bool:
+        with contextlib.suppress(redis.RedisError, redis.exceptions.RedisClusterException):
+            with self.of_shards(address) as client:
+                return bool(client.ping(target_nodes=client.PRIMARIES))
+        return False
+
+    def sentinels(self, port: int) -> Any:
+        options = self.redis_options()
         nodes = [(f"causeway-{node}.{self.shell.namespace}.svc", port) for node in range(3)]
         sentinel: Any = redis.Sentinel
         return sentinel(nodes, sentinel_kwargs=options, **options)

@@ -187,13 +187,17 @@ def use_sentinel_port(clients: Clients) -> None:
     assert sentinels.master_for("nearest").set("greeting", "hello")
 
 
-def add_tls_and_tokens(shell: Shell) -> None:
+def make_certificate(shell: Shell) -> None:
     request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
     shell.run(f"""
         {request} -subj /CN=authority -keyout ca.key -out ca.crt -addext keyUsage=keyCertSign
         {request} -subj /CN=nodes -keyout tls.key -out tls.crt -CA ca.crt -CAkey ca.key \
           -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth,clientAuth \
           -addext 'subjectAltName=DNS:*.{shell.namespace}.svc'""")
+
+
+def add_tls_and_tokens(shell: Shell) -> None:
+    make_certificate(shell)
     shell.follow("TLS and tokens")
 
 
@@ -359,6 +363,27 @@ def sites(new_shell: NewShell) -> None:
     west.refused(f"{UPGRADE} --set site.firstId=20", "can't change")
 
 
+def shards(new_shell: NewShell) -> None:
+    shell = new_shell("shards")
+    shell.prepare()
+    make_certificate(shell)
+    shell.run(readme.BLOCKS["TLS and tokens", 0].partition("helm upgrade")[0])
+    text = json.dumps(readme.FILES["shards.yaml"]).replace(".causeway.svc", f".{shell.namespace}.svc")
+    shell.write("shards.yaml", json.loads(text) | {"replicas": 2})
+    shell.follow("Shards")
+    clients = Clients(shell)
+    address = f"causeway-one-shard.{shell.namespace}.svc"
+    until("both Services lead to a node", lambda: clients.reaches_all_shards(address))
+    # Each client opens new connections. Without affinity, they would reach both nodes of a shard.
+    nodes = set()
+    for number in range(20):
+        with clients.of_shards(address) as client:
+            assert client.get(f"key/{number - 1}") == (b"value" if number else None)
+            assert client.set(f"key/{number}", "value")
+            nodes |= {client.info(target_nodes=shard)["run_id"] for shard in client.get_primaries()}
+    assert len(nodes) == 2
+
+
 def main(image: str, scratch: str, *names: str) -> None:
     scenarios = [
         kustomize,
@@ -368,6 +393,7 @@ def main(image: str, scratch: str, *names: str) -> None:
         evictions,
         released_chart,
         sites,
+        shards,
         invalid_settings,
         restore_without_release,
     ]

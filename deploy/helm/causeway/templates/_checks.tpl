@@ -25,6 +25,9 @@
 {{- if and (include "causeway.ordered" .) (not .Values.redis.enabled) }}
 {{- fail "redis.ordered needs the Redis port: set redis.enabled=true" }}
 {{- end }}
+{{- if include "causeway.shards" . }}
+{{- include "causeway.checkShards" . }}
+{{- end }}
 {{- range $database := until 16 }}
 {{- $values := list }}
 {{- range $kind := list "ordered" "cache" "sessions" }}
@@ -53,6 +56,66 @@
 {{- if include "causeway.removed" $ | splitList "," | has . }}
 {{- fail (printf "the id %s is both in site.peers and in `removed`" .) }}
 {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Refuses a map with which the nodes would not start, or which would lead clients to the wrong shard. */}}
+{{- define "causeway.checkShards" -}}
+{{- $entries := include "causeway.shards" . | splitList "," }}
+{{- if not .Values.redis.enabled }}
+{{- fail "redis.shards needs the Redis port: set redis.enabled=true" }}
+{{- end }}
+{{- if gt (len $entries) 256 }}
+{{- fail "redis.shards may have at most 256 shards" }}
+{{- end }}
+{{- $addresses := dict }}
+{{- $ranges := list }}
+{{- range $entries }}
+{{- if not (regexMatch `^[\w.-]+=([\w.-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}/[0-9]{1,5}-[0-9]{1,5}$` .) }}
+{{- fail (printf "redis.shards has '%s': write CLUSTER=HOST:PORT/FIRST-LAST for each shard" .) }}
+{{- end }}
+{{- $parts := regexSplit "[=/]" . 3 }}
+{{- $cluster := first $parts }}
+{{- $address := index $parts 1 | lower }}
+{{- $slots := last $parts | split "-" }}
+{{- if or (hasKey $addresses $cluster) (values $addresses | has $address) }}
+{{- fail (printf "redis.shards has the name or the address of '%s' twice" .) }}
+{{- end }}
+{{- if or (gt (atoi $slots._0) (atoi $slots._1)) (gt (atoi $slots._1) 16383) }}
+{{- fail (printf "redis.shards needs a range of slots within 0-16383 for %s" $cluster) }}
+{{- end }}
+{{- $_ := set $addresses $cluster $address }}
+{{- /* With leading zeros, the ranges sort as text. */}}
+{{- $ranges = printf "%05d-%05d" (atoi $slots._0) (atoi $slots._1) | append $ranges }}
+{{- end }}
+{{- $next := 0 }}
+{{- /* The last range is beyond all slots, so that a hole at the end is like any other. */}}
+{{- range append (sortAlpha $ranges) "16384-16384" }}
+{{- $slots := split "-" . }}
+{{- if lt (atoi $slots._0) $next }}
+{{- fail (printf "redis.shards has two shards for slot %d" (atoi $slots._0)) }}
+{{- else if gt (atoi $slots._0) $next }}
+{{- fail (printf "redis.shards has no shard for slot %d" $next) }}
+{{- end }}
+{{- $next = atoi $slots._1 | add1 }}
+{{- end }}
+{{- if not (hasKey $addresses .Values.cluster) }}
+{{- fail (printf "redis.shards lacks the cluster '%s': set `cluster` to one of %s" .Values.cluster (keys $addresses | sortAlpha | join ", ")) }}
+{{- end }}
+{{- $name := include "causeway.name" . }}
+{{- $domain := printf `\.%s(\.svc(\.[^:]+)?)?:` .Release.Namespace }}
+{{- $service := printf "%s-shard.%s.svc:6379" $name .Release.Namespace }}
+{{- range $cluster, $address := $addresses }}
+{{- $isShardService := regexMatch (printf "^%s-shard%s" $name $domain) $address }}
+{{- if and $isShardService (ne $cluster $.Values.cluster) }}
+{{- fail (printf "redis.shards leads to this release for %s, but `cluster` is %s" $cluster $.Values.cluster) }}
+{{- end }}
+{{- if or (and $isShardService (not (hasSuffix ":6379" $address))) (regexMatch (printf "^%s(-nodes)?%s" $name $domain) $address) }}
+{{- fail (printf "redis.shards can't use %s: the address of this release is %s" $address $service) }}
+{{- end }}
+{{- end }}
+{{- if and (gt (len $entries) 1) (include "causeway.hasSentinel" .) }}
+{{- fail "one of several shards refuses SENTINEL: set redis.sentinel.enabled=false" }}
 {{- end }}
 {{- end }}
 

@@ -52,6 +52,11 @@ The policy of a StatefulSet can't change, and a slower readiness probe would pro
 {{ join "," .Values.redis.sessions | nospace | replace "none" "" }}
 {{- end }}
 
+{{/* The entries of the map of the shards, separated by commas, or empty. Values that are reused from chart 0.7.0 have no `shards`. */}}
+{{- define "causeway.shards" -}}
+{{ join "," .Values.redis.shards | nospace | splitList "," | compact | join "," }}
+{{- end }}
+
 {{/* The ids of this site's nodes, with or without a pod, separated by blanks. */}}
 {{- define "causeway.ids" -}}
 {{- $first := int .Values.site.firstId -}}
@@ -133,6 +138,9 @@ CAUSEWAY_REDIS_CACHE_MAX_BYTES: {{ kindIs "string" . | ternary . (int64 .) | quo
 {{- end }}
 {{- with include "causeway.sessions" . }}
 CAUSEWAY_REDIS_SESSIONS: {{ quote . }}
+{{- end }}
+{{- with include "causeway.shards" . }}
+CAUSEWAY_REDIS_SHARDS: {{ quote . }}
 {{- end }}
 {{- if .Values.redis.orderedMajority }}
 CAUSEWAY_REDIS_ORDERED_MAJORITY: "1"

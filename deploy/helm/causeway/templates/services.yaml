@@ -42,6 +42,29 @@ spec:
     - name: clients
       port: 8000
       targetPort: clients
+{{- if include "causeway.shards" . }}
+---
+# The shard's address in the map: a node that is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-shard
+  labels:
+    {{- include "causeway.labels" . | nindent 4 }}
+    app.kubernetes.io/component: shard
+spec:
+  selector:
+    {{- include "causeway.selector" . | nindent 4 }}
+  # All connections of a client must be at one node, or it could miss its own writes. Kubernetes allows no longer timeout.
+  sessionAffinity: ClientIP
+  sessionAffinityConfig:
+    clientIP:
+      timeoutSeconds: 86400
+  ports:
+    - name: redis
+      port: 6379
+      targetPort: redis
+{{- end }}
 {{- range $id := include "causeway.ids" . | splitList " " }}
 ---
 # Node {{ $id }}, ready or not. The address outlives the pod, so no DNS cache hides a new pod from its peers.
