@@ -9,8 +9,7 @@ step_tools() {
     shellcheck strace systemd xz-utils zstd
   need_nextest
   need_redis_server
-  need_server haproxy liblua5.3-0 libopentracing-c-wrapper0
-  need_server nutcracker libyaml-0-2
+  need_proxies
 }
 
 step_format() {

@@ -52,7 +52,8 @@ need_redis_apps() { # need_redis_apps APPS MORE_APPS: installs the libraries and
   { cat "$1/requirements.txt" && printf '%s\n' valkey==6.2.0 pybreaker==1.4.1; } >"$scratch/requirements.txt"
   (need_python redis-apps "$scratch/requirements.txt")
   export CAUSEWAY_TEST_MORE_APPS_PYTHON=$target/redis-more-apps/bin/python
-  (need_python redis-more-apps "$2/requirements.txt")
+  { cat "$2/requirements.txt" && printf '%s\n' valkey-glide-sync==2.7.0 protobuf==7.37.1; } >"$scratch/requirements.txt"
+  (need_python redis-more-apps "$scratch/requirements.txt")
   # Installing the exporter would start a service.
   PATH=$PATH:$(tests/tools/debian-next prometheus-redis-exporter)/usr/bin
 }
@@ -81,6 +82,11 @@ need_server() { # need_server NAME LIBRARY...: only unpacks Debian's package of 
   as_root apt-get -qq update
   (cd "$scratch" && apt-get -qq download "$1" && dpkg-deb --extract "$1"_*.deb "$1") || fail "could not get Debian's $1"
   install -D "$scratch/$1/usr/sbin/$1" "$target/tools/$1"
+}
+
+need_proxies() {
+  need_server haproxy liblua5.3-0 libopentracing-c-wrapper0
+  need_server nutcracker libyaml-0-2
 }
 
 need_helm() { # ends the step if Helm can't be installed

@@ -166,8 +166,9 @@ step_redis() {
     need_package node nodejs
     need_package javac default-jdk-headless
     need_packages git php-cli php-redis php-predis php-laravel-framework ruby-railties ruby-redis-actionpack ruby-sidekiq ruby-webrick \
-      php-symfony-{cache,lock,semaphore,redis-messenger}
+      php-symfony-{cache,lock,semaphore,redis-messenger} iproute2 iptables
     need_redis_server
+    need_proxies
     need_image "$binary"
     need_compose_project
     need_compose
