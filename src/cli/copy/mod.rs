@@ -39,7 +39,7 @@ use self::progress::Progress;
 use self::selection::KeySelection;
 use self::separation::ServerRelation;
 use self::side::CopySide;
-use self::slots::{CopySlots, SlotMap};
+use self::slots::{CopySlots, SlotMap, SlotSet};
 use self::source::Database;
 use self::transfer::Transfer;
 use super::failure::CliError;
@@ -70,6 +70,9 @@ pub struct CopyArgs {
     /// Copies nothing, but prints the command for each pair of shards, or masters of a Redis Cluster, with a slot in common
     #[arg(long)]
     pairs: bool,
+    /// Fails unless both sides have exactly these slots in common. --pairs adds it, so that its copies cover each slot once
+    #[arg(long, value_name = "RANGES", value_parser = SlotSet::of_argument, conflicts_with = "pairs")]
+    slots: Option<SlotSet>,
     /// A file with the password of the source, which keeps it out of the list of processes [default: CAUSEWAY_TOKEN or
     /// CAUSEWAY_TOKEN_FILE, if the server demands a password]
     #[arg(long, value_name = "FILE")]
@@ -110,6 +113,7 @@ struct CopyJob {
     to: ServerAddress,
     tls: SharedTls,
     selection: Option<KeySelection>,
+    expected_slots: Option<SlotSet>,
 }
 
 /// The connections to the source and the target, and what they say of themselves.
@@ -134,7 +138,8 @@ impl CopyJob {
         }
         let selection = KeySelection::of(copy.prefix.as_ref(), copy.pattern.as_ref())?;
         let ca_file = copy.ca_file.as_deref().filter(|path| !path.is_empty()).map(PathBuf::from);
-        Ok(Self { from, to, selection, tls: SharedTls { ca_file, identity: identity(copy)?.map(Arc::new) } })
+        let tls = SharedTls { ca_file, identity: identity(copy)?.map(Arc::new) };
+        Ok(Self { from, to, tls, selection, expected_slots: copy.slots.clone() })
     }
 
     fn key_pattern(&self) -> Option<Vec<u8>> {
@@ -170,7 +175,7 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
     }
     let CopyServers { mut source, mut target, source_info, target_info, source_map, slots, relation, .. } =
         job.connect().await?;
-    slots.require_common()?;
+    slots.require_common(job.expected_slots.as_ref())?;
     source.watch = HistoryWatch::new(&source_info);
     let key_pattern = job.key_pattern();
     if target_info.is_node() && !source_info.is_node() {
@@ -198,9 +203,11 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
     if let Some(why) = staleness.or_else(|| source::staleness(&final_info)) {
         transfer.progress.leave_out("any writes that FROM has missed", why)?;
     }
-    let unmatched = job.selection.filter(|_| !transfer.progress.has_met_keys());
+    let unmatched = job.selection.as_ref().filter(|_| !transfer.progress.has_met_keys());
     transfer.progress.finish()?;
-    slots::note_other_pairs(&source_map, &slots);
+    if job.expected_slots.is_none() {
+        slots::note_other_pairs(&source_map, &slots);
+    }
     unmatched.map_or(Ok(()), |selection| selection.report_no_match(&slots.common))
 }
 

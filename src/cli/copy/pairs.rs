@@ -2,10 +2,14 @@
 
 use std::ffi::OsStr;
 
+use itertools::iproduct;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 
 use super::address::ServerAddress;
-use super::slots::{SlotMap, SlotSet};
+use super::info::ServerInfo;
+use super::separation::ServerRelation;
+use super::side::CopySide;
+use super::slots::{ClusterMember, SlotMap, SlotSet};
 use super::{CopyArgs, CopyJob};
 use crate::failure::CliError;
 use crate::output;
@@ -21,20 +25,27 @@ pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliEr
     }
     let options = options(job, arguments)?;
     let servers = job.connect().await?;
-    let sources = masters(&job.from, servers.source_map)?;
-    let targets = masters(&job.to, servers.target_map)?;
-    for (from, source_slots) in &sources {
-        for (to, _) in targets.iter().filter(|(_, slots)| !slots.common(source_slots).is_empty()) {
-            output::line(format_args!("causeway copy{options} {} {}", word(from.as_ref())?, word(to.as_ref())?))?;
+    let sources = masters(job, &job.from, &servers.source_info, servers.source_map).await?;
+    let targets = masters(job, &job.to, &servers.target_info, servers.target_map).await?;
+    for ((from, source_slots), (to, target_slots)) in iproduct!(&sources, &targets) {
+        let common = source_slots.common(target_slots);
+        if !common.is_empty() {
+            let [from, to] = [word(url(from).as_ref())?, word(url(to).as_ref())?];
+            output::line(format_args!("causeway copy{options} --slots={} {from} {to}", common.to_argument()))?;
         }
     }
     Ok(())
 }
 
-/// Returns the URL and the slots of each master. Together, they have all slots.
-fn masters(named: &ServerAddress, map: SlotMap) -> Result<Vec<(String, SlotSet)>, CliError> {
+/// Returns the address and the slots of each master. Together, they have all slots. `info` and `map` are those of the `named` server.
+async fn masters(
+    job: &CopyJob,
+    named: &ServerAddress,
+    info: &ServerInfo,
+    map: SlotMap,
+) -> Result<Vec<(ServerAddress, SlotSet)>, CliError> {
     let mut members = match map {
-        SlotMap::None => return Ok(vec![(url(named), SlotSet::all())]),
+        SlotMap::None => return Ok(vec![(named.clone(), SlotSet::all())]),
         SlotMap::Hidden => return Err(CliError::Failed(format!("{} refuses CLUSTER NODES: allow it", named.argument))),
         SlotMap::Members(members) => members,
     };
@@ -44,11 +55,28 @@ fn masters(named: &ServerAddress, map: SlotMap) -> Result<Vec<(String, SlotSet)>
     if !served.is_all() {
         return Err(CliError::Negative(format!("the masters of {} have only {served}", named.argument)));
     }
-    let masters = members.into_iter().map(|member| match member.host.is_empty() {
-        true => (url(named), member.slots),
-        false => (url(&ServerAddress { host: member.host, port: member.port, ..named.clone() }), member.slots),
-    });
-    Ok(masters.collect())
+    let mut masters = Vec::new();
+    for ClusterMember { host, port, slots, is_myself, .. } in members {
+        let address = if host.is_empty() { named.clone() } else { ServerAddress { host, port, ..named.clone() } };
+        if is_myself {
+            check_leads_back(job, &address, info).await?;
+        }
+        masters.push((address, slots));
+    }
+    Ok(masters)
+}
+
+/// Fails unless a server's address in its own map leads to its cluster. Two sets may have the same map, and the copies would then
+/// write to a set that nobody has named.
+async fn check_leads_back(job: &CopyJob, address: &ServerAddress, named: &ServerInfo) -> Result<(), CliError> {
+    let found = ServerInfo::of(&mut CopySide::connect(address.clone(), job.tls.clone()).await?).await?;
+    if found.process() == named.process() || ServerRelation::of(named, &found) == ServerRelation::OneCluster {
+        return Ok(());
+    }
+    Err(CliError::Usage(format!(
+        "the map of {} has the address {address} for it, but that leads to another server: give each set its own addresses",
+        address.argument
+    )))
 }
 
 fn url(address: &ServerAddress) -> String {
@@ -65,6 +93,7 @@ fn options(job: &CopyJob, arguments: &CopyArgs) -> Result<String, CliError> {
         from: _,
         to: _,
         pairs: _,
+        slots: _,
         prefix,
         pattern,
         follow,

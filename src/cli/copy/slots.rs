@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::RangeInclusive;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use causeway_net::shards::{ALL_SLOTS, slot_of};
 
@@ -15,11 +15,28 @@ use crate::output;
 
 /// Ranges of slots in ascending order, with gaps between them. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct SlotSet(Rc<[RangeInclusive<u16>]>);
+pub(super) struct SlotSet(Arc<[RangeInclusive<u16>]>);
 
 impl SlotSet {
     pub(super) fn all() -> Self {
         Self([ALL_SLOTS].into())
+    }
+
+    /// Parses single slots, and ranges such as `0-8191`.
+    fn of_words<'a>(words: impl IntoIterator<Item = &'a str>) -> Option<Self> {
+        let range = |word: &str| {
+            let (first, last) = word.split_once('-').unwrap_or((word, word));
+            Some(first.trim().parse().ok()?..=last.trim().parse().ok().filter(|last| ALL_SLOTS.contains(last))?)
+        };
+        Some(words.into_iter().map(range).collect::<Option<Vec<_>>>()?.into_iter().flatten().collect())
+    }
+
+    pub(super) fn of_argument(text: &str) -> Result<Self, &'static str> {
+        Self::of_words(text.split(',')).ok_or("expected ranges of slots within 0-16383, such as 0-99,200-299")
+    }
+
+    pub(super) fn to_argument(&self) -> String {
+        Vec::from_iter(self.0.iter().map(|range| format!("{}-{}", range.start(), range.end()))).join(",")
     }
 
     pub(super) fn is_all(&self) -> bool {
@@ -72,8 +89,7 @@ impl FromIterator<u16> for SlotSet {
 
 impl fmt::Display for SlotSet {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ranges = Vec::from_iter(self.0.iter().map(|range| format!("{}-{}", range.start(), range.end())));
-        if ranges.is_empty() { write!(to, "no slots") } else { write!(to, "the slots {}", ranges.join(",")) }
+        if self.is_empty() { write!(to, "no slots") } else { write!(to, "the slots {}", self.to_argument()) }
     }
 }
 
@@ -101,14 +117,10 @@ impl ClusterMember {
         // A certificate is more likely to have the announced name than the address.
         let host = names.split(',').next().filter(|name| !name.is_empty()).unwrap_or(ip);
         let (moving, owned): (Vec<&str>, Vec<&str>) = slots.iter().partition(|word| word.starts_with('['));
-        let range = |word: &str| {
-            let (first, last) = word.split_once('-').unwrap_or((word, word));
-            Some(first.parse().ok()?..=last.parse().ok().filter(|last| ALL_SLOTS.contains(last))?)
-        };
         Some(Self {
             host: host.to_owned(),
             port: port.parse().ok()?,
-            slots: owned.into_iter().map(range).collect::<Option<Vec<_>>>()?.into_iter().flatten().collect(),
+            slots: SlotSet::of_words(owned)?,
             is_myself: flags.split(',').any(|flag| flag == "myself"),
             is_moving: !moving.is_empty(),
         })
@@ -162,15 +174,17 @@ impl CopySlots {
         Self { common: source.common(&target), source, target }
     }
 
-    pub(super) fn require_common(&self) -> Result<(), CliError> {
+    /// Fails unless the sides have slots in common, and exactly the `expected` ones.
+    pub(super) fn require_common(&self, expected: Option<&SlotSet>) -> Result<(), CliError> {
         let Self { source, target, common } = self;
-        if common.is_empty() {
-            let remedy = "--pairs prints the copies between all masters";
-            return Err(CliError::Usage(format!(
-                "FROM has {source} and TO has {target}, so no key is common: {remedy}"
-            )));
-        }
-        Ok(())
+        let problem = match expected {
+            Some(expected) if expected != common => {
+                format!("but --slots names {expected}: check where both addresses lead, and run --pairs again")
+            }
+            _ if common.is_empty() => "so no key is common: --pairs prints the copies between all masters".to_owned(),
+            _ => return Ok(()),
+        };
+        Err(CliError::Usage(format!("FROM has {source} and TO has {target}, {problem}")))
     }
 
     /// Asks both sides again, and fails unless they still have their slots.

@@ -123,7 +123,7 @@ impl TargetMirror<'_> {
     /// Looks for signs that the target has changed by itself, or that the source has not announced a change. It reads only a few keys.
     async fn check_target(&mut self, number: u64) -> Result<Option<String>, CliError> {
         let evicted_before = self.target_info.number("evicted_keys");
-        let has_all_keys = self.job.selection.is_none() && self.slots.source == self.slots.target;
+        let has_all_keys = self.job.selection.is_none() && self.slots.common.is_all();
         let (database, transfer) = self.enter(number).await?;
         let (here, _) = lasting_keys(&mut transfer.source).await?;
         let (there, evicted) = lasting_keys(&mut transfer.target).await?;

@@ -27,7 +27,7 @@ use super::info::ServerInfo;
 use super::progress::REPORT_INTERVAL;
 use super::selection::KeySelection;
 use super::side::CopySide;
-use super::slots::{self, CopySlots, SlotMap};
+use super::slots::{self, CopySlots, SlotMap, SlotSet};
 use super::transfer::{KeyScan, key_name};
 use super::{CopyArgs, CopyJob, CopyServers, separation, source};
 use crate::failure::CliError;
@@ -46,7 +46,9 @@ pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliEr
     let (mut servers, announcements) = open(job, job.connect().await?).await?;
     let slots = servers.slots.clone();
     check_handed_over(job, &mut servers, arguments.take_over).await?;
-    slots::note_other_pairs(&servers.source_map, &slots);
+    if job.expected_slots.is_none() {
+        slots::note_other_pairs(&servers.source_map, &slots);
+    }
     let watch = HistoryWatch::new(&servers.source_info);
     servers.source.watch.clone_from(&watch);
     if watch.is_none() {
@@ -86,7 +88,7 @@ async fn open(job: &CopyJob, mut servers: CopyServers) -> Result<(CopyServers, R
     if [source_map, target_map].iter().any(|map| matches!(map, SlotMap::Hidden)) {
         return Err(CliError::Usage("--follow must know the slots of FROM and TO: allow CLUSTER NODES".to_owned()));
     }
-    slots.require_common()?;
+    slots.require_common(job.expected_slots.as_ref())?;
     if source_info.peers() > 0 && source_info.get("causeway_complete_ms").is_none() {
         return Err(CliError::Usage("--follow needs release 0.7.0 or later at FROM".to_owned()));
     }
@@ -127,12 +129,22 @@ async fn check_handed_over(job: &CopyJob, servers: &mut CopyServers, takes_over:
     let Some(key) = any_key(job, &mut servers.target, &servers.target_info, named).await? else { return Ok(()) };
     let remedy = if !takes_over {
         "name a database or a --prefix that is empty there, or let --take-over delete what FROM lacks"
-    } else if any_key(job, &mut servers.source, &servers.source_info, job.from.database).await?.is_none() {
+    } else if source_has_keys(job, servers).await? {
+        return Ok(());
+    } else if servers.slots.target == servers.slots.common {
         "FROM has none, so the URLs may be swapped. If they are right, delete the keys of TO first"
     } else {
-        return Ok(());
+        "FROM has none, so the URLs may be swapped. If they are right, write any key to FROM first"
     };
     Err(CliError::Usage(format!("TO has the key {key}: {remedy}")))
+}
+
+/// Whether the source has a followed key in any slot. The common slots may be too few to have one.
+async fn source_has_keys(job: &CopyJob, servers: &mut CopyServers) -> Result<bool, CliError> {
+    servers.source.copied_slots = SlotSet::all();
+    let key = any_key(job, &mut servers.source, &servers.source_info, job.from.database).await?;
+    servers.source.copied_slots = servers.slots.common.clone();
+    Ok(key.is_some())
 }
 
 /// Names one of the followed keys of a side.

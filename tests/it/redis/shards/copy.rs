@@ -1,7 +1,7 @@
 //! A copy covers only the slots that both sides own.
 
 use causeway_testkit::redis::copy::{copy, copy_with, end_following, follow, until_copied, url};
-use causeway_testkit::redis::shards::{RoutingClient, ShardSet, contents_of_all};
+use causeway_testkit::redis::shards::{RoutingClient, ShardSet, as_shard, contents_of_all};
 use causeway_testkit::redis::{BusyClient, RedisNode, assert_same_contents, contents_of};
 use serde_json::json;
 
@@ -14,15 +14,18 @@ async fn printed_pairs_copy_each_key_once() {
     }
     let [from, to] = [format!("{}/1", url(old.ports[1])), url(new.ports[0])];
     let printed = copy_with(&["--pairs", "--prefix", "it's", &from, &to]).printed();
-    let pairs =
-        [(0, 0), (0, 1), (1, 1), (1, 2)].map(|(from, to)| [format!("{}/1", url(old.ports[from])), url(new.ports[to])]);
-    let lines = pairs.each_ref().map(|[from, to]| format!("causeway copy --prefix='it'\\''s' {from} {to}\n"));
+    let pairs = [(0, 0, "0-5460"), (0, 1, "5461-8191"), (1, 1, "8192-10921"), (1, 2, "10922-16383")].map(
+        |(from, to, slots)| [format!("--slots={slots}"), format!("{}/1", url(old.ports[from])), url(new.ports[to])],
+    );
+    let lines = pairs.each_ref().map(|words| format!("causeway copy --prefix='it'\\''s' {}\n", words.join(" ")));
     assert_eq!(printed, lines.concat());
+    // An address leads to the wrong shard.
+    assert!(copy_with(&[&pairs[0][0], &pairs[0][1], &pairs[1][2]]).failed(2).contains("but --slots names"));
     assert_eq!(contents_of_all(&new.ports, 1).len(), 0);
-    for [from, to] in pairs {
-        let run = copy_with(&[&from, &to]);
-        assert!(run.code == Some(0) && run.err.contains("covers only the slots"), "{run:?}");
+    for [slots, from, to] in pairs {
+        copy_with(&[&slots, &from, &to]).printed();
     }
+    assert!(copy(old.ports[0], new.ports[0]).err.contains("covers only the slots 0-5460"));
     assert_same_contents(&contents_of_all(&new.ports, 1), &contents_of_all(&old.ports, 1));
 
     let refusal = copy(old.ports[0], new.ports[2]).failed(2);
@@ -61,4 +64,24 @@ async fn shard_is_not_copied_onto_itself() {
     let set = ShardSet::start(2, &[]).await;
     set.nodes[1].client().call("SET a 1");
     assert!(copy(set.ports[1], set.ports[1]).failed(2).contains("hold the same data"));
+}
+
+#[tokio::test]
+async fn pairs_are_refused_if_the_map_leads_to_another_set() {
+    let (set, source) = tokio::join!(ShardSet::start(2, &[]), RedisNode::start(&[]));
+    let twin = RedisNode::start_with(|launch| as_shard(launch, 0, &set.ports)).await;
+    let refusal = copy_with(&["--pairs", &url(source.port), &url(twin.port)]).failed(2);
+    assert!(refusal.contains("leads to another server"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn taking_over_needs_a_key_in_any_slot_of_the_source() {
+    let (set, whole) = tokio::join!(ShardSet::start(2, &[]), RedisNode::start(&[]));
+    let [shard, other] = [url(set.ports[1]), url(whole.port)];
+    whole.client().call("SET a old; SET b kept");
+    assert!(copy_with(&["--follow", "--take-over", &shard, &other]).failed(2).contains("write any key to FROM"));
+    whole.client().call("DEL a");
+    set.nodes[1].client().call("SET a stale");
+    end_following(follow(&["--take-over", &other, &shard]).await).await;
+    assert_eq!(set.nodes[1].client().call("DBSIZE"), 0);
 }
