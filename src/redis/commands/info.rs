@@ -33,7 +33,7 @@ const SECTIONS: [Section; 11] = [
     ("Persistence", persistence),
     ("Stats", stats),
     ("Replication", |call, text| {
-        replication::info_fields(&call.server.node).into_iter().for_each(|(name, value)| text.field(name, value));
+        replication::info_fields(call).into_iter().for_each(|(name, value)| text.field(name, value));
     }),
     ("CPU", cpu),
     (NOT_BY_DEFAULT, commands),

@@ -5,6 +5,8 @@
 //! that were given the node's address ignore the role, so their reads go on. `loading:1` would lock them out: ioredis sends no
 //! command while a server is loading.
 //!
+//! A shard is always a master, as in its `CLUSTER NODES`. StackExchange.Redis would refuse all writes to a replica's slots for a minute.
+//!
 //! Peers are not listed as replicas. Lettuce would read at them, and miss its own writes.
 
 use causeway_node::{NodeHandle, SentinelDemand, ServiceState};
@@ -24,7 +26,11 @@ fn offset(node: &NodeHandle) -> i64 {
 
 /// A read-only node that Sentinel clients are sent to is a master, too, because their libraries check the role.
 /// A stalled node stays a master unless a peer serves, because shared storage can stall all nodes at once.
-fn is_master(node: &NodeHandle, state: ServiceState) -> bool {
+fn is_master(call: &Call, state: ServiceState) -> bool {
+    let node = &call.server.node;
+    if call.server.options.sharding.is_some() {
+        return true;
+    }
     if node.ordering().is_unavailable() || node.health().is_removed() {
         return false;
     }
@@ -46,22 +52,23 @@ pub(super) fn role(call: &mut Call) -> Result<Reply> {
     let node = &call.server.node;
     let state = node.health().state();
     let offset = Reply::from(offset(node));
-    if is_master(node, state) {
+    if is_master(call, state) {
         return Ok(Reply::Array(vec!["master".into(), offset, Reply::Array(Vec::new())]));
     }
     let link = if state == ServiceState::CatchingUp { "sync" } else { "none" };
     Ok(Reply::Array(vec!["slave".into(), NO_HOST.into(), NO_PORT.into(), link.into(), offset]))
 }
 
-pub(super) fn role_in_hello(node: &NodeHandle) -> &'static str {
-    if is_master(node, node.health().state()) { "master" } else { "replica" }
+pub(super) fn role_in_hello(call: &Call) -> &'static str {
+    if is_master(call, call.server.node.health().state()) { "master" } else { "replica" }
 }
 
 /// Returns the fields of Redis, and the node's own name for its state.
-pub(super) fn info_fields(node: &NodeHandle) -> Vec<(&'static str, String)> {
+pub(super) fn info_fields(call: &Call) -> Vec<(&'static str, String)> {
+    let node = &call.server.node;
     let state = node.health().state();
     let offset = offset(node).to_string();
-    let is_master = is_master(node, state);
+    let is_master = is_master(call, state);
     let is_catching_up = state == ServiceState::CatchingUp;
     let flag = |is_set| if is_set { "1" } else { "0" };
     let port = NO_PORT.to_string();

@@ -53,7 +53,7 @@ pub(super) fn hello(call: &mut Call) -> Result<Reply> {
         ("mode", call.server.mode().into()),
     ];
     if !call.server.options.only_sentinel {
-        fields.push(("role", role_in_hello(&call.server.node).into()));
+        fields.push(("role", role_in_hello(call).into()));
     }
     fields.push(("modules", Reply::Array(Vec::new())));
     Ok(Reply::map(fields))

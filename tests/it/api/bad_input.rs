@@ -104,9 +104,10 @@ async fn bad_requests_get_documented_errors_and_change_nothing() {
 }
 
 /// Problems that no single request can cause. `api.rs` and its other modules test those that can be caused otherwise.
-const NOT_BY_INPUT: [&str; 17] = [
+const NOT_BY_INPUT: [&str; 18] = [
     "not-authenticated",
     "not-allowed",
+    "wrong-shard",
     "too-many-siblings",
     "not-supported-yet",
     "collection-too-large",

@@ -55,6 +55,17 @@ async fn node_describes_the_map_as_a_redis_cluster() {
 }
 
 #[tokio::test]
+async fn draining_shard_stays_a_master() {
+    let node = first_of_two().await;
+    node.process.api.set_draining(true).await;
+    let mut client = node.client();
+    for (command, text) in [("INFO", "role:master"), ("HELLO", r#""role","master""#), ("ROLE", r#"["master""#)] {
+        assert!(client.call(command).to_string().contains(text), "{command}");
+    }
+    client.expect_error("SET b 1", "READONLY");
+}
+
+#[tokio::test]
 async fn client_learns_the_map_only_with_a_token() {
     let (node, [issued]) = RedisNode::with_tokens(["app --scope read"]).await;
     node.process.terminate().await;
