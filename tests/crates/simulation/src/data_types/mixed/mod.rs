@@ -7,6 +7,7 @@ mod cache_commands;
 mod outage;
 mod scenario;
 mod session_commands;
+mod session_openings;
 mod sessions;
 
 use std::collections::{BTreeMap, BTreeSet};

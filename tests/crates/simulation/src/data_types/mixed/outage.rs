@@ -24,7 +24,7 @@ const WRITES: [RedisCommand; 3] = [
     RedisCommand::Put(ValueKind::Hash, 0, Scalar::Text(1)),
 ];
 
-const STEP_MS: Millis = 2_000;
+pub(super) const STEP_MS: Millis = 2_000;
 const MINUTE: Millis = 60_000;
 const DAY: Millis = 24 * 60 * MINUTE;
 /// Most outages use these, because the default waits take many steps.
@@ -83,7 +83,7 @@ pub(super) fn generate(rng: &mut Rng, nodes: usize) -> (RemovalWaits, Vec<(Milli
     (waits, moves)
 }
 
-fn all_calls(nodes: usize) -> BTreeSet<(usize, usize)> {
+pub(super) fn all_calls(nodes: usize) -> BTreeSet<(usize, usize)> {
     (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to))).filter(|(from, to)| from != to).collect()
 }
 

@@ -22,6 +22,7 @@ use fastrand::Rng;
 use super::cache_commands::MAX_TOKENS;
 use super::scenario::{MixedMove, MixedScenario};
 use super::session_commands::{HttpWrite, SessionRequest, SessionUse, has_value, rename, tokens};
+use super::session_openings;
 use crate::data_types::clients::Submission;
 use crate::data_types::ports::{self, READABLE};
 use crate::data_types::scenario::Move;
@@ -81,6 +82,9 @@ pub(super) fn mix_in(scenario: &mut MixedScenario, rng: &mut Rng) {
             matches!(next, MixedMove::Wipe(_) | MixedMove::Cluster(Move::Clock(..) | Move::Restore(_)))
         };
         scenario.moves.retain(|(_, next)| !may_lose(next));
+    }
+    if rng.u8(0..8) == 0 {
+        scenario.moves.splice(0..0, session_openings::generate(rng, usage, scenario.layout.nodes));
     }
 }
 

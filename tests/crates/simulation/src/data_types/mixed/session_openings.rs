@@ -1,0 +1,66 @@
+//! Beginnings for scenarios with sessions. Each is a long chain of moves that random choice does not find.
+
+use causeway_checker::data_types::Millis;
+use causeway_protocol::replica::RemovalWaits;
+use fastrand::Rng;
+
+use super::outage::{OutageMove, STEP_MS, all_calls};
+use super::scenario::MixedMove;
+use super::session_commands::{SessionRemoval, SessionRequest, SessionUse, SessionWrite};
+use super::sessions::SessionMove;
+use crate::data_types::scenario::Move;
+
+/// Returns the moves that suit the use, each with the pause before it.
+pub(super) fn generate(rng: &mut Rng, usage: SessionUse, nodes: usize) -> Vec<(Millis, MixedMove)> {
+    let mut order = Vec::from_iter(0..nodes);
+    rng.shuffle(&mut order);
+    match (usage, &order[..]) {
+        (SessionUse::All | SessionUse::NoExpiry, &[first, stale, other, ..]) => {
+            new_hashes_after_a_log_out(first, stale, other).into_iter().map(|next| (100, next)).collect()
+        }
+        (SessionUse::Renewals(ttl), &[survivor, ..]) => return_of_a_majority(survivor, nodes, ttl),
+        _ => Vec::new(),
+    }
+}
+
+fn request(
+    node: usize,
+    removal: Option<SessionRemoval>,
+    write: Option<SessionWrite>,
+    ttl: Option<Millis>,
+) -> MixedMove {
+    let request = SessionRequest::Redis { removal, write, ttl };
+    MixedMove::Session(SessionMove::Request { node, key: 0, request, commits: true })
+}
+
+/// The field of the `stale` node is younger than the new hash of the `other`. It shows there, unless the `first` node's new hash removes it.
+fn new_hashes_after_a_log_out(first: usize, stale: usize, other: usize) -> Vec<MixedMove> {
+    let set_field = |node, name| request(node, None, Some(SessionWrite::SetField(name)), None);
+    vec![
+        set_field(first, 1),
+        MixedMove::Cluster(Move::DeliverEverywhere),
+        request(first, Some(SessionRemoval::Key), None, None),
+        MixedMove::Meet(first, other),
+        set_field(other, 1),
+        set_field(stale, 0),
+        MixedMove::Meet(first, stale),
+        set_field(first, 1),
+        MixedMove::Meet(first, other),
+    ]
+}
+
+/// Only the `survivor` renews the session. The others return after its old end, and hear only each other until all waits of a local key are over.
+fn return_of_a_majority(survivor: usize, nodes: usize, ttl: Millis) -> Vec<(Millis, MixedMove)> {
+    let write = request(survivor, None, Some(SessionWrite::Set), Some(ttl));
+    let pass = |steps, calls| MixedMove::Outage(OutageMove::Pass { steps, calls, slow: None });
+    let mut without_survivor = all_calls(nodes);
+    without_survivor.retain(|(from, to)| ![*from, *to].contains(&survivor));
+    vec![
+        (0, write.clone()),
+        (0, MixedMove::Cluster(Move::DeliverEverywhere)),
+        (0, pass(1, all_calls(nodes))),
+        (ttl * 3 / 4, write),
+        (ttl / 2, pass(RemovalWaits::default().silent_ms * 3 / 2 / STEP_MS, without_survivor)),
+        (0, MixedMove::Cluster(Move::DeliverEverywhere)),
+    ]
+}
