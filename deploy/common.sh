@@ -26,7 +26,7 @@ released_packages=(--workspace --exclude=causeway-{benches,checker,consensus-sim
 
 # The version and the revision that label images and releases.
 version() { sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1; }
-revision() { git describe --always --dirty --abbrev=12 --exclude='*' 2>/dev/null || echo unknown; }
+revision() { deploy/revision || echo unknown; }
 
 need_docker() {
   command -v docker >/dev/null || fail "Docker is missing." \

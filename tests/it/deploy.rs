@@ -220,8 +220,24 @@ async fn a_node_leaves_no_core_dump() {
 
 /// Compose reads `.env`, but passes only the variables on that its file names.
 #[test]
-fn files_with_a_memory_limit_pass_the_plan_on() {
-    for file in ["docker-compose.yml", "deploy/swarm.yml", "src/cli/init/compose.yml"] {
-        assert!(text(file).contains("CAUSEWAY_MEMORY_BYTES: ${CAUSEWAY_MEMORY_BYTES:-}\n"), "{file}");
-    }
+fn compose_and_swarm_pass_on_each_setting_that_the_manual_does_not_except() {
+    let names = |text: &str| -> BTreeSet<String> {
+        text.split('`').filter_map(|word| word.strip_prefix("CAUSEWAY_")).map(str::to_owned).collect()
+    };
+    let table = text("docs/operating/configuration.md");
+    let first_cells = table.lines().filter_map(|line| line.strip_prefix("| ")?.split(" |").next());
+    let settings = names(&first_cells.collect::<String>());
+    assert!(settings.len() > 60, "{settings:?}");
+    let manual = text("deploy/README.md");
+    let excepted = names(manual.split("\n\n").find(|paragraph| paragraph.contains("are not passed on")).unwrap());
+    let not_passed = |file| -> BTreeSet<String> {
+        let file = text(file);
+        let is_passed =
+            |name| file.contains(&format!("  CAUSEWAY_{name}:\n")) || file.contains(&format!("${{CAUSEWAY_{name}:-"));
+        settings.iter().filter(|name| !is_passed(*name)).cloned().collect()
+    };
+    assert_eq!(not_passed("docker-compose.yml"), excepted);
+    assert!(not_passed("deploy/swarm.yml").is_subset(&excepted));
+    // The other settings of such a node are in its file.
+    assert!(text("src/cli/init/compose.yml").contains("CAUSEWAY_MEMORY_BYTES: ${CAUSEWAY_MEMORY_BYTES:-}\n"));
 }

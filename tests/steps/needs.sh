@@ -184,10 +184,13 @@ end_compose_project() { # end_compose_project STATUS
   deploy/down --volumes >/dev/null 2>&1 || true
 }
 
-fresh_clone() { # fresh_clone DIRECTORY: copies the files of a clone, with uncommitted changes
+fresh_clone() { # fresh_clone DIRECTORY: makes a repository with one commit, which includes the uncommitted changes
   rm -rf "$1"
   mkdir -p "$1"
   git ls-files -z --cached --others --exclude-standard | tar --create --null --files-from=- | tar --extract --directory "$1"
+  git -C "$1" init --quiet
+  git -C "$1" add --force --all
+  git -C "$1" -c user.name=test -c user.email=test@example.com commit --quiet --message 'A fresh clone'
 }
 
 start_nodes() { # start_nodes COUNT: starts a cluster of `binary` until the step ends, and sets `urls` and `pids`

@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # The steps before a release. The step `reproducible` runs only by name.
 
-# A release builds the product five times: for the tests, the static binary, the release before, an image, and an installation.
+# A release builds the product six times: for the tests, the static binary, the release before, an image, its files, and an installation.
 #
 # Steps that use the names and ports of docker-compose.yml, or install Debian packages, must run one after another. They wait more than
 # they compute, so the other steps run beside them.
@@ -67,18 +67,20 @@ step_install() {
   install_and_check --path "$package"
 }
 
-# Builds the files of a release, and installs them as docs/operating/install.md says.
+# Pastes the README in a fresh clone. Then builds the files of a release there, and installs them, as docs/operating/install.md says.
 step_artefacts() {
   local binary_commands image_commands image
   binary_commands=$(install_commands 'The binary') image_commands=$(install_commands 'The image')
-  need_docker
-  eval "$(install_commands 'From a clone') --dirty"
+  step_readme 1
+  (cd "$CAUSEWAY_TEST_CLONE" && eval "env -u CARGO_TARGET_DIR $(install_commands 'From a clone')")
   image=causeway:$(version)
   docker rmi "$image"
-  cd "$target/release-artefacts" || exit
+  pushd "$CAUSEWAY_TEST_CLONE/target/release-artefacts" >/dev/null || exit
   as_root unshare --mount sh -ec "mount -t tmpfs none /usr/local/bin; $binary_commands" | tail -n 1 >"$scratch/version"
   eval "$image_commands"
+  popd >/dev/null || exit
   docker run --rm "$image" --version | cmp - "$scratch/version"
+  ! grep dirty "$scratch/version" || fail "the README has changed a source"
 }
 
 install_commands() { # install_commands HEADING: prints the first block of commands in that section

@@ -41,7 +41,7 @@ impl Clone {
         shell.run(&format!(
             r#"docker() {{ if [ "$1" = compose ]; then command {compose} "${{@:2}}"; else command docker "$@"; fi; }}"#
         ));
-        shell.run("docker compose down -v && rm -f .env");
+        shell.run("docker compose down -v");
         Self { directory, shell }
     }
 
