@@ -32,7 +32,7 @@ impl SiteHost {
             Ok(address) if address.is_unspecified() => wrong("use the address by which other machines reach it"),
             Ok(address) => Ok(Self::Address(address)),
             Err(_) if text.contains([':', '@']) => {
-                wrong("leave out scheme, user and port; you can change the ports in causeway.toml afterwards")
+                wrong("leave out scheme, user and port; --http-port, --peer-port and --redis-port choose the ports")
             }
             Err(_) if DnsName::try_from(text).is_ok() => Ok(Self::Name(name)),
             Err(_) => wrong("expected a name in ASCII, such as a.example.com, or an IP address"),

@@ -27,6 +27,7 @@ use clap::Args;
 use self::authority::ClusterAuthority;
 use self::folder::{CA, COMPOSE, HostFolder, NODE_FILES};
 use self::host::SiteHost;
+use self::own_settings::NodePorts;
 use self::plan::FilePlan;
 use self::shard_set::NamedShard;
 use super::config::CACHE_BYTES;
@@ -88,6 +89,8 @@ pub struct InitArgs {
     /// The Redis databases in which a log-out holds at every site: a list such as 3
     #[arg(long, value_name = "DATABASES", default_value = "none", value_parser = databases, conflicts_with = "action")]
     sessions: String,
+    #[command(flatten)]
+    ports: NodePorts,
     /// Writes a set of shards for clients of Redis Cluster. Repeat it for each shard, with one host for each site
     #[arg(long = "shard", value_name = "NAME=HOST,...", value_parser = NamedShard::parse, conflicts_with_all = ["action", "hosts"])]
     shards: Vec<NamedShard>,

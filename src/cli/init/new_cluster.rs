@@ -9,7 +9,7 @@ use causeway_protocol::types::key_name::DATABASES;
 use super::authority::ClusterAuthority;
 use super::folder::{CA, MemberSettings, SharedFiles};
 use super::host::SiteHost;
-use super::own_settings::{self, REDIS_PORT};
+use super::own_settings::{self, NodePorts};
 use super::plan::FilePlan;
 use super::{
     ADMIN_TOKEN, APP_TOKEN, CA_KEY, CLIENT_ENV, InitArgs, MIN_MAJORITY_HOSTS, client_env, follower, shell_word,
@@ -72,11 +72,12 @@ pub(super) fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError
     plan_cluster(init, dir, &MemberSettings::new_cluster(init), hosts, &Credentials::generate()?)?.write()?;
     output::line(format!(
         "Copy each host's folder to it, as /etc/causeway, and start the node there with one of:\n  \
-         systemctl enable --now /etc/causeway/causeway.service\n  docker compose up -d\nThen, on this machine:\n  . {}\n  causeway status\n\
+         systemctl enable --now /etc/causeway/causeway.service\n  docker compose up -d\nThen, on this machine:\n  . {}\n  causeway status\n{}\n\
          Give a program the URLs of its site's host, with copies of {APP_TOKEN} and {CA}. The options are those of Django, Celery and redis-py:\n  \
          token=$(cat {APP_TOKEN})\n{}{}\n\
          Keep {} private. The certificates last {} days; 'causeway init --renew' makes new ones.{}",
         shell_word(&dir.join(CLIENT_ENV))?,
+        console_advice(init, dir, &hosts[0]),
         redis_urls(init, &hosts[0]),
         follower::HOW_TO_START,
         dir.display(),
@@ -94,6 +95,10 @@ pub(super) fn check_options(init: &InitArgs, hosts: usize) -> Result<(), CliErro
         )));
     }
     check_kinds(init)?;
+    let NodePorts { http, peers, redis } = init.ports;
+    if http == peers || http == redis || peers == redis {
+        return Err(CliError::Usage("--http-port, --peer-port and --redis-port must differ".to_owned()));
+    }
     if init.ordered_majority && hosts < MIN_MAJORITY_HOSTS {
         return Err(CliError::Usage(format!("--ordered-majority needs at least {MIN_MAJORITY_HOSTS} hosts")));
     }
@@ -110,7 +115,7 @@ pub(super) fn plan_cluster(
 ) -> Result<FilePlan, CliError> {
     let Credentials { authority, ca, admin, app, backup } = credentials;
     let secret = secrets::new_secret().map_err(|error| CliError::Failed(format!("no random bits: {error}")))?;
-    let folders = settings.join(hosts, own_settings::defaults)?;
+    let folders = settings.join(hosts, |host| own_settings::with_ports(host, init.ports))?;
     let mut plan = FilePlan::new(dir);
     credentials.add_for_programs(&mut plan);
     plan.create(CA_KEY, authority.key_pem());
@@ -123,6 +128,15 @@ pub(super) fn plan_cluster(
         folder.create(&mut plan, &shared, authority.issue(folder, ca, init.days)?);
     }
     Ok(plan)
+}
+
+pub(super) fn console_advice(init: &InitArgs, dir: &Path, host: &SiteHost) -> String {
+    format!(
+        "The console is at https://{}, and takes the token in {}.\nYour browser trusts it once you import {} as an authority.",
+        host.with_port(init.ports.http),
+        dir.join(ADMIN_TOKEN).display(),
+        dir.join(CA).display()
+    )
 }
 
 pub(super) fn majority_advice(init: &InitArgs) -> &'static str {
@@ -164,7 +178,7 @@ fn redis_urls(init: &InitArgs, host: &SiteHost) -> String {
         _ if init.sessions == "none" => "SESSIONS_URL",
         _ => "DATA_URL",
     };
-    let address = host.with_port(REDIS_PORT);
+    let address = host.with_port(init.ports.redis);
     let line = |variable| {
         let database = (0..DATABASES.len()).find(|database| variable_for(*database) == variable)?;
         Some(format!(

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use clap::{Args, value_parser};
 use itertools::Itertools;
 
 use super::folder::{CA, CERTIFICATE, HostFolder, KEY, SECRET, TOKENS};
@@ -11,17 +12,37 @@ use super::host::SiteHost;
 
 pub(super) const CLIENT_PORT: u16 = 8000;
 pub(super) const PEER_PORT: u16 = 7000;
-pub(super) const REDIS_PORT: u16 = 6379;
+const REDIS_PORT: u16 = 6379;
+
+/// The ports of a node.
+#[derive(Clone, Copy, Debug, Args)]
+pub(super) struct NodePorts {
+    /// The port for HTTP and the console, at each host
+    #[arg(long = "http-port", value_name = "PORT", default_value_t = CLIENT_PORT, value_parser = value_parser!(u16).range(1..), conflicts_with = "action")]
+    pub(super) http: u16,
+    /// The port for the other nodes
+    #[arg(long = "peer-port", value_name = "PORT", default_value_t = PEER_PORT, value_parser = value_parser!(u16).range(1..), conflicts_with = "action")]
+    pub(super) peers: u16,
+    /// The port for the Redis protocol
+    #[arg(long = "redis-port", value_name = "PORT", default_value_t = REDIS_PORT, value_parser = value_parser!(u16).range(1..), conflicts_with = "action")]
+    pub(super) redis: u16,
+}
+
+const USUAL_PORTS: NodePorts = NodePorts { http: CLIENT_PORT, peers: PEER_PORT, redis: REDIS_PORT };
 
 /// The values by their names. A setting that the user has deleted is missing.
 pub(super) type OwnSettings = BTreeMap<String, String>;
 
-pub(super) fn defaults(host: &SiteHost) -> OwnSettings {
+fn defaults(host: &SiteHost) -> OwnSettings {
+    with_ports(host, USUAL_PORTS)
+}
+
+pub(super) fn with_ports(host: &SiteHost, ports: NodePorts) -> OwnSettings {
     let settings = [
-        ("peer_listen", host.listen(PEER_PORT).to_string()),
-        ("listen", host.listen(CLIENT_PORT).to_string()),
-        ("redis_listen", host.listen(REDIS_PORT).to_string()),
-        ("redis_advertise", host.with_port(REDIS_PORT)),
+        ("peer_listen", host.listen(ports.peers).to_string()),
+        ("listen", host.listen(ports.http).to_string()),
+        ("redis_listen", host.listen(ports.redis).to_string()),
+        ("redis_advertise", host.with_port(ports.redis)),
         ("data_dir", "data".to_owned()),
         ("secret_file", SECRET.to_owned()),
         ("tokens_file", TOKENS.to_owned()),

@@ -8,8 +8,8 @@ use itertools::Itertools;
 
 use super::folder::{CA, MemberSettings};
 use super::host::SiteHost;
-use super::new_cluster::{Credentials, check_options, majority_advice, plan_cluster};
-use super::own_settings::{CLIENT_PORT, REDIS_PORT};
+use super::new_cluster::{Credentials, check_options, console_advice, majority_advice, plan_cluster};
+use super::own_settings::NodePorts;
 use super::plan::FilePlan;
 use super::{APP_TOKEN, InitArgs};
 use crate::failure::CliError;
@@ -55,7 +55,7 @@ pub(super) fn create(init: &InitArgs) -> Result<(), CliError> {
     let mut common = FilePlan::new(dir);
     credentials.add_for_programs(&mut common);
     for site in 0..sites {
-        common.create(format!("haproxy-{}.cfg", site + 1), haproxy_config(site, shards, &map, entrance));
+        common.create(format!("haproxy-{}.cfg", site + 1), haproxy_config(init, site, &map));
     }
     let mut plans = vec![common];
     for NamedShard { name, hosts } in shards {
@@ -91,25 +91,28 @@ fn even_map(shards: &[NamedShard], host: &SiteHost, first_port: u16) -> Result<S
     ShardMap::new(entries).map_err(|expected| CliError::Usage(format!("--shard must name {expected}")))
 }
 
-fn haproxy_config(site: usize, shards: &[NamedShard], map: &ShardMap, entrance: &SiteHost) -> String {
+fn haproxy_config(init: &InitArgs, site: usize, map: &ShardMap) -> String {
+    let InitArgs { shards, shard_address: (entrance, _), ports: NodePorts { http, redis, .. }, .. } = init;
     let mut text = format!(include_str!("haproxy.template"), site = site + 1);
     for (NamedShard { name, hosts }, Shard { port, .. }) in shards.iter().zip(map.shards()) {
         text += &format!("\nlisten {name}\n    bind {}\n", entrance.listen(*port));
         for (index, host) in hosts.iter().enumerate().cycle().skip(site).take(hosts.len()) {
             let role = if index == site { "" } else { " backup" };
-            text += &format!("    server site{} {} port {CLIENT_PORT}{role}\n", index + 1, host.with_port(REDIS_PORT));
+            text += &format!("    server site{} {} port {http}{role}\n", index + 1, host.with_port(*redis));
         }
     }
     text
 }
 
 fn next_steps(init: &InitArgs, dir: &Path, address: &str) -> String {
+    let first = &init.shards[0];
+    let console = console_advice(init, &dir.join(&first.name), &first.hosts[0]);
     let dir = dir.display();
     format!(
         "Each shard is a cluster, with the directory {dir}/SHARD. Copy each folder {dir}/SHARD/HOST to its host, as /etc/causeway, \
          and start the node there with one of:\n  \
          systemctl enable --now /etc/causeway/causeway.service\n  docker compose up -d\n\
-         Check each shard on this machine:\n  . {dir}/SHARD/client.env\n  causeway status\n\
+         Check each shard on this machine:\n  . {dir}/SHARD/client.env\n  causeway status\n{console}\n\
          Beside the programs of site N, run HAProxy with copies of haproxy-N.cfg and {CA}. Site 1 has the first host of each shard.\n\
          Give a program's client for Redis Cluster this URL, with copies of {APP_TOKEN} and {CA}:\n  \
          token=$(cat {APP_TOKEN})\n  \

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use causeway_testkit::init::InitDirectory;
-use causeway_testkit::{Answer, Api, BackupFollower, Cluster, Launch, ask, free_ports, run, send};
+use causeway_testkit::{Answer, Api, BackupFollower, Cluster, Launch, ask, run, send};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -130,7 +130,7 @@ async fn only_a_follower_of_this_cluster_counts() {
 
 #[tokio::test]
 async fn steps_of_init_set_the_greatest_age() {
-    let place = InitDirectory::with(&["127.0.0.1"]);
+    let (place, ports) = InitDirectory::with_free_ports(&["127.0.0.1"]);
     fs::remove_dir_all(place.path("causeway-backup")).unwrap();
     let tokens = place.read("127.0.0.1/tokens");
     fs::write(place.path("127.0.0.1/tokens"), tokens.lines().next().unwrap()).unwrap();
@@ -138,8 +138,6 @@ async fn steps_of_init_set_the_greatest_age() {
     let line = steps.lines().find(|line| line.contains(" = ")).expect(&steps);
     let config = "127.0.0.1/causeway.toml";
     fs::write(place.path(config), place.read(config) + line).unwrap();
-    let ports = free_ports();
-    place.use_ports(ports);
     let _node = place.start("127.0.0.1", ports[0]).await;
     let cluster: Value = place.client("causeway status --json").printed().parse().unwrap();
     assert_eq!(cluster["backup"]["max_age_ms"], 300_000);

@@ -8,6 +8,7 @@ use std::process::Command;
 use tempfile::TempDir;
 
 use crate::command::Run;
+use crate::free_ports;
 use crate::process::{Launch, Process, causeway};
 
 /// A working directory with `causeway-cluster` in it. Its name needs quotes in a shell.
@@ -18,6 +19,15 @@ impl InitDirectory {
         let place = Self(TempDir::with_prefix("it's `a` place").unwrap());
         place.init_succeeds(hosts);
         place
+    }
+
+    /// Also returns the ports for HTTP, for peers and for Redis.
+    pub fn with_free_ports(arguments: &[&str]) -> (Self, [u16; 3]) {
+        let ports = free_ports();
+        let options =
+            ["http", "peer", "redis"].into_iter().zip(ports).map(|(name, port)| format!("--{name}-port={port}"));
+        let options = Vec::from_iter(options);
+        (Self::with(&Vec::from_iter(options.iter().map(String::as_str).chain(arguments.iter().copied()))), ports)
     }
 
     pub fn init(&self, arguments: &[&str]) -> Run {
@@ -68,15 +78,6 @@ impl InitDirectory {
             assert_eq!(self.read(&format!(".replaced/{number}/{file}")), *text);
         }
         before.into_keys().collect()
-    }
-
-    /// Replaces the ports for HTTP, for peers and for Redis.
-    pub fn use_ports(&self, ports: [u16; 3]) {
-        for file in self.files().keys() {
-            for (usual, port) in [":8000", ":7000", ":6379"].into_iter().zip(ports) {
-                self.edit(file, usual, &format!(":{port}"));
-            }
-        }
     }
 
     pub async fn start(&self, host: &str, port: u16) -> Process {

@@ -1,12 +1,12 @@
 //! `causeway init`: its files, and what it refuses. `deploy::sites` runs a whole cluster from them.
 
 mod follower;
+mod ports;
 mod shards;
 
 use std::fs;
 
 use causeway_net::security::tls::{self, CertifiedIdentity};
-use causeway_testkit::free_ports;
 use causeway_testkit::init::InitDirectory;
 
 use super::mode;
@@ -262,9 +262,8 @@ fn replaced_and_removed_hosts_leave_all_lists_and_keep_their_ids() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changed_configuration_is_logged_or_stops_the_node() {
-    let place = InitDirectory::with(&["127.0.0.1"]);
-    let (file, ports) = ("127.0.0.1/causeway.toml", free_ports());
-    place.use_ports(ports);
+    let (place, ports) = InitDirectory::with_free_ports(&["127.0.0.1"]);
+    let file = "127.0.0.1/causeway.toml";
     let node = place.start("127.0.0.1", ports[0]).await;
     place.edit(file, "data_dir", "stop_on_change = true\ndata_dir");
     node.until_logged("restart the node to apply it").await;
@@ -348,9 +347,7 @@ fn renewal_replaces_only_certificate_and_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mistakes_with_tokens_name_their_setting() {
-    let place = InitDirectory::with(&["127.0.0.1"]);
-    let ports = free_ports();
-    place.use_ports(ports);
+    let (place, ports) = InitDirectory::with_free_ports(&["127.0.0.1"]);
     let _node = place.start("127.0.0.1", ports[0]).await;
     let token = place.read("admin.token");
     for (variable, code, remedy) in [
@@ -370,9 +367,7 @@ async fn mistakes_with_tokens_name_their_setting() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn token_for_programs_writes_but_does_not_flush() {
-    let place = InitDirectory::with(&["127.0.0.1"]);
-    let ports = free_ports();
-    place.use_ports(ports);
+    let (place, ports) = InitDirectory::with_free_ports(&["127.0.0.1"]);
     let _node = place.start("127.0.0.1", ports[0]).await;
     let as_app = |line| place.client(&format!("CAUSEWAY_TOKEN_FILE=causeway-cluster/app.token causeway {line}"));
     as_app("set db1/k=v").printed();

@@ -6,7 +6,7 @@ use std::process::Command;
 use causeway_testkit::Run;
 use causeway_testkit::init::InitDirectory;
 use causeway_testkit::pages::lines_to_type;
-use causeway_testkit::{free_ports, setting, succeed, until};
+use causeway_testkit::{setting, succeed, until};
 use serde_json::Value;
 
 use super::cluster::compose;
@@ -57,9 +57,7 @@ impl Drop for FolderProject {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
 async fn generated_follower_starts_with_compose_and_undoes_a_delete() {
-    let place = InitDirectory::with(&["127.0.0.1"]);
-    let ports = free_ports();
-    place.use_ports(ports);
+    let (place, ports) = InitDirectory::with_free_ports(&["127.0.0.1"]);
     let _node = place.start("127.0.0.1", ports[0]).await;
     place.client("causeway set cart/ann=tea").printed();
     let project = FolderProject(place.path("causeway-backup"));
@@ -77,9 +75,7 @@ async fn generated_follower_starts_with_compose_and_undoes_a_delete() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
 async fn generated_folder_starts_with_compose_and_takes_new_files() {
-    let place = InitDirectory::with(&["127.0.0.1", "127.0.0.2"]);
-    let ports = free_ports();
-    place.use_ports(ports);
+    let (place, ports) = InitDirectory::with_free_ports(&["127.0.0.1", "127.0.0.2"]);
     let peer = place.start("127.0.0.1", ports[0]).await;
     let project = FolderProject(place.path("127.0.0.2"));
     let until_writes = async |token: &str| {

@@ -123,8 +123,7 @@ async fn haproxy_sends_all_connections_to_one_serving_node() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs haproxy"]
 async fn haproxy_passes_clients_to_a_cluster_from_init() {
-    let (place, ports) = (InitDirectory::with(&["127.0.0.1", "--cache=1", "--ordered=2"]), free_ports());
-    place.use_ports(ports);
+    let (place, ports) = InitDirectory::with_free_ports(&["127.0.0.1", "--cache=1", "--ordered=2"]);
     let token = place.shell("causeway token haproxy --scope status --add-to causeway-cluster/*/tokens").printed();
     // The name of the test's directory would need quotes.
     let authority = NamedTempFile::new().unwrap();
