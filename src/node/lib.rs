@@ -72,7 +72,7 @@ pub use disk_reads::{DiskReads, KeyPart, MAX_LOADED_RECORDS, POOL_READ_BYTES, Re
 pub use disk_reserve::{DiskReserveReached, Growth};
 pub use draining::{DrainProgress, Draining, PeerBehind};
 pub use expiry::keep_removing_expired;
-pub use findings::{ConflictWalk, Finding, FindingKind, Incidents, Severity};
+pub use findings::{ConflictWalk, EndedFinding, Finding, FindingKind, Incidents, PastEvents, PrimaryChange, Severity};
 pub use glob::{Glob, PatternTooLong};
 pub use handle::{ConfiguredMembers, NodeHandle, PushError, SubmitError};
 pub use health::{NodeHealth, ServiceState};

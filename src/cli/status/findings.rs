@@ -3,8 +3,9 @@
 use serde::Deserialize;
 
 use super::view::elapsed;
+use crate::config::nearest;
 use crate::failure::CliError;
-use crate::output::{BAD, GOOD, WAITING, counted, escaped, shown};
+use crate::output::{BAD, GOOD, Table, WAITING, counted, escaped, shown};
 
 /// The width of the column with the labels, such as `remedy:`.
 const LABEL_COLUMNS: usize = 10;
@@ -13,6 +14,53 @@ const LABEL_COLUMNS: usize = 10;
 pub(super) struct FindingsAnswer {
     at: String,
     findings: Vec<StatusFinding>,
+    /// Release 0.7.0 names none.
+    #[serde(default)]
+    kinds: Vec<String>,
+    history: Option<StatusHistory>,
+}
+
+#[derive(Deserialize)]
+struct StatusHistory {
+    findings: Vec<StatusEnded>,
+    primaries: Vec<StatusPrimary>,
+}
+
+#[derive(Deserialize)]
+struct StatusEnded {
+    finding: StatusFinding,
+    began: String,
+    ended: String,
+}
+
+#[derive(Deserialize)]
+struct StatusPrimary {
+    at: String,
+    node: Option<u32>,
+}
+
+impl StatusHistory {
+    /// Returns a table of all events, in the order of their beginnings.
+    fn shown(&self) -> String {
+        let of_findings = self.findings.iter().map(|StatusEnded { finding, began, ended }| {
+            [began.clone(), elapsed(began, ended).unwrap_or_default(), finding.kind.clone(), finding.message.clone()]
+        });
+        let of_primaries = self.primaries.iter().map(|StatusPrimary { at, node }| {
+            let text =
+                node.map_or("This node has no primary.".to_owned(), |node| format!("Node {node} is the primary."));
+            [at.clone(), "-".to_owned(), "-".to_owned(), text]
+        });
+        let mut rows = Vec::from_iter(of_findings.chain(of_primaries));
+        if rows.is_empty() {
+            return "No finding has ended since this node's start.".to_owned();
+        }
+        rows.sort();
+        let mut table = Table::new(&["BEGAN", "LASTED", "FINDING", "WHAT"]);
+        for row in rows {
+            table.row(row.iter().map(|text| escaped(text).into()).collect());
+        }
+        table.to_string().trim_end().to_owned()
+    }
 }
 
 #[derive(Deserialize)]
@@ -41,12 +89,28 @@ impl FindingsAnswer {
         Err(CliError::Negative(format!("the cluster has {count}: {}", kinds.join(", "))))
     }
 
-    /// Returns a paragraph for each finding, with lines of up to `columns` characters.
+    /// Returns a warning for each ignored kind that the node does not know.
+    pub(super) fn unknown_kinds(&self, ignored: &[String]) -> Vec<String> {
+        let ignored = ignored.iter().map(|kind| kind.trim().to_ascii_lowercase());
+        let unknown = ignored.filter(|kind| !kind.is_empty() && !self.kinds.is_empty() && !self.kinds.contains(kind));
+        let warning = |kind: String| {
+            let similar = nearest(&kind, self.kinds.iter().map(String::as_str));
+            let remedy = similar.map_or("docs/help/troubleshooting.md lists them".to_owned(), |it| {
+                format!("did you mean {}?", shown(it))
+            });
+            format!("--ignore names '{}', which is no kind of finding; {remedy}", shown(&kind))
+        };
+        unknown.map(warning).collect()
+    }
+
+    /// Returns a paragraph for each finding, with lines of up to `columns` characters, and then the history.
     pub(super) fn shown(&self, columns: usize) -> String {
-        if self.findings.is_empty() {
-            return format!("{GOOD}The cluster is healthy.{GOOD:#}");
+        let mut paragraphs = Vec::from_iter(self.findings.iter().map(|finding| finding.shown(&self.at, columns)));
+        if paragraphs.is_empty() {
+            paragraphs.push(format!("{GOOD}The cluster is healthy.{GOOD:#}"));
         }
-        Vec::from_iter(self.findings.iter().map(|finding| finding.shown(&self.at, columns))).join("\n\n")
+        paragraphs.extend(self.history.as_ref().map(StatusHistory::shown));
+        paragraphs.join("\n\n")
     }
 }
 

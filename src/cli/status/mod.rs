@@ -31,6 +31,9 @@ pub struct StatusArgs {
     /// Lets --check pass in spite of findings of these kinds, such as conflicts
     #[arg(long, value_name = "KINDS", value_delimiter = ',', requires = "check")]
     ignore: Vec<String>,
+    /// Also lists the findings that have ended, and the changes of the primary, since the node's start
+    #[arg(long, conflicts_with = "json")]
+    history: bool,
     /// Prints the nodes' reports in JSON, without the findings; with --watch, one line for each change
     #[arg(long)]
     json: bool,
@@ -48,20 +51,27 @@ pub(super) async fn run(status: &StatusArgs) -> Result<(), CliError> {
     if status.json && !status.check {
         return output::raw_line(answer.body());
     }
-    let findings = fetch_findings(&client.only(&answer.node)).await;
+    let findings = fetch_findings(status, &client.only(&answer.node)).await;
     let printed = match status.json {
         true => output::raw_line(answer.body()),
         false => output::line(report(&findings, &cluster)),
     };
     // Check the findings before returning `printed`: a closed output leads to exit code 0, which would hide a finding.
     if status.check {
-        findings?.check(&status.ignore)?;
+        let findings = findings?;
+        findings.unknown_kinds(&status.ignore).iter().for_each(output::note);
+        findings.check(&status.ignore)?;
     }
     printed
 }
 
-async fn fetch_findings(client: &NodeClient) -> Result<FindingsAnswer, CliError> {
-    match client.fetch(&RawRequest::get("/findings")).await {
+async fn fetch_findings(status: &StatusArgs, client: &NodeClient) -> Result<FindingsAnswer, CliError> {
+    let request = RawRequest::get("/findings");
+    let request = if status.history { request.query("history", "true") } else { request };
+    match client.fetch(&request).await {
+        Err(CliError::Refused { status: 400, .. }) if status.history => {
+            Err(CliError::Failed("the node keeps no history, which came with release 0.8.0".to_owned()))
+        }
         Err(CliError::Refused { status: 404, .. }) => {
             Err(CliError::Failed("the node has no route /findings, which came with release 0.6.0".to_owned()))
         }
@@ -110,7 +120,7 @@ async fn show(status: &StatusArgs, client: &NodeClient, mut events: RawResponse)
     };
     let print = async {
         while newest.changed().await.is_ok() {
-            let findings = fetch_findings(client).await;
+            let findings = fetch_findings(status, client).await;
             let cluster = serde_json::from_str(&newest.borrow_and_update()).map_err(CliError::bad_json)?;
             if output::is_terminal() {
                 output::bytes(CLEAR)?;

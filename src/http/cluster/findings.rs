@@ -2,14 +2,15 @@
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use causeway_node::{Finding, wall_now};
+use causeway_node::{EndedFinding, Finding, FindingKind, PastEvents, PrimaryChange, wall_now};
 use causeway_protocol::causality::WallMs;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::SharedClusterState;
 use crate::common::access::KeyAccess;
-use crate::common::problem::{self, Problem};
+use crate::common::params::WithHistory;
+use crate::common::problem::{self, Kind, Problem};
 use crate::common::refusals::refusals;
 use crate::common::view::{self, time};
 use crate::common::{blocking, query};
@@ -26,6 +27,59 @@ struct VerdictView<'a> {
     members: usize,
     /// The critical ones come first. A healthy cluster has none.
     findings: Vec<FindingView>,
+    /// All kinds of findings that this node knows.
+    kinds: Vec<&'static str>,
+    /// Only with `history=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = HistoryView)]
+    history: Option<HistoryView>,
+}
+
+/// What this node has seen since its start. Each list has the last 200 events, the oldest first.
+#[derive(Serialize, ToSchema)]
+#[schema(as = History)]
+struct HistoryView {
+    /// The findings that have ended, unless they lasted less than two seconds.
+    findings: Vec<EndedView>,
+    /// The changes of the primary of the ordered databases.
+    primaries: Vec<PrimaryView>,
+}
+
+/// A finding that has ended. Its times are by this node's clock, and may be three seconds late.
+#[derive(Serialize, ToSchema)]
+#[schema(as = EndedFinding)]
+struct EndedView {
+    finding: FindingView,
+    #[schema(format = DateTime)]
+    began: String,
+    #[schema(format = DateTime)]
+    ended: String,
+}
+
+/// A change of the primary.
+#[derive(Serialize, ToSchema)]
+#[schema(as = PrimaryChange)]
+struct PrimaryView {
+    #[schema(format = DateTime)]
+    at: String,
+    /// The new primary; `null` if this node had none from then on.
+    #[schema(required)]
+    node: Option<u32>,
+}
+
+impl HistoryView {
+    fn new(PastEvents { findings, primaries }: PastEvents, access: &KeyAccess) -> Self {
+        let ended = |EndedFinding { finding, began, ended }| EndedView {
+            finding: FindingView::new(finding, access),
+            began: time(began),
+            ended: time(ended),
+        };
+        let changed = |PrimaryChange { at, primary }| PrimaryView { at: time(at), node: primary };
+        Self {
+            findings: findings.into_iter().map(ended).collect(),
+            primaries: primaries.into_iter().map(changed).collect(),
+        }
+    }
 }
 
 /// Something that is wrong. The texts are for people, and may change.
@@ -77,17 +131,19 @@ impl FindingView {
     }
 }
 
-refusals!(Refusals: query::NONE_KNOWN, problem::OF_STORE);
+refusals!(Refusals: query::REFUSALS, problem::OF_STORE, &[Kind::BadParameter]);
 
 /// List what is wrong with the cluster
 ///
 /// The node asks the peers that it reaches, for up to a second.
 #[utoipa::path(
     get, path = "/findings", operation_id = "findings", tag = "cluster",
+    params(WithHistory),
     responses((status = 200, description = "The findings", body = VerdictView), Refusals),
 )]
 pub(super) async fn findings(State(state): SharedClusterState, request: Request) -> Result<Response, Problem> {
-    let [] = query::params(request.uri().query(), [])?;
+    let [history] = query::params(request.uri().query(), ["history"])?;
+    let wants_history = query::flag("history", history.as_deref())?;
     let access = KeyAccess::of(request.extensions());
     let inspector = state.node.inspector();
     inspector.ask_reachable_peers().await;
@@ -99,5 +155,7 @@ pub(super) async fn findings(State(state): SharedClusterState, request: Request)
         at: time(wall_now()),
         members: members.count,
         findings: findings.into_iter().map(|finding| FindingView::new(finding, &access)).collect(),
+        kinds: FindingKind::ALL.iter().map(|kind| kind.name()).collect(),
+        history: wants_history.then(|| HistoryView::new(state.node.inspector().past_events(), &access)),
     }))
 }

@@ -89,6 +89,8 @@ parameters!(
 
 const COLLECTION_TYPE: &str = "Which collection to read if concurrent writes left several; default: the newest one";
 const BASE64_ELEMENTS: &str = "`base64`: all names and values are in base64, whether they are text or not.";
+const ELEMENT_PATTERN: &str = "Only the fields or members that match this pattern of Redis's `SCAN`. A request reads at most \
+    10,000 elements, so even an empty page can have a `next`";
 pub(crate) struct PageOfElements;
 parameters!(
     PageOfElements,
@@ -97,7 +99,13 @@ parameters!(
     optional(Query, "after", "The value of `next` in the previous page", bounded("ElementCursor")),
     optional(Query, "limit", "The most elements on a page; default 100.", bounded("PageLimit")),
     optional(Query, "values", BASE64_ELEMENTS, one_of(["base64"])),
+    optional(Query, "reverse", "`true`: begin at the last element", one_of(["false", "true"])),
+    optional(Query, "match", ELEMENT_PATTERN, bounded("KeyPattern")),
+    optional(Query, "details", "`true`: also the values that a field hides", one_of(["false", "true"])),
 );
+
+pub(crate) struct WithHistory;
+parameters!(WithHistory, optional(Query, "history", "`true`: also what has ended", one_of(["false", "true"])));
 
 const REPLACES: &str = "`held`: all that this node holds for these keys; the default without `Causal-Context`. \
     `seen`: only what the client has seen; needs `Causal-Context`, and is then the default";

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use causeway_node::Glob;
+use causeway_protocol::types::key_name::{DATABASES, name_of};
 use percent_encoding::percent_decode_str;
 
 use super::problem::{Kind, Problem, shown};
@@ -44,6 +46,17 @@ pub(crate) fn database(text: &str) -> Result<usize, Problem> {
     let last = causeway_protocol::types::key_name::DATABASES.len() - 1;
     let number = text.parse().ok().filter(|number| *number <= last);
     number.ok_or_else(|| bad_value("database", text, &format!("a number from 0 to {last}")).with("limit", last))
+}
+
+/// Parses the parameter `match`, and returns a valid pattern of Redis.
+pub(crate) fn pattern(text: &str) -> Result<Vec<u8>, Problem> {
+    // Unescapes the pattern like a key of database 1. Database 0 has further escapes, which a pattern does not need.
+    let pattern = name_of(&[DATABASES[1], text].concat()).into_owned();
+    if Glob::new(&pattern).is_err() {
+        let expected = format!("a pattern of at most {} bytes", Glob::MAX_BYTES);
+        return Err(bad_value("match", text, &expected).with("limit", Glob::MAX_BYTES));
+    }
+    Ok(pattern)
 }
 
 /// Returns the problem for a missing parameter.

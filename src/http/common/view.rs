@@ -72,7 +72,13 @@ pub(crate) struct KeySiblings<'a> {
     /// How many siblings were left out: those over the size limit and, without `values=base64`, those that are not text.
     #[serde(skip_serializing_if = "is_zero")]
     left_out: usize,
+    /// A sentence for people; only if a sibling was left out because it is not text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
+    remedy: Option<&'static str>,
 }
+
+const ASK_FOR_BASE64: &str = "add values=base64 to get the values that are not text, such as collections";
 
 fn is_zero(count: &usize) -> bool {
     *count == 0
@@ -97,7 +103,8 @@ impl<'a> KeySiblings<'a> {
             shown.push(SiblingView::new(sibling, value, on_redis.contains(&sibling.dot)));
         }
         let left_out = siblings.len() - shown.len();
-        Ok((wanted.is_empty() || !shown.is_empty()).then_some(Self { key, siblings: shown, left_out }))
+        let remedy = (wanted.len() < siblings.len()).then_some(ASK_FOR_BASE64);
+        Ok((wanted.is_empty() || !shown.is_empty()).then_some(Self { key, siblings: shown, left_out, remedy }))
     }
 
     pub(crate) fn key(&self) -> &str {

@@ -168,7 +168,10 @@ impl DeleteScope {
         access.to_prefix(&self.prefix)?;
         let caches = state.node.caches().configured();
         let is_flush = self.emptied_databases(state).any(|database| !caches.has(database));
-        if state.options.flush_needs_admin && is_flush { access.require(Scope::Admin) } else { Ok(()) }
+        if state.options.flush_needs_admin && is_flush {
+            access.require(Scope::Admin).map_err(|refusal| refusal.set_by("CAUSEWAY_FLUSH_NEEDS_ADMIN"))?;
+        }
+        Ok(())
     }
 
     fn emptied_databases(&self, state: &DataState) -> impl Iterator<Item = usize> {

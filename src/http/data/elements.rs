@@ -6,14 +6,18 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use causeway_protocol::types::{CollectionType, Element, EntryContent, Name, NameRange, ShownValue, StreamId};
+use causeway_node::Glob;
+use causeway_protocol::types::{
+    Collection, CollectionType, Element, EntryContent, KeyStates, Name, NameRange, ShownValue, Sibling, StreamId, Value,
+};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::keys::search;
 use super::session::{self, ReadScope, RequestSession, SessionState};
 use super::{DataState, SharedDataState};
 use crate::common::access::KeyAccess;
-use crate::common::encoding::Encoding;
+use crate::common::encoding::{EncodedValue, Encoding};
 use crate::common::params::{PageOfElements, SessionHeaders};
 use crate::common::problem::{self, Kind, Problem};
 use crate::common::query;
@@ -79,6 +83,38 @@ struct ElementView {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Vec<String>)]
     fields_base64: Option<Vec<String>>,
+    /// With `details=true`: the values that concurrent writes gave to this field, and that the newest one hides. Missing if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    hidden: Vec<HiddenView>,
+}
+
+/// A value of a field that has lost against a concurrent one. The next write to the field removes it.
+#[derive(Serialize, ToSchema)]
+#[schema(as = HiddenValue)]
+struct HiddenView {
+    /// The value, unless `base64` has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
+    value: Option<Arc<str>>,
+    /// The value in base64.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
+    base64: Option<String>,
+    /// The id of the write.
+    dot: String,
+    /// The node that accepted the write.
+    node: u32,
+    #[schema(format = DateTime)]
+    written_at: String,
+}
+
+impl HiddenView {
+    fn new(sibling: &Sibling, encoding: Encoding) -> Option<Self> {
+        let Value::String(string) = &sibling.value else { return None };
+        let EncodedValue { text: value, base64, .. } = encoding.encode_bytes(string.as_bytes());
+        let Sibling { dot, hlc, .. } = sibling;
+        Some(Self { value, base64, dot: dot.to_string(), node: dot.origin.node.0, written_at: view::time(hlc.wall()) })
+    }
 }
 
 /// About the memory of a field or a value of an entry in a page, besides its bytes.
@@ -119,6 +155,7 @@ impl ElementView {
             infinite_score,
             fields,
             fields_base64: binary.map(|words| words.map(|word| STANDARD.encode(word)).collect()),
+            hidden: Vec::new(),
         }
     }
 }
@@ -131,6 +168,31 @@ struct ElementQuery {
     after: Option<Name>,
     limit: usize,
     encoding: Encoding,
+    is_reverse: bool,
+    pattern: Option<Vec<u8>>,
+    wants_hidden: bool,
+}
+
+impl ElementQuery {
+    /// Returns the addresses that can be on the page, in the order of the page.
+    fn range(&self, kind: CollectionType) -> Result<NameRange, Problem> {
+        let range = match (&self.pattern, kind) {
+            (None, _) | (_, CollectionType::SortedSet) => NameRange::listed(kind),
+            (Some(pattern), CollectionType::Hash | CollectionType::Set) => {
+                NameRange::with_prefix(kind, &Glob::checked(pattern).prefix())
+            }
+            (Some(_), CollectionType::List | CollectionType::Stream) => {
+                let detail = format!("the elements of a {} have no names, so leave out match", kind.name());
+                return Err(Problem::new(Kind::NotACollection, detail).about(&self.key));
+            }
+        };
+        let range = if self.is_reverse { range.reversed() } else { range };
+        match &self.after {
+            None => Ok(range),
+            Some(after) if range.contains(after) => Ok(range.after(after.clone())),
+            Some(_) => Err(query::bad_value("after", "…", "the value of 'next' in a page with the same match")),
+        }
+    }
 }
 
 refusals!(
@@ -156,8 +218,8 @@ refusals!(
     ),
 )]
 pub(super) async fn elements(State(state): SharedDataState, request: Request) -> Result<Response, Problem> {
-    let [key, kind, after, limit, values] =
-        query::params(request.uri().query(), ["key", "type", "after", "limit", "values"])?;
+    let names = ["key", "type", "after", "limit", "values", "reverse", "match", "details"];
+    let [key, kind, after, limit, values, reverse, pattern, details] = query::params(request.uri().query(), names)?;
     let missing = || Problem::new(Kind::MissingKey, "a read of elements needs a key: /elements?key=KEY");
     let key = key.filter(|key| !key.is_empty()).ok_or_else(missing)?.into_owned();
     KeyAccess::of(request.extensions()).to_key(&key)?;
@@ -169,6 +231,9 @@ pub(super) async fn elements(State(state): SharedDataState, request: Request) ->
         after,
         limit: query::page_limit(limit.as_deref(), state.options.limits.page_keys)?,
         encoding: Encoding::of(values.as_deref())?,
+        is_reverse: query::flag("reverse", reverse.as_deref())?,
+        pattern: pattern.as_deref().map(query::pattern).transpose()?,
+        wants_hidden: query::flag("details", details.as_deref())?,
     };
     let session = RequestSession::of(request.headers(), &state.options)?;
     session.reached(&state.node).await?;
@@ -176,11 +241,11 @@ pub(super) async fn elements(State(state): SharedDataState, request: Request) ->
 }
 
 fn page(state: &DataState, session: &RequestSession, query: ElementQuery) -> Result<Response, Problem> {
-    let ElementQuery { key, kind, after, limit, encoding } = query;
-    let SessionState { catching_up, snapshot, context } = session.blocking_state(state, ReadScope::Key(&key))?;
+    let ElementQuery { ref key, kind, .. } = query;
+    let SessionState { catching_up, snapshot, context } = session.blocking_state(state, ReadScope::Key(key))?;
     let max_bytes = state.options.limits.answer_bytes;
     let mut page = ElementsPage { context: &context.text, ..ElementsPage::default() };
-    let siblings = ValueReader::new(&*snapshot, state.node.cluster_time(), max_bytes).read_blanked(&key)?;
+    let siblings = ValueReader::new(&*snapshot, state.node.cluster_time(), max_bytes).read_blanked(key)?;
     if siblings.is_empty() {
         return Ok(view::json_of_state(catching_up, &page, page.context));
     }
@@ -190,26 +255,49 @@ fn page(state: &DataState, session: &RequestSession, query: ElementQuery) -> Res
     });
     let (collection, expiry) = wanted.ok_or_else(|| {
         let detail = format!("the key has a value, but no {}", kind.map_or("collection", CollectionType::name));
-        Problem::new(Kind::NotACollection, detail).about(&key)
+        Problem::new(Kind::NotACollection, detail).about(key)
     })?;
     page.kind = Some(collection.kind.name());
-    page.count = collection.len(&key, snapshot.records())?;
+    page.count = collection.len(key, snapshot.records())?;
     page.expires_at = expiry.end().map(view::time);
 
-    let range = after.into_iter().fold(NameRange::listed(collection.kind), NameRange::after);
+    (page.elements, page.next) = read_elements(collection, snapshot.records(), &query, max_bytes)?;
+    Ok(view::json_of_state(catching_up, &page, page.context))
+}
+
+/// Returns the elements of a page, and the cursor of the next page.
+fn read_elements(
+    collection: &Collection,
+    records: &dyn KeyStates,
+    query: &ElementQuery,
+    max_bytes: usize,
+) -> Result<(Vec<ElementView>, Option<String>), Problem> {
+    let ElementQuery { ref key, limit, encoding, wants_hidden, .. } = *query;
+    let glob = query.pattern.as_deref().map_or(Glob::ALL, Glob::checked);
+    let pattern_bytes = query.pattern.as_ref().map_or(0, Vec::len);
+    let mut views = Vec::new();
     let mut room = ValueBudget::new(max_bytes);
+    let mut work = 0;
     let mut last = None;
-    for element in collection.elements(&key, snapshot.records(), &range) {
+    for element in collection.elements(key, records, &query.range(collection.kind)?) {
         let element = element?;
-        let words = words_of(&element).map_or(0, Iterator::count);
-        if page.elements.len() == limit || !room.takes(element.name.len() + element.value.len() + words * WORD_BYTES) {
-            page.next = last.as_ref().map(cursor);
-            break;
+        if views.len() == limit || work >= search::MAX_WORK {
+            return Ok((views, last.as_ref().map(cursor)));
         }
-        page.elements.push(ElementView::new(collection.kind, &element, encoding));
+        if glob.matches(&element.name) {
+            let losers = if wants_hidden { collection.losing_values(key, records, &element)? } else { Vec::new() };
+            let words = words_of(&element).map_or(0, Iterator::count);
+            let hidden_bytes: usize = losers.iter().map(|sibling| sibling.value.size()).sum();
+            if !room.takes(element.name.len() + element.value.len() + words * WORD_BYTES + hidden_bytes) {
+                return Ok((views, last.as_ref().map(cursor)));
+            }
+            let hidden = losers.iter().filter_map(|sibling| HiddenView::new(sibling, encoding)).collect();
+            views.push(ElementView { hidden, ..ElementView::new(collection.kind, &element, encoding) });
+        }
+        work += search::work(element.value.len(), element.name.len(), pattern_bytes);
         last = Some(element);
     }
-    Ok(view::json_of_state(catching_up, &page, page.context))
+    Ok((views, None))
 }
 
 fn type_of_parameter(text: &str) -> Result<CollectionType, Problem> {

@@ -3,7 +3,7 @@
 //! With `needs_choice`, a request for conflicts reads at most 1,000 keys. The number `conflicts` in `/status` also counts the keys
 //! that the list omits.
 
-mod search;
+pub(super) mod search;
 mod shape;
 
 use std::borrow::Cow;

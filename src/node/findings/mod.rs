@@ -3,11 +3,13 @@
 //! A *symptom* is one fault at one node. A node puts the symptoms that only it can see into its node report: its present
 //! [state](own), and its recent [incidents]. Any node can then [judge](verdict) the cluster from the reports of the nodes that it
 //! reaches. It adds the [conflicts] in its own store, since all nodes have the same, and the [age of the backup](backup_age).
+//! Findings that have ended go to the [history].
 //!
 //! To add a finding, give it a row in [`kind`], and make a symptom in one of these places.
 
 mod backup_age;
 mod conflicts;
+mod history;
 mod incidents;
 mod kind;
 mod own;
@@ -29,6 +31,8 @@ use tokio::task::spawn_blocking;
 use self::backup_age::BackupTracker;
 use self::conflicts::ConflictCounter;
 pub use self::conflicts::ConflictWalk;
+use self::history::FindingHistory;
+pub use self::history::{EndedFinding, PastEvents, PrimaryChange};
 pub use self::incidents::Incidents;
 pub use self::kind::{FindingKind, Severity};
 pub(crate) use self::sessions::look_for_overdue_sessions;
@@ -104,6 +108,7 @@ pub(super) struct FindingSources {
     last_conflicts: Mutex<Vec<Finding>>,
     has_overdue_sessions: AtomicBool,
     last_kinds: Mutex<Vec<FindingKind>>,
+    history: Mutex<FindingHistory>,
 }
 
 impl FindingSources {
@@ -116,6 +121,7 @@ impl FindingSources {
             last_conflicts: Mutex::default(),
             has_overdue_sessions: AtomicBool::new(false),
             last_kinds: Mutex::default(),
+            history: Mutex::default(),
         }
     }
 }
@@ -136,7 +142,14 @@ impl Inspector {
             finding.remedy = finding.kind.remedy_in(self.node.members().count, needs_majority);
         }
         *self.node.shared.findings.last_kinds.lock() = findings.iter().map(|finding| finding.kind).collect();
+        let primary = own.group.and_then(|group| group.primary).map(|node| node.0);
+        self.node.shared.findings.history.lock().note(&findings, primary, wall_now());
         Ok(findings)
+    }
+
+    /// Returns what has happened up to the last [`findings`](Self::findings).
+    pub fn past_events(&self) -> PastEvents {
+        self.node.shared.findings.history.lock().past.clone()
     }
 
     /// While reads are slow, returns the result of the last count, so that a read which hangs hides no other finding.

@@ -241,7 +241,13 @@ pub(super) fn randomkey(call: &mut Call) -> Result<Reply> {
 pub(super) fn check_flush(call: &Call, database: Option<usize>) -> Result<()> {
     let caches = call.server.node.caches().configured();
     let only_caches = flushed_databases(database).all(|flushed| caches.has(flushed));
-    if call.server.options.flush_needs_admin && !only_caches { call.require(Scope::Admin) } else { Ok(()) }
+    if !call.server.options.flush_needs_admin || only_caches {
+        return Ok(());
+    }
+    call.require(Scope::Admin).map_err(|refusal| CommandError {
+        message: format!("{}, which a flush needs (CAUSEWAY_FLUSH_NEEDS_ADMIN)", refusal.message).into(),
+        ..refusal
+    })
 }
 
 fn flushed_databases(database: Option<usize>) -> Range<usize> {

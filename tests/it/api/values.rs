@@ -80,7 +80,8 @@ async fn json_has_bytes_only_as_base64() {
     assert_eq!(plain["base64"], json!({"bytes": "/w==", "mixed": "/g=="}));
     assert_eq!(node.read_many("?values=base64", keys.clone()).await.json()["base64"]["text"], "aGk=");
 
-    let all = node.read_many("?resolve=all", keys).await.json();
+    let mut all = node.read_many("?resolve=all", keys).await.json();
+    assert!(all["keys"][0].as_object_mut().unwrap().remove("remedy").is_some());
     assert_eq!(all["keys"][0], json!({"key": "bytes", "siblings": [], "left_out": 1}));
     assert_eq!((&all["keys"][1]["siblings"][0]["value"], &all["keys"][1]["left_out"]), (&json!("hi"), &json!(1)));
     assert_eq!(all.get("left_out"), None, "a client would ask for these keys again and again");

@@ -274,6 +274,9 @@ async fn monitor_of_redis_programs_ignores_only_conflicts() {
     assert_eq!([check(&[]).code, check(&["--ignore", "conflicts"]).code], [Some(1), Some(0)]);
     cluster.api(0).set_draining(true).await;
     assert!(check(&["--ignore", "restarts, Conflicts"]).err.ends_with("1 finding: draining\n"));
+    let misspelled = check(&["--ignore", "conflicts,draining,restart"]);
+    assert!(misspelled.code == Some(0) && misspelled.err.contains("did you mean restarts?"), "{misspelled:?}");
+    assert_eq!(check(&["--ignore", "conflicts,draining"]).err, "");
 }
 
 #[tokio::test(flavor = "multi_thread")]

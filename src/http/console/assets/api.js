@@ -96,7 +96,7 @@ function path(base, parameters) {
 }
 
 export const cluster = () => fetchJson("/cluster", {}, SHORT_TIMEOUT_MS);
-export const findings = () => fetchJson("/findings", {}, SHORT_TIMEOUT_MS);
+export const findings = (history) => fetchJson(path("/findings", { history }), {}, SHORT_TIMEOUT_MS);
 export const status = () => fetchJson("/status", {}, SHORT_TIMEOUT_MS);
 export const latency = () => fetchJson("/latency");
 export const pending = (peer) => fetchJson(path("/pending", { peer }));

@@ -1,10 +1,22 @@
 // Shows the elements of a collection, a page at a time.
 
 import * as api from "./api.js";
+import { downloadButton } from "./bytes.js";
 import { h, problem } from "./dom.js";
-import { collectionSummary, elementName, textOrBytes } from "./values.js";
+import { matchOfPattern, matchOfPrefix } from "./names.js";
+import { COLLECTIONS, collectionSummary, elementName, metadata, textOrBytes } from "./values.js";
 
 const PAGE = 100;
+/** A request reads a limited number of elements. After so many requests without a match, the user decides whether to go on. */
+const MAX_REQUESTS = 20;
+/** The types that have an order, and the words for their two directions. */
+const DIRECTIONS = {
+  list: ["From the head", "From the tail"],
+  stream: ["Oldest first", "Newest first"],
+  zset: ["Lowest score first", "Highest score first"],
+};
+/** The types whose elements have names. */
+const SEARCHABLE = ["hash", "set", "zset"];
 
 export class Elements {
   #key;
@@ -12,6 +24,9 @@ export class Elements {
   #redraw;
   /** The cursors of the pages up to the present one. */
   #cursors = [""];
+  #isReverse = false;
+  /** The parameter `match`, or empty for all elements. */
+  #match = "";
   #page = null;
   #error = null;
   /** Counts the requests. Only the answer to the last one is used. */
@@ -26,11 +41,20 @@ export class Elements {
   /** Loads the present page again. */
   async load() {
     const requestCount = ++this.#requestCount;
-    const loaded = api.elements({ key: this.#key, type: this.#type, after: this.#cursors.at(-1), limit: PAGE });
-    const [page, error] = await loaded.then((found) => [found, null], (caught) => [this.#page, caught]);
+    const [page, error] = await this.#fetchPage().then((found) => [found, null], (caught) => [this.#page, caught]);
     if (requestCount !== this.#requestCount) return;
     [this.#page, this.#error] = [page, error];
     this.#redraw();
+  }
+
+  /** Skips the pages on which nothing matches. */
+  async #fetchPage() {
+    const query = { key: this.#key, type: this.#type, limit: PAGE, details: true, reverse: this.#isReverse || null, match: this.#match };
+    let page = await api.elements({ ...query, after: this.#cursors.at(-1) });
+    for (let requests = 1; requests < MAX_REQUESTS && !page.elements.length && page.next !== null; requests++) {
+      page = await api.elements({ ...query, after: page.next });
+    }
+    return page;
   }
 
   #go(cursors) {
@@ -46,11 +70,37 @@ export class Elements {
     const hasNext = page.next !== null && page.next !== cursors.at(-1);
     return [
       h("p", { class: "muted" }, collectionSummary(this.#type, page.count)),
+      h("div", { class: "element-tools", "data-key": `tools ${this.#key}` }, this.#search(), this.#direction()),
       this.#error ? problem(this.#error) : null,
+      this.#match && !page.elements.length ? h("p", { class: "muted" }, hasNext ? "No match so far. The next page searches on." : "No further match.") : null,
       h("ul", { class: "elements", "data-key": "elements" }, page.elements.map(item)),
       cursors.length === 1 && !hasNext ? null : h("p", { class: "line", "data-key": "pages" },
         button("Previous page", cursors.length > 1 && cursors.slice(0, -1)), button("Next page", hasNext && [...cursors, page.next])),
     ];
+  }
+
+  #search() {
+    if (!SEARCHABLE.includes(this.#type)) return null;
+    const submitted = (event) => {
+      event.preventDefault();
+      const typed = event.currentTarget.elements.sought.value;
+      this.#match = typed && (typed.includes("*") ? matchOfPattern(typed) : matchOfPrefix(typed));
+      this.#go([""]);
+    };
+    const action = `Find a ${COLLECTIONS[this.#type].element}`;
+    return h("form", { class: "line search", onsubmit: submitted },
+      h("input", { name: "sought", type: "text", autocomplete: "off", spellcheck: "false", placeholder: "its beginning, or *part*",
+        "aria-label": `${action} by its beginning, or by a pattern with *` }),
+      h("button", { type: "submit" }, action));
+  }
+
+  #direction() {
+    const chosen = (event) => {
+      this.#isReverse = event.currentTarget.selectedIndex === 1;
+      this.#go([""]);
+    };
+    const words = DIRECTIONS[this.#type];
+    return words ? h("select", { "aria-label": "Order", onchange: chosen }, words.map((direction) => h("option", {}, direction))) : null;
   }
 }
 
@@ -61,9 +111,15 @@ function item(element, position) {
   const [hasName, hasValue] = [(name ?? name_base64) !== undefined, (value ?? base64) !== undefined];
   return h("li", { "data-key": JSON.stringify(hasName ? element : [position, element]) },
     hasName ? h("div", {}, elementName(name, name_base64)) : null,
-    hasValue ? h("div", {}, textOrBytes(value, base64)) : null,
+    hasValue ? h("div", {}, elementValue(element), element.hidden?.map(hiddenValue)) : null,
     score === undefined ? null : h("div", {}, String(score)),
     fields(element));
+}
+
+const elementValue = (shown) => [textOrBytes(shown.value, shown.base64), shown.base64 ? [" ", downloadButton(shown)] : null];
+
+function hiddenValue(hidden) {
+  return h("div", { class: "notice lost-value" }, "It hides a concurrent value: ", elementValue(hidden), metadata(hidden));
 }
 
 /** Shows the fields of an entry of a stream, each on a line with its value. */

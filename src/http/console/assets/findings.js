@@ -12,13 +12,17 @@ const REFRESH_MS = 700;
 let answer = null;
 let error = null;
 let nextRefresh = 0;
+/** The last history, with the time of its answer. It can be large, so it is asked for only while it is shown. */
+let past = null;
+let wantsHistory = false;
 
 /** Asks this node for the findings, unless it was asked a moment ago. Returns whether it has asked. */
 export async function refresh() {
   if (performance.now() < nextRefresh) return false;
   nextRefresh = Infinity;
   try {
-    answer = await api.findings();
+    answer = await api.findings(wantsHistory || null);
+    if (answer.history) past = { ...answer.history, at: answer.at };
     error = null;
   } catch (caught) {
     error = caught;
@@ -29,9 +33,15 @@ export async function refresh() {
 
 export function forget() {
   answer = null;
+  past = null;
   error = null;
 }
 
+export function followHistory(isWanted) {
+  wantsHistory = isWanted;
+}
+
+export const history = () => past;
 export const all = () => answer?.findings ?? [];
 export const conflictCount = () => all().filter(isConflict).reduce((sum, finding) => sum + finding.count, 0);
 

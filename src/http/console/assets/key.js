@@ -1,12 +1,13 @@
 // The pane of the view "Keys" that shows one key, and sets it, deletes it or changes its expiry.
 
 import * as api from "./api.js";
+import { downloadButton } from "./bytes.js";
 import { describe, unorderedWriteNotice } from "./databases.js";
 import { h, keyLink, keyName, problem, render, writeLink } from "./dom.js";
 import { Elements } from "./elements.js";
 import { Groups } from "./groups.js";
 import { databaseOf } from "./names.js";
-import { collectionType, confirmation, confirmations, content, countdown, estimated, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
+import { collectionType, confirmation, confirmations, content, countdown, estimated, isEditable, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
 import { count } from "./words.js";
 
 /** The units of a time to live, in seconds. */
@@ -111,9 +112,10 @@ export class KeyPane {
     this.#groups?.load();
   }
 
-  /** Returns the first value with normalized line endings, as a textarea holds it. */
+  /** Returns the text that the field starts with. */
   #shownValue() {
-    return (this.#held?.siblings[0]?.value ?? "").replace(/\r\n?/g, "\n");
+    const first = this.#held?.siblings[0];
+    return first && isEditable(first) ? first.value : "";
   }
 
   #draw() {
@@ -124,8 +126,8 @@ export class KeyPane {
     }
     const save = (event) => {
       event.preventDefault();
-      // The field starts empty for bytes, so a save without an edit would erase them.
-      if (held.siblings[0]?.value === null && this.#field.value === "") {
+      // The field starts empty for a value that it can't edit, so a save without an edit would erase that.
+      if (held.siblings.length && !isEditable(held.siblings[0]) && this.#field.value === "") {
         this.#writeError = new Error("Nothing was saved. Type the text that replaces the value, or delete the key.");
         this.#draw();
       } else this.#write(this.#field.value, lastExpiry(held.siblings));
@@ -156,7 +158,8 @@ export class KeyPane {
     if (!held.siblings.length) return h("p", { class: "muted" }, "It has no value.");
     return [held.siblings.length > 1 ? this.#several(held.siblings) : null, held.siblings.map((sibling) => {
       const type = collectionType(sibling);
-      return h("div", { class: "held", "data-key": type ?? sibling.dot }, this.#elements.get(type)?.view() ?? content(sibling, { open: true }), metadata(sibling));
+      return h("div", { class: "held", "data-key": type ?? sibling.dot }, this.#elements.get(type)?.view() ?? content(sibling, { open: true }), metadata(sibling),
+        isUneditableString(sibling) ? downloadButton(sibling) : null);
     })];
   }
 
@@ -249,12 +252,15 @@ export class KeyPane {
   }
 }
 
+const isUneditableString = (sibling) => !isEditable(sibling) && !sibling.hyperloglog && !collectionType(sibling);
+
 /** Says what a save does besides changing text. */
 function consequences({ siblings }) {
   const notice = (...words) => h("p", { class: "notice" }, words);
   const expiry = lastExpiry(siblings);
   return [
-    siblings.some((sibling) => sibling.value === null && !sibling.hyperloglog && !collectionType(sibling)) ? notice("This page can't edit bytes. Saving replaces them with the text that you type.") : null,
+    siblings.some(isUneditableString)
+      ? notice("This page can't edit bytes, control characters or carriage returns. Saving replaces the value with the text that you type.") : null,
     expiry ? notice("Saving keeps the expiry: ", countdown(expiry), ".")
       : siblings.some(({ expires_at }) => expires_at) ? notice("One of the values never expires, so the saved value won't either.") : null,
   ];

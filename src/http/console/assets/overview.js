@@ -5,6 +5,7 @@ import { since } from "./cluster.js";
 import { h, keyLink, NOTHING, render, table, writeLink } from "./dom.js";
 import * as findings from "./findings.js";
 import { graph } from "./graph.js";
+import { History } from "./history.js";
 import { Latency } from "./latency.js";
 import { isPrimary, orderedDatabases } from "./ordering.js";
 import { RequestRates } from "./rates.js";
@@ -19,6 +20,7 @@ export class Overview {
   #all = false;
   /** The pending writes of each peer whose details are open: `{ answer }` or `{ error }`. */
   #pending = new Map();
+  #history = new History();
   #latency = new Latency();
   #rates = new RequestRates();
   #findings = h("section", { "aria-label": "Findings", class: "statements" });
@@ -29,14 +31,16 @@ export class Overview {
 
   constructor() {
     this.element = h("div", { class: "view" }, h("h1", { class: "unseen", tabindex: -1 }, "Cluster"), this.#findings,
-      h("div", { class: "columns cluster-columns" }, this.#graph, this.#nodes), this.#caches, this.#links, this.#latency.element);
+      h("div", { class: "columns cluster-columns" }, this.#graph, this.#nodes), this.#history.element, this.#caches, this.#links, this.#latency.element);
   }
 
   show() {
+    findings.followHistory(true);
     this.#latency.show();
   }
 
   hide() {
+    findings.followHistory(false);
     this.#latency.hide();
   }
 
@@ -45,6 +49,7 @@ export class Overview {
     this.#cluster = cluster;
     if (cluster) this.#rates.update(cluster);
     this.#draw();
+    this.#history.update(cluster);
     this.#latency.update(cluster);
     if (!cluster) this.#pending.clear();
     for (const [peer, state] of this.#pending) this.#refresh(peer, state);

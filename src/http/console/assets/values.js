@@ -1,13 +1,11 @@
 // Shows values of every kind (text, other bytes, counters, collections) and their expiries.
 
+import { hasControls, inHex, textWithControls } from "./bytes.js";
 import * as clock from "./clock.js";
 import { expandable, h, text, writeLink } from "./dom.js";
 import { indented, isJson } from "./json.js";
 import { isPrintable, readableBytes, readableText } from "./names.js";
 import { count, duration, when, writer } from "./words.js";
-
-/** How many bytes of a value that is not text are shown. */
-const PREVIEW_BYTES = 16;
 
 /** For each type of collection: its flag in a sibling or a change, its name, and the word for its elements. */
 export const COLLECTIONS = {
@@ -33,7 +31,7 @@ export function collectionSummary(type, size) {
 export const estimated = (estimate) => `about ${count(estimate, "element")}`;
 
 /** Shows the value of a sibling or of a change. `value` is null if the bytes in `base64` are not text. With `open`, JSON
- * is formatted at once. */
+ * is formatted and bytes are dumped at once. */
 export function content(shown, { open = false } = {}) {
   const { value, base64, counter, hyperloglog, estimate, too_large } = shown;
   if (hyperloglog) return h("i", { class: "muted" }, "a HyperLogLog", estimate === undefined ? null : ` of ${estimated(estimate)}`);
@@ -42,16 +40,15 @@ export function content(shown, { open = false } = {}) {
   return [textOrBytes(value, base64, open), counter ? h("i", { class: "muted" }, " (sum of a counter)") : null];
 }
 
-/** Shows `value` if it is text, otherwise the first bytes of `base64`. */
+/** Shows `value` if it is text, otherwise the bytes of `base64`. */
 export function textOrBytes(value, base64, open = false) {
-  if (typeof value === "string") {
-    return isJson(value) ? expandable(value, { kind: "value", label: "formatted JSON", whole: () => indented(value), open }) : text(value);
-  }
-  const bytes = atob(base64);
-  const hex = [...bytes.slice(0, PREVIEW_BYTES)].map((byte) => byte.charCodeAt(0).toString(16).padStart(2, "0"));
-  return [h("i", { class: "muted" }, `${count(bytes.length, "byte")}, not text: `),
-    h("code", {}, hex.join(" "), bytes.length > PREVIEW_BYTES ? " …" : null)];
+  if (typeof value !== "string") return inHex(atob(base64), open);
+  if (hasControls(value)) return textWithControls(value, open);
+  return isJson(value) ? expandable(value, { kind: "value", label: "formatted JSON", whole: () => indented(value), open }) : text(value);
 }
+
+/** Whether a text field shows the whole value of a sibling, and gives it back byte for byte. It would turn each `\r` into `\n`. */
+export const isEditable = ({ value }) => value !== null && !value.includes("\r") && !hasControls(value);
 
 /** Shows the name of a field, a member or a group. If it is not printable, it gets escapes like a key. */
 export function elementName(name, base64) {

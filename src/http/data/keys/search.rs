@@ -3,17 +3,22 @@
 
 use causeway_node::{Glob, NodeHandle};
 use causeway_protocol::replica::DatabaseSet;
-use causeway_protocol::types::key_name::{DATABASES, database_of, name_of, skip_database, stored_prefix};
+use causeway_protocol::types::key_name::{database_of, name_of, skip_database, stored_prefix};
 use causeway_protocol::types::{Key, Siblings};
 use causeway_storage::{Snapshot, StoredKeys};
 
 use crate::common::problem::Problem;
 use crate::common::query;
 
-/// The limit for one request, in units of work. Each key that the request reads costs one unit.
-const MAX_WORK: usize = 10_000;
+/// The limit for one request, in units of work. Each key or element that the request reads costs one unit.
+pub(in crate::data) const MAX_WORK: usize = 10_000;
 /// Reading or comparing this number of bytes costs one more unit of work.
 const BYTES_PER_WORK_UNIT: usize = 4 << 10;
+
+/// Returns the work to read a value, and to match its name against a pattern.
+pub(in crate::data) fn work(value_bytes: usize, name_bytes: usize, pattern_bytes: usize) -> usize {
+    1 + (value_bytes + name_bytes * pattern_bytes) / BYTES_PER_WORK_UNIT
+}
 
 /// The parameters `database` and `match`.
 pub(super) struct KeySearch {
@@ -28,14 +33,7 @@ impl KeySearch {
             return Ok(None);
         }
         let database = database.map_or(Ok(0), query::database)?;
-        let text = pattern.unwrap_or("*");
-        // Unescapes the pattern like a key of database 1. Database 0 has further escapes, which a pattern does not need.
-        let pattern = name_of(&[DATABASES[1], text].concat()).into_owned();
-        if Glob::new(&pattern).is_err() {
-            let expected = format!("a pattern of at most {} bytes", Glob::MAX_BYTES);
-            return Err(query::bad_value("match", text, &expected).with("limit", Glob::MAX_BYTES));
-        }
-        Ok(Some(Self { database, pattern }))
+        Ok(Some(Self { database, pattern: query::pattern(pattern.unwrap_or("*"))? }))
     }
 
     /// Returns the prefix to walk over: the fixed start of the pattern as a stored key if that begins with `prefix`, or else `prefix`.
@@ -58,7 +56,7 @@ impl KeySearch {
     }
 
     fn work_for(&self, key: &str, stored: &Siblings) -> usize {
-        1 + (stored.size() + key.len() * self.pattern.len()) / BYTES_PER_WORK_UNIT
+        work(stored.size(), key.len(), self.pattern.len())
     }
 }
 

@@ -2,6 +2,8 @@
 //! command costs what it touches, a removal takes the elements that it had seen, and an element that another node added
 //! meanwhile stays. Elements of an earlier [life](super::life) are hidden.
 
+use std::cmp::Reverse;
+
 use super::legacy::{self, LegacyLayer};
 use super::{number, scores, stream};
 use crate::causality::WallMs;
@@ -147,6 +149,28 @@ impl Collection {
             _ => records.element_with_value(key, &address)?,
         };
         Ok(self.value(name, &record))
+    }
+
+    /// Returns the other strings that concurrent writes have left in a field of a hash, the newest first.
+    pub fn losing_values(
+        &self,
+        key: &str,
+        records: &dyn KeyStates,
+        field: &Element,
+    ) -> Result<Vec<Sibling>, Unreadable> {
+        if self.kind != CollectionType::Hash || self.records == 0 {
+            return Ok(Vec::new());
+        }
+        let record = records.element(key, &field.address)?;
+        let is_string = |sibling: &&Sibling| self.shows(sibling) && matches!(sibling.value, Value::String(_));
+        let mut strings = Vec::from_iter(record.iter().filter(is_string).cloned());
+        strings.sort_by_key(|sibling| Reverse(sibling.age()));
+        // Increments count on top of the newest string, so that one has not lost.
+        let is_base = |index| index == 0 && record.parts().next().is_some();
+        let has_lost = |(index, sibling): &(usize, Sibling)| {
+            !is_base(*index) && matches!(&sibling.value, Value::String(string) if string.as_bytes() != &*field.value)
+        };
+        Ok(strings.into_iter().enumerate().filter(has_lost).map(|(_, sibling)| sibling).collect())
     }
 
     /// Iterates over the elements in a range of this collection's type.

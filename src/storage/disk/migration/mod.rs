@@ -43,6 +43,19 @@ const PROTOCOL_7_FORMAT: u32 = 11;
 const PROTOCOL_8_FORMAT: u32 = 12;
 pub(super) const NEWEST_FORMAT: u32 = PROTOCOL_8_FORMAT;
 
+/// Returns the oldest release that opens a format.
+fn first_release_with(format: u32) -> &'static str {
+    match format {
+        ..=BASE_FORMAT => "0.1.0",
+        OUT_OF_LINE_FORMAT..=POINTER_FORMAT => "0.2.0",
+        PROTOCOL_4_FORMAT => "0.3.0",
+        PROTOCOL_5_FORMAT => "0.4.0",
+        PROTOCOL_6_FORMAT => "0.5.0",
+        PROTOCOL_7_FORMAT => "0.6.0",
+        PROTOCOL_8_FORMAT.. => "0.8.0",
+    }
+}
+
 /// What a store remembers about the versions in its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredVersions {
@@ -181,7 +194,12 @@ impl LockedDirectory {
                 identity.is_plain |= identity.format < PROTOCOL_3_FORMAT && to == POINTER_FORMAT;
                 identity.format = identity.format.max(to);
             })?;
-            tracing::info!(from, to, "raised the format of the data directory: older releases can't open it");
+            let release = first_release_with(to);
+            tracing::info!(
+                from,
+                to,
+                "raised the format of the data directory: releases before {release} can't open it"
+            );
         }
         Ok(())
     }

@@ -1,11 +1,13 @@
 //! What a node finds wrong with its cluster: `GET /findings`.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use crate::api::Api;
 use crate::cluster::Cluster;
 use crate::process::Process;
-use crate::{HANG_TIMEOUT, until_within};
+use crate::{HANG_TIMEOUT, until, until_within};
 
 impl Api {
     /// Returns the findings. Asserts that critical findings come first, and that each text ends like a sentence.
@@ -37,6 +39,18 @@ impl Api {
         let is_wanted =
             |finding: &Value| finding["kind"] == kind && finding["message"].as_str().unwrap().contains(text);
         self.until_exported(&format!("{kind} with '{text}'"), is_wanted).await
+    }
+
+    /// Waits until the node has reported a finding for long enough that its history keeps it.
+    pub async fn until_lasting_finding(&self, kind: &str) {
+        let reported_at = async || {
+            let answer = self.get("/findings").await.json();
+            let is_found = answer["findings"].as_array().unwrap().iter().any(|finding| finding["kind"] == kind);
+            is_found.then(|| humantime::parse_rfc3339(answer["at"].as_str().unwrap()).unwrap())
+        };
+        let describe = async || format!("waited for {kind}: {}", self.get("/findings").await.body);
+        let first = until_within(2 * HANG_TIMEOUT, &reported_at, &describe).await;
+        until(async || reported_at().await.filter(|at| *at > first + Duration::from_secs(3)), &describe).await;
     }
 
     pub async fn until_no_finding(&self, kind: &str) {

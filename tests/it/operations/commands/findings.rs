@@ -3,16 +3,50 @@
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::get;
-use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::ordered::{ORDERED, until_primary_among};
+use causeway_testkit::redis::{RedisNode, cluster};
 use causeway_testkit::{Launch, ask, until};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::alone;
 use super::follow::Following;
-use crate::local::spawn_server;
+use crate::local::{document, spawn_server};
 
 const HEALTHY: &str = "The cluster is healthy.";
 const TABLES: &str = "\n\ncluster 'causeway' as node 0 knows it";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ended_findings_and_primaries_are_listed_on_request() {
+    let (cluster, _) = cluster(&[ORDERED]).await;
+    let primary = until_primary_among(&cluster, &[0, 1, 2]).await;
+    let (api, port) = (cluster.api(primary), cluster.nodes[primary].port);
+    let away = (primary + 1) % 3;
+    let history = async || {
+        let answer = api.get("/findings?history=true").await;
+        document().await.check("GET", "/findings", 200, |name| answer.header(name).map(str::to_owned), &answer.body);
+        answer.json()["history"].take()
+    };
+    let partitions = async || {
+        let ended = history().await["findings"].as_array().unwrap().clone();
+        Vec::from_iter(ended.into_iter().filter(|ended| ended["finding"]["kind"] == "unreachable"))
+    };
+    cluster.until_healthy().await;
+    let earlier = partitions().await.len();
+    cluster.cut_off(away);
+    api.until_lasting_finding("unreachable").await;
+    assert_eq!(partitions().await.len(), earlier);
+    cluster.heal();
+    api.until_healthy().await;
+
+    let [ended] = &partitions().await[earlier..] else { panic!("{}", history().await) };
+    assert_eq!(ended["finding"]["nodes"], json!([away]));
+    assert!(ended["began"].as_str() < ended["ended"].as_str(), "{ended}");
+    assert_eq!(history().await["primaries"].as_array().unwrap().last().unwrap()["node"], primary);
+    assert_eq!(api.get("/findings").await.json().get("history"), None);
+    let listed = ask(port, &["status", "--history"]).printed();
+    let rows = [format!("unreachable  Node {away} can't be reached"), format!("Node {primary} is the primary.")];
+    assert!(rows.iter().all(|row| listed.contains(row)), "{listed}");
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_begins_with_the_findings_and_check_fails_for_any() {

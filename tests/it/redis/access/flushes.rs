@@ -56,6 +56,7 @@ async fn only_admin_flushes_a_database_that_is_no_cache() {
         assert_eq!(app.call("GET k"), "kept");
     }
     assert_error(&app.script("redis.call('SELECT', 0) redis.call('FLUSHDB')"), REFUSAL);
+    app.expect_error("FLUSHALL", "CAUSEWAY_FLUSH_NEEDS_ADMIN");
     assert_eq!(app.script("return redis.acl_check_cmd('FLUSHDB')"), 1);
     assert_eq!(app.call("FLUSHDB; EXISTS k"), 0);
 
@@ -84,6 +85,7 @@ async fn only_admin_deletes_a_prefix_that_covers_a_database() {
     for query in ["d", "db", "db1", "db3", "db3/", "db2/", "d&database=2", "db3/&database=3"] {
         let refusal = delete(&tokens.app, query).await;
         assert!(refusal.status == 403 && refusal.body.contains(REFUSAL), "{query}: {}", refusal.body);
+        assert_eq!(refusal.json()["setting"], "CAUSEWAY_FLUSH_NEEDS_ADMIN");
         assert_eq!(delete(&tokens.admin, query).await.status, 200, "{query}");
     }
     // `db2` does not name the ordered database, and so spares it.

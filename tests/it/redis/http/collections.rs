@@ -58,7 +58,9 @@ async fn every_read_has_a_collection_in_msgpack() {
     assert_eq!([&many["values"], &many["base64"]], [&json!({"h": null, "q": null, "s": null, "z": null}), &all_base64]);
     assert_eq!(get(api, "/keys?values=true", 200).await["keys"], json!(listed));
     assert_eq!(get(api, "/keys?values=true&prefix=q", 200).await["keys"], json!([listed[1]]));
-    assert_eq!(get(api, "/keys/h?resolve=all", 200).await["left_out"], 1);
+    let as_text = get(api, "/read?key=h&resolve=all", 200).await;
+    assert!(as_text["left_out"] == 1 && as_text["remedy"].to_string().contains("values=base64"), "{as_text}");
+    assert_eq!(get(api, "/read?key=h&resolve=all&values=base64", 200).await.get("remedy"), None);
     for totals in ["/status", "/fingerprint"] {
         assert_eq!(api.get(totals).await.json()["keys"], 4, "{totals}");
     }
@@ -108,6 +110,62 @@ async fn pages_have_each_element_once_while_others_change() {
     assert_eq!(get(api, &format!("{next}&type=hash"), 400).await["parameter"], "after");
     client.call("DEL s");
     assert_eq!(get(api, &next, 200).await["next"], Value::Null);
+}
+
+#[tokio::test]
+async fn reverse_pages_are_the_pages_backwards() {
+    let node = RedisNode::start(&[]).await;
+    let (api, mut client) = (&node.process.api, node.client());
+    for count in [5, 300] {
+        for at in 1..=count {
+            client.call(&format!(
+                "HSET h f{at} v; SADD s m{at}; ZADD z {} m{at}; LPUSH l e{at}; XADD x * f v{at}",
+                at % 3
+            ));
+        }
+        for key in ["h", "s", "z", "l", "x"] {
+            let mut backwards = pages(api, &format!("key={key}&limit=4&reverse=true")).await.concat();
+            backwards.reverse();
+            assert!(backwards.len() >= count && backwards == pages(api, &format!("key={key}")).await.concat(), "{key}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn match_reads_a_limited_number_of_names_for_each_page() {
+    let node = RedisNode::start(&[]).await;
+    let (api, mut client) = (&node.process.api, node.client());
+    client.call_in_batches("HSET h", (0..15_000).map(|at| format!("f{at:05} v")));
+    client.call("SADD s ab b ac; ZADD z 2 ab 0 b 1 ac; RPUSH l a");
+    let names = async |query| {
+        let names = |page: &Vec<Value>| Vec::from_iter(page.iter().map(|element| element["name"].clone()));
+        json!(Vec::from_iter(pages(api, query).await.iter().map(names)))
+    };
+    assert_eq!(names("key=h&match=*14999").await, json!([[], ["f14999"]]));
+    assert_eq!(names("key=h&match=f1499[89]&limit=1&reverse=true").await, json!([["f14999"], ["f14998"], []]));
+    assert_eq!(
+        [names("key=s&match=a*").await, names("key=z&match=a*").await],
+        [json!([["ab", "ac"]]), json!([["ac", "ab"]])]
+    );
+    assert_eq!(get(api, "/elements?key=l&match=a", 409).await["type"], "/problems/not-a-collection");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn details_have_the_losing_values_of_fields() {
+    let (cluster, ports) = cluster(&[]).await;
+    Client::connect(ports[0]).call("HSET h count 1");
+    cluster.until_converged().await;
+    cluster.cut_all();
+    for (port, value) in ports.into_iter().zip([BINARY, "same", "same"]) {
+        Client::connect(port).call(&format!("HSET h field {value}; HINCRBY h count 1"));
+    }
+    cluster.heal();
+    cluster.until_converged().await;
+    let [count, field] = &pages(cluster.api(1), "key=h&details=true").await[0][..] else { panic!("not two fields") };
+    assert_eq!(count, &json!({"name": "count", "value": "4"}));
+    let [hidden] = &field["hidden"].as_array().unwrap()[..] else { panic!("{field}") };
+    assert_eq!([&field["value"], &hidden["base64"], &hidden["node"]], [&json!("same"), &json!("/wANCg=="), &json!(0)]);
+    assert_eq!(pages(cluster.api(1), "key=h").await[0][1].get("hidden"), None);
 }
 
 #[tokio::test]

@@ -56,7 +56,7 @@ async fn page_begins_with_the_findings() {
 async fn page_claims_no_health_without_the_findings() {
     /// Makes the node answer 404, as a proxy does that lacks the route.
     const MISROUTE: &str = "{ window.isMisrouted = true; const real = fetch; window.fetch = (url, options) => \
-                            real(isMisrouted && url === './findings' ? './missing' : url, options) }";
+                            real(isMisrouted && url.startsWith('./findings') ? './missing' : url, options) }";
     let browser = Browser::start().await;
     let node = RedisNode::start(&[]).await;
     let until_unknown = async || {

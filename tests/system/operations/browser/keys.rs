@@ -10,14 +10,14 @@ use super::driver::{Browser, Key, Look};
 use super::settle::conflict;
 
 /// Chooses an option of a list, as a user does.
-async fn choose(browser: &Browser, list: &str, value: &str) {
+pub(super) async fn choose(browser: &Browser, list: &str, value: &str) {
     let script = "const list = document.querySelector(arguments[0]); list.value = arguments[1]; \
                   list.dispatchEvent(new Event('change'))";
     browser.run(script, &[list, value]).await;
 }
 
 /// Types over the text of a field, and sends its form.
-async fn enter(browser: &Browser, field: &str, text: &str) {
+pub(super) async fn enter(browser: &Browser, field: &str, text: &str) {
     browser.run("const field = document.querySelector(arguments[0]); field.value = ''; field.focus()", &[field]).await;
     browser.keys(text).await;
     browser.press(Key::Enter).await;

@@ -23,7 +23,7 @@ const TEXTS: [&str; 16] = [
     "{{constructor.constructor('window.ran=1')()}}${window.ran=2}<%= ran=3 %>#{ran=4}",
     "<template><script>alert(1)</script></template><details open ontoggle=alert(2)>",
     "__proto__",
-    "\u{0}\u{1}\u{7}\u{8}\u{1b}[31m\u{1b}]0;title\u{7}\u{7f}\u{85}\r\n\t two\u{2028}lines\u{2029}",
+    "\u{0}\u{1}\u{7}\u{8}\u{1b}[31m\u{1b}]0;title\u{7}\u{7f}\u{85}\r\n\t two\u{2028}lines of text\u{2029}",
     "\u{202e}exe.\u{2066}txt\u{202d}\u{200f}\u{feff}\u{200b}<b>",
     "\u{e000}\u{fffe}\u{10ffff}🦀e\u{301}\u{489}\u{489}\u{489}",
     "%3Cscript%3Ewindow.ran='decoded'%3C/script%3E&lt;script&gt;&#60;script&#62;",
@@ -63,6 +63,11 @@ pub(super) fn readable(key: &str) -> String {
         false => character.to_string(),
     };
     key.chars().map(escaped).collect()
+}
+
+/// A value with control characters is shown with escapes, like a key.
+fn shown_value(value: &str) -> String {
+    if value.contains('\0') { shown_key(value) } else { shown(value) }
 }
 
 fn shown_key(key: &str) -> String {
@@ -166,7 +171,7 @@ async fn every_view_shows_keys_and_values_as_text() {
                 [...document.querySelectorAll('.held')].map((held) => held.querySelector('bdi').textContent)";
     for Stored { key, values } in &all {
         browser.run("location.hash = `#/keys?key=${arguments[0]}`", &[&encoded(key)]).await;
-        until_shows(&browser, held, &shown_key(key), values.iter().map(|value| shown(value))).await;
+        until_shows(&browser, held, &shown_key(key), values.iter().map(|value| shown_value(value))).await;
         browser.run("document.querySelectorAll('.held details').forEach((long) => long.open = true)", &[]).await;
         assert_only_text(&browser, &origin).await;
     }
@@ -179,7 +184,7 @@ async fn every_view_shows_keys_and_values_as_text() {
     let options = "return [...document.querySelectorAll('.card')].find((card) => card.querySelector('h2 bdi').textContent === arguments[0]) \
                    ?.querySelectorAll('.option label bdi:first-child').values().map((value) => value.textContent).toArray()";
     for Stored { key, values } in &all {
-        until_shows(&browser, options, &shown_key(key), values.iter().map(|value| shown(value))).await;
+        until_shows(&browser, options, &shown_key(key), values.iter().map(|value| shown_value(value))).await;
     }
     assert_in_order(&browser, ".card h2 a.key").await;
     browser.pictures("scripts-conflicts").await;
@@ -207,8 +212,13 @@ async fn pending_writes_are_shown_as_text() {
     }
     let fed = "return [...document.querySelectorAll('.feed .entry')].flatMap((entry) => \
                [entry.querySelector('a.key').textContent, entry.querySelector('a.key ~ bdi, a.key ~ details bdi').textContent])";
-    until_shows(&browser, fed, "", all.iter().flat_map(|Stored { key, values }| [shown_key(key), shown(&values[0])]))
-        .await;
+    until_shows(
+        &browser,
+        fed,
+        "",
+        all.iter().flat_map(|Stored { key, values }| [shown_key(key), shown_value(&values[0])]),
+    )
+    .await;
     assert_in_order(&browser, ".feed a.key").await;
     browser.pictures("scripts-feed").await;
     assert_only_text(&browser, &origin).await;
