@@ -5,7 +5,7 @@ use std::path::Path;
 use causeway_protocol::format::backup::BackupHead;
 use causeway_protocol::format::fetched_ops::OpSupply;
 use causeway_storage::backup::archive::Archive;
-use causeway_storage::backup::first_ops;
+use causeway_storage::backup::{first_ops, has_op};
 
 use super::fetch::fetch_ops;
 use crate::client::NodeClient;
@@ -28,5 +28,5 @@ pub(crate) async fn check_history(client: &NodeClient, archive: &Path) -> Result
 /// Whether the newer backup has one of the first ops of the older one, or the older one has none.
 pub(super) fn continues(newer: &BackupHead, older: &BackupHead) -> bool {
     let first_ops = first_ops(older);
-    first_ops.is_empty() || first_ops.iter().any(|dot| newer.state.ancestry.covers(&newer.state.vector, *dot))
+    first_ops.is_empty() || first_ops.iter().any(|dot| has_op(newer, *dot))
 }

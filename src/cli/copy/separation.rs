@@ -50,7 +50,7 @@ pub(super) enum ServerRelation {
 
 impl ServerRelation {
     pub(super) fn of(source: &ServerInfo, target: &ServerInfo) -> Self {
-        if source.is_replica() && source.get("master_replid").is_some_and(|id| target.has("master_replid", id)) {
+        if source.is_replica() && source.history().is_some() && source.history() == target.history() {
             return Self::ReplicaOfTarget;
         }
         let (Some(source_id), Some(target_id)) = (source.get("causeway_node"), target.get("causeway_node")) else {

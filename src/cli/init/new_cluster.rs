@@ -17,6 +17,8 @@ use super::{
 use crate::failure::CliError;
 use crate::{credentials, output};
 
+pub(super) const HOW_TO_START_NODE: &str = "as /etc/causeway, and start the node there with one of:\n  \
+     systemctl enable --now /etc/causeway/causeway.service\n  docker compose up -d";
 const MAJORITY_ADVICE: &str = "\nA node that is cut off will go on writing to the ordered databases, and ids can repeat.\n\
      For ids, locks and queues, use three hosts or more, and set redis_ordered_majority = 1 in each folder.";
 
@@ -71,8 +73,7 @@ pub(super) fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError
     check_options(init, hosts.len())?;
     plan_cluster(init, dir, &MemberSettings::new_cluster(init), hosts, &Credentials::generate()?)?.write()?;
     output::line(format!(
-        "Copy each host's folder to it, as /etc/causeway, and start the node there with one of:\n  \
-         systemctl enable --now /etc/causeway/causeway.service\n  docker compose up -d\nThen, on this machine:\n  . {}\n  causeway status\n{}\n\
+        "Copy each host's folder to it, {HOW_TO_START_NODE}\nThen, on this machine:\n  . {}\n  causeway status\n{}\n\
          Give a program the URLs of its site's host, with copies of {APP_TOKEN} and {CA}. The options are those of Django, Celery and redis-py:\n  \
          token=$(cat {APP_TOKEN})\n{}{}\n\
          Keep {} private. The certificates last {} days; 'causeway init --renew' makes new ones.{}",

@@ -1,14 +1,14 @@
 //! `--shard`: writes a set of shards. Each shard gets the directory of a cluster, in which the other actions work as usual.
 //! A client of Redis Cluster has one authority and one password, so the shards share the authority and the tokens.
 
-use std::path::Path;
-
 use causeway_net::shards::{ALL_SLOTS, MAX_SHARDS, Shard, ShardMap};
 use itertools::Itertools;
 
 use super::folder::{CA, MemberSettings};
 use super::host::SiteHost;
-use super::new_cluster::{Credentials, check_options, console_advice, majority_advice, plan_cluster};
+use super::new_cluster::{
+    Credentials, HOW_TO_START_NODE, check_options, console_advice, majority_advice, plan_cluster,
+};
 use super::own_settings::NodePorts;
 use super::plan::FilePlan;
 use super::{APP_TOKEN, InitArgs};
@@ -63,7 +63,7 @@ pub(super) fn create(init: &InitArgs) -> Result<(), CliError> {
         plans.push(plan_cluster(init, &dir.join(name), &settings, hosts, &credentials)?);
     }
     plans.iter().try_for_each(FilePlan::write)?;
-    output::line(next_steps(init, dir, &entrance.with_port(*first_port)))
+    output::line(next_steps(init, &entrance.with_port(*first_port)))
 }
 
 fn count_sites(shards: &[NamedShard]) -> Result<usize, CliError> {
@@ -104,14 +104,13 @@ fn haproxy_config(init: &InitArgs, site: usize, map: &ShardMap) -> String {
     text
 }
 
-fn next_steps(init: &InitArgs, dir: &Path, address: &str) -> String {
+fn next_steps(init: &InitArgs, address: &str) -> String {
     let first = &init.shards[0];
-    let console = console_advice(init, &dir.join(&first.name), &first.hosts[0]);
-    let dir = dir.display();
+    let console = console_advice(init, &init.dir.join(&first.name), &first.hosts[0]);
+    let dir = init.dir.display();
     format!(
-        "Each shard is a cluster, with the directory {dir}/SHARD. Copy each folder {dir}/SHARD/HOST to its host, as /etc/causeway, \
-         and start the node there with one of:\n  \
-         systemctl enable --now /etc/causeway/causeway.service\n  docker compose up -d\n\
+        "Each shard is a cluster, with the directory {dir}/SHARD. Copy each folder {dir}/SHARD/HOST to its host, \
+         {HOW_TO_START_NODE}\n\
          Check each shard on this machine:\n  . {dir}/SHARD/client.env\n  causeway status\n{console}\n\
          Beside the programs of site N, run HAProxy with copies of haproxy-N.cfg and {CA}. Site 1 has the first host of each shard.\n\
          Give a program's client for Redis Cluster this URL, with copies of {APP_TOKEN} and {CA}:\n  \

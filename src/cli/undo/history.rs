@@ -7,6 +7,7 @@ use bytesize::ByteSize;
 use causeway_protocol::causality::VersionVector;
 use causeway_protocol::format::fetched_ops::{FetchedOps, OpSupply};
 use causeway_storage::backup::archive::{Archive, ArchiveEvent, ArchivePlace};
+use causeway_storage::backup::has_op;
 use tokio::time::sleep;
 
 use super::fates::KeyFates;
@@ -124,11 +125,8 @@ impl UndoHistory {
     pub(super) fn read_archive(&mut self, directory: &Path, allows_gaps: bool) -> Result<(), CliError> {
         let archive = Archive::open(directory)?;
         let newest = archive.newest_backup();
-        let is_in_cluster = |place, dot| {
-            newest
-                .as_ref()
-                .is_none_or(|(start, head)| place >= *start || head.state.ancestry.covers(&head.state.vector, dot))
-        };
+        let is_in_cluster =
+            |place, dot| newest.as_ref().is_none_or(|(start, head)| place >= *start || has_op(head, dot));
         let mut walk = archive.walk(self.place);
         while let Some(event) = walk.advance().transpose() {
             let gap = match event {

@@ -228,6 +228,11 @@ pub fn system_time(time: WallMs) -> SystemTime {
     UNIX_EPOCH + Duration::from_millis(time.0.min(LAST_MS))
 }
 
+/// Whether the state in a backup includes an op.
+pub fn has_op(head: &BackupHead, dot: Dot) -> bool {
+    head.state.ancestry.covers(&head.state.vector, dot)
+}
+
 /// Returns the first ops in the history of a backup. They identify its cluster, whose name may be the default.
 pub fn first_ops(head: &BackupHead) -> BTreeSet<Dot> {
     let StateHead { vector, ancestry, .. } = &head.state;

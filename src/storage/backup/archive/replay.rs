@@ -9,7 +9,7 @@ use super::timeline::{ArchiveTimeline, DatedWalk};
 use super::{Archive, ArchiveEvent, ArchivePlace, BACKUP, ChainCut};
 use crate::DiskOptions;
 use crate::backup::restore::Restoration;
-use crate::backup::{BackupError, RestoreTarget, RestoredState, TemporaryState, check, system_time};
+use crate::backup::{BackupError, RestoreTarget, RestoredState, TemporaryState, check, has_op, system_time};
 
 /// The memory for the caches and for one write buffer of a [`TemporaryState`]. Its user needs most of the memory for the keys.
 const TEMPORARY_CACHE_BYTES: u64 = 8 << 20;
@@ -75,7 +75,7 @@ impl Archive {
                     }
                     self.cut_at(number, beginning, time, timeline)?
                 }
-                RestorePoint::Before(dot) if self.is_in_backup(number, dot) => continue,
+                RestorePoint::Before(dot) if self.backup_head(number).is_ok_and(|head| has_op(&head, dot)) => continue,
                 RestorePoint::Before(dot) => match self.cut_before(number, dot, searched_from) {
                     Ok(Some(cut)) => cut,
                     outcome => {
@@ -111,10 +111,6 @@ impl Archive {
             &self.directory,
             format!("does not cover {moment}; 'causeway backup --list' shows what it has"),
         )
-    }
-
-    fn is_in_backup(&self, number: u64, dot: Dot) -> bool {
-        self.backup_head(number).is_ok_and(|head| head.state.ancestry.covers(&head.state.vector, dot))
     }
 
     /// Returns the cut of chain `number` before an op. Searches only the op files with numbers below `end`.

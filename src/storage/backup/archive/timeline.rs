@@ -17,7 +17,7 @@ use causeway_protocol::causality::WallMs;
 use causeway_protocol::format::archive::ArchivedMoment;
 
 use super::{Archive, ArchiveEvent, ArchivePlace, ArchiveWalk};
-use crate::backup::BackupError;
+use crate::backup::{BackupError, has_op};
 
 /// The cluster times of two nodes can differ by this much.
 pub(super) const TOLERANCE_MS: u64 = 1_000;
@@ -148,7 +148,7 @@ impl Archive {
                 ArchiveEvent::File { head, is_after_gap } if is_after_gap || head.backup >= Some(number) => break,
                 ArchiveEvent::File { .. } => {}
                 ArchiveEvent::Batch(batch) => {
-                    if batch.ranges.iter().any(|(first, _)| head.state.ancestry.covers(&head.state.vector, *first)) {
+                    if batch.ranges.iter().any(|(first, _)| has_op(&head, *first)) {
                         beginning = beginning.max(walk.window.latest);
                     }
                 }
