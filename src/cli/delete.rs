@@ -87,7 +87,8 @@ async fn delete_batches(write: &WriteArgs, client: &NodeClient, request: &RawReq
     acknowledged
 }
 
-/// A delete takes only the keys that its node has. Ignores errors, because the token may lack the scope `status`.
+/// Warns if the node may lack keys of its peers, because a delete removes only the keys that its node has. Ignores errors, because
+/// the token may lack the scope `status`.
 async fn warn_of_unseen_keys(node: &NodeClient) {
     let status = node.fetch::<Value>(&RawRequest::get("/status")).await.unwrap_or_default();
     let lacks_peer =

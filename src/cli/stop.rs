@@ -14,7 +14,7 @@ const REPEAT_TIME: Duration = Duration::from_secs(1);
 pub(super) struct StopSignals {
     interrupt: Signal,
     terminate: Signal,
-    /// Until when a signal only repeats the last one.
+    /// Until this time, a further signal counts as a repetition of the last one, and is ignored.
     repeats_until: Option<Instant>,
 }
 

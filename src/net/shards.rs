@@ -11,10 +11,10 @@ use std::ops::RangeInclusive;
 use crc::{CRC_16_XMODEM, Crc, Table};
 
 pub const ALL_SLOTS: RangeInclusive<u16> = 0..=16_383;
-/// Node reports carry the whole map.
+/// The number of shards is limited, because each node report carries the whole map.
 pub const MAX_SHARDS: usize = 256;
 
-/// Returns the slot of a Redis name. If the name has a [tag](hash_tag), only the tag counts.
+/// Returns the slot of a Redis key or shard channel. If the name has a [hash tag](hash_tag), only the tag is hashed.
 pub fn slot_of(name: &[u8]) -> u16 {
     static CRC: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
     CRC.checksum(hash_tag(name).unwrap_or(name)) & ALL_SLOTS.end()
@@ -41,7 +41,7 @@ pub struct Shard {
 pub struct ShardMap(Vec<Shard>);
 
 impl ShardMap {
-    /// The error says what a valid map has, and this one lacks.
+    /// Checks the shards, and sorts them. The error says what was expected, such as "at most 256 shards".
     pub fn new(mut shards: Vec<Shard>) -> Result<Self, String> {
         if shards.len() > MAX_SHARDS {
             return Err(format!("at most {MAX_SHARDS} shards"));
@@ -81,7 +81,7 @@ impl ShardMap {
     }
 }
 
-/// Prints the map as the setting has it. Equal maps have equal texts.
+/// Prints the map in the syntax of the setting `redis_shards`. Equal maps have equal texts.
 impl fmt::Display for ShardMap {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, Shard { name, host, port, slots }) in self.0.iter().enumerate() {

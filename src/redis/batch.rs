@@ -50,12 +50,12 @@ impl Attempt {
 /// The kind of snapshot on which a batch reads.
 #[derive(Clone, Copy)]
 pub(super) enum ReadSource {
-    /// Has only the records in memory.
+    /// Reads only the records that are in memory.
     Memory,
     /// Reads as much from files as the read pool allows.
     Pool,
     Unlimited,
-    /// Also has the number of its keys.
+    /// Like `Unlimited`, and also knows the number of its keys.
     Counted,
 }
 

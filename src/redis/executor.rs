@@ -198,7 +198,8 @@ impl<'a> Executor<'a> {
         }
     }
 
-    /// Whether the batch reads keys beside a command that should not run twice, as it would after a miss in memory.
+    /// Whether the batch has both a read and a command that should not run twice. If the read missed in memory, the whole batch
+    /// would run again.
     fn must_not_miss(&self) -> bool {
         self.has(CommandSpec::may_change_server) && self.has(|spec| spec.access == Access::Read)
     }
@@ -207,7 +208,8 @@ impl<'a> Executor<'a> {
         if self.server.node.disk_reads().are_slow() { ReadSource::Memory } else { ReadSource::Unlimited }
     }
 
-    /// Lets the read pool load the records that the batch names. For a read of one key, that would only be a detour.
+    /// Lets the read pool load the records that the batch names. Skips that for a read of a single record, which gains nothing
+    /// from a separate load.
     async fn load(&self, place: Place, session: &SharedSession) -> Result<()> {
         let mut records = Vec::new();
         for command in self.planned().iter().flat_map(Step::commands) {

@@ -241,7 +241,7 @@ impl Pipeline {
         }
     }
 
-    /// Queues a valid command, or makes it a step. It has a slot only at a shard.
+    /// Queues a valid command in the open transaction, or makes it a step. `slot` is `None` unless the cluster is a shard.
     fn place(&mut self, command: Invocation, slot: Option<u16>, is_authenticated: bool) -> Step {
         let spec = command.spec;
         match &mut self.transaction {

@@ -1,5 +1,5 @@
-//! Keeps the keys of other shards out, with the errors of Redis Cluster. The [pipeline](crate::pipeline) checks each command before it
-//! is queued, run or forwarded. A script's commands are checked while it runs.
+//! Refuses commands for the keys of other shards, with the errors of Redis Cluster. The [pipeline](crate::pipeline) checks each
+//! command before it is queued, run or forwarded. A script's commands are checked while it runs.
 
 use causeway_net::shards::{Shard, Sharding, hash_tag, slot_of};
 
@@ -9,14 +9,15 @@ use crate::framing::Words;
 
 const CROSS_SLOT: CommandError = coded("CROSSSLOT", "Keys in request don't hash to the same slot");
 
-/// Returns the one slot of these names, or `None` if there is no name.
+/// Returns the slot that all these names share, or `None` if there is no name. Fails if their slots differ.
 fn common_slot<'a>(names: impl Iterator<Item = &'a [u8]>) -> Result<Option<u16>> {
     let mut slots = names.map(slot_of);
     let Some(first) = slots.next() else { return Ok(None) };
     if slots.all(|slot| slot == first) { Ok(Some(first)) } else { Err(CROSS_SLOT) }
 }
 
-/// Returns the slot of a command, or `None` if it has neither keys nor shard channels. The slot must be one of this shard.
+/// Returns the slot of a command, or `None` if it has neither keys nor shard channels. Fails with `MOVED` if another shard owns
+/// the slot.
 pub(super) fn check(sharding: &Sharding, spec: &CommandSpec, args: Words) -> Result<Option<u16>> {
     let slot = match spec.only_key(args.clone()) {
         Some(key) => Some(slot_of(key)),
@@ -63,7 +64,7 @@ pub(super) fn check_pattern(option: &str, pattern: &[u8], key: &[u8]) -> Result<
 pub(super) enum ScriptSlots {
     /// All slots of the shard.
     Any,
-    /// Only the slot of its `KEYS`. Without these, its first command with a key chooses the slot.
+    /// Only the slot of the script's `KEYS`. If it has no `KEYS`, its first command with a key chooses the slot.
     One(Option<u16>),
 }
 

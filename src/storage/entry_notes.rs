@@ -1,4 +1,5 @@
-//! What the log keeps beside an op for watches: effects of its entries that depend on the order of arrival at this node.
+//! Notes that the log stores beside an op, for watches. They record those effects of the op's entries that depend on the order in
+//! which ops arrived at this node, and so can't be derived from the op alone.
 
 use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::{KeyEnding, KeyUpdate};

@@ -137,7 +137,7 @@ pub trait Snapshot: Send + Sync {
     /// Returns the version vector of the last commit with a sync, if later ones have skipped theirs.
     fn last_synced(&self) -> Option<&VersionVector>;
 
-    /// Returns the same state, for a reader that may get only so many bytes from files. With 0, it reads only from the write
+    /// Returns a snapshot of the same state that may read at most `file_bytes` from files. With 0, it reads only from the write
     /// buffers and from the caches of keys and elements, and so never waits for the disk. A read over the limit fails.
     fn limited(&self, file_bytes: usize) -> Arc<dyn Snapshot>;
 

@@ -1,9 +1,9 @@
-//! Notices that reads of files are slow, which they are when the kernel does not have the files in its cache. A node then
-//! moves them to other threads. It does not move quick reads, because the move would take longer than the read.
+//! Notices when reads of files are slow, which happens when the files are not in the kernel's cache. The node then moves reads to
+//! the read pool. It does not move quick reads, because the move would take longer than the read.
 //!
-//! Each read that takes longer than usual adds its time to a *delay*, and each other read takes a little off. Reads become slow
-//! when the delay reaches its limit, and stay slow for ten seconds after the last such moment. Only a read ends that state, so an idle
-//! node keeps it.
+//! Each read that takes longer than usual adds its time to a *delay*, and each quick read subtracts a little. Reads count as slow
+//! from the moment when the delay reaches its limit, until ten seconds after it last did. Only a later read can end that state, so
+//! an idle node stays in it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -13,11 +13,11 @@ use parking_lot::Mutex;
 
 use super::DiskWaits;
 
-/// The most that a lookup takes if it does not reach the disk.
+/// The longest time that a lookup takes if it does not reach the disk.
 pub(crate) const USUAL_LOOKUP: Duration = Duration::from_micros(50);
-/// The most that one read adds to the delay, because its thread may just have lost the processor.
+/// The most that one read adds to the delay. A single long read proves little, because its thread may have been preempted.
 const MAX_ADDED_MICROS: u64 = 1_000;
-/// About what it costs to move a read to another thread.
+/// What a quick read subtracts from the delay: about the cost of moving a read to another thread.
 const TAKEN_OFF_MICROS: u64 = 25;
 const MAX_DELAY_MICROS: u64 = 8 * MAX_ADDED_MICROS;
 const SLOW_FOR: Duration = Duration::from_secs(10);
@@ -25,7 +25,7 @@ const SLOW_FOR: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct ReadSpeed {
     waits: Arc<DiskWaits>,
-    /// Threads may overwrite each other's changes, which only makes it less exact.
+    /// Concurrent updates may overwrite each other, which only makes the delay less exact.
     delay_micros: AtomicU64,
     is_slow: AtomicBool,
     is_assumed_slow: AtomicBool,
@@ -49,19 +49,20 @@ impl ReadSpeed {
         self.is_slow.load(Relaxed)
     }
 
-    /// Lets reads count as slow for good. Call it before the first client reads.
+    /// Makes reads count as slow permanently. Call it before the first client reads.
     pub fn assume_slow(&self) {
         self.is_assumed_slow.store(true, Relaxed);
         self.is_slow.store(true, Relaxed);
     }
 
-    /// Runs one read, which takes at most `usual` if it does not reach the disk. While reads are slow, one that hangs is a stall.
+    /// Runs and times one read, which takes at most `usual` if it does not reach the disk. While reads are slow, it also registers
+    /// a wait for the disk, so that a read that hangs counts as a stall.
     pub(crate) fn read<T>(&self, usual: Duration, read: impl FnOnce() -> T) -> T {
         let _wait = self.is_slow().then(|| self.waits.begin());
         self.time(usual, read)
     }
 
-    /// Like [`read`](Self::read), for work that may be long although the disk answers.
+    /// Like [`read`](Self::read), but never counts as a stall. Use it for work that can take long on a healthy disk.
     pub(crate) fn time<T>(&self, usual: Duration, work: impl FnOnce() -> T) -> T {
         let began = Instant::now();
         let result = work();

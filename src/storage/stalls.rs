@@ -32,7 +32,7 @@ impl DiskWaits {
         DiskWait { waits: self, start }
     }
 
-    /// Runs short work that waits for the disk in places which register no wait.
+    /// Runs `work` as one wait for the disk. Use it for short work that does not register its own waits.
     pub fn during<T>(&self, work: impl FnOnce() -> T) -> T {
         let _wait = self.begin();
         work()

@@ -21,8 +21,8 @@ pub(crate) async fn fetch_ops(
     fetch(client, cluster, &ops_request(after)).await
 }
 
-/// Like [`fetch_ops`], for the ops after the end of an archive. The request also tells the node the archive's horizon, if
-/// `causeway backup --max-age` would accept it. The writer's end has only what is on the disk.
+/// Like [`fetch_ops`], for the ops after the end of an archive. The request also reports the archive's horizon to the node, if the
+/// archive has a horizon and a whole backup. That horizon is durable, because the writer's end covers only what is on the disk.
 pub(super) async fn fetch_ops_as_follower(
     client: &NodeClient,
     archive: &ArchiveWriter,

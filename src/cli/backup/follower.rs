@@ -27,7 +27,7 @@ use crate::failure::CliError;
 use crate::output;
 use crate::stop::StopSignals;
 
-/// How long a follower that is stopped may take for the last writes. Docker kills a process after 10 s.
+/// How long the follower may take to fetch the last writes after a signal. Docker kills a process 10 s after its signal.
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The pause after a failure, and between two searches for a better node.

@@ -21,7 +21,8 @@ pub(super) fn check_age(directory: &Path, max_age: Duration) -> Result<(), CliEr
     let archive = Archive::open(directory)?;
     let end = archive.end()?;
     let directory = directory.display();
-    // If the follower has ended while the cluster's clocks were ahead, only the time of the file tells its age.
+    // If the follower has stopped while the cluster's clocks were ahead, the stored horizon is too late. So the time at which the
+    // file was last modified caps it.
     let horizon = end.start.horizon.min(times::of_system(archive.modified()?).plus(FILE_TIME_ERROR_MS));
     let why = if end.backup.is_none() {
         "has no whole backup for its newest writes".to_owned()

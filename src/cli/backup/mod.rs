@@ -139,7 +139,7 @@ async fn take(backup: &BackupArgs) -> Result<(), CliError> {
 /// than `keep` before it.
 fn delete_older(file: &Path, keep: Duration) -> Result<(), CliError> {
     let newest = backup::read_head(file)?;
-    // The earlier of two clocks counts, so that one that is far ahead can't empty the directory.
+    // Use the earlier of the backup's time and the local time, so that one clock that is far ahead can't empty the directory.
     let oldest_kept = times::earlier(newest.taken.min(times::now()), keep);
     let directory = file.with_file_name(".");
     for entry in fs::read_dir(&directory).map_err(CliError::file(&directory))? {
@@ -183,7 +183,8 @@ impl BackupSource<'_> {
         Ok(())
     }
 
-    /// Warns if the node that [`read`](Self::read) asks can't have the writes of some peers. Ignores errors, which `read` reports.
+    /// Warns if the node does not reach some of its peers, whose writes the backup may then lack. Ignores errors, because
+    /// [`read`](Self::read) reports them.
     async fn warn_of_absent_peers(&self) {
         let Self::Node { client, .. } = self else { return };
         if let Ok((state, node)) = fetch::fetch_ops(client, None, None).await

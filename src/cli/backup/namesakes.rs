@@ -11,7 +11,7 @@ use super::fetch::fetch_ops;
 use crate::client::NodeClient;
 use crate::failure::CliError;
 
-/// Checks that the client's only node has one of the archive's first ops, or that the archive has none.
+/// Fails if the node has none of the archive's first ops, unless the archive has no ops. `client` must have only that one node.
 pub(crate) async fn check_history(client: &NodeClient, archive: &Path) -> Result<(), CliError> {
     // Errors are ignored, because a damaged archive must not keep the follower from beginning a new chain.
     let first_ops = Archive::open(archive)?.first_ops().unwrap_or_default();
@@ -25,7 +25,7 @@ pub(crate) async fn check_history(client: &NodeClient, archive: &Path) -> Result
     if first_ops.is_empty() { Ok(()) } else { Err(CliError::Usage(format!("{} {why}", client.nodes[0]))) }
 }
 
-/// Whether the newer backup has one of the first ops of the older one, or the older one has none.
+/// Whether two backups belong to one cluster: the newer has one of the first ops of the older, or the older has no ops.
 pub(super) fn continues(newer: &BackupHead, older: &BackupHead) -> bool {
     let first_ops = first_ops(older);
     first_ops.is_empty() || first_ops.iter().any(|dot| has_op(newer, *dot))

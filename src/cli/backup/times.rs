@@ -9,7 +9,7 @@ use chrono::{DateTime, Local, NaiveDateTime, TimeZone, Utc};
 use super::zone;
 use crate::output;
 
-/// The cluster's time may be so far ahead of this machine's.
+/// How far the cluster's time may be ahead of this machine's clock.
 pub(super) const CLOCK_TOLERANCE_MS: u64 = 60_000;
 
 pub(super) fn now() -> WallMs {
@@ -50,8 +50,8 @@ pub(super) fn moment(text: &str) -> Result<WallMs, String> {
     }
 }
 
-/// Parses a time. The zone of `now` is the default, if `check_zone` allows it. A local time that occurs twice, at the end of daylight saving time, means
-/// the earlier moment.
+/// Parses a time. A time without a zone is in the zone of `now`, and is refused if `check_zone` fails. A local time that occurs
+/// twice, at the end of daylight saving time, means the earlier moment.
 fn moment_at<Zone: TimeZone>(
     text: &str,
     now: &DateTime<Zone>,

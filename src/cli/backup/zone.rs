@@ -1,4 +1,4 @@
-//! Checks that this machine knows its time zone. The library `chrono` takes an unknown zone for UTC, without an error.
+//! Checks that this machine knows its time zone. The library `chrono` silently treats an unknown zone as UTC.
 
 use std::path::Path;
 
@@ -32,7 +32,7 @@ fn is_known(zone: &str) -> bool {
     has_file || ["", "UTC", "GMT", "Etc/UTC"].contains(&name) || is_rule(zone)
 }
 
-/// Whether the text describes a zone by itself, as `JST-9` or `CET-1CEST,M3.5.0,M10.5.0/3` do.
+/// Whether the text is a POSIX rule that needs no zone file, such as `JST-9` or `CET-1CEST,M3.5.0,M10.5.0/3`.
 fn is_rule(zone: &str) -> bool {
     let names = zone.split(',').next().unwrap_or_default();
     let has_summer = !names.ends_with(|letter: char| letter.is_ascii_digit());

@@ -124,7 +124,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// Returns the limits and the map that all nodes should share, by the names of their variables.
+    /// Returns the settings that should be equal at all nodes, by the names of their variables: some limits, and the map of the
+    /// shards.
     pub fn shared_settings(&self) -> BTreeMap<String, String> {
         let mut limits = vec![
             ("max_key_bytes", self.limits.key_bytes),

@@ -98,7 +98,8 @@ pub struct DatabaseKinds {
     pub sessions: DatabaseSet,
 }
 
-/// These settings also count without a Redis port, because a node must agree to the evictions and births of its peers.
+/// These settings also apply to a node without a Redis port, because its peers evict keys and protect sessions only in the
+/// databases that all members name.
 pub(super) fn take_kinds(values: &mut MergedValues) -> DatabaseKinds {
     let [caches, sessions] = [CACHES_KEY, SESSIONS_KEY].map(|key| take_databases(values, key).unwrap_or(0));
     if caches & sessions != 0 {

@@ -40,7 +40,8 @@ fn host_bytes(root: &Path) -> Option<u64> {
 struct ControlGroup {
     mount: PathBuf,
     directory: PathBuf,
-    /// The files with the group's limits. The kernel kills a process at the first file's limit, and slows it down at any other.
+    /// The files with the group's limits. The kernel kills a process at the limit in the first file, and throttles it at those in
+    /// the others.
     files: &'static [&'static str],
 }
 

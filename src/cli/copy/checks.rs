@@ -31,7 +31,8 @@ impl Transfer {
         let mut info = ServerInfo::of(&mut self.source).await?;
         let moment = info.time_ms();
         let mut waited = Duration::ZERO;
-        // The node's clock may jump forward or back, so both its time and the age of its horizon must show that.
+        // The node has all writes of its peers up to its horizon. Its clock may jump forward or back, so the wait ends only if the
+        // horizon has reached `moment`, and is also no older than the time that this loop has waited.
         while let Some(horizon) = info.number("causeway_complete_ms").filter(|_| info.peers() > 0)
             && (Some(horizon) < moment || Some(horizon + waited.as_millis() as u64) < info.time_ms())
         {
@@ -48,7 +49,7 @@ impl Transfer {
     }
 
     /// If the source is a Redis replica, waits until it gets a write or a ping of its master. Returns why the source may lack writes.
-    /// A replica calls a silent link `up` for a minute, so only a greater offset shows that the link works.
+    /// A replica reports a silent link as `up` for a minute, so only a growing offset shows that the link works.
     async fn wait_for_master(&mut self) -> Result<Option<&'static str>, CliError> {
         let began = Instant::now();
         let mut info = ServerInfo::of(&mut self.source).await?;
@@ -63,7 +64,7 @@ impl Transfer {
         Ok(staleness(&info))
     }
 
-    /// Waits for a moment. It uses both connections, because a server may close an idle one.
+    /// Sleeps briefly, and then pings both servers, because a server may close an idle connection.
     pub(super) async fn pause(&mut self) -> Result<(), CliError> {
         sleep(POLL_PAUSE).await;
         for side in [&mut self.source, &mut self.target] {
@@ -87,7 +88,8 @@ impl Transfer {
                 "TO has had a restart or a failover, and may have lost keys of the copy".to_owned(),
             ));
         }
-        // If the source tells only the time that is left, the command's own clock makes the expiries.
+        // If the source lacks `PEXPIRETIME`, the command adds each key's remaining time to its own clock. So that is the clock to
+        // compare.
         let source_ms = match self.source.tells_expiry_time {
             true => ServerInfo::of(&mut self.source).await?.time_ms(),
             false => Some(now_ms()),

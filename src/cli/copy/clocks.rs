@@ -4,20 +4,20 @@ use std::time::{Duration, Instant};
 
 use crate::output;
 
-/// Clocks that differ by at most this much agree.
+/// A difference between the clocks of up to this size is ignored.
 const TOLERANCE_MS: u64 = 5_000;
 
 #[derive(Default)]
 pub(super) struct ClockSkew {
     /// How far the target's clock is ahead.
     lead_ms: i64,
-    /// The source's time in Unix milliseconds at the last measurement.
+    /// The source's time in Unix milliseconds at the last measurement, and when that measurement was made.
     source_time: Option<(u64, Instant)>,
 }
 
 impl ClockSkew {
-    /// Takes the times of both sides, which were read since `began`. Warns if the clocks have come to disagree.
-    /// Returns whether one clock has jumped against the other.
+    /// Records the times of both sides, which the caller has read since `began`. Returns whether their difference has changed by
+    /// more than the tolerance, and warns if the clocks then disagree.
     pub(super) fn measure(&mut self, source_ms: u64, target_ms: u64, began: Instant) -> bool {
         self.source_time = Some((source_ms, Instant::now()));
         let lead_ms = target_ms.wrapping_sub(source_ms).cast_signed();

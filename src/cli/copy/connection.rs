@@ -95,7 +95,7 @@ pub(super) struct RedisClient {
     pub(super) reply_bytes: usize,
     /// The likely cause if the first command gets no answer.
     first_hint: &'static str,
-    /// Must accept the server's state after each pipeline.
+    /// If set, a pipeline fails unless the watch accepts the server's `INFO` after it.
     pub(super) watch: Option<HistoryWatch>,
 }
 

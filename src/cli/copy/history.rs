@@ -1,8 +1,8 @@
 //! Decides whether a server still has the data that the command has seen there.
 //!
-//! `INFO` names the process (`run_id`), the *history* of its data (`master_replid`), and how far it has come in that history
-//! (`master_repl_offset`). If a Redis continues another history, it also names that one, and the first offset that it lacks of it.
-//! The history of a node is its log.
+//! `INFO` has the id of the process (`run_id`), the id of the *history* of its data (`master_replid`), and the server's offset in
+//! that history (`master_repl_offset`). A Redis whose history has branched off an earlier one also reports the id of the earlier
+//! history, and the first offset of it that the server lacks. For a Causeway node, the history is its log.
 //!
 //! | before | now | cause | verdict |
 //! |---|---|---|---|
@@ -14,8 +14,9 @@
 //! | a, at 70 | a replica, in a at 50 | the address leads to a late replica | pending |
 //! | a node | another log of the same cluster | a failover, or a new disk | whole, because peers pass on all writes |
 //!
-//! After some failovers, such as `SENTINEL FAILOVER`, the other servers load all keys from the new master, and `INFO` then names no
-//! earlier history. [`SourceState::suggests_failover`] tells that from a master that has restarted.
+//! After some failovers, such as `SENTINEL FAILOVER`, the other servers load all keys from the new master, and `INFO` then names
+//! no earlier history. The same happens when a master restarts empty. [`SourceState::suggests_failover`] tries to tell the two
+//! cases apart.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -33,7 +34,7 @@ const REMEDY: &str = "If the data of FROM is whole, copy again; --follow then ne
 pub(super) enum Continuity {
     /// The server has the earlier data, with any later writes.
     Whole,
-    /// The server may get the earlier data yet. The text says what it lacks.
+    /// The server lacks the earlier data now, but may still get it. The text is the reason, for a message.
     Pending(&'static str),
     /// The server may have lost writes.
     Broken,
@@ -103,8 +104,9 @@ impl SourceState {
         self.info = info;
     }
 
-    /// Whether the source was told to follow another master, whose data resembles the earlier data. A promoted replica has about
-    /// as many keys as its old master, and goes on with its offset. This is no proof.
+    /// Whether the source now follows another master, and still has at least half of its earlier keys and of its earlier offset.
+    /// That suggests a failover, because a promoted replica has about as many keys as its old master, and continues its offset. It
+    /// is no proof.
     fn suggests_failover(&self, now: &ServerInfo) -> bool {
         let keys = |info| listed(info).iter().filter_map(|database| database.keys).sum::<u64>();
         self.info.process() == now.process()
@@ -139,8 +141,9 @@ fn master_of(info: &ServerInfo) -> Option<String> {
 
 /// Checks each new state of the source against the last one. Clones share that state, so it outlasts a connection.
 ///
-/// A replica can load other data at any moment, and keeps its connections. So a [client](super::connection::RedisClient) with a
-/// watch ends each pipeline with `INFO`, and returns the replies only if the watch accepts that. No other data reaches the target.
+/// A replica can load other data at any moment without closing its connections. So a [client](super::connection::RedisClient) with
+/// a watch ends each pipeline with `INFO`, and returns the replies only if the watch accepts the state in that `INFO`. Replies
+/// that were read from other data therefore never reach the target.
 #[derive(Clone)]
 pub(super) struct HistoryWatch(Rc<RefCell<SourceState>>);
 
@@ -159,7 +162,8 @@ impl HistoryWatch {
         }
     }
 
-    /// Takes the state that a new connection has found, which may be that of another process. The caller must compare all keys.
+    /// Checks and records the state of the source after a reconnect, which may have reached another process. The caller must then
+    /// compare all keys.
     pub(super) fn resume(watch: Option<&Self>, now: &ServerInfo) -> Result<(), CliError> {
         let unknown = || {
             CliError::Negative(format!("FROM hides INFO, so it may have restarted and lost keys that TO has. {REMEDY}"))
@@ -174,7 +178,7 @@ impl HistoryWatch {
         Ok(())
     }
 
-    /// Takes the state after a pipeline.
+    /// Checks and records the state of the source after a pipeline.
     pub(super) fn advance(&self, now: ServerInfo) -> Result<(), CliError> {
         let mut state = self.0.borrow_mut();
         state.require_whole(&now)?;

@@ -1,4 +1,4 @@
-//! `--pairs`: prints a copy for each master of the source and each master of the target that have a slot in common.
+//! `--pairs`: prints a `causeway copy` command for each pair of a source master and a target master that have a slot in common.
 
 use std::ffi::OsStr;
 
@@ -66,8 +66,8 @@ async fn masters(
     Ok(masters)
 }
 
-/// Fails unless a server's address in its own map leads to its cluster. Two sets may have the same map, and the copies would then
-/// write to a set that nobody has named.
+/// Fails unless the address that a server has in its own slot map leads to that server or its cluster. Two sets of shards may have
+/// the same map. The printed commands could then write to a set that the user has not named.
 async fn check_leads_back(job: &CopyJob, address: &ServerAddress, named: &ServerInfo) -> Result<(), CliError> {
     let found = ServerInfo::of(&mut CopySide::connect(address.clone(), job.tls.clone()).await?).await?;
     if found.process() == named.process() || ServerRelation::of(named, &found) == ServerRelation::OneCluster {
@@ -87,7 +87,7 @@ fn url(address: &ServerAddress) -> String {
     format!("{scheme}://{user}{address}{database}")
 }
 
-/// Returns the options for each copy, each after a blank.
+/// Returns the options that all printed commands share. A space precedes each option.
 fn options(job: &CopyJob, arguments: &CopyArgs) -> Result<String, CliError> {
     let CopyArgs {
         from: _,
@@ -128,7 +128,7 @@ fn options(job: &CopyJob, arguments: &CopyArgs) -> Result<String, CliError> {
     Ok(text)
 }
 
-/// Quotes a word for a shell, so that each command stays on one line.
+/// Quotes a word for a shell. Refuses control characters, so that each command stays on one line.
 fn word(text: &OsStr) -> Result<String, CliError> {
     let plain = text.to_str().filter(|text| !text.contains(char::is_control));
     let plain = plain.ok_or_else(|| CliError::Usage(format!("--pairs can't print {text:?} as a line of text")))?;

@@ -153,7 +153,7 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// Returns a key that no client has, in one of the slots. So copies of other slots never see it.
+/// Returns a random test key in one of these slots, so that concurrent copies of other slots never see it.
 pub(super) fn probe_key(slots: &SlotSet) -> String {
     let mut keys = (fastrand::u128(..u128::MAX / 2)..).map(|number| format!("causeway-copy-{number:032x}"));
     keys.find(|key| slots.has_key(key.as_bytes())).expect("a copy has a slot")

@@ -43,7 +43,7 @@ impl CopySide {
         if self.tells_expiry_time { b"PEXPIRETIME" } else { b"PTTL" }
     }
 
-    /// Takes the reply of [`Self::expiry_command`], and returns Unix milliseconds.
+    /// Converts the reply of [`Self::expiry_command`] to Unix milliseconds.
     pub(super) fn expiry_time(&self, reply: i64) -> Option<u64> {
         Some(u64::try_from(reply).ok()? + if self.tells_expiry_time { 0 } else { now_ms() })
     }
@@ -52,9 +52,9 @@ impl CopySide {
         self.database
     }
 
-    /// Sends a command that the server may lack. A proxy may answer it by closing the connection, so this opens a new one then.
-    /// That needs the proof that the command closes a second connection, too. Any other loss of the connection is an error, because
-    /// the server may have restarted.
+    /// Sends a command that the server may lack. A proxy may refuse a command by closing the connection. If the command closes a
+    /// second connection, too, this function reconnects and returns a refusal. Any other loss of the connection is an error,
+    /// because the server may have restarted.
     pub(super) async fn try_command(&mut self, words: &[&[u8]]) -> Result<Reply, CliError> {
         let loss = match self.client.probe(words).await {
             Err(loss @ CliError::Failed(_)) => loss,
@@ -72,7 +72,8 @@ impl CopySide {
         Ok(Err(format!("the server closes the connection at {}", words[0].escape_ascii())))
     }
 
-    /// The inner error is the server's refusal. A connection begins in database 0, so that one needs no `SELECT`.
+    /// Selects a database, unless it is selected already, as database 0 is on a new connection. The inner error is the server's
+    /// refusal.
     pub(super) async fn select(&mut self, database: u64) -> Result<Result<(), String>, CliError> {
         if database != self.database {
             if let Err(why) = self.try_command(&[b"SELECT", database.to_string().as_bytes()]).await? {

@@ -1,5 +1,5 @@
-//! The slots of a master of a Redis Cluster, or of a shard. A copy covers only the slots that both sides own. A server that is
-//! neither owns all.
+//! The hash slots that each side owns. A shard, or a master of a Redis Cluster, owns some slots; any other server counts as owning
+//! all. A copy covers only the slots that both sides own.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -63,7 +63,7 @@ impl SlotSet {
         self.iter().filter(|slot| other.has(*slot)).collect()
     }
 
-    /// Fails unless the side with this name still has these slots.
+    /// Fails if the slots that a side owns `now` differ from these. `side` is `FROM` or `TO`.
     pub(super) fn require_same(&self, side: &str, now: &Self) -> Result<(), CliError> {
         if self == now {
             return Ok(());
@@ -114,7 +114,7 @@ impl ClusterMember {
         };
         let (address, names) = address.split_once(',').unwrap_or((address, ""));
         let (ip, port) = address.split('@').next()?.rsplit_once(':')?;
-        // A certificate is more likely to have the announced name than the address.
+        // Prefer the announced host name, because a TLS certificate is more likely to list that name than the IP address.
         let host = names.split(',').next().filter(|name| !name.is_empty()).unwrap_or(ip);
         let (moving, owned): (Vec<&str>, Vec<&str>) = slots.iter().partition(|word| word.starts_with('['));
         Some(Self {
@@ -153,7 +153,8 @@ impl SlotMap {
         Ok(Self::Members(members))
     }
 
-    /// Returns the server's own slots. If it hides them, it still lists only its own keys, and refuses all others.
+    /// Returns the server's own slots, or all slots if it hides them. That is safe: such a server still lists only its own keys,
+    /// and refuses all others.
     pub(super) fn own(&self) -> SlotSet {
         let Self::Members(members) = self else { return SlotSet::all() };
         members.iter().filter(|member| member.is_myself).flat_map(|member| member.slots.iter()).collect()
@@ -198,7 +199,8 @@ impl CopySlots {
     }
 }
 
-/// Tells the user that other copies remain. These are no omissions: each pair of masters takes one run.
+/// Tells the user if this copy covers only some slots. The other slots don't count as left out, because each pair of masters needs
+/// its own run of the command.
 pub(super) fn note_other_pairs(source: &SlotMap, slots: &CopySlots) {
     match source {
         SlotMap::Hidden => {

@@ -1,5 +1,5 @@
-//! Which databases the source has, whether it has all the keys that its user expects, and what its programs would miss at a
-//! node.
+//! Inspects the source: which databases it has, whether it may lack writes, and which features that its clients use are missing at
+//! a node.
 
 use std::collections::BTreeSet;
 
@@ -25,15 +25,16 @@ pub(super) struct Database {
     pub(super) with_field_expiry: u64,
 }
 
-/// Returns the databases that have keys. If the URL has `named` a database, it returns only that one. The server may also be the target.
+/// Returns the databases of a server that have keys. If the URL has `named` a database, all others are left out. `--follow` also
+/// calls this function for the target.
 pub(super) async fn databases(
     source: &mut CopySide,
     info: &ServerInfo,
     named: Option<u64>,
 ) -> Result<Vec<Database>, CliError> {
     let first = inspect(source, named.unwrap_or(0)).await?;
-    // A node lists a database only when it has counted its keys, and only to a token that may read them all. `DBSIZE`
-    // waits for the first, and fails without the second.
+    // A node's `INFO` lists a database only after the node has counted its keys, and only if the token may read all of them.
+    // `DBSIZE` waits for the count, and fails if the token lacks that right.
     if info.is_node() {
         source.require(&[b"DBSIZE"]).await?;
     }
@@ -44,7 +45,7 @@ pub(super) async fn databases(
     }
     // Proxies, some other servers and nodes of 0.2.0 list no databases, though they have keys.
     found.extend(first);
-    // A server that accepts every number shows the same keys under each.
+    // A server that accepts every database number shows the same keys in each database.
     if named.is_some() || has_database(source, NO_DATABASE).await? {
         return Ok(found);
     }
@@ -138,7 +139,7 @@ fn eviction_policy(info: &ServerInfo) -> Option<&str> {
 
 fn missing_commands(counts: &ServerInfo, known: &[Vec<u8>]) -> BTreeSet<String> {
     let called = counts.fields().filter(|(_, value)| pairs(value).all(|pair| pair != ("calls", "0")));
-    // A subcommand follows a bar. It is not compared, so a missing one, such as `CLIENT PAUSE`, gives no warning.
+    // A subcommand has a name such as `client|pause`. Only the command is compared, so a missing subcommand gives no warning.
     let names = called.filter_map(|(field, _)| field.strip_prefix("cmdstat_")?.split('|').next());
     let is_missing = |name: &&str| {
         !known.iter().any(|known| known == name.as_bytes()) && !ADMINISTRATION.split(' ').any(|other| other == *name)

@@ -295,7 +295,7 @@ fn first_request(reply: Reply) -> KeyOutcome<Option<PageRequest>> {
 
 /// Returns the request for the page at a position, after a page of this size.
 pub(super) fn next_request(last: PageRequest, position: u64, bytes: usize) -> PageRequest {
-    // A server walks to each page of a list from one of its ends, so these pages should be few.
+    // To find a page of a list, a server walks from one end of the list. So a list should be read in few pages.
     let most = if last.key_type == KeyType::List { usize::MAX } else { MAX_SCAN_COUNT };
     PageRequest { position, count: resized(last.count, bytes).min(most), ..last }
 }

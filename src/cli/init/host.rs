@@ -52,8 +52,8 @@ impl SiteHost {
         }
     }
 
-    /// Returns where the node listens. This is every address, since the host's own may be that of a NAT. A node at a
-    /// loopback address takes only that one, so that several fit on one machine.
+    /// Returns the address at which the node listens. Normally, the node listens on all interfaces, because the host's address may
+    /// belong to a NAT. A node at a loopback address listens only there, so that several nodes fit on one machine.
     pub(super) fn listen(&self, port: u16) -> SocketAddr {
         match self {
             Self::Address(address) if address.is_loopback() => (*address, port).into(),

@@ -60,7 +60,7 @@ impl Credentials {
         })
     }
 
-    /// Adds the files that a program needs, and keeps Git from taking them.
+    /// Adds the files that a client program needs, and a `.gitignore` that keeps the whole directory out of Git.
     pub(super) fn add_for_programs(&self, plan: &mut FilePlan) {
         plan.create(".gitignore", "*\n");
         plan.create(CA, &self.ca);
@@ -146,7 +146,7 @@ pub(super) fn majority_advice(init: &InitArgs) -> &'static str {
 
 /// Refuses the lists of databases with which the nodes would not start.
 fn check_kinds(init: &InitArgs) -> Result<(), CliError> {
-    // `--ordered all` leaves the other kinds out.
+    // `--ordered all` means all databases that are no caches or session databases, so it can't collide with those.
     let ordered = if init.ordered == "all" { "none" } else { &init.ordered };
     let kinds = [("--ordered", ordered), ("--cache", &init.cache), ("--sessions", &init.sessions)];
     let mut has_ordered = false;

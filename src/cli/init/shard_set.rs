@@ -1,5 +1,6 @@
 //! `--shard`: writes a set of shards. Each shard gets the directory of a cluster, in which the other actions work as usual.
-//! A client of Redis Cluster has one authority and one password, so the shards share the authority and the tokens.
+//! A client of Redis Cluster has one certificate authority and one password for all servers, so the shards share their authority
+//! and their tokens.
 
 use causeway_net::shards::{ALL_SLOTS, MAX_SHARDS, Shard, ShardMap};
 use itertools::Itertools;
@@ -29,7 +30,7 @@ impl NamedShard {
         const EXPECTED: &str = "expected NAME=HOST,HOST..., such as one=one.a.example.com,one.b.example.com";
         let (name, hosts) = text.trim_matches(['\u{feff}', '"', '\'']).split_once('=').ok_or(EXPECTED)?;
         let name = name.trim();
-        // Without a dot, no name is that of another file in the directory.
+        // The name becomes a directory. Dots are refused, so it can't collide with a file beside it: all their names have a dot.
         let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));
         if !is_plain || !(1..=MAX_NAME_BYTES).contains(&name.len()) {
             return Err(format!("a shard's name has 1 to {MAX_NAME_BYTES} letters, digits, '_' or '-'"));

@@ -14,7 +14,7 @@ const LABEL_COLUMNS: usize = 10;
 pub(super) struct FindingsAnswer {
     at: String,
     findings: Vec<StatusFinding>,
-    /// Release 0.7.0 names none.
+    /// All kinds of findings that the node knows. Empty for a node of release 0.7.0.
     #[serde(default)]
     kinds: Vec<String>,
     history: Option<StatusHistory>,

@@ -1,4 +1,4 @@
-//! Reads the keys of a mistake at the node, after the undo. So the report tells the result, and not only the steps.
+//! Looks up the keys of a mistake at the node after the undo, so that the report shows which keys really have a value.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::client::{check_status, parse};
 use crate::failure::CliError;
 use crate::output;
 
-/// The bytes of the keys in one request. JSON can make them six times as long.
+/// A request is full once its keys have this many bytes. JSON escapes can make the body six times as long.
 const BATCH_BYTES: usize = 128 << 10;
 
 #[derive(Deserialize)]
@@ -47,7 +47,7 @@ pub(super) async fn check(
         }
         check_status(&answer, None)?;
         note(parse(&answer)?, history, before, report)?;
-        // Reads the ops that may have deleted a missing key, before the node drops them from its log.
+        // A client may just have deleted a missing key. Read the newest ops now, before the node drops them from its log.
         history.read_node().await?;
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! The keys that a mistake has deleted, and what later ops have done to each.
 //!
-//! A flush can have millions of keys, so each key has few bytes here, and the keys of one op share its dot.
+//! A flush can delete millions of keys, so the state of each key is kept small, and all keys of one op share one copy of its dot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,14 +13,14 @@ use causeway_protocol::types::key_name::database_of;
 use causeway_protocol::types::{Births, Entry, Key, KeyCause, SavingProgress, Value};
 use indexmap::IndexMap;
 
-/// About the memory of a key, besides its name.
+/// The approximate memory of a key's state, without its name.
 const KEY_BYTES: usize = 170;
-/// About the further memory of a session.
+/// The approximate extra memory for the births of a session.
 const BIRTHS_BYTES: usize = 48;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum KeyFate {
-    /// No client has given the key a value since the mistake, or deleted one.
+    /// No client has written or deleted the key since the mistake.
     Lost,
     /// A client has written the key since.
     Written,
@@ -28,7 +28,7 @@ pub(super) enum KeyFate {
     Deleted,
     /// Another flush has deleted the same value.
     FlushedTwice,
-    /// The op of a flush has deleted the key by another command, which may have been a log-out.
+    /// Another command that shared an op with the flush has deleted the key. That command may have been a log-out.
     DeletedBeside,
     /// An undo has brought the key back, or has begun to.
     Returned(KeyReturn),
@@ -40,7 +40,7 @@ pub(super) struct KeyReturn {
     written_by: Arc<Dot>,
     /// How far the undo has written a collection.
     progress: Option<Box<SavingProgress>>,
-    /// Whether a client has deleted or replaced the key, so that no further page may follow.
+    /// Whether a client has deleted or replaced the key since, so that the undo must not write further pages of the collection.
     pub(super) is_closed: bool,
     pub(super) has_changed: bool,
 }
@@ -61,9 +61,10 @@ pub(super) struct MistakenKey {
     births: Births,
     /// Whether a client has given the key an expiry since the mistake.
     pub(super) may_expire: bool,
-    /// Whether a client has changed the key without having seen all of the undo's writes to it, or without the undo's knowledge.
+    /// Whether a client's change was concurrent with the undo: the client had not seen all of the undo's writes to the key, or the
+    /// undo learned of the change too late.
     pub(super) is_mixed: bool,
-    /// Whether this run has had something to bring back.
+    /// Whether this run has found a saved value, or the rest of one, to bring back.
     pub(super) is_saved: bool,
     pub(super) had_siblings: bool,
     /// Whether the node has no value for the key at the end, although the saved value has not expired.
@@ -83,19 +84,19 @@ pub(super) struct KeyFates {
     pub(super) later_flush: Option<Dot>,
     /// The ops of other flushes that have deleted the same values as the mistake.
     pub(super) rivals: BTreeSet<Dot>,
-    /// The keys that a client has written between two deletes of the mistake, each with the first of these.
+    /// The keys that a client has written between two deletes of the mistake, each with the dot of the first delete.
     pub(super) rewritten: BTreeMap<Key, Arc<Dot>>,
     /// The ops of the mistake so far.
     pub(super) deletes: BTreeSet<Dot>,
     /// For each database that is left out, how many keys it has lost.
     pub(super) left_out: BTreeMap<usize, u64>,
     pub(super) keys: IndexMap<Key, MistakenKey>,
-    /// About the memory that `keys` needs until the end of the undo.
+    /// The approximate memory that `keys` needs until the end of the undo.
     pub(super) bytes: u64,
     /// The ops that have removed elements of a lost key, renewed it or continued its session, each with those keys. Their nodes did
     /// not have the mistake yet, so the undo applies these changes to the saved values.
     pub(super) amendments: BTreeMap<Dot, BTreeSet<Key>>,
-    /// Whether the saved values are fixed, so that further amendments come too late.
+    /// Whether the restore of the saved values has begun. Later amendments can't be applied to them.
     pub(super) is_sealed: bool,
     /// For each origin, the ops that it is known to have seen: its own ops, and their dependencies and parents.
     seen: BTreeMap<Origin, VersionVector>,
@@ -116,7 +117,8 @@ impl KeyFates {
         self.flushes.clear();
     }
 
-    /// Takes the next op. If the cluster has lost the op in a restore, it counts only as a part of the mistake.
+    /// Processes the next op. `is_in_cluster` is false if a restore of the cluster has lost the op. Such an op is ignored, unless
+    /// it is a part of the mistake.
     pub(super) fn note(&mut self, op: &Op, is_in_cluster: bool) {
         let flush = KeyDeletes::of_flush(op);
         let flushed = flush.as_ref().map(|flush| flush.databases);
@@ -158,7 +160,8 @@ impl KeyFates {
         let is_beside = flushed.is_some_and(|bits| bits >> database & 1 == 1) && !entry.replaces.is_empty();
         let fate = match entry.deletes_key() {
             true if flushed.is_none() || entry.is_of_flush() => KeyFate::Lost,
-            // In any database: if other commands have changed all keys of a flushed database, no entry there names the flush.
+            // This arm does not check `flushed` for the entry's database. If other commands have changed all keys of a flushed
+            // database, none of its entries names the flush, so its bit is missing.
             true => KeyFate::DeletedBeside,
             false if is_beside && !entry.is_delete() => KeyFate::Written,
             false => return self.note_later(dot, entry, false),
@@ -193,10 +196,12 @@ impl KeyFates {
         }
         key.may_expire |= entry.expiry.end().is_some();
         let is_amendment = |dot: &Dot| self.amendments.get(dot).is_some_and(|keys| keys.contains(&entry.key));
-        // A node removes the head or the renewal that an amendment has left. No client has seen a value then.
+        // An amendment can leave a collection's head or a renewal behind, without a value that clients see. A delete that removes
+        // only such leftovers does not count as a client's delete of the key.
         let removes_leftovers = match key.births.is_empty() {
             true => !entry.changes_elements() && (key.is_collection || entry.replaces.iter().all(is_amendment)),
-            // A log-out at a node that still had the session ends its births. The removal of a stale write finds none.
+            // For a session, the births tell the cases apart: a log-out at a node that still had the session ends them, and the
+            // removal of a stale write does not.
             false => !entry.ends_births(),
         };
         let removes_elements = changes_only_elements(entry) && !entry.adds_elements();

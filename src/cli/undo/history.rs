@@ -21,7 +21,7 @@ const PEER_WAIT: Duration = Duration::from_secs(60);
 /// How long to wait for an archive that is behind the cluster and gets no new ops.
 const FOLLOWER_WAIT: Duration = Duration::from_secs(10);
 
-/// About the memory of the program and of its temporary store.
+/// The approximate memory of the program and of its temporary store.
 const BASE_BYTES: u64 = 64 << 20;
 
 /// The node to which the undo sends the restored keys.
@@ -70,8 +70,8 @@ fn lacks_writes(whose: &str) -> CliError {
     CliError::Failed(format!("the node lacks writes {whose}: try again when 'causeway status' shows no finding"))
 }
 
-/// Waits until the archive has the ops of a node's state. After a restore of the cluster, the follower must first leave the ops that
-/// the cluster has lost.
+/// Waits until the archive has the ops of a node's state. After a restore of the cluster, the archive ends with ops that the
+/// cluster has lost, so the follower must first begin a new chain.
 pub(super) async fn wait_for_archive(directory: &Path, state: &FetchedOps) -> Result<(), CliError> {
     let mut last = None;
     let mut moved = Instant::now();
@@ -109,7 +109,8 @@ impl UndoHistory {
         Self { node, fates, checked: VersionVector::new(), place, max_bytes }
     }
 
-    /// Fails before the kernel would kill the process. That may be in the container of the follower.
+    /// Fails if the keys need too much memory, before the kernel kills a process. The undo may share a container with the
+    /// follower.
     fn check_memory(&self) -> Result<(), CliError> {
         if BASE_BYTES + self.fates.bytes <= self.max_bytes {
             return Ok(());

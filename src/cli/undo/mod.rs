@@ -6,7 +6,8 @@
 //!    its later ops in the transaction that writes the keys. So no change at that node is overwritten or undone.
 //! 4. It reads what the other nodes have written meanwhile, looks each key up at the node ([`audit`]), and prints the [`report`].
 //!
-//! The ops of an undo are marked. So a second run knows how far the first has come, also within a large collection.
+//! The ops of an undo are marked. So a second run can continue where the first has stopped, even in the middle of a large
+//! collection.
 
 mod audit;
 mod fates;

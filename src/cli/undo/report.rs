@@ -29,7 +29,7 @@ pub(super) struct UndoReport {
     pub(super) is_dry_run: bool,
     /// The keys that the node has refused, with its reason.
     pub(super) refused: BTreeMap<Key, String>,
-    /// The kept counters that are below their old values, each with the new and the old value.
+    /// The counters that a client has written since the mistake, and that are now below their old values. Each has `[new, old]`.
     pub(super) low_counters: BTreeMap<Key, [i128; 2]>,
     /// The first dots of the other flushes that have deleted the same values.
     pub(super) rivals: BTreeSet<Dot>,
@@ -159,7 +159,7 @@ impl UndoReport {
     }
 }
 
-/// Returns a word as a shell needs it.
+/// Quotes a word for a shell, unless it needs no quotes.
 fn shell_word(word: &str) -> String {
     let is_plain =
         !word.is_empty() && word.chars().all(|letter| letter.is_alphanumeric() || "-_./:,=".contains(letter));

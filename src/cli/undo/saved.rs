@@ -1,4 +1,7 @@
 //! Restores the keys of a mistake into a temporary store, each as it was before its delete.
+//!
+//! It also finds *rivals*: other flushes that were concurrent with the mistake, and have deleted the same values. If a rival comes
+//! first in the archive, the store lacks those values, and the user must undo both flushes together.
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
@@ -16,7 +19,7 @@ use crate::failure::CliError;
 /// How many keys of each earlier flush are compared with the mistake.
 const SAMPLED_KEYS: usize = 64;
 
-/// Returns the store. Adds the earlier flushes that have deleted the same values to the rivals of `fates`.
+/// Returns the temporary store. Adds the rivals that precede the mistake in the archive to `fates`.
 pub(super) fn restore(
     directory: &Path,
     chain: &ArchiveChain,
@@ -49,18 +52,20 @@ pub(super) fn has_value(saved: &dyn KeyStates, key: &str) -> Result<bool, CliErr
 
 struct EntryFilter<'a> {
     fates: &'a KeyFates,
-    /// The ops of the mistake that are still to come.
+    /// The ops of the mistake that the replay has not reached yet.
     pending: BTreeSet<Dot>,
-    /// Some keys of earlier flushes, each with the op and the values that it has deleted. An op that replaces such a value did not
-    /// know of the flush, so its value counts, too.
+    /// A sample of the keys that earlier flushes have deleted. For each key: the dot of each flush, and the dots of the values
+    /// that it has deleted. A later write that replaces such a value was concurrent with the flush, so its dot takes that value's
+    /// place here.
     samples: HashMap<Key, Vec<(Dot, Vec<Dot>)>>,
-    /// The sampled keys whose last delete so far was a flush, each with that op.
+    /// The sampled keys whose last delete so far was a flush, each with the dot of that flush.
     last_flushes: HashMap<Key, Dot>,
     rivals: BTreeSet<Dot>,
 }
 
 impl EntryFilter<'_> {
-    /// Keeps the entries that precede the delete of their key, and the amendments.
+    /// Removes the entries that the temporary store must not get. An entry stays if it precedes the mistaken delete of its key, or
+    /// if it is an [amendment](KeyFates::amendments).
     fn apply(&mut self, op: &mut Op) {
         if self.pending.remove(&op.dot) {
             self.find_rivals(op);
@@ -105,7 +110,8 @@ impl EntryFilter<'_> {
     }
 }
 
-/// Returns the first dots of the flushes to which these ops belong.
+/// Returns the first dot of each flush that one of these ops belongs to. A large flush has several ops, and users name it by the
+/// first.
 pub(super) fn first_dots(directory: &Path, ops: &BTreeSet<Dot>) -> Result<BTreeSet<Dot>, CliError> {
     if ops.is_empty() {
         return Ok(BTreeSet::new());

@@ -201,7 +201,8 @@ struct DeleteBatch {
 
 impl DeleteBatch {
     /// Selects only keys that will lose a sibling, so that repeated requests come to an end. Expired siblings are
-    /// included, because a touch on another node could bring them back. So is a session whose birth the client has seen.
+    /// included, because a touch on another node could bring them back. A session is also selected if the client has seen its
+    /// birth.
     fn select(
         state: &DataState,
         snapshot: &dyn Snapshot,

@@ -163,8 +163,8 @@ pub(super) async fn answer(
     Ok(response)
 }
 
-/// Reads a key after its load, without a wait of this thread for the disk. The caches may have refused the key.
-/// A key that is too large for the read pool waits with the reads of many keys.
+/// Reads a key that the read pool was asked to load, without blocking this thread on the disk. If the caches have not kept the
+/// key, the read pool reads it again. If it is too large for the pool, the read joins the queue for reads of many keys.
 async fn loaded_siblings(state: &DataState, snapshot: &Arc<dyn Snapshot>, key: &str) -> Result<Siblings, Problem> {
     if let Ok(siblings) = snapshot.limited(0).siblings(key) {
         return Ok(siblings);

@@ -81,7 +81,8 @@ impl<'a> WriteRequest<'a> {
         self.submit_stored(entries, held).await
     }
 
-    /// Like [`submit`](Self::submit), for keys that the node has found in its store. After a restore, these may be of any slot.
+    /// Like [`submit`](Self::submit), but does not check the keys' slots. Use it for keys that the node has found in its store,
+    /// which after a restore may belong to other shards.
     pub(super) async fn submit_stored(self, entries: Vec<(Key, Change)>, held: Lease) -> Result<WriteOutcome, Problem> {
         let DataState { node, options, .. } = self.state;
         spans::note_key(options, entries.first().map(|(key, _)| &**key));

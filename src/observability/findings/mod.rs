@@ -26,7 +26,8 @@ pub async fn keep_checking(node: NodeHandle, sources: SymptomSources) {
         rules.apply(&node, &sources);
         let inspector = node.inspector();
         // Fetches fresh reports, because a peer's last report may be some seconds old and name a fault that is over. A node whose
-        // disk is stalled also needs them, to know whether a peer still serves clients. And a peer may know a younger backup.
+        // disk is stalled also needs them, to know whether a peer still serves clients. If the backup seems stale, the follower
+        // may have reported a newer horizon to a peer.
         if log.has_findings() || node.health().disk_stall().is_some() || inspector.is_backup_stale() {
             inspector.ask_reachable_peers().await;
         }

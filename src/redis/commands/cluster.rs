@@ -8,12 +8,12 @@ use crate::error::{Result, error, refusal};
 use crate::reply::{OK, Reply};
 use crate::{ServerState, scripts};
 
-/// Without a map, tools look for this exact error: `valkey-cli` stops after any other.
+/// Fails if the cluster is no shard. The error must have this exact text, because `valkey-cli` stops after any other.
 fn sharding(server: &ServerState) -> Result<&Sharding> {
     server.options.sharding.as_deref().ok_or(error("This instance has cluster support disabled"))
 }
 
-/// Refuses a command that needs all clients at one cluster.
+/// Fails if there are other shards. Commands call this if they work only when all clients connect to one cluster.
 pub(super) fn require_one_shard(server: &ServerState, why: &'static str) -> Result<()> {
     let has_other_shards = server.options.sharding.as_ref().is_some_and(|sharding| sharding.has_other_shards());
     if has_other_shards { Err(refusal("ERR", why)) } else { Ok(()) }

@@ -6,9 +6,10 @@ use crate::framing::Words;
 pub(super) enum ElementPositions {
     /// All arguments after the key.
     AllNames,
-    /// After the key, names and values take turns.
+    /// After the key, names and values alternate.
     NamesAndValues,
-    /// The arguments end with groups of this size, and each group ends with a name. Options before them may be taken for names.
+    /// The arguments end with groups of this size, and each group ends with a name. An option before the groups may be mistaken
+    /// for a name, which only makes the read pool load a record in vain.
     LastOfEach(usize),
 }
 

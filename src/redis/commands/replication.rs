@@ -5,7 +5,8 @@
 //! that were given the node's address ignore the role, so their reads go on. `loading:1` would lock them out: ioredis sends no
 //! command while a server is loading.
 //!
-//! A shard is always a master, as in its `CLUSTER NODES`. StackExchange.Redis would refuse all writes to a replica's slots for a minute.
+//! A node of a shard always calls itself a master, as in its `CLUSTER NODES`. If it called itself a replica, StackExchange.Redis
+//! would refuse all writes to its slots for a minute.
 //!
 //! Peers are not listed as replicas. Lettuce would read at them, and miss its own writes.
 

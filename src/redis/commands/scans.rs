@@ -48,7 +48,8 @@ struct KeyWalk<'a> {
     stored: StoredKeys<'a>,
     /// The next of the stored keys, if it was read already.
     ahead: Option<(Key, Siblings)>,
-    /// The siblings of the key that the walk has returned last, if that key is live and not changed.
+    /// The stored siblings of the key that the walk has just returned. `None` if that key is not live, or may differ from the
+    /// snapshot.
     last_stored: Option<Siblings>,
     /// The next key that may differ from the snapshot.
     changed: Option<Key>,

@@ -15,7 +15,8 @@ use crate::slow_log::SlowEntry;
 pub(crate) const REDIS_VERSION: &str = "7.2.0";
 const DEFAULT_SLOW_ENTRIES: i64 = 10;
 
-/// The subcommands whose first argument is a key, with their arities. Clients of Redis Cluster route them by `COMMAND`.
+/// The subcommands whose first argument is a key, with their arities. Clients of Redis Cluster ask `COMMAND` for the position of
+/// that key, in order to choose the shard.
 const SUBCOMMANDS_WITH_KEYS: [(&str, i64); 10] = [
     ("memory|usage", -3),
     ("object|encoding", 3),
@@ -111,7 +112,7 @@ fn entry(spec: &CommandSpec, name: &str, arity: i64, key_positions: [i64; 3], su
     let head = [name.into(), arity.into(), Reply::Set(flags.map(Reply::Status).collect())];
     // Categories, tips, key specifications and subcommands.
     let details = [Vec::new(), Vec::new(), Vec::new(), subcommands].map(|items| {
-        // Libraries can't put the entries of subcommands into a set.
+        // The subcommands must be an array: libraries turn a RESP set into a native set, which can't hold nested entries.
         if items.is_empty() { Reply::Set(items) } else { Reply::Array(items) }
     });
     Reply::array(head.into_iter().chain(key_positions.map(Reply::from)).chain(details))

@@ -259,8 +259,8 @@ impl CommandSpec {
         keys.next().filter(|_| !self.key_positions.are_movable() && keys.next().is_none())
     }
 
-    /// Returns what the command is likely to read of each of its keys. Of a read, it names only the keys' own records, because a
-    /// read can run on the read pool itself.
+    /// Returns the parts of each key that the read pool should load before the command runs. For a command that only reads, that
+    /// is just the key's own record, because such a command can itself run on the read pool.
     pub(crate) fn wanted_parts(&self, args: Words<'_>) -> Vec<KeyPart> {
         if let Some((kind, positions)) = self.elements {
             let names = positions.select(args).take(MAX_LOADED_RECORDS);

@@ -233,7 +233,8 @@ pub fn has_op(head: &BackupHead, dot: Dot) -> bool {
     head.state.ancestry.covers(&head.state.vector, dot)
 }
 
-/// Returns the first ops in the history of a backup. They identify its cluster, whose name may be the default.
+/// Returns the first ops in the history of a backup. They identify its cluster better than the name does, because many clusters
+/// have the default name.
 pub fn first_ops(head: &BackupHead) -> BTreeSet<Dot> {
     let StateHead { vector, ancestry, .. } = &head.state;
     let named = ancestry.iter().flat_map(|(_, parents)| parents).copied().chain(vector.entries());

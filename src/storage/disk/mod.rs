@@ -333,7 +333,7 @@ impl DiskStorage {
         Ok(self.generations.directory.update(|identity| identity.removals = removals)?)
     }
 
-    /// Returns how long removals of expired values had waited for the peers.
+    /// Returns the stored progress of the wait for peers that precedes the removal of expired values.
     pub fn removal_wait(&self) -> StoredWait {
         self.generations.directory.identity.lock().removal_wait.clone().unwrap_or_default()
     }
@@ -507,7 +507,7 @@ impl KeyStates for DiskStorage {
         self.shared.published.load().read_ahead(key, range, records);
     }
 
-    /// A cursor borrows its snapshot, which only the caller can keep.
+    /// Offers no cursor: a cursor borrows a snapshot, and the store has none that it could keep for the caller.
     fn cursor(&self, _: &str, _: &NameRange) -> Option<Box<dyn RecordCursor + '_>> {
         None
     }

@@ -1,5 +1,6 @@
-//! The file `slots`: the slots of a cluster that is a shard, as a line such as `0-8191`. They never change, because a key outside of
-//! its cluster's slots would be lost to all clients. Release 0.7.0 ignores the file, but would drop a field of the identity.
+//! The file `slots` records which slots a shard owns, as a line such as `0-8191`. They never change, because no client could reach
+//! a stored key outside of its cluster's slots. They are not in the identity file, because release 0.7.0 would drop an unknown
+//! field there, whereas it leaves this file alone.
 
 use std::ops::RangeInclusive;
 use std::{fs, io};
@@ -13,8 +14,9 @@ const UNFINISHED_SLOTS: &str = "slots.new";
 const ALL: &str = "0-16383";
 
 impl DiskStorage {
-    /// Checks that the directory may have these slots, and records them. `None` stands for a node without a map, which owns all slots.
-    /// A directory without a record owns all slots, unless it has no keys, or is new from a backup.
+    /// Records the node's slots, or fails if the directory already owns other slots. `None` stands for a node without a map, which
+    /// owns all slots. A directory without the file counts as owning all slots, too. But if it has no keys, or was just restored
+    /// from a backup, it accepts any slots.
     pub fn claim_slots(&self, slots: Option<&RangeInclusive<u16>>, has_keys: bool) -> Result<(), OpenError> {
         let directory = &self.generations.directory;
         let path = directory.path().join(SLOTS);

@@ -278,7 +278,8 @@ impl Appender {
         }
         let salt = self.segment.salt;
         let start = self.end;
-        // The ops are not copied: the buffer has only what stands between them.
+        // The buffer gets only the head of each op's record, and the commit record. The ops' own bytes are not copied: one
+        // vectored write interleaves them with slices of the buffer.
         let mut buffer = Vec::new();
         let mut heads = Vec::with_capacity(ops.len());
         for op in ops {

@@ -16,12 +16,13 @@ const OP: u8 = 1;
 const COMMIT: u8 = 2;
 const BASE: u8 = 3;
 const OP_WITH_NOTES: u8 = 4;
-/// A commit that began while earlier ones were not synced. It has one more number, which says where these begin.
+/// A commit that began while earlier commits were not synced. It has one more number: the offset at which the unsynced commits
+/// begin.
 const COMMIT_AFTER_UNSYNCED: u8 = 5;
 
 /// An [`EntryNote`] as nine numbers: the entry, the low and the high half of a sum, and two dots or zeros.
 pub(super) type NoteBytes = [[u8; 8]; 9];
-/// The first of these numbers has one of these flags, unless the note is a whole sum.
+/// Flags in the high half of a note's first number, which tell the kind of the note. A sum that is a whole number has none.
 const DECIMAL_FLAG: u64 = 1 << 32;
 const ENDED_FLAG: u64 = 2 << 32;
 const REVEALED_FLAG: u64 = 4 << 32;

@@ -17,7 +17,7 @@ use crate::failure::CliError;
 
 const PING_PAUSE: Duration = Duration::from_millis(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often to connect for the announcements, if the connections reach other servers.
+/// How many connections the command opens at most, in order to find one that reaches the source's process.
 const CONNECT_ATTEMPTS: usize = 16;
 /// The memory of a name, without its bytes.
 const NAME_BYTES: usize = 64;
@@ -26,7 +26,7 @@ const NAME_BYTES: usize = 64;
 pub(super) type ChangedNames = BTreeMap<Vec<u8>, usize>;
 
 pub(super) struct SourceChanges {
-    /// The names of other slots are dropped.
+    /// The slots that are copied. Announcements of keys in other slots are ignored.
     slots: SlotSet,
     names: RefCell<ChangedNames>,
     bytes: Cell<u64>,
@@ -59,9 +59,9 @@ pub(super) async fn subscribe(
 /// Returns a further connection to the process that has sent `info`. A load balancer may lead each connection to another server,
 /// whose announcements would come before or after the source has the change.
 async fn connect_to_same_process(source: &CopySide, info: &ServerInfo) -> Result<RedisClient, CliError> {
-    // A replica may be late, so it is no good choice among several servers.
+    // If the address leads to several servers, don't search for a replica among them: it may lag behind its master.
     let attempts = if info.is_replica() { 1 } else { CONNECT_ATTEMPTS };
-    // They stay open, because a load balancer may prefer the server with the fewest connections.
+    // The connections to other servers stay open, because a load balancer may prefer the server with the fewest connections.
     let mut strays = Vec::new();
     for _ in 0..attempts {
         let mut client = source.another_client().await?;

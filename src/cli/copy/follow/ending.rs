@@ -84,8 +84,8 @@ impl TargetMirror<'_> {
         let mut names = self.changes.take();
         self.find_databases().await?;
         let mut written = Vec::from_iter(self.changes.take_loss().map(|why| format!("any key, because {why}")));
-        // Expiry explains at most one announcement of a name for each database. More announcements prove writes, even if the
-        // writes leave no difference, as with a released lock or an emptied queue.
+        // A key that expires is announced once, so expiries explain at most one announcement of a name for each database. More
+        // announcements prove writes, even if the writes leave no difference, as with a released lock or an emptied queue.
         let is_repeated = |_: &Vec<u8>, count: &mut usize| *count > self.databases.len();
         let info = ServerInfo::of(&mut self.transfer.source).await?;
         if source::listed(&info).iter().all(|listed| self.databases.contains_key(&listed.index)) {

@@ -15,7 +15,7 @@ use crate::copy::{CopyJob, CopyServers, source};
 use crate::failure::CliError;
 use crate::output::{self, counted};
 
-/// The least time that the comparison of all keys gets between two rounds of changes. The large keys get as much.
+/// Between two rounds of changes, the comparison of all keys gets at least this much time, and so does the copy of large keys.
 const TURN: Duration = Duration::from_millis(500);
 /// The search for changes that the source does not announce takes at most a tenth of the time.
 const SEARCH_FACTOR: u32 = 10;
@@ -134,7 +134,8 @@ impl<'a> TargetMirror<'a> {
         Ok(())
     }
 
-    /// Begins a comparison if changes were lost. One that is under way ends first, so that frequent flushes can't starve it.
+    /// Begins a comparison of all keys if announcements were lost. A running comparison finishes first, because frequent flushes
+    /// could otherwise restart it forever.
     pub(super) async fn compare_after_loss(&mut self) -> Result<(), CliError> {
         if !self.is_comparing()
             && let Some(why) = self.changes.take_loss()
@@ -154,7 +155,7 @@ impl<'a> TargetMirror<'a> {
         scan.keys.resize(side.reply_bytes);
         let count = keys.len() as u64;
         if scan.is_of_target {
-            // The scan of the source compares the keys that it has.
+            // Skip the keys that the source has, because the scan of the source compares them.
             let mut replies = ask_each(&mut transfer.source, b"EXISTS", &keys).await?.into_iter();
             keys.retain(|_| !replies.next().is_some_and(|reply| reply.is_ok_and(|words| words == [b"1"])));
         }

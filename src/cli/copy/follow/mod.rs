@@ -4,8 +4,8 @@
 //! if they differ. It does that for all keys at the start, and whenever it may have missed a name. A key that changes while it is
 //! read is announced again, so the last copy of each key is whole. The [`ending`] shows that no change is left.
 //!
-//! After any doubt about the target, the command connects and compares all keys again. It does that only with a source whose
-//! [history](super::history) is whole, because the target may have the last copy of the keys.
+//! If a connection fails, or the target may have lost keys, the command reconnects and compares all keys again. It does so only if
+//! the source's [history](super::history) is whole. Otherwise it would delete keys of which the target may have the last copy.
 
 mod changes;
 mod compare;
@@ -109,7 +109,8 @@ async fn open(job: &CopyJob, mut servers: CopyServers) -> Result<(CopyServers, R
     }
 }
 
-/// Like [`open`], but the source must still have the data that the command has seen there, and both sides their slots.
+/// Like [`open`], for a reconnect. The source must still have the data that the command has seen there, and both sides must still
+/// own the same slots.
 async fn reopen(
     job: &CopyJob,
     watch: Option<&HistoryWatch>,
@@ -139,7 +140,7 @@ async fn check_handed_over(job: &CopyJob, servers: &mut CopyServers, takes_over:
     Err(CliError::Usage(format!("TO has the key {key}: {remedy}")))
 }
 
-/// Whether the source has a followed key in any slot. The common slots may be too few to have one.
+/// Whether the source has a followed key in any of its slots. If the sides have few slots in common, those may be empty by chance.
 async fn source_has_keys(job: &CopyJob, servers: &mut CopyServers) -> Result<bool, CliError> {
     servers.source.copied_slots = SlotSet::all();
     let key = any_key(job, &mut servers.source, &servers.source_info, job.from.database).await?;
@@ -147,7 +148,7 @@ async fn source_has_keys(job: &CopyJob, servers: &mut CopyServers) -> Result<boo
     Ok(key.is_some())
 }
 
-/// Names one of the followed keys of a side.
+/// Returns the name of any followed key that a side has, for a message.
 async fn any_key(
     job: &CopyJob,
     side: &mut CopySide,

@@ -4,8 +4,8 @@
 //! it under the dot of one of them. So an entry that changes such a value names them all in `replaces`. If a write leaves
 //! a rest of such a value, the rest gets an entry of its own, with the dot of a sibling that stays.
 //!
-//! An op that leaves a session ended has no value, and replaces all values of the key. If a later op takes the stale sibling, each
-//! value that is shown again is such a rest.
+//! If a session is ended after an op, the op's entry has no value, and replaces all values of the key. A later op may remove the
+//! stale sibling, so that older values are shown again. Each of them then gets an entry of its own, as a rest does.
 
 use std::sync::{Arc, OnceLock};
 
@@ -179,7 +179,8 @@ impl<'a> KeyEntries<'a> {
         self.rests.extend(rest);
     }
 
-    /// Adds the values that the entry shows again, unless it has changed them and so reports them anyway.
+    /// Adds the values that the entry has made visible again. Skips those that the entry also changes, because the event has them
+    /// anyway.
     fn add_revealed(&mut self, entry: &'a Entry, position: u64, reader: &mut CollectionReader) -> Result<(), Problem> {
         for value in reader.earlier_values(&entry.key, position)? {
             let dot = Some(value.dot.to_string());

@@ -80,7 +80,7 @@ impl<'a> CollectionReader<'a> {
         Ok(CurrentCollection { earlier_heads, shown: shown.filter(|_| !is_empty) })
     }
 
-    /// Returns the values of a key that no op from `position` on has written.
+    /// Returns the shown values of a key that arrived before `position` in the log.
     pub(super) fn earlier_values(&self, key: &str, position: u64) -> Result<Vec<Sibling<ShownValue>>, Problem> {
         let shown = self.snapshot.siblings(key)?.show(self.now);
         Ok(shown.iter().filter(|value| value.arrival < position).cloned().collect())

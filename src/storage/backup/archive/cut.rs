@@ -1,7 +1,8 @@
-//! Finds where a chain ends for a time: before its first op with a later [date](super::timeline).
+//! Finds the *cut* for a restore to a given moment: the restore ends before the first op of the chain whose
+//! [date](super::timeline) is later.
 //!
-//! The ops are in the order of their arrival, and a restore must be a prefix of them. So it never has an op with a later date, but
-//! it can lack one with an earlier date.
+//! The archive has the ops in the order of their arrival, and a restore must replay a prefix of them. So a restore never includes
+//! an op with a later date, but it can lack an op with an earlier date that arrived late.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,8 @@ use super::timeline::{ArchiveTimeline, BatchWindow, DatedWalk, TOLERANCE_MS};
 use super::{Archive, ArchiveEvent, ArchivePlace, OPS};
 use crate::backup::BackupError;
 
-/// The widest window of a follower that keeps up. In a wider one, a wrong clock can move the date of an op far.
+/// The widest [`BatchWindow`] while the follower keeps up. In a wider window, a writer's wrong clock can shift an op's date by a
+/// lot.
 const USUAL_WINDOW_MS: u64 = 3_000;
 /// A node whose horizon is this far behind its time is cut off.
 pub const CUT_OFF_MS: u64 = 10_000;
@@ -23,9 +25,9 @@ pub const CUT_OFF_MS: u64 = 10_000;
 pub enum RestoreDoubt {
     /// The chain has all writes only up to this time.
     Uncovered(WallMs),
-    /// The op file after the last one is missing, as in a copy that was made while that file began.
+    /// The last op file names a successor that is missing. That happens if the archive was copied just when a new file began.
     Unfinished(BackupError),
-    /// An op that has this time by its writer's clock lies beyond the cut.
+    /// The restore leaves out an op that was written at this earlier time, according to its writer's clock.
     EarlierWrite(WallMs),
     /// The clocks contradict each other around the moment.
     WrongClock,
@@ -34,7 +36,7 @@ pub enum RestoreDoubt {
 /// The end of a restore.
 #[derive(Debug)]
 pub struct ChainCut {
-    /// The place after the last batch that lies before the cut as a whole.
+    /// The place after the last batch that the restore includes completely.
     pub place: ArchivePlace,
     /// The first op that the restore leaves out, if the chain has one.
     pub next: Option<Dot>,
@@ -47,13 +49,14 @@ struct CutSearch<'a> {
     walk: DatedWalk<'a>,
     moment: WallMs,
     next: Option<Dot>,
-    /// The origins of which an op beyond the cut was seen. The times of their further ops are later.
+    /// The origins that have an op beyond the cut. Their further ops have later times, so the search need not decode them.
     passed: BTreeSet<Origin>,
     earlier_write: Option<WallMs>,
     has_wrong_clock: bool,
-    /// The op with the latest time of those before the cut, as its origin and that time.
+    /// The origin and the writer's time of the newest op before the cut.
     newest: Option<(Origin, WallMs)>,
-    /// If the last op before the cut has a [slow clock](Self::note_included): the latest time at which it can have been written.
+    /// Set if the writer of the last op before the cut may have had a [slow clock](Self::note_included): the latest time at which
+    /// that op can really have been written.
     slow_op_before: Option<WallMs>,
 }
 

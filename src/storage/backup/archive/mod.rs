@@ -82,8 +82,8 @@ impl Archive {
         path.metadata().and_then(|metadata| metadata.modified()).map_err(BackupError::file(&path))
     }
 
-    /// Returns the place from which the newest intact backup may lack ops, and the head of that backup. An earlier op that it lacks
-    /// was lost, as in a restore of the whole cluster.
+    /// Returns the place at which the chain of the newest intact backup begins, and the head of that backup. If the backup lacks
+    /// an op from before that place, the cluster has lost the op, for example in a restore of all nodes.
     pub fn newest_backup(&self) -> Option<(ArchivePlace, BackupHead)> {
         let head = |number: &u64| Some((ArchivePlace::start_of(*number), self.backup_head(*number).ok()?));
         self.backups.iter().rev().find_map(head)

@@ -11,7 +11,8 @@ use crate::DiskOptions;
 use crate::backup::restore::Restoration;
 use crate::backup::{BackupError, RestoreTarget, RestoredState, TemporaryState, check, has_op, system_time};
 
-/// The memory for the caches and for one write buffer of a [`TemporaryState`]. Its user needs most of the memory for the keys.
+/// The memory for the caches and for one write buffer of a [`TemporaryState`]. Both are small, because `causeway undo` needs most
+/// of its memory for its list of keys.
 const TEMPORARY_CACHE_BYTES: u64 = 8 << 20;
 const TEMPORARY_BUFFER_BYTES: u64 = 4 << 20;
 
@@ -67,7 +68,7 @@ impl Archive {
         for number in self.chains().into_iter().rev() {
             let cut = match point {
                 RestorePoint::Until(time) => {
-                    // An unreadable backup counts from the beginning of its op file.
+                    // If the backup can't be read, assume that the chain begins when its first op file does.
                     let of_file = |_| self.head(number).map_or(WallMs(0), |head| head.start.time);
                     let beginning = self.beginning(number, timeline).unwrap_or_else(of_file);
                     if beginning > time {

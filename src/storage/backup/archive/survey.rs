@@ -11,7 +11,7 @@ use super::timeline::{ArchiveTimeline, DatedWalk};
 use super::{Archive, ArchiveEvent, BACKUP};
 use crate::backup::{BackupError, check};
 
-/// How many keys of a delete are named.
+/// How many keys the survey lists as examples for each delete.
 const NAMED_KEYS: usize = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,7 +35,8 @@ pub struct ListedDelete {
 
 #[derive(Default)]
 pub struct ArchiveSurvey {
-    /// The time ranges of which the archive has all writes that a majority had, with a gap between each range and the next.
+    /// The time ranges for which the archive has all writes that a majority of the nodes had. A gap lies between each range and
+    /// the next.
     pub covered: Vec<RangeInclusive<WallMs>>,
     pub deletes: Vec<ListedDelete>,
     pub faults: Vec<BackupError>,

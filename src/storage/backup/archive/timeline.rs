@@ -1,10 +1,12 @@
-//! The one time of an archive. The list of flushes, the covered times and a restore all date ops by it.
+//! Gives each op of an archive a date. The list of flushes, the covered times and a restore all use these dates, so they agree.
 //!
-//! An op has only its writer's clock, which may be wrong. But it reached the archive in a *window* of cluster time: after the horizon
-//! before its batch, and before the end of its batch. The op's *date* is its writer's time, moved into that window.
+//! An op carries only the time of its writer's clock, which may be wrong. But the op reached the archive within a *window* of
+//! cluster time: after the horizon of the previous batch, and before the end of its own batch. The op's *date* is its writer's
+//! time, clamped to that window.
 //!
-//! Cluster time can be wrong, too, if most clocks jump. The ends of the batches then go back once. The batches on one side of that
-//! step are wrong, and get the time of the nearest batch on the other side:
+//! Cluster time can be wrong, too, if most clocks jump. The end times of the batches then step back once: when a jump ahead ends,
+//! or when a jump back begins. The batches on one side of that step are wrong, and get the time of the nearest batch on the other
+//! side:
 //!
 //! ```text
 //! a jump ahead   10  12  7213  7214  15  17     becomes   10  12  15  15  15  17
@@ -21,7 +23,8 @@ use crate::backup::{BackupError, has_op};
 
 /// The cluster times of two nodes can differ by this much.
 pub(super) const TOLERANCE_MS: u64 = 1_000;
-/// How much longer the leap at one end of a jump can be than the step back at its other end. A batch comes every two seconds.
+/// A clock jump shows as a leap forward at one of its ends, and as a step back at the other. The leap may be larger than the step
+/// by this much, because real time passes between batches, usually two seconds.
 const MAX_SURPLUS_MS: u64 = 10_000;
 
 /// Batches whose times contradict those of their neighbours.
@@ -39,7 +42,7 @@ pub(super) struct ArchiveTimeline {
 }
 
 impl ArchiveTimeline {
-    /// Reads all op files. Skips their faults, which the walk of the caller meets again.
+    /// Reads all op files. Ignores their faults, because the caller's own walk finds them again.
     pub(super) fn of(archive: &Archive) -> Self {
         let mut walk = archive.walk(ArchivePlace::start_of(archive.first_number().unwrap_or(1)));
         let mut times = Vec::new();
@@ -74,8 +77,9 @@ impl ArchiveTimeline {
     }
 }
 
-/// Returns the indices of the wrong times around a step back, and the time that they get. A jump that has ended has a leap of about
-/// the same size at its other end. Without such a leap, the side with fewer batches counts as wrong.
+/// Returns the indices of the wrong times around a step back, and the time that replaces them. A jump that has ended also shows a
+/// leap forward of about the same size, and the wrong side is the one with the nearest such leap. Without a leap, the side with
+/// fewer batches counts as wrong.
 fn wrong_side(times: &[(ArchivePlace, WallMs)], step: usize) -> (Range<usize>, WallMs) {
     let high = times[step - 1].1;
     let low = times[step].1;
@@ -109,7 +113,7 @@ impl BatchWindow {
     }
 }
 
-/// A walk that knows the time.
+/// An [`ArchiveWalk`] that tracks the corrected window and horizon of each batch.
 pub(super) struct DatedWalk<'a> {
     pub(super) files: ArchiveWalk<'a>,
     timeline: &'a ArchiveTimeline,
@@ -137,8 +141,8 @@ impl<'a> DatedWalk<'a> {
 }
 
 impl Archive {
-    /// Returns the first moment that a chain can restore. The follower may have got the last ops of the backup a moment after the
-    /// backup was taken, and their dates count.
+    /// Returns the first moment that a chain can restore. That is the time of its backup, or later: the last ops in the backup may
+    /// have reached the follower a little after it was taken, and then have later dates.
     pub(super) fn beginning(&self, number: u64, timeline: &ArchiveTimeline) -> Result<WallMs, BackupError> {
         let head = self.backup_head(number)?;
         let mut beginning = timeline.time_at(ArchivePlace::start_of(number), head.taken);

@@ -163,7 +163,7 @@ impl ArchiveWriter {
         {
             return Ok(());
         }
-        // A horizon after the answer's time is from a clock that was ahead, and says nothing.
+        // Ignore the previous horizon if it lies after the answer's time, because it then came from a clock that was ahead.
         let known = Some(before.horizon).filter(|known| *known <= answer.time.plus(TOLERANCE_MS)).unwrap_or_default();
         let horizon = horizon.max(known).min(answer.time);
         let end = ArchivedMoment { vector: answer.vector.clone(), time: answer.time, horizon };

@@ -47,10 +47,10 @@ const MAX_SEALED_BUFFERS: usize = 4;
 const L0_TABLES: u8 = 16;
 /// Writers wait when level 0 has this many layers of tables: a read may look into each, and into one table of each other level.
 const MAX_L0_DEPTH: usize = 20;
-/// From this depth on, upkeep waits for a compaction that is due.
+/// Upkeep pauses while level 0 has at least this depth and a compaction is due.
 const MAX_L0_DEPTH_FOR_UPKEEP: usize = MAX_L0_DEPTH / 2;
 
-/// Level 0 keeps growing while no compaction can run. From this depth on, only the flushes of full buffers go on.
+/// Level 0 keeps growing while no compaction can run. From this depth on, a write buffer is flushed only when it is full.
 const MAX_L0_DEPTH_FOR_EARLY_FLUSH: usize = 150;
 /// Commits fail when level 0 reaches this depth. The engine stores the depth in one byte, and could not open a much deeper tree.
 const MAX_L0_DEPTH_WITHOUT_COMPACTION: usize = 200;
@@ -185,7 +185,7 @@ impl Compactor {
         Ok(compactor)
     }
 
-    /// Hands the newest buffer to the flush thread, and lets `next` take the writes.
+    /// Hands a sealed buffer to the flush thread. Later writes go to `next`.
     pub(crate) fn flush(&self, sealed: SealedBuffer, next: WriteBuffer) {
         let mut mass_deletion = self.shared.mass_deletion.lock();
         mass_deletion.note_sealed(&sealed.buffer);
@@ -268,7 +268,7 @@ impl Compactor {
         self.shared.stop_compaction("a test says so");
     }
 
-    /// Lets compactions lag, as on a slow disk, until the result is dropped.
+    /// Holds compactions up, as a slow disk would, until the returned guard is dropped.
     #[cfg(test)]
     pub(crate) fn hold_compaction(&self) -> impl Drop + '_ {
         self.shared.compacting.lock()
@@ -404,7 +404,7 @@ impl CompactorShared {
         let slows_listings = self.has_many_tombstones(&WriteBuffer::default()) && room.fits(kept);
         if slows_listings || action == Some(GcAction::CompactAll) {
             tree.major_compact(TABLE_BYTES, versions.oldest_needed())?;
-            // Level 0 has only what was flushed meanwhile.
+            // Skip level 0, which has only the tables that were flushed during this compaction.
             let version = tree.current_version();
             let compacted = version.iter_levels().skip(1).flat_map(|level| level.iter()).flat_map(|run| run.iter());
             self.state.lock().kept_tombstones = compacted.map(Table::tombstone_count).sum();

@@ -1,6 +1,6 @@
-//! The groups of keys that a write buffer sorts separately, so that a listing does not pay for the keys of another group. The node lists
-//! the index of removals every second, which must not sort the clients' keys. A commit lists a score index to split its blocks,
-//! which must not sort the members by name.
+//! The groups of keys that a write buffer sorts separately, so that a listing does not pay for the keys of another group. For
+//! example, the node lists the index of removals every second, and that must not sort the clients' keys. A commit lists a score
+//! index to split its blocks, and that must not sort the members by name.
 
 use std::hash::BuildHasher;
 
@@ -15,15 +15,16 @@ const SCORES_END: &[u8] = &[0x81];
 #[derive(Clone, Copy)]
 pub(super) enum KeyGroup {
     Section(Section),
-    /// The records of all score indexes. Only those of one client's key are in order.
+    /// The records of all score indexes. They are in order within each collection, but the collections are ordered by a hash.
     Scores,
-    /// Likewise, all other records of elements.
+    /// All other records of elements, ordered in the same way as `Scores`.
     Names,
     /// The index of removals, without collections and sessions.
     Removals,
 }
 
-/// A key after two numbers, which decide most comparisons without a cache miss.
+/// A key, preceded by two numbers that are derived from it. The numbers decide most comparisons, which saves a cache miss for the
+/// key's bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct GroupedKey {
     /// The hash of the prefix of an element, or else the first bytes in which the keys of the group differ.
@@ -84,7 +85,7 @@ impl KeyGroup {
     }
 }
 
-/// Returns the first bytes as a number that sorts like them, and the other bytes.
+/// Splits off the first eight bytes, as a number that sorts in the same order as they do. Pads shorter input with zeros.
 fn split_number(bytes: &[u8]) -> (u64, &[u8]) {
     let mut number = [0; 8];
     let (start, rest) = bytes.split_at(bytes.len().min(number.len()));

@@ -7,13 +7,14 @@ use std::time::{Duration, Instant};
 
 use super::write_buffer::WriteBuffer;
 
-/// In a mass deletion, the tree loses at least one in this many records each second.
+/// A mass deletion removes at least one in this many of the tree's records each second.
 const RECORDS_PER_LOST: u64 = 1_000;
-/// The least number of records that it loses each second. A tree that loses fewer is small, and quickly compacted.
+/// A mass deletion also removes at least this many records each second. This excludes small trees, which are quickly compacted.
 const MIN_LOST_PER_SECOND: u64 = 5_000;
 /// The time over which the loss is measured.
 const PERIOD: Duration = Duration::from_secs(1);
-/// The longest wait for a mass deletion: half of the time within which docs/operating/limits.md promises free space.
+/// The longest wait for a mass deletion is `MAX_WAIT`, plus `MAX_WAIT_PER_GIB` for each GiB of tables. That is half of the time
+/// within which docs/operating/limits.md promises free space.
 const MAX_WAIT: Duration = Duration::from_secs(30);
 const MAX_WAIT_PER_GIB: Duration = Duration::from_secs(60);
 
@@ -29,13 +30,13 @@ pub(super) struct MassDeletion {
     sealed_loss: i64,
     period_began: Instant,
     loss_before_period: i64,
-    /// The verdict on the previous period.
+    /// Whether a mass deletion was under way in the previous period.
     was_under_way: bool,
     /// While a mass deletion is under way, when the wait for it ends.
     awaited_until: Option<Instant>,
 }
 
-/// Returns by how many the tombstones of a buffer outnumber its other records.
+/// Returns the number of tombstones in a buffer, minus the number of its other records.
 fn loss_of(buffer: &WriteBuffer) -> i64 {
     2 * buffer.tombstone_count().cast_signed() - buffer.record_count() as i64
 }

@@ -143,7 +143,7 @@ impl Engine {
         damage: DamageTracker,
     ) -> Result<Self, StorageError> {
         tables::check(path)?;
-        // Read versions begin above 0, which does not stand for any state.
+        // Read versions begin above 0, so that 0 never stands for a state.
         let seqno = SequenceNumberCounter::new(1);
         let tree = config(path, &seqno, options).open().map_err(|error| engine_error(path, error))?;
         seqno.fetch_max(tree.get_highest_persisted_seqno().map_or(0, |highest| highest + 1));

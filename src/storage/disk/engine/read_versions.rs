@@ -99,7 +99,8 @@ impl ReadVersions {
 
     /// Holds the state after the last write.
     pub(crate) fn now(&self) -> ReadVersion {
-        // The buffers come first: if one is gone, the sequence number is late enough to see its table.
+        // Take the buffers before the sequence number. If a buffer has just been flushed and removed, the sequence number is then
+        // late enough to see its table.
         let buffers = self.buffers.load_full();
         let hold = self.holds.hold(|| self.next.get());
         ReadVersion { seqno: hold.position, buffers, elements: self.elements(), limit: None, _hold: hold }

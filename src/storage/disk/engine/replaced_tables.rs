@@ -1,7 +1,8 @@
-//! Deletes the tables that compactions have replaced, without a wait for readers and writers.
+//! Deletes the tables that compactions have replaced, without making readers and writers wait.
 //!
-//! lsm-tree deletes a table's file when it drops its last handle, under the lock that every read needs. For a GiB of tables, that can take
-//! half a second. So the compactor keeps a handle of its own until lsm-tree has dropped all others.
+//! A table's file is deleted when its last handle is dropped, and lsm-tree drops its handles under the lock that every read needs.
+//! For a GiB of tables, that can take half a second. So the compactor keeps a handle of its own, and drops it last, outside of
+//! that lock.
 
 use std::collections::HashSet;
 
@@ -15,7 +16,7 @@ use super::table_runs::TableRuns;
 pub(super) struct ReplacedTables(Vec<(SeqNo, Table)>);
 
 impl ReplacedTables {
-    /// Runs work that may replace tables, and keeps those.
+    /// Runs work that may replace tables, and keeps a handle to each replaced table.
     pub(super) fn track<T>(&mut self, tree: &AnyTree, versions: &ReadVersions, work: impl FnOnce() -> T) -> T {
         let before = TableRuns::of(tree);
         let outcome = work();

@@ -17,7 +17,7 @@ use crate::damage::DamageTracker;
 use crate::read_speed::USUAL_LOOKUP;
 use crate::{ReadSpeed, StorageError};
 
-/// The first record of a range needs a lookup in several tables.
+/// The usual time to read the first record of a range, which needs a lookup in several tables.
 const USUAL_SEEK: Duration = USUAL_LOOKUP.saturating_mul(4);
 
 pub(crate) type Records = Box<dyn Iterator<Item = Result<(UserKey, UserValue), StorageError>> + Send>;
@@ -63,7 +63,8 @@ impl TreeReader {
     }
 
     fn range_of_tables(&self, version: &ReadVersion, range: Range<&[u8]>, is_reverse: bool) -> Records {
-        // The engine panics if a bound is longer than a key can be. Only the key that the bound begins with is in between.
+        // The engine panics if a bound is longer than a key can be, so a long start is cut to that length. The only key between
+        // the cut bound and the original one is the cut bound itself, so it is excluded.
         let start = match range.start.split_at_checked(u16::MAX.into()) {
             Some((key, [_, ..])) => Bound::Excluded(key),
             _ => Bound::Included(range.start),
@@ -88,7 +89,7 @@ impl TreeReader {
     }
 }
 
-/// Merges two sorted series of records. If both have a key, the newer one counts.
+/// Merges two sorted series of records. If both have a key, the record from `newer` wins.
 fn overlay(
     older: Records,
     newer: impl Iterator<Item = (UserKey, BufferedValue)> + Send + 'static,
@@ -107,7 +108,7 @@ pub(crate) fn table_error(tree: &AnyTree, error: lsm_tree::Error) -> StorageErro
     engine_error(&tree.tree_config().path, error)
 }
 
-/// Converts an error of the engine in a directory. It does not say which file it concerns.
+/// Converts an error of the engine whose files are in the directory `keys`. The engine's error does not name the file.
 pub(crate) fn engine_error(keys: &Path, error: lsm_tree::Error) -> StorageError {
     match error {
         // The two kinds mean that a file does not hold what was written. Others come from the disk or the system.

@@ -242,8 +242,9 @@ impl WriteBuffer {
     }
 }
 
-/// Sorts the indexes of records whose keys are equal up to `offset`. It first sorts by the next bytes as a number, which it keeps
-/// beside each index: a comparison of the keys themselves would miss the processor's cache.
+/// Sorts the indexes of records by their keys, which must be equal up to `offset`. It copies the next 16 bytes of each key into
+/// the number beside its index, sorts by these numbers, and recurses for equal ones. Comparing the keys themselves would miss the
+/// processor's cache.
 fn sort_by_keys<'a>(order: &mut [(u128, usize)], offset: usize, key: &impl Fn(usize) -> &'a [u8]) {
     const STEP: usize = size_of::<u128>();
     const MAX_OFFSET: usize = 4 * STEP;

@@ -18,7 +18,7 @@ use crate::disk::DiskStorage;
 use crate::disk::snapshot::DiskSnapshot;
 use crate::{CommitBatch, Snapshot, StorageError};
 
-/// How many keys a count adds while it keeps commits waiting.
+/// How many keys a count adds to the timeline at once. Commits wait meanwhile.
 const KEYS_PER_LOCK: usize = 1_024;
 
 /// A state, and the number of its keys at some time.
@@ -37,7 +37,8 @@ pub(crate) struct Census {
 
 #[derive(Default)]
 struct CensusState {
-    /// While the keys are read, it has all commits since that began, but only the keys that were read.
+    /// While a count is running, the timeline has the changes of all commits since the count began, but only those keys that the
+    /// count has read so far.
     timeline: Option<Timeline>,
     is_complete: bool,
     last: Option<KeyCounts>,

@@ -1,4 +1,4 @@
-//! A count for each millisecond, in about three bytes for each count that is not 0.
+//! A compact map from milliseconds (*moments*) to counts. Each count that is not 0 takes about three bytes.
 //!
 //! The moments lie in short blocks, in order. A block has two variable-length integers for each moment: its distance from the
 //! previous one, or from the start of the block, and its count. The counts 2 at 1000 and -1 at 1300 take five bytes:

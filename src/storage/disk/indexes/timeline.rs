@@ -6,7 +6,7 @@ use causeway_protocol::types::{KeyCount, KeyCounts, ShownSpan};
 
 use super::moment_counts::{MomentCount, MomentCounts};
 
-/// Readers whose time is so much behind the latest can still be answered.
+/// The timeline can answer a reader whose time is at most this far behind the latest time that was asked for.
 const MAX_LAG_MS: u64 = 60_000;
 
 pub(super) struct Timeline {
@@ -22,19 +22,19 @@ struct DatabaseKeys {
     expiring: KeySeries,
 }
 
-/// Some keys of a database.
+/// The number of keys over time, either for a database's lasting keys or for its expiring keys.
 #[derive(Default)]
 struct KeySeries {
     /// As of the timeline's `now`.
     keys: i64,
-    /// The sum of the ends of these keys, if they expire.
+    /// For expiring keys, the sum of their expiry times, from which the mean time to live follows.
     ends: i128,
     /// By how much `keys` changes at each moment.
     changes: MomentCounts,
 }
 
 impl KeySeries {
-    /// Notes that a change has happened (`sign` 1), or not yet (-1).
+    /// Applies a change (`sign` 1), or reverts it because the time has gone back (-1).
     fn pass(&mut self, change: MomentCount, sign: i64) {
         self.keys += sign * change.count;
         self.ends += i128::from(sign * change.count) * i128::from(change.at);
@@ -71,7 +71,7 @@ impl Timeline {
         }
     }
 
-    /// Returns the counts at a time, unless it lags too far behind an earlier one.
+    /// Returns the counts at a time; `None` if that time is more than [`MAX_LAG_MS`] behind the time of an earlier call.
     pub(super) fn at(&mut self, now: WallMs) -> Option<KeyCounts> {
         if now < self.forgotten {
             return None;

@@ -164,7 +164,7 @@ impl ValueFiles {
     pub(super) fn read(&self, key: &str, pointer: ValuePointer) -> Result<Vec<u8>, StorageError> {
         let path = self.path(pointer.file);
         let mut bytes = vec![0; pointer.length as usize];
-        // The kernel copies at least a byte in a nanosecond.
+        // From its cache, the kernel copies at least one byte per nanosecond.
         let usual = USUAL_LOOKUP + Duration::from_nanos(pointer.length.into());
         let read = || self.handle(pointer.file)?.read_exact_at(&mut bytes, pointer.offset);
         let problem = match self.speed.read(usual, read) {
