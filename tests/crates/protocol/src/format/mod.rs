@@ -195,7 +195,7 @@ fn newer_version_is_not_reported_as_damage() {
         assert!(matches!(decode(&newer), Err(FormatError::Version { found: 99, .. })), "{name}");
     }
     let error = op::decode(&frame::seal(9, |_| {})).unwrap_err();
-    assert_eq!(error.to_string(), "op has version 9, the newest known here is 5");
+    assert_eq!(error.to_string(), "op has version 9, the newest known here is 6");
 }
 
 #[test]
