@@ -30,7 +30,7 @@ pub trait GroupHost: Send + Sync + 'static {
     /// Sets the replica's time and calls `task`, between two inputs. Drops the task if the node stops.
     fn with_replica(&self, task: ReplicaTask);
 
-    /// Reads the records that these ops change ahead, so that the replica need not wait for the disk.
+    /// Loads the records that these ops will change, so that the replica need not wait for the disk.
     fn load(&self, ops: Vec<Arc<Op>>) -> BoxFuture<'_, ()>;
 
     /// Feeds committed ops to the replica. Returns `false` if the disk can't take them at present.

@@ -138,7 +138,7 @@ fn ready_entries(entries: &[GroupEntry], log: &GroupLog, view: &View) -> usize {
 /// with writes, which has passed the same check.
 fn has_dependencies(writes: &EntryWrites, before: Option<&EntryWrites>, view: &View) -> bool {
     let in_log = before.map(EntryWrites::vector_after).unwrap_or_default();
-    writes.vector.above(&in_log).all(|dot| view.ancestry.covers(view.synced_vector(), dot))
+    writes.vector.above(&in_log).all(|dot| view.has_synced(dot))
 }
 
 async fn pass(

@@ -37,7 +37,7 @@ async fn deliver(context: &GroupContext, entries: &[GroupEntry], note_taken: imp
     let durable = context.durable();
     for entry in entries {
         if let GroupPayload::Writes(SharedWrites(writes)) = &entry.payload
-            && writes.last_op.is_some_and(|last| !durable.ancestry.covers(&durable.vector, last))
+            && writes.last_op.is_some_and(|last| !durable.is_visible(last))
         {
             let shared = writes.clone();
             lacking.push((writes.primary, compute(writes.size(), move || decode_ops(&shared)).await?));

@@ -19,8 +19,8 @@ use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::replica::{LinkView, MonoMs, PeerContact, PeerFlow, SILENCE_MS};
 use tokio::sync::watch;
 
-/// In a busy cluster, each answer names a few ops that are just on their way. If a late first answer names no others, a node
-/// that serves must not send its clients away.
+/// In a busy cluster, each answer names a few ops that are just on their way. So a node that already serves goes on
+/// serving for this long after a peer's late first answer. It sends its clients away only if ops are still missing then.
 const IN_FLIGHT_MS: u64 = 500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -166,9 +166,8 @@ impl Inspector {
     /// What this node knows about the arrival of a write.
     fn receipt(&self, view: &View, dot: Dot) -> Result<WriteReceipt, StorageError> {
         let visible = self.logged(dot)?.and_then(|stored| self.node.shared.history.visible_at(stored.position));
-        let is_visible = view.ancestry.covers(&view.vector, dot);
-        let has =
-            is_visible && (view.ancestry.covers(view.synced_vector(), dot) || self.node.disk().sync_log().is_ok());
+        let is_visible = view.is_visible(dot);
+        let has = is_visible && (view.has_synced(dot) || self.node.disk().sync_log().is_ok());
         let waits_for = if has { Vec::new() } else { view.waiting_for.iter().copied().collect() };
         // After a commit, the history has the write a moment before the view does. So the time is reported only together with `has`.
         Ok(WriteReceipt { dot, has, visible_ms: visible.filter(|_| has).map(|at| at.0), waits_for })

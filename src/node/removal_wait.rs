@@ -24,7 +24,8 @@ impl WaitRecorder {
         Self { addresses, interval_ms: waits.silent_ms / STORES_PER_WAIT, checked: MonoMs(0), stored }
     }
 
-    /// Returns what to store, if that is due. A node that waits for no peer stores nothing: an old progress only prolongs a wait.
+    /// Returns what to store, if that is due. A node that waits for no peer stores nothing. That is safe, because an
+    /// outdated progress can only make a later wait longer.
     pub(super) fn take_due(&mut self, now: MonoMs, view: &View, progress: &WaitProgress) -> Option<StoredWait> {
         if now.since(self.checked) < self.interval_ms {
             return None;

@@ -113,13 +113,12 @@ impl Views {
 
     /// Waits until this node includes all of `vector`.
     pub async fn reached(&self, vector: &VersionVector, wait: Duration) -> Result<(), ContextNotReached> {
-        let includes = |view: &View| view.ancestry.includes(&view.vector, vector);
         let asked = self.latest().clone();
-        if self.until(wait, includes).await {
+        if self.until(wait, |view| view.includes(vector)).await {
             return Ok(());
         }
         let view = self.latest().clone();
-        let lacking = vector.entries().filter(|wanted| !view.ancestry.covers(&view.vector, *wanted));
+        let lacking = vector.entries().filter(|wanted| !view.is_visible(*wanted));
         let gap = |wanted: Dot| OriginGap {
             wanted,
             have: view.ancestry.covered_up_to(&view.vector, wanted.origin),
@@ -224,7 +223,7 @@ impl Views {
 
 /// Whether an effect tells only of published ops, which are durable. After a failed commit, no op may be staged.
 pub(super) fn allows(view: &View, effect: &Effect) -> bool {
-    let is_published = |dot| view.ancestry.covers(&view.vector, dot);
+    let is_published = |dot| view.is_visible(dot);
     match effect {
         Effect::Append(_) => !view.read_only,
         Effect::Written { outcome: Ok(accepted), .. } => is_published(accepted.dot),
@@ -253,7 +252,7 @@ fn obtainable(asked: &View, view: &View, dot: Dot) -> bool {
         Some(vector) => {
             let unheard = link.away_since.is_some() || link.heard == before.heard;
             let mut lives = vector.entries_of(dot.origin.node);
-            unheard || lives.any(|last| !view.ancestry.covers(&view.vector, last)) || view.ancestry.covers(vector, dot)
+            unheard || lives.any(|last| !view.is_visible(last)) || view.ancestry.covers(vector, dot)
         }
         None => true,
     })

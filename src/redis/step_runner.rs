@@ -122,7 +122,7 @@ impl StepRunner<'_, '_> {
     fn transaction(&mut self, commands: &[Invocation], began: Instant) -> Result<()> {
         let watched = self.result.session.watched.take();
         for (key, version) in watched.iter().flat_map(|watched| &watched.keys) {
-            if !self.keys.version(key)?.is_some_and(|current| current.is_same_as(version)) {
+            if self.keys.version(key)?.as_ref() != Some(version) {
                 self.result.replies.push(&Reply::NullArray, self.result.session.resp);
                 return Ok(());
             }

@@ -38,16 +38,15 @@ use crate::reports::{MAX_AGE, VoterReports};
 pub(super) struct ReportedGroup<'a> {
     pub(super) id: u64,
     members: Vec<&'a VoterReport>,
-    /// The voters according to the member with the most advanced log; `None` if all members run release 0.6.0, which reports no voters.
-    voters: Option<&'a [Vec<VoterId>]>,
+    /// The voters according to the member with the most advanced log.
+    voters: &'a [Vec<VoterId>],
 }
 
 impl<'a> ReportedGroup<'a> {
     pub(super) fn of(id: u64, reports: &'a VoterReports<'_>) -> Self {
         let members = Vec::from_iter(reports.all().filter(|report| report.group.is_some_and(|at| at.id == id)));
-        let telling = members.iter().filter(|member| member.voters.is_some());
-        let most_advanced = telling.max_by_key(|member| member.group.map(|at| at.last));
-        Self { id, voters: most_advanced.and_then(|member| member.voters.as_deref()), members }
+        let most_advanced = members.iter().max_by_key(|member| member.group.map(|at| at.last));
+        Self { id, voters: most_advanced.and_then(|member| member.voters.as_deref()).unwrap_or_default(), members }
     }
 
     /// Returns the groups that peers report, except for this one.
@@ -66,10 +65,7 @@ impl<'a> ReportedGroup<'a> {
     }
 
     fn counts_on(&self, node: NodeId) -> bool {
-        match self.voters {
-            Some(voters) => voters.iter().flatten().any(|voter| voter.node == node),
-            None => self.nodes().any(|member| member == node),
-        }
+        self.voters.iter().flatten().any(|voter| voter.node == node)
     }
 
     fn nodes(&self) -> impl Iterator<Item = NodeId> {
@@ -90,8 +86,7 @@ impl<'a> ReportedGroup<'a> {
 
     fn has_majority(&self, counts: impl Fn(&VoterReport) -> bool) -> bool {
         let answers = |voter| self.members.iter().any(|member| member.voter == voter && counts(member));
-        let sets = self.voters.unwrap_or_default();
-        !sets.is_empty() && sets.iter().all(|voters| holds_for_majority(voters, answers))
+        !self.voters.is_empty() && self.voters.iter().all(|voters| holds_for_majority(voters, answers))
     }
 
     fn yields_to(&self, rival: &Self) -> bool {
@@ -127,7 +122,7 @@ impl RivalryRule {
     /// `awake` is how long the node has run since the last call.
     pub(crate) fn update(&mut self, awake: Duration, reports: &VoterReports<'_>) -> Option<RivalGroup> {
         let own = reports.own.group.map(|position| ReportedGroup::of(position.id, reports));
-        let voters = own.as_ref().and_then(|own| own.voters).unwrap_or_default();
+        let voters = own.as_ref().map(|own| own.voters).unwrap_or_default();
         let has_changed = self.voters.replace(voters.to_vec()).is_some_and(|before| before != voters);
         self.stale_for = if has_changed { MAX_AGE } else { self.stale_for.saturating_sub(awake) };
 

@@ -76,9 +76,9 @@ pub struct Caches {
     is_near_headroom: AtomicBool,
     /// The room for caches on this node's disk.
     room: Mutex<CacheRoom>,
-    /// Whether a write has waited in vain, and there was no room since. Further writes then fail at once.
+    /// Whether a write has waited in vain, and the caches have been full since then. Further writes then fail at once.
     has_waited_in_vain: AtomicBool,
-    /// Whether a write has waited for room, and there was none since.
+    /// Whether a write has had to wait for room, and the caches have been full since then.
     has_waiting_write: AtomicBool,
     over_limit: Notify,
     /// Is notified whenever there may be room again.

@@ -136,7 +136,7 @@ impl CacheSize {
         Ok(turnover)
     }
 
-    /// Returns the keys of caches that the appends write. Takes their old states off the endings of `growth`.
+    /// Returns the keys of caches that the appends write. Subtracts their old sizes from the sizes by expiry in `growth`.
     fn written_keys<'a>(
         &self,
         own: NodeId,
@@ -180,7 +180,7 @@ struct WrittenKey<'a> {
     is_written_here: bool,
     /// Whether a bulk removal takes elements, so that the size before and the size after the commit must be estimated.
     is_estimated: bool,
-    /// The growth without the size that the key has after the commit.
+    /// The part of the key's growth that is known before the commit. Its new size is added afterwards.
     known_growth: i64,
 }
 

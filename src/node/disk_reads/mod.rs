@@ -9,7 +9,7 @@
 //! | reads under way | [`POOL_THREADS`] |
 //! | bytes that one of them may read | [`POOL_READ_BYTES`]; each port has its own queue for larger reads |
 //! | records that are loaded for one request | [`MAX_LOADED_RECORDS`]; the request reads further ones itself |
-//! | wait for a thread | as long as a stall takes to begin, and none during a stall |
+//! | wait for a thread | until the disk would count as stalled; no wait if it already does |
 //!
 //! A request that waits still counts against the budget for bodies.
 
@@ -30,7 +30,7 @@ pub use self::wanted::{KeyPart, WantedRecord};
 
 const POOL_THREADS: usize = 32;
 pub const POOL_READ_BYTES: usize = 256 << 10;
-/// The list of a request's records is in no budget, and the caches may have no room for more.
+/// Limits the loads for one request. No budget counts the list of its records, and more records might not fit into the caches.
 pub const MAX_LOADED_RECORDS: usize = 4_096;
 
 /// The threads that load for one request of a client. Other requests get the rest.
@@ -97,8 +97,8 @@ impl DiskReads {
         self.load_with(CLIENT_THREADS, records.take(MAX_LOADED_RECORDS)).await
     }
 
-    /// Loads the records that the ops of other nodes change. That may take all threads, or this node could fall behind a peer
-    /// whose clients use all of its threads.
+    /// Loads the records that the ops of other nodes change. These loads may use all threads of the pool. With fewer, this node could
+    /// fall behind a peer whose clients use all of that peer's threads.
     pub(super) async fn load_for_ops(&self, ops: &[Arc<Op>]) -> Result<(), ReadPoolFull> {
         if !self.are_slow() {
             return Ok(());

@@ -53,7 +53,7 @@ impl WantedRecord {
         }
     }
 
-    /// Reads the record, and drops it. Ignores an error, because the request meets the same one.
+    /// Reads the record into the caches. Ignores an error, because the request will meet and report the same one.
     pub(super) fn read(&self, snapshot: &dyn Snapshot) {
         let _ = self.try_read(snapshot);
     }

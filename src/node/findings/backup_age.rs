@@ -23,8 +23,8 @@ use parking_lot::Mutex;
 use super::{Finding, FindingKind};
 use crate::{Inspector, wall_now};
 
-/// An unknown backup is a finding once a node has run this long, or for the greatest age if that is shorter. A follower needs some
-/// seconds to find a node again after a restart of the cluster.
+/// An unknown backup is a finding once a node has run this long, or as long as the limit on the backup's age if that is shorter.
+/// A follower needs some seconds to find a node again after a restart of the cluster.
 const FOLLOWER_PATIENCE_MS: u64 = 60_000;
 
 pub(super) struct BackupTracker {
@@ -61,7 +61,7 @@ fn aged(progress: BackupProgress, by: Duration) -> BackupProgress {
     BackupProgress { age_ms: progress.age_ms.saturating_add(by.as_millis() as u64), ..progress }
 }
 
-/// The younger of two horizons counts, and the greater of two ages of one horizon.
+/// Whether `heard` replaces `known`. Of two horizons, the one with the smaller age wins. For the same horizon, the greater age wins.
 fn replaces(heard: BackupProgress, known: BackupProgress) -> bool {
     if heard.horizon_ms == known.horizon_ms { heard.age_ms > known.age_ms } else { heard.age_ms < known.age_ms }
 }
@@ -85,8 +85,8 @@ impl Inspector {
         tracker.report()
     }
 
-    /// Returns the state of the backup for the whole cluster: the youngest backup, and the smallest greatest age and the longest
-    /// uptime of the nodes that this node reaches. So all of them give the same verdict, even if their settings differ.
+    /// Returns the state of the backup for the whole cluster. Of the nodes that this node reaches, it takes the youngest backup, the
+    /// strictest limit on its age, and the longest uptime. So all of them give the same verdict, even if their settings differ.
     pub fn backup(&self) -> BackupReport {
         let of_peers = self.current_reports();
         let mut merged = self.own_backup_report();

@@ -86,7 +86,7 @@ impl FindingHistory {
             }
         }
         for finding in findings {
-            // Faults that have grown together go on as the first of them.
+            // A finding can match several open ones, as when a partition spreads. They merge into the one that began first.
             let mut same = Vec::from_iter(self.open.extract_if(.., |open| open.latest.is_same_fault(finding)));
             same.sort_by_key(|open| open.began);
             let new = || OpenFinding::new(finding, self.beginning(finding, now), now);

@@ -1,4 +1,4 @@
-//! The symptoms that follow from the ordinary fields of a node report. Nodes of release 0.5.0 send these fields, too.
+//! The symptoms that follow from the ordinary fields of a node report.
 
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::format::group::reports::{GroupStatus, Standing};
@@ -14,10 +14,6 @@ pub(super) fn symptoms(report: &NodeReport, made: WallMs) -> Vec<Symptom> {
     let node = report.node;
     let members = report.members.clone().unwrap_or_default();
     let mut symptoms = Vec::new();
-    // A node of release 0.6.0 sets `is_removed` but sends no symptom for it, so the symptom is added here.
-    if members.is_removed && !FindingKind::Removed.is_in(report) {
-        symptoms.push(FindingKind::Removed.at(node, "a process still runs, although the other nodes have removed it"));
-    }
     if members.draining {
         symptoms.push(FindingKind::Draining.at(node, "a drain has begun"));
     }

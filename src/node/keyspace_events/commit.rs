@@ -13,7 +13,7 @@ pub(super) struct CommitEvents<'a> {
     pub(super) after: &'a dyn KeyStates,
     /// Cluster time; not before that of the schedule.
     pub(super) now: WallMs,
-    /// Before `now` if the node may be behind. A later op may then renew a key that ended in between.
+    /// Equal to `now`, but earlier if the node may be behind. An op that is still on its way may renew a key that ended between the two.
     pub(super) present: WallMs,
     pub(super) schedule: &'a mut ExpirySchedule,
     /// The keys that earlier entries of the commit have written.

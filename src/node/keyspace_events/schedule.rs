@@ -36,7 +36,7 @@ pub(super) struct ExpirySchedule {
     /// No key before this bound is missing once the walk has ended.
     known: Deadline,
     is_walking: bool,
-    /// The keys before `taken` that are still to be taken, because their ops came late.
+    /// The keys that end before `taken`, but were not taken, because their ops arrived after the schedule had passed their ends.
     late: BTreeSet<Deadline>,
     late_bytes: usize,
 }
@@ -148,8 +148,8 @@ impl ExpirySchedule {
         keys
     }
 
-    /// Without room for all late keys, it also takes the earliest of those that end after `now`. A backlog arrives in about
-    /// the order of time, so these are the least likely to be renewed.
+    /// Takes the late keys that end by `now`. If the others need too much memory, also takes those that end first. A backlog arrives
+    /// roughly in the order of time, so these are the least likely to be renewed.
     fn take_late(&mut self, now: WallMs, limit: usize) -> Vec<Key> {
         let mut keys = Vec::new();
         while keys.len() < limit

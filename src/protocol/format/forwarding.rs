@@ -28,8 +28,8 @@ pub struct ForwardedBatch {
     /// How many bytes of replies the client's node has room for.
     #[n(6)]
     pub reply_bytes: usize,
-    /// Always true. Release 0.6.0 can't decode a batch without this field.
-    #[n(7)]
+    /// Always true. Release 0.7.0 can't decode a batch without this field.
+    #[cbor(n(7), default)]
     pub may_wait: bool,
     #[n(8)]
     pub trace: Option<TraceContext>,
@@ -46,7 +46,7 @@ impl ForwardedBatch {
         let watched = self
             .watched
             .iter()
-            .map(|it| it.key.len() + size_of_val(&it.stored[..]) + it.unpacked.as_deref().map_or(0, size_of_val));
+            .map(|it| it.key.len() + size_of_val(&it.siblings[..]) + it.unpacked.as_deref().map_or(0, size_of_val));
         let prefixes = self.rights.iter().flat_map(|rights| rights.prefixes.iter().flatten()).map(String::len);
         size_of::<Self>() + commands.chain(watched).chain(prefixes).map(|bytes| BYTES_PER_ITEM + bytes).sum::<usize>()
     }
@@ -57,24 +57,21 @@ pub struct WatchedKey {
     #[n(0)]
     pub key: String,
     #[n(1)]
-    stored: Vec<(Dot, Option<Expiry>)>,
+    siblings: Vec<(Dot, Option<Expiry>)>,
+    /// Only release 0.7.0 sends this, for a packed record. `siblings` is then packed, too.
     #[n(2)]
     unpacked: Option<Vec<(Dot, Option<Expiry>)>>,
 }
 
 impl WatchedKey {
     pub fn new(key: &str, version: &KeyVersion) -> Self {
-        let write = |siblings: &[(Dot, Expiry)]| {
-            siblings.iter().map(|(dot, expiry)| (*dot, expiry.is_set().then_some(*expiry))).collect()
-        };
-        Self { key: key.to_owned(), stored: write(&version.stored), unpacked: version.unpacked.as_deref().map(write) }
+        let siblings = version.0.iter().map(|(dot, expiry)| (*dot, expiry.is_set().then_some(*expiry))).collect();
+        Self { key: key.to_owned(), siblings, unpacked: None }
     }
 
     pub fn version(&self) -> KeyVersion {
-        let read = |siblings: &[(Dot, Option<Expiry>)]| {
-            siblings.iter().map(|(dot, expiry)| (*dot, expiry.unwrap_or(Expiry::UNSET))).collect()
-        };
-        KeyVersion { stored: read(&self.stored), unpacked: self.unpacked.as_deref().map(read) }
+        let siblings = self.unpacked.as_ref().unwrap_or(&self.siblings);
+        KeyVersion(siblings.iter().map(|(dot, expiry)| (*dot, expiry.unwrap_or(Expiry::UNSET))).collect())
     }
 }
 

@@ -103,7 +103,7 @@ pub struct NodeReport {
     pub ordered: Option<OrderedSettings>,
     #[n(21)]
     pub two_primaries: Option<TwoPrimariesReport>,
-    /// `None` if the node has no ordered databases, or runs a release before 0.5.0.
+    /// `None` if the node has no ordered databases.
     #[n(22)]
     pub group: Option<GroupStatus>,
     /// `None` if the node has not written apart since its start.
@@ -112,13 +112,13 @@ pub struct NodeReport {
     /// `None` if the node's settings name no cache database.
     #[n(24)]
     pub cache: Option<CacheReport>,
-    /// `None` for an older release than 0.5.0.
+    /// Every release that can be a peer sends this.
     #[n(25)]
     pub usage: Option<UsageReport>,
-    /// The faults that the other fields don't show. Release 0.5.0 reports none.
+    /// The faults that the other fields don't show.
     #[cbor(n(26), skip_if = "Vec::is_empty")]
     pub symptoms: Vec<Symptom>,
-    /// The settings that all nodes should share, by the names of their variables. Release 0.5.0 reports none.
+    /// The settings that all nodes should share, by the names of their variables.
     #[cbor(n(27), skip_if = "BTreeMap::is_empty")]
     pub settings: BTreeMap<String, String>,
     /// `None` for release 0.7.0 or an older one.
@@ -254,8 +254,7 @@ pub struct TwoPrimariesReport {
     pub last_written_ms: u64,
     #[n(4)]
     pub noticed_ms: u64,
-    /// Up to five keys that the latest incident has written, in their stored form. Each has at most 1 KiB. Releases before
-    /// 0.5.0 name none.
+    /// Up to five keys that the latest incident has written, in their stored form. Each has at most 1 KiB.
     #[n(5)]
     #[cbor(default)]
     #[cbor(skip_if = "Vec::is_empty")]

@@ -16,7 +16,7 @@
 
 use super::effect::View;
 use super::op::Op;
-use crate::causality::{NodeId, VersionVector};
+use crate::causality::{Dot, NodeId, VersionVector};
 use crate::types::DatabaseSet;
 
 /// What the settings of a node say of its caches.
@@ -73,6 +73,11 @@ impl View {
     /// Returns the visible ops that a power cut can't take back.
     pub fn synced_vector(&self) -> &VersionVector {
         self.synced.as_ref().map_or(&self.vector, |synced| &synced.vector)
+    }
+
+    /// Whether an op is visible, and a power cut can't take it back.
+    pub fn has_synced(&self, dot: Dot) -> bool {
+        self.ancestry.covers(self.synced_vector(), dot)
     }
 
     pub fn synced_position(&self) -> u64 {

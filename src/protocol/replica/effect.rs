@@ -351,7 +351,7 @@ pub struct KeyUpdate {
     /// After an add, a delete or a reset, the sum that this node shows, if any. It depends on the order of arrival, so the log keeps
     /// it beside the op, for watches.
     pub sum: Option<Number>,
-    /// Like `sum`, it depends on the order of arrival, and is for watches.
+    /// How the entry has changed whether its session is ended. Like `sum`, that depends on the order of arrival, and is stored for watches.
     pub ending: Option<Box<KeyEnding>>,
 }
 
@@ -583,6 +583,10 @@ pub struct View {
 }
 
 impl View {
+    pub fn is_visible(&self, dot: Dot) -> bool {
+        self.ancestry.covers(&self.vector, dot)
+    }
+
     /// Whether all ops of `vector` are visible.
     pub fn includes(&self, vector: &VersionVector) -> bool {
         self.ancestry.includes(&self.vector, vector)

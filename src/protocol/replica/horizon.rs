@@ -164,7 +164,7 @@ pub(super) struct PeerHorizon {
     awaited: Option<AwaitedStatement>,
     /// When this node asked for the last statement, if that statement said that the peer's disk is full.
     pub(super) was_full: Option<MonoMs>,
-    /// This node's next statement after a push of the peer, and when that push arrived.
+    /// The name of this node's first statement after a push of the peer, and when that push arrived. A push that echoes it was sent later.
     next_echo: Option<(Echo, MonoMs)>,
     pushed: Option<MonoMs>,
     pub(super) answered: Option<MonoMs>,
@@ -201,7 +201,7 @@ impl PeerHorizon {
     /// Notes a push of the peer. `next` names the next statement of this node.
     ///
     /// The age of a push is unknown: it may have waited in the network for hours. But if it echoes an answer of this node, it is
-    /// younger than that answer. Returns such a moment before the push, if there is one.
+    /// younger than that answer. Then this returns a moment that is known to lie before the push was sent.
     pub(super) fn note_push(&mut self, now: MonoMs, echo: Option<Echo>, next: Echo) -> Option<MonoMs> {
         self.pushed = Some(now);
         self.failed = None;
@@ -234,7 +234,8 @@ impl PeerHorizon {
         }
     }
 
-    /// Notes that ops have become visible. Only the first horizon can't wait for the next statement, because readiness depends on it.
+    /// Notes that ops have become visible. This can only give the peer its first horizon, for which the node's readiness waits.
+    /// Later horizons advance with the next statement, which is soon enough.
     pub(super) fn note_ops(&mut self, log: &LogState) {
         if self.reached.is_none() {
             self.check_awaited(log);

@@ -22,7 +22,7 @@ pub struct Statement {
     pub number: u64,
     /// All ops that are visible on the node.
     pub vector: VersionVector,
-    /// The last incarnation that this process has opened; `None` before its first write, or if the node runs release 0.6.0.
+    /// The last incarnation that this process has opened; `None` before its first write.
     pub incarnation: Option<Incarnation>,
     /// The protocol versions that the node speaks.
     pub protocol: Protocol,

@@ -49,7 +49,7 @@ impl Preparation<'_> {
     ) -> Result<Option<PreparedWrite>, WriteError> {
         let prepared = self.entries(changes, write)?;
         self.check_size(&prepared.entries, &write.messages)?;
-        // A peer that lacks births could not get past the op that has made them, either.
+        // An entry may name or end existing births even if a peer is too old for them: that peer is already stuck at the op that made them.
         let is_writable = |entry: &Entry| {
             entry.min_protocol() as u32 <= self.replica.writable || entry.births.as_ref().is_some_and(|it| !it.is_birth)
         };

@@ -79,7 +79,7 @@ pub(super) struct RemovalState {
     resets_end: WallMs,
     /// See [`RemovalHorizon::settled_position`].
     settled_position: u64,
-    /// The position that settles next, and a moment at which the log had it.
+    /// The next value of `settled_position`, and a moment at which the log had reached it.
     settling: (u64, MonoMs),
 }
 
@@ -125,7 +125,8 @@ impl Replica {
         }
     }
 
-    /// Returns the cluster time up to which this node has the ops of all members. Unlike the other horizons, it passes no peer.
+    /// Returns the cluster time up to which this node has the ops of all members. Unlike the other horizons, it makes no exception
+    /// for a peer that is silent or full.
     fn horizon_of_all(&self) -> WallMs {
         let time = self.cluster_clock.time();
         let peers = self.links.horizons().map(|peer| peer.reached.and_then(|reached| time.of_past(reached)));
@@ -163,7 +164,7 @@ impl Replica {
         }
     }
 
-    /// Returns the time up to which a write may drop the resets whose week is over.
+    /// Returns a time. A write may drop a reset if the week for which it is kept ended before that time.
     pub(super) fn resets_end(&self) -> WallMs {
         self.removal.resets_end.min(self.cluster_time())
     }
@@ -177,7 +178,7 @@ impl PeerKnowledge for Replica {
             || self.links.horizons().zip(passed).map(|(peer, passed)| time.of_past(peer.reached.max(*passed)?));
         let known = Horizon::of_members(self.cluster_time(), horizons(), self.statements.disk_shortage)?;
         let waits = self.options.removal_waits;
-        // A silence can include the pause in which the member was last heard.
+        // The counted silence can be too long by one pause between answers, because the member was last heard at some time in that pause.
         let least_silence_ms = waits.silent_ms + self.max_pause_ms();
         let mut values = known.majority;
         for (horizon, silent_ms) in horizons().zip(&progress.silent_ms) {

@@ -1,4 +1,4 @@
-//! Session databases, as far as the replica knows them: where it may make [births](crate::types::Births), and what it tells of ended keys.
+//! The replica's part of session databases: it decides where [births](crate::types::Births) may be made, and tells watches of ended keys.
 //!
 //! A birth needs protocol 8, and raises the format of each member's data directory. So a node makes births only in databases that
 //! all members have named, and one wrong setting changes no directory. Readers and deletes go by the record alone.
@@ -26,8 +26,8 @@ impl Replica {
         self.links.sessions().fold(self.options.sessions, DatabaseSet::common)
     }
 
-    /// Sets the ending of an update by the op `dot`, and counts the writes that have become stale. `ended_before` is the key before
-    /// the update, if it was ended.
+    /// Notes in an update by the op `dot` how it has changed whether its key is ended, and counts the writes that have become stale.
+    /// `ended_before` is the key before the update, if it was ended.
     pub(super) fn note_ending(&mut self, dot: Dot, ended_before: Option<Siblings>, update: &mut KeyUpdate) {
         let after = &update.siblings;
         let was_stale = |dot| ended_before.iter().flat_map(Siblings::stale).any(|stale| stale.dot == dot);

@@ -11,7 +11,7 @@ use crate::files::{self, FileResult};
 
 const JOURNAL: &str = "group";
 const UNFINISHED_JOURNAL: &str = "group.new";
-/// An empty file, which says that the node once had a journal. Release 0.6.0 ignores it.
+/// An empty file, which says that the node once had a journal.
 const REMOVAL_MARK: &str = "group.removed";
 
 /// The file is extended with this many zeros at a time. Most appends then keep its length, so their sync need not write its metadata.

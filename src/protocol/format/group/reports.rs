@@ -99,8 +99,7 @@ pub struct VoterReport {
     /// Set while the node is cut off, and for a few seconds afterwards.
     #[n(14)]
     pub side: Option<SideReport>,
-    /// The [voters](super::GroupMembers::voters) of the node's group, according to the node's log. Release 0.6.0 skips
-    /// this field and the next.
+    /// The [voters](super::GroupMembers::voters) of the node's group, according to the node's log. `None` outside a group.
     #[n(15)]
     pub voters: Option<Vec<Vec<VoterId>>>,
     /// Whether the node neither votes nor leads at present: it has just started, is removed, or yields to another group.

@@ -115,15 +115,15 @@ impl Siblings {
         self.note_if_ended(position);
     }
 
-    /// Lets the last arrival of an ended key tell when this node found it ended. No reader sees that arrival, and the order of
-    /// arrival stays.
+    /// If the key is ended, stores `position` as the arrival of its latest sibling, so that the record tells since when it is ended.
+    /// No reader sees that sibling, and the order of arrival does not change.
     pub(crate) fn note_if_ended(&mut self, position: u64) {
         if let Some(latest) = self.latest().filter(|latest| latest.arrival < position && self.is_ended()) {
             self.arrived(latest.dot, position);
         }
     }
 
-    /// Returns a position of this node's log at which the key was already ended, unless it is not.
+    /// Returns a position of this node's log at which the key was already ended; `None` if the key is not ended.
     pub(crate) fn ended_at(&self) -> Option<u64> {
         self.latest().filter(|_| self.is_ended()).map(|latest| latest.arrival)
     }

@@ -130,8 +130,7 @@ pub enum KeyCause {
 }
 
 impl KeyCause {
-    /// The cause of a delete that removes only tombstones. It reuses `Set`, which no other delete has, because release 0.6.0
-    /// would refuse a new discriminant.
+    /// The cause of a delete that removes only tombstones. It reuses `Set`, which no other delete has. Stored ops fix that choice.
     pub(crate) const TOMBSTONES: Self = Self::Set;
 
     /// The cause of the deletes of an HTTP request that empties a database. Unlike [`Self::Flush`], it leaves the events of a plain

@@ -126,7 +126,7 @@ impl DueGarbage {
         })
     }
 
-    /// Whether the removal must name elements that may be among it. That of a session finds them itself.
+    /// Whether the garbage may include elements that the removal must name. The removal of a session looks for its elements itself.
     pub fn concerns_elements(&self) -> bool {
         !self.takes_session() && self.0.iter().any(|garbage| !matches!(garbage, Garbage::Sibling(_)))
     }

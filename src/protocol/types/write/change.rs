@@ -32,7 +32,7 @@ pub enum Change {
     Caused(KeyCause, Box<Change>),
     /// Wraps a change, which may be a `Caused`, and marks its entry as an invalidation.
     Invalidating(Invalidation, Box<Change>),
-    /// Wraps a write, which may be an `Invalidating` or a `Caused`, and says what it does with births.
+    /// A write to a session, with what it does with the births. The inner write may be an `Invalidating` or a `Caused`.
     OfSession(SessionMarks, Box<Change>),
 }
 

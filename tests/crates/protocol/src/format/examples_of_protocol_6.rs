@@ -68,10 +68,7 @@ fn batch() -> ForwardedBatch {
         database: 2,
         speaks_resp3: true,
         rights: Some(ForwardedRights { name: "shop".to_owned(), scopes: vec!["write".to_owned()], prefixes }),
-        watched: vec![WatchedKey::new(
-            "n",
-            &KeyVersion { stored: vec![(dot(4, 5, 7), Expiry::UNSET)], unpacked: None },
-        )],
+        watched: vec![WatchedKey::new("n", &KeyVersion(vec![(dot(4, 5, 7), Expiry::UNSET)]))],
         scripts: vec![b"return 1".to_vec().into()],
         reply_bytes: 32_768,
         may_wait: false,

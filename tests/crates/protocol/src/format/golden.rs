@@ -1,6 +1,6 @@
 //! Golden bytes, in `src/protocol/format/fixtures`. Each directory has what one version of the protocol or of the data directory
-//! adds. The fixtures of stored formats never change. The fixtures of messages that carry a statement have the bytes of release
-//! 0.6.0, the oldest release that can be a peer.
+//! adds. The fixtures of stored formats never change. The fixtures of messages that carry a statement are of protocol 7, the oldest
+//! that a peer may speak.
 
 use std::fmt::Debug;
 
