@@ -1,4 +1,5 @@
-//! Runs the table of examples in docs/redis/data-types.md on three processes. Node 0 is A, and node 2 is B.
+//! Runs the tables of examples in docs/redis/data-types.md and docs/internals/records.md on three processes.
+//! Node 0 is A, and node 2 is B.
 //!
 //! A cell has [steps](Step) between commas. Each example runs once for each [way of sending](Sending), on its own key.
 
@@ -8,7 +9,8 @@ use causeway_testkit::redis::{Client, LAYOUT, cluster, cluster_with, is_error, u
 use causeway_testkit::{Clocks, Cluster, until_removal_ran};
 use serde_json::Value;
 
-const PAGE: &str = include_str!("../../../docs/redis/data-types.md");
+const PAGES: [&str; 2] =
+    [include_str!("../../../docs/redis/data-types.md"), include_str!("../../../docs/internals/records.md")];
 const A: usize = 0;
 const B: usize = 2;
 
@@ -66,8 +68,10 @@ struct Example {
 
 impl Example {
     fn all() -> Vec<Self> {
-        let (_, table) = PAGE.split_once("| before | A | B | afterwards |\n").unwrap();
-        let rows = table.lines().skip(1).take_while(|line| !line.is_empty());
+        let rows = PAGES.into_iter().flat_map(|page| {
+            let (_, table) = page.split_once("| before | A | B | afterwards |\n").unwrap();
+            table.lines().skip(1).take_while(|line| !line.is_empty())
+        });
         let parse = |(number, row): (usize, &'static str)| {
             let cells: Vec<_> = row.trim_matches('|').split('|').map(Self::steps).collect();
             Self { row, number, cells: cells.try_into().unwrap() }

@@ -48,7 +48,8 @@ app.config_from_object("django.conf:settings", namespace="CELERY")
 
 
 def sentinel(nodes: list[Node]) -> JobQueue:
-    return QUEUES["celery"]._replace(settings=documented("failover.md", "Celery", *(node.redis_port for node in nodes)))
+    settings = documented("programs.md", "Celery with Sentinel", *(node.redis_port for node in nodes))
+    return QUEUES["celery"]._replace(settings=settings)
 
 
 def shop(nodes: list[Node]) -> JobQueue:

@@ -218,7 +218,7 @@ def test_acknowledged_tasks_on_primary_survive_kills(
     token = tokens.all_keys
     runs = tmp_path / "runs"
     monkeypatch.setenv("TOKEN", token)
-    settings = documented("failover.md", "Celery", *(node.redis_port for node in guarded.nodes))
+    settings = documented("programs.md", "Celery with Sentinel", *(node.redis_port for node in guarded.nodes))
 
     def run_a_task(name: str) -> None:
         until(lambda: get(f"{site}/send?name={name}").is_success or None)
