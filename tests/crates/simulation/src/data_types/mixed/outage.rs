@@ -24,7 +24,7 @@ const WRITES: [RedisCommand; 3] = [
     RedisCommand::Put(ValueKind::Hash, 0, Scalar::Text(1)),
 ];
 
-pub(super) const STEP_MS: Millis = 2_000;
+const STEP_MS: Millis = 2_000;
 const MINUTE: Millis = 60_000;
 const DAY: Millis = 24 * 60 * MINUTE;
 /// Most outages use these, because the default waits take many steps.

@@ -1,10 +1,9 @@
 //! Beginnings for scenarios with sessions. Each is a long chain of moves that random choice does not find.
 
 use causeway_checker::data_types::Millis;
-use causeway_protocol::replica::RemovalWaits;
 use fastrand::Rng;
 
-use super::outage::{OutageMove, STEP_MS, all_calls};
+use super::outage::{OutageMove, all_calls};
 use super::scenario::MixedMove;
 use super::session_commands::{SessionRemoval, SessionRequest, SessionUse, SessionWrite};
 use super::sessions::SessionMove;
@@ -33,15 +32,15 @@ fn request(
     MixedMove::Session(SessionMove::Request { node, key: 0, request, commits: true })
 }
 
-/// The field of the `stale` node is younger than the new hash of the `other`. It shows there, unless the `first` node's new hash removes it.
+/// The `other` node has an older hash, of which the log-out does not know. The field of the `stale` node shows in that hash, unless the
+/// `first` node's new hash removes it.
 fn new_hashes_after_a_log_out(first: usize, stale: usize, other: usize) -> Vec<MixedMove> {
     let set_field = |node, name| request(node, None, Some(SessionWrite::SetField(name)), None);
     vec![
-        set_field(first, 1),
-        MixedMove::Cluster(Move::DeliverEverywhere),
-        request(first, Some(SessionRemoval::Key), None, None),
-        MixedMove::Meet(first, other),
         set_field(other, 1),
+        set_field(first, 1),
+        MixedMove::Meet(first, stale),
+        request(first, Some(SessionRemoval::Key), None, None),
         set_field(stale, 0),
         MixedMove::Meet(first, stale),
         set_field(first, 1),
@@ -49,7 +48,7 @@ fn new_hashes_after_a_log_out(first: usize, stale: usize, other: usize) -> Vec<M
     ]
 }
 
-/// Only the `survivor` renews the session. The others return after its old end, and hear only each other until all waits of a local key are over.
+/// Only the `survivor` renews the session. The others return after its old end and its grace period, and hear only each other for a while.
 fn return_of_a_majority(survivor: usize, nodes: usize, ttl: Millis) -> Vec<(Millis, MixedMove)> {
     let write = request(survivor, None, Some(SessionWrite::Set), Some(ttl));
     let pass = |steps, calls| MixedMove::Outage(OutageMove::Pass { steps, calls, slow: None });
@@ -59,8 +58,9 @@ fn return_of_a_majority(survivor: usize, nodes: usize, ttl: Millis) -> Vec<(Mill
         (0, write.clone()),
         (0, MixedMove::Cluster(Move::DeliverEverywhere)),
         (0, pass(1, all_calls(nodes))),
+        (ttl * 3 / 4, write.clone()),
         (ttl * 3 / 4, write),
-        (ttl / 2, pass(RemovalWaits::default().silent_ms * 3 / 2 / STEP_MS, without_survivor)),
+        (ttl * 3 / 4, pass(30, without_survivor)),
         (0, MixedMove::Cluster(Move::DeliverEverywhere)),
     ]
 }
