@@ -26,7 +26,8 @@ impl SlotSet {
     fn of_words<'a>(words: impl IntoIterator<Item = &'a str>) -> Option<Self> {
         let range = |word: &str| {
             let (first, last) = word.split_once('-').unwrap_or((word, word));
-            Some(first.trim().parse().ok()?..=last.trim().parse().ok().filter(|last| ALL_SLOTS.contains(last))?)
+            let (first, last) = (first.trim().parse().ok()?, last.trim().parse().ok()?);
+            (first <= last && ALL_SLOTS.contains(&last)).then_some(first..=last)
         };
         Some(words.into_iter().map(range).collect::<Option<Vec<_>>>()?.into_iter().flatten().collect())
     }

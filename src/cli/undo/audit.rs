@@ -15,8 +15,9 @@ use crate::client::{check_status, parse};
 use crate::failure::CliError;
 use crate::output;
 
-/// A request is full once its keys have this many bytes. JSON escapes can make the body six times as long.
-const BATCH_BYTES: usize = 128 << 10;
+/// A request is full once its keys have this many bytes. The last key can add 64 KiB, and JSON escapes can make the body six times as
+/// long. The node takes 1 MiB.
+const BATCH_BYTES: usize = 96 << 10;
 
 #[derive(Deserialize)]
 struct LookupAnswer {

@@ -16,7 +16,7 @@ use crate::common::{body, query, view};
 
 const MAX_BODY_BYTES: usize = 1 << 20;
 
-/// The keys that it does not name have a value that is no whole number.
+/// A key that is in neither field has a value, and that value is not a whole number.
 #[derive(Serialize, ToSchema)]
 struct KeyLookup {
     /// The cluster time of the read, in Unix milliseconds.

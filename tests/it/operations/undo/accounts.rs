@@ -36,6 +36,18 @@ async fn other_deletes_of_a_transaction_stay_and_are_named() {
     assert_eq!(client.call("KEYS *"), json!(["back", "written"]));
 }
 
+#[tokio::test]
+async fn result_is_checked_for_the_longest_keys_that_json_escapes() {
+    let (node, follower) = followed(&[("CAUSEWAY_MAX_KEY_BYTES", "65534")]).await;
+    let mut client = node.client();
+    for number in 0..3 {
+        client.ask(&[b"SET", &[number + 1; 65_534][..], b"v"]);
+    }
+    client.call("FLUSHDB");
+    let flush = follower.last_flush().await;
+    assert!(follower.undo(&[&flush]).printed().contains("brought back 3 keys"));
+}
+
 async fn heal(cluster: &Cluster) {
     cluster.heal();
     cluster.until_converged().await;

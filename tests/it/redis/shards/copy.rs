@@ -22,6 +22,7 @@ async fn printed_pairs_copy_each_key_once() {
     // An address leads to the wrong shard.
     assert!(copy_with(&[&pairs[0][0], &pairs[0][1], &pairs[1][2]]).failed(2).contains("but --slots names"));
     assert_eq!(contents_of_all(&new.ports, 1).len(), 0);
+    assert!(copy_with(&["--slots=0-9,5-3", &pairs[0][1], &pairs[0][2]]).err.contains("expected ranges"));
     for [slots, from, to] in pairs {
         copy_with(&[&slots, &from, &to]).printed();
     }
