@@ -99,13 +99,18 @@ impl FindingHistory {
         }
     }
 
-    /// At the end of a partition, the other side reports the same cut as it saw it. That must not count as a second partition.
     fn beginning(&self, new: &Finding, now: WallMs) -> WallMs {
         let since = new.since_ms.map_or(now, WallMs).min(now);
         let is_cut = |finding: &Finding| finding.kind == FindingKind::Unreachable;
-        let is_known = self.open.iter().any(|open| is_cut(&open.latest))
+        let is_cut_known = self.open.iter().any(|open| is_cut(&open.latest))
             || self.past.findings.iter().any(|past| is_cut(&past.finding) && past.ended > since);
-        if is_cut(new) && is_known { now } else { since }
+        match new.kind {
+            // At the end of a partition, the other side reports the same cut as it saw it. That must not count as a second partition.
+            FindingKind::Unreachable if is_cut_known => now,
+            // Its time is that of the oldest missing write. A peer that was wiped or cut off has not lagged for that long.
+            FindingKind::ReplicationLags => now,
+            _ => since,
+        }
     }
 }
 
@@ -197,6 +202,14 @@ mod tests {
             }
             assert_eq!(Vec::from_iter(history.past.findings.iter().map(|past| &past.finding)), [&cut(&[0])]);
         }
+    }
+
+    #[test]
+    fn lag_does_not_begin_with_its_oldest_write() {
+        let mut history = FindingHistory::default();
+        history.note(&[Finding { since_ms: Some(0), ..at(1, FindingKind::ReplicationLags) }], None, WallMs(60_000));
+        history.note(&[], None, WallMs(61_000));
+        assert!(history.past.findings.is_empty());
     }
 
     #[test]

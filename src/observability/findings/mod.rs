@@ -16,14 +16,42 @@ use crate::START_PATIENCE;
 
 const INTERVAL: Duration = Duration::from_secs(3);
 
+/// After a link has failed or returned, the node's history gets this many extra verdicts, at this interval.
+const EXTRA_VERDICTS: u32 = 8;
+const EXTRA_INTERVAL: Duration = Duration::from_millis(500);
+
 /// Checks until the future is dropped.
 pub async fn keep_checking(node: NodeHandle, sources: SymptomSources) {
+    tokio::join!(check_regularly(&node, sources), check_around_cuts(&node));
+}
+
+/// With the regular check alone, the history would miss a short partition, and show a long one as up to three seconds too long.
+async fn check_around_cuts(node: &NodeHandle) {
+    let mut were_away = Vec::new();
+    let mut verdicts_left = 0;
+    loop {
+        sleep(EXTRA_INTERVAL).await;
+        let are_away = Vec::from_iter(node.view().links.iter().map(|link| link.away_since.is_some()));
+        if are_away.iter().zip(&were_away).any(|(is_away, was_away)| is_away != was_away) {
+            verdicts_left = EXTRA_VERDICTS;
+        }
+        were_away = are_away;
+        if verdicts_left > 0 {
+            verdicts_left -= 1;
+            let inspector = node.inspector();
+            inspector.ask_reachable_peers().await;
+            drop(spawn_blocking(move || inspector.findings()).await);
+        }
+    }
+}
+
+async fn check_regularly(node: &NodeHandle, sources: SymptomSources) {
     let started = Instant::now();
     let mut rules = SymptomRules::default();
     let mut log = FindingLog::default();
     loop {
         sleep(INTERVAL).await;
-        rules.apply(&node, &sources);
+        rules.apply(node, &sources);
         let inspector = node.inspector();
         // Fetches fresh reports, because a peer's last report may be some seconds old and name a fault that is over. A node whose
         // disk is stalled also needs them, to know whether a peer still serves clients. If the backup seems stale, the follower
