@@ -30,9 +30,12 @@ async fn check_around_cuts(node: &NodeHandle) {
     let mut were_away = Vec::new();
     let mut verdicts_left = 0;
     loop {
+        let fell_asleep = Instant::now();
         sleep(EXTRA_INTERVAL).await;
+        // The links of a node that was frozen show no change, but its peers have missed it.
+        let was_frozen = fell_asleep.elapsed() > INTERVAL;
         let are_away = Vec::from_iter(node.view().links.iter().map(|link| link.away_since.is_some()));
-        if are_away.iter().zip(&were_away).any(|(is_away, was_away)| is_away != was_away) {
+        if was_frozen || are_away.iter().zip(&were_away).any(|(is_away, was_away)| is_away != was_away) {
             verdicts_left = EXTRA_VERDICTS;
         }
         were_away = are_away;

@@ -75,7 +75,7 @@ async fn hanging_read_of_the_tokens_is_reported_until_it_ends() {
     let [file, hanging, sound] = ["tokens", "hanging", "sound"].map(|name| node.launch.directory.join(name));
     let is_file_bad = async || {
         let request = node.process.api.request(Method::GET, "/findings").bearer_auth(&issued.token);
-        send_ok(request).await.body.contains("invalid-file")
+        send_ok(request).await.json()["findings"].to_string().contains("invalid-file")
     };
     fs::copy(&file, &sound).unwrap();
     let pipe = pipe_at(&hanging);
