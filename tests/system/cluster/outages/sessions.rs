@@ -1,7 +1,8 @@
 //! The removal of an expired session is a delete, so it waits for all members. Node 2 renews the sessions, and nobody may be logged out.
 
 use causeway_testkit::redis::{SESSIONS, start_with_full_disk, until_sessions_are_protected};
-use causeway_testkit::{Link, back_up, restore, until_done, until_removal_ran};
+use causeway_testkit::usage::memory;
+use causeway_testkit::{Link, WORK_TIMEOUT, back_up, restore, until_done, until_removal_ran, until_within};
 use itertools::Itertools;
 use serde_json::json;
 
@@ -123,19 +124,22 @@ async fn endurance_log_ins_log_outs_and_expiries_leave_disk_and_memory_flat() {
         outage.cluster.until_converged().await;
         outage.clocks.set_all(round * DAY);
         until_done(async || api.metric("causeway_keys").await, |keys| *keys == Some(0.0)).await;
-        usage.push((api.metric("causeway_disk_bytes").await.unwrap(), outage.cluster.nodes[0].most_memory() as f64));
+        let resident = memory(outage.cluster.nodes[0].id()).unwrap().resident;
+        usage.push([api.metric("causeway_disk_bytes").await.unwrap() as u64, resident]);
     }
     println!("disk and memory after each round: {usage:?}");
-    let most =
-        |rounds: &[(f64, f64)]| rounds.iter().fold((0_f64, 0_f64), |most, it| (most.0.max(it.0), most.1.max(it.1)));
-    let (early, late) = usage.split_at(usage.len() / 2);
-    assert!(most(late).0 < 1.25 * most(early).0 && most(late).1 < 1.25 * most(early).1, "{usage:?}");
-    // The ended keys go, too.
+    // A backlog on a busy machine raises single rounds, but a leak raises all later ones. The first two rounds fill the caches.
+    for part in 0..2 {
+        let least = |rounds: &[[u64; 2]]| rounds.iter().map(|round| round[part]).min().unwrap();
+        assert!(least(&usage[6..]) < least(&usage[2..6]) * 5 / 4, "{usage:?}");
+    }
+    // The ended keys go, too. They wait for up to two minutes of real time, in which nothing changes.
     let backup = outage.cluster.directory.path().join("backup");
     let backup_bytes = async || {
         _ = std::fs::remove_file(&backup);
         back_up(outage.cluster.launches[0].port, &backup);
         backup.metadata().unwrap().len()
     };
-    until_done(backup_bytes, |bytes| *bytes < 1 << 10).await;
+    let is_empty = async || (backup_bytes().await < 1 << 10).then_some(());
+    until_within(WORK_TIMEOUT, is_empty, async || format!("the backup has {} bytes", backup_bytes().await)).await;
 }

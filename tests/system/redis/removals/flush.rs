@@ -1,4 +1,4 @@
-//! The flush of a large database writes less than it deletes, and frees the space by itself.
+//! The flush of a large database does not rewrite its records again and again, and frees the space by itself.
 
 use causeway_testkit::redis::{RedisNode, write_sessions};
 use causeway_testkit::usage::written_bytes;
@@ -11,7 +11,7 @@ const EMPTY_BYTES: u64 = 64 << 20;
 
 #[tokio::test]
 #[ignore = "takes long"]
-async fn long_flush_writes_less_than_it_deletes() {
+async fn long_flush_writes_little_and_frees_the_space() {
     let node = RedisNode::start(&[]).await;
     let mut client = node.client();
     client.stream.set_read_timeout(Some(WORK_TIMEOUT)).unwrap();
@@ -26,5 +26,7 @@ async fn long_flush_writes_less_than_it_deletes() {
     until_done(async || table_bytes(), |bytes| *bytes < EMPTY_BYTES).await;
     let by_flush = written() - before;
     println!("the flush has written {by_flush} bytes, and deleted {deleted}");
-    assert!(by_flush < deleted);
+    // The ops, and the tombstones of keys that expire and of their indexes, are about as large as these values. Each compaction of
+    // the whole tree would add as much again.
+    assert!(by_flush < 2 * deleted);
 }
