@@ -93,7 +93,7 @@ pub(super) async fn return_keys(State(state): SharedAdminState, request: Request
     // A page of a saved key ends only once it has reached `FULL_WEIGHT`, and its last element can be as large as a whole request.
     // So this body may exceed the usual limit.
     let limit = state.options.limits.request_bytes + 2 * SavedKey::FULL_WEIGHT;
-    let body = body::bytes(&state.options, request, limit).await?;
+    let body = body::bytes(&state.options, request, body::BodyLimit::Request(limit)).await?;
     let keys = UndoRequest::decode(body.as_bytes()).map_err(|error| Problem::new(Kind::BadBody, error.to_string()))?;
     let held = body.made_into(keys.keys.len())?;
     let UndoOutcome { dot, present, unchecked } = state.node.put_back::<Problem>(keys).await?;

@@ -41,7 +41,7 @@ refusals!(Refusals: query::NONE_KNOWN, problem::OF_STORE, body::OF_BYTES, &[Kind
 )]
 pub(super) async fn look_up(State(state): SharedAdminState, request: Request) -> Result<Response, Problem> {
     query::params(request.uri().query(), [])?;
-    let body = body::bytes(&state.options, request, MAX_BODY_BYTES).await?;
+    let body = body::bytes(&state.options, request, body::BodyLimit::Fixed(MAX_BODY_BYTES)).await?;
     let keys: Vec<Key> = serde_json::from_str(&body.as_str()?)
         .map_err(|error| Problem::new(Kind::BadBody, format!("the body must be a JSON array of keys: {error}")))?;
     let _held = body.made_into(keys.len())?;

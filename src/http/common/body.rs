@@ -105,7 +105,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Problem> {
 pub(crate) async fn json(options: &HttpOptions, request: Request) -> Result<RequestBody<'_>, Problem> {
     let (parts, body) = request.into_parts();
     headers::json_body(&parts.method, &parts.headers)?;
-    let limit = BodyLimit { bytes: options.limits.request_bytes, value_of: None };
+    let limit = BodyLimit::Request(options.limits.request_bytes);
     read(options, &parts.headers, body, limit).await
 }
 
@@ -118,15 +118,22 @@ pub(crate) async fn value<'a>(
     let (parts, body) = request.into_parts();
     headers::raw_body(&parts.headers)?;
     let HttpLimits { value_bytes, request_bytes, .. } = options.limits;
-    let limit =
-        BodyLimit { bytes: value_bytes.min(request_bytes), value_of: (value_bytes <= request_bytes).then_some(key) };
+    let limit = if value_bytes <= request_bytes {
+        BodyLimit::Value(value_bytes, key)
+    } else {
+        BodyLimit::Request(request_bytes)
+    };
     read(options, &parts.headers, body, limit).await
 }
 
-/// Reads a body of at most `limit` bytes, whatever its content type.
-pub(crate) async fn bytes(options: &HttpOptions, request: Request, limit: usize) -> Result<RequestBody<'_>, Problem> {
+/// Reads a body, whatever its content type.
+pub(crate) async fn bytes<'a>(
+    options: &'a HttpOptions,
+    request: Request,
+    limit: BodyLimit<'_>,
+) -> Result<RequestBody<'a>, Problem> {
     let (parts, body) = request.into_parts();
-    read(options, &parts.headers, body, BodyLimit { bytes: limit, value_of: None }).await
+    read(options, &parts.headers, body, limit).await
 }
 
 async fn read<'a>(
@@ -136,7 +143,7 @@ async fn read<'a>(
     limit: BodyLimit<'_>,
 ) -> Result<RequestBody<'a>, Problem> {
     // Checks the announced length before the first read, so that a client with `Expect: 100-continue` need not send the body.
-    if length(headers).is_some_and(|length| length > limit.bytes) {
+    if length(headers).is_some_and(|length| length > limit.bytes()) {
         return Err(limit.exceeded());
     }
     timeout(options.body_timeout, collect(options, body, limit)).await.map_err(|_| {
@@ -154,28 +161,41 @@ fn length(headers: &HeaderMap) -> Option<usize> {
     headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
 
+/// The most bytes that a body may have. The variant decides which setting a refusal names.
 #[derive(Clone, Copy)]
-struct BodyLimit<'a> {
-    bytes: usize,
-    /// Set if `bytes` is the limit for one value and not for a request: the key of that value, for the error message.
-    value_of: Option<&'a str>,
+pub(crate) enum BodyLimit<'a> {
+    /// Follows the setting for requests.
+    Request(usize),
+    /// The setting for one value, with the key of that value.
+    Value(usize, &'a str),
+    /// No setting changes it.
+    Fixed(usize),
 }
 
 impl BodyLimit<'_> {
+    fn bytes(self) -> usize {
+        let (Self::Request(bytes) | Self::Value(bytes, _) | Self::Fixed(bytes)) = self;
+        bytes
+    }
+
     fn exceeded(self) -> Problem {
-        let limit = self.bytes;
-        let Some(key) = self.value_of else {
-            return Problem::new(Kind::RequestTooLarge, format!("a request has at most {limit} bytes"))
-                .with("limit", limit);
+        let limit = self.bytes();
+        let too_large = || Problem::new(Kind::RequestTooLarge, format!("a request has at most {limit} bytes"));
+        let problem = match self {
+            Self::Request(_) => too_large(),
+            Self::Fixed(_) => too_large().without_setting(),
+            Self::Value(_, key) => {
+                let detail = format!("the value of the key '{}' is over the limit of {limit} bytes", shown(key));
+                Problem::new(Kind::ValueTooLong, detail).about(key)
+            }
         };
-        let detail = format!("the value of the key '{}' is over the limit of {limit} bytes", shown(key));
-        Problem::new(Kind::ValueTooLong, detail).about(key).with("limit", limit)
+        problem.with("limit", limit)
     }
 }
 
 async fn collect<'a>(options: &'a HttpOptions, body: Body, limit: BodyLimit<'_>) -> Result<RequestBody<'a>, Problem> {
     let mut held = options.bodies.lease(0);
-    let announced = body.size_hint().exact().map_or(limit.bytes, |bytes| bytes as usize);
+    let announced = body.size_hint().exact().map_or(limit.bytes(), |bytes| bytes as usize);
     let mut frames = body.into_data_stream();
     let mut first = Bytes::new();
     let mut rest = Vec::new();
@@ -190,7 +210,7 @@ async fn collect<'a>(options: &'a HttpOptions, body: Body, limit: BodyLimit<'_>)
             }
         };
         let frame = frame.map_err(|_| Problem::new(Kind::BadBody, "the body could not be read to its end"))?;
-        if held.counted() + frame.len() > limit.bytes {
+        if held.counted() + frame.len() > limit.bytes() {
             return Err(limit.exceeded());
         }
         grow(&mut held, frame.len(), options)?;

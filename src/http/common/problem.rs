@@ -88,6 +88,12 @@ impl Problem {
         self
     }
 
+    /// Names no setting, although this kind usually has one.
+    pub(crate) fn without_setting(mut self) -> Self {
+        self.0.setting = None;
+        self
+    }
+
     /// Adds a header to the answer.
     pub(crate) fn with_header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.0.header = Some((name, value));

@@ -359,6 +359,15 @@ fn limits() -> Vec<Case> {
         set("a request that is too large", large.as_bytes(), 413, "request-too-large")
             .member("limit", 20_000)
             .says("CAUSEWAY_MAX_REQUEST_BYTES"),
+        plain(
+            "a lookup that is too large",
+            "POST /backup/lookup",
+            "content-length: 1048577\r\n",
+            413,
+            "request-too-large",
+        )
+        .member("limit", 1 << 20)
+        .member("setting", Value::Null),
         case("a request that is too large, in chunks", chunked(&[&large]), 413, Some("request-too-large")),
     ]
 }
