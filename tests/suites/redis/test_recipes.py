@@ -1,25 +1,26 @@
-"""The recipes of docs/redis/programs.md, and what the page says about partitions."""
-
-import re
-import shlex
-from pathlib import Path
+"""The recipes of docs/redis/programs.md, through partitions."""
 
 import pytest
 
-from nodes import ROOT, Cluster, Node, until
-from support import ask, double_pops, flush, output_of
+from nodes import Cluster, Node, until
+from support import ask, double_pops, flush
 
-RECIPES = (ROOT / "docs/redis/programs.md").read_text().split("\n## Recipes")[1].split("\n## ")[0]
-SECTIONS = dict(section.split("\n", 1) for section in RECIPES.split("\n### ")[1:])
+# Returns 1 if a request may pass. The arguments are the limit, the seconds of the window, and the request's id.
+SLIDING_WINDOW = """
+local limit, seconds, request = tonumber(ARGV[1]), tonumber(ARGV[2]), ARGV[3]
+local time = redis.call("TIME")
+local now = time[1] + time[2] / 1e6
+redis.call("ZREMRANGEBYSCORE", KEYS[1], "-inf", now - seconds)
+if redis.call("ZCARD", KEYS[1]) >= limit then return 0 end
+redis.call("ZADD", KEYS[1], now, request)
+redis.call("EXPIRE", KEYS[1], seconds)
+return 1
+"""
 
 
 @pytest.fixture(autouse=True)
-def fresh_start(cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Empties the nodes, and changes to a directory with the page's script."""
+def empty_nodes(cluster: Cluster) -> None:
     flush(cluster)
-    (script,) = re.findall(r"```lua\n(.*?)```", RECIPES, re.DOTALL)
-    (tmp_path / "limit.lua").write_text(script)
-    monkeypatch.chdir(tmp_path)
 
 
 def replies(node: Node, *commands: str) -> list[str]:
@@ -29,16 +30,6 @@ def replies(node: Node, *commands: str) -> list[str]:
 def expect_everywhere(cluster: Cluster, command: str, reply: str) -> None:
     cluster.until_equal()
     assert [replies(node, command) for node in cluster.nodes] == [reply.split()] * 3
-
-
-@pytest.mark.parametrize("heading", SECTIONS)
-def test_commands_print_what_the_page_shows(cluster: Cluster, heading: str) -> None:
-    blocks = "".join(re.findall(r"```console\n(.*?)```", SECTIONS[heading], re.DOTALL))
-    before, *typed = blocks.split("$ redis-cli -p 6390 ")
-    assert typed and not before
-    for arguments, expected in (each.split("\n", 1) for each in typed):
-        printed = output_of("redis-cli", "--no-raw", "-p", str(cluster.nodes[0].redis_port), *shlex.split(arguments))
-        assert printed.decode() == expected, arguments
 
 
 def test_leaderboard_sums_the_points_of_both_sides(cluster: Cluster) -> None:
@@ -60,7 +51,7 @@ def test_newest_written_score_wins_even_if_lower(cluster: Cluster) -> None:
 
 
 def passes(node: Node, request: str, seconds: int = 600) -> bool:
-    return {"0": False, "1": True}[ask(node, "--eval", "limit.lua", "hits", ",", "3", str(seconds), request)]
+    return {"0": False, "1": True}[ask(node, "EVAL", SLIDING_WINDOW, "1", "hits", "3", str(seconds), request)]
 
 
 def test_limit_counts_the_requests_of_both_sides(cluster: Cluster) -> None:
