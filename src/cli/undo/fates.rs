@@ -90,7 +90,8 @@ pub(super) struct KeyFates {
     pub(super) deletes: BTreeSet<Dot>,
     /// For each database that is left out, how many keys it has lost.
     pub(super) left_out: BTreeMap<usize, u64>,
-    pub(super) keys: IndexMap<Key, MistakenKey>,
+    /// The states are boxed, because the map holds two copies of its entries while it grows.
+    pub(super) keys: IndexMap<Key, Box<MistakenKey>>,
     /// The approximate memory that `keys` needs until the end of the undo.
     pub(super) bytes: u64,
     /// The ops that have removed elements of a lost key, renewed it or continued its session, each with those keys. Their nodes did
@@ -176,8 +177,8 @@ impl KeyFates {
         }
         // If two nodes have deleted the key concurrently, only the first op has found its value.
         if fate != KeyFate::Lost || self.keys.get(&entry.key).is_none_or(|known| known.fate != KeyFate::Lost) {
-            let known = self.keys.insert(entry.key.clone(), MistakenKey::new(dot.clone(), entry, fate));
-            match known {
+            let known = self.keys.insert(entry.key.clone(), MistakenKey::new(dot.clone(), entry, fate).into());
+            match known.map(|known| *known) {
                 None => {
                     self.bytes += (KEY_BYTES + entry.key.len() + usize::from(entry.ends_births()) * BIRTHS_BYTES) as u64
                 }

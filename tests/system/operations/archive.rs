@@ -103,7 +103,18 @@ async fn follower_goes_on_after_a_full_disk() {
 #[tokio::test]
 #[ignore = "takes minutes"]
 async fn long_undo_of_a_million_keys_needs_less_than_256_mib() {
-    let node = RedisNode::start(&[]).await;
+    assert!(peak_mib_of_undo(&[]).await < 256);
+}
+
+#[tokio::test]
+#[ignore = "takes minutes"]
+async fn long_undo_of_a_million_sessions_needs_less_than_300_mib() {
+    assert!(peak_mib_of_undo(&[("CAUSEWAY_REDIS_SESSIONS", "0")]).await < 300);
+}
+
+/// Flushes a million keys, undoes that, and returns the most memory that the command had.
+async fn peak_mib_of_undo(settings: &[(&str, &str)]) -> u64 {
+    let node = RedisNode::start(settings).await;
     fill(&mut node.client(), "MSET", &format!("session:of-a-customer:# {}", "v".repeat(100)), 1_000_000);
     let follower = BackupFollower::start(&[node.launch.port], &[]).await;
     let mut client = node.client();
@@ -118,5 +129,6 @@ async fn long_undo_of_a_million_keys_needs_less_than_256_mib() {
     until_within(WORK_TIMEOUT, has_ended, async || undo.notes()).await;
     assert_eq!(undo.ended().await.printed(), "brought back 1000000 keys; 0 changed since, 0 expired\n");
     println!("the undo needed {} MiB", peak >> 20);
-    assert!((1 << 20..256 << 20).contains(&peak), "{peak}");
+    assert!(peak > 1 << 20, "the memory was not measured");
+    peak >> 20
 }
