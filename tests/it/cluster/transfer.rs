@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use causeway_testkit::redis::SHORT_LOG_BYTES;
-use causeway_testkit::{Api, Clocks, Cluster};
+use causeway_testkit::{Api, Clocks, Cluster, until};
 use serde_json::json;
 
 /// Four writes of this size fill a segment of the log.
@@ -101,7 +101,10 @@ async fn long_absent_node_gets_state_transfer_under_load() {
     assert_eq!(cluster.api(giver).read("changed").await.as_deref(), Some("after"));
 
     written.until_on_all(&cluster).await;
-    assert_eq!(cluster.api(2).get("/read?key=kept").await.header("causeway-catching-up"), None);
+    // The other peer may have begun a transfer, too. The node drops that one a moment after it has all ops.
+    let read = async || cluster.api(2).get("/read?key=kept").await;
+    let has_caught_up = async || read().await.header("causeway-catching-up").is_none().then_some(());
+    until(has_caught_up, async || cluster.nodes[2].log()).await;
     for node in 0..3 {
         let log = cluster.nodes[node].log();
         let lines = log.lines().filter(|line| line.contains("whole state") || line.contains("a peer's state")).count();

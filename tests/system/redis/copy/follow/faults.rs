@@ -88,6 +88,7 @@ struct FaultyMove {
     to: MoveTarget,
     command: RunningCommand,
     marks: usize,
+    has_failed_over: bool,
     /// A key that the target had when the source lost it.
     lost_key: Option<String>,
 }
@@ -100,7 +101,7 @@ impl FaultyMove {
         from.until_synced().await;
         let address = Link::to(*random.pick(&[from.master.port, from.replica.port]).unwrap()).await;
         let command = follow(&[&url(address.port), &url(to.port())]).await;
-        Self { random, from, address, balancer: None, to, command, marks: 0, lost_key: None }
+        Self { random, from, address, balancer: None, to, command, marks: 0, has_failed_over: false, lost_key: None }
     }
 
     /// All keys get an expiry, because the ending counts the others.
@@ -134,7 +135,13 @@ impl FaultyMove {
             MoveFault::SourceClosesConnections => {
                 drop(Client::connect(self.address.port).call("CLIENT KILL TYPE normal"))
             }
-            MoveFault::Failover => self.from.fail_over().await,
+            MoveFault::Failover => {
+                // `INFO` names only the history before the last failover. So the command must see each one, or it can't rule out a loss.
+                if std::mem::replace(&mut self.has_failed_over, true) {
+                    self.mark().await;
+                }
+                self.from.fail_over().await;
+            }
             MoveFault::AddressMoves => self.address.lead_to(servers[0]),
             MoveFault::TargetClosesConnections => drop(Client::connect(self.to.port()).call("CLIENT KILL TYPE normal")),
             MoveFault::TargetLosesData => {
