@@ -16,7 +16,7 @@ mod waiting;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
 use clap::{Parser, Subcommand, ValueEnum};
 
@@ -32,6 +32,9 @@ struct Arguments {
     helper: Option<Helper>,
     /// The scenarios to measure. Default: all.
     scenarios: Vec<Scenario>,
+    /// A scenario to leave out.
+    #[arg(long, value_name = "SCENARIO")]
+    skip: Vec<Scenario>,
     #[command(flatten)]
     options: Options,
     /// Writes all measurements to this file, as JSON.
@@ -52,8 +55,12 @@ fn main() -> ExitCode {
         bare::serve(port, node_port, &path);
         return ExitCode::SUCCESS;
     }
-    let scenarios = if arguments.scenarios.is_empty() { Scenario::value_variants() } else { &arguments.scenarios };
-    let problems = missing_programs(scenarios, &arguments.options);
+    let named = if arguments.scenarios.is_empty() { Scenario::value_variants() } else { &arguments.scenarios };
+    let scenarios = Vec::from_iter(named.iter().copied().filter(|scenario| !arguments.skip.contains(scenario)));
+    let mut problems = missing_programs(&scenarios, &arguments.options);
+    if problems.is_empty() && scenarios.contains(&Scenario::ColdReads) {
+        problems = static_binaries(&arguments.options);
+    }
     if !problems.is_empty() {
         problems.iter().for_each(|problem| eprintln!("bench: {problem}"));
         return ExitCode::FAILURE;
@@ -76,4 +83,17 @@ fn missing_programs(scenarios: &[Scenario], options: &Options) -> Vec<String> {
     let tools = tools.into_iter().filter(|tool| !is_installed(tool)).map(|tool| format!("{tool} is not in PATH"));
     let binaries = options.baseline.iter().chain([&options.binary]).filter(|binary| !binary.exists());
     binaries.map(|binary| format!("{} does not exist", binary.display())).chain(tools).collect()
+}
+
+/// Returns a message for each build that would ignore the library which delays its reads.
+fn static_binaries(options: &Options) -> Vec<String> {
+    let is_static = |binary: &&PathBuf| {
+        let libraries = Command::new("ldd").arg(binary).output().expect("ldd comes with the C library").stdout;
+        !String::from_utf8_lossy(&libraries).contains("libc.so")
+    };
+    let remedy = "measure a binary of 'cargo build', or add --skip cold-reads";
+    let binaries = options.baseline.iter().chain([&options.binary]).filter(is_static);
+    binaries
+        .map(|binary| format!("cold-reads can't delay the reads of the static {}: {remedy}", binary.display()))
+        .collect()
 }

@@ -25,7 +25,7 @@ use self::redis::GENERATOR;
 use crate::bench::Bench;
 use crate::servers::{KVROCKS, VALKEY};
 
-#[derive(Clone, Copy, ValueEnum)]
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Scenario {
     /// Strings, collections and scripts at one node, beside Valkey
     Redis,
