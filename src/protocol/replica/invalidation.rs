@@ -161,19 +161,19 @@ impl SuspectSearch<'_> {
     /// Whether an entry builds on a suspect value, as an increment does, so that the stale data would survive under a new dot.
     fn is_continued_by(&self, entry: &Entry, before: &KeyBefore) -> bool {
         let replaces_suspect = |replaced: &[Dot], record: &Siblings| {
-            let record = record.unpacked();
-            // The replica does not read a record whose values are all replaced. So if `record` is empty, each replaced
-            // dot counts as a value.
-            let is_value = |dot: &&Dot| record.is_empty() || record.deletable().any(|value| value == **dot);
-            replaced.iter().filter(is_value).any(|dot| self.is_suspect(&entry.key, *dot))
+            record.unpacked().deletable().any(|dot| replaced.contains(&dot) && self.is_suspect(&entry.key, dot))
         };
         let mut elements = entry.elements.iter().zip(&before.elements);
         let adds_to_suspect = elements.any(|(element, record)| {
             matches!(element.value, Some(Value::Part(_))) && replaces_suspect(&element.replaces, record)
         });
+        // The replica does not read a key whose values are all replaced, so each replaced dot counts as a value then. It always
+        // reads an element: if that record is empty, the replaced dot may be a tombstone that this node has removed.
+        let replaces_unread =
+            before.siblings.is_empty() && entry.replaces.iter().any(|dot| self.is_suspect(&entry.key, *dot));
         before.summary.values > 0
             && entry.continues_value()
-            && (adds_to_suspect || replaces_suspect(&entry.replaces, &before.siblings))
+            && (adds_to_suspect || replaces_unread || replaces_suspect(&entry.replaces, &before.siblings))
     }
 }
 

@@ -34,7 +34,7 @@ pub(crate) const INVALIDATION_BUGS: &[Bug] = &[
     bug("each-invalidation-cleans-up", INVALIDATION).replace("is_some() && «leaves_value()»", "true"),
     bug("own-value-comes-back-for-good", INVALIDATION).replace("(«has_come_back» && !is_postponed)", "false"),
     bug("suspect-value-is-continued", INVALIDATION)
-        .replace("«replaces_suspect(&entry.replaces, &before.siblings)»", "false"),
+        .replace("«replaces_unread || replaces_suspect(&entry.replaces, &before.siblings)»", "false"),
     bug("elements-are-not-searched", INVALIDATION)
         .replace("«self.merged_in(database_of(key)).is_some()» && !siblings", "false"),
     bug("new-collection-goes-with-a-found-one", INVALIDATION)

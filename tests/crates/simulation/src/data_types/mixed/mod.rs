@@ -319,25 +319,45 @@ mod tests {
     use super::*;
     use crate::data_types::scenario::Layout;
 
+    fn request(node: usize, commands: &[CacheCommand]) -> MixedMove {
+        MixedMove::CacheRequest { node, commands: commands.into(), commits: true }
+    }
+
+    /// Plays the moves in a cache, and panics at a violation. `pause` has the milliseconds before each move.
+    fn play_in_cache(pause: u64, moves: impl IntoIterator<Item = MixedMove>) {
+        let layout = Layout { nodes: 3, keys: 0, caches: CacheNodes::All, ..Layout::default() };
+        let moves = moves.into_iter().map(|next| (pause, next)).collect();
+        let scenario = MixedScenario { seed: 0, layout, has_types_in_disputed_cache: false, session_use: None, moves };
+        let (_, report) = play(&scenario, None, false);
+        assert!(report.violations.is_empty(), "{:?}", report.violations);
+    }
+
     #[test]
     fn search_during_the_commit_of_a_flush_spares_a_later_hash() {
-        let request = |command| MixedMove::CacheRequest { node: 1, commands: vec![command], commits: true };
         let moves = [
-            request(CacheCommand::Extend(HASH)),
+            request(1, &[CacheCommand::Extend(HASH)]),
             MixedMove::Cluster(Move::Remove { node: 0, away: None, gets_ops: false }),
             MixedMove::Cluster(Move::Install(0)),
-            request(CacheCommand::Flush(None)),
+            request(1, &[CacheCommand::Flush(None)]),
             MixedMove::Cluster(Move::BeginDelivery { from: 1, to: 0 }),
             MixedMove::Search(0),
-            request(CacheCommand::Extend(HASH)),
+            request(1, &[CacheCommand::Extend(HASH)]),
         ];
-        let layout = Layout { keys: 0, caches: CacheNodes::All, ..Layout::default() };
-        let moves = moves.map(|next| (100, next)).into();
-        let (_, report) = play(
-            &MixedScenario { seed: 0, layout, has_types_in_disputed_cache: false, session_use: None, moves },
-            None,
-            false,
-        );
-        assert!(report.violations.is_empty(), "{:?}", report.violations);
+        play_in_cache(100, moves);
+    }
+
+    #[test]
+    fn increment_of_a_field_stays_if_its_old_tombstone_is_removed_meanwhile() {
+        let moves = [
+            request(2, &[CacheCommand::IncrementField]),
+            MixedMove::Meet(0, 2),
+            request(0, &[CacheCommand::Flush(None)]),
+            MixedMove::Meet(2, 0),
+            request(2, &[CacheCommand::Flush(None)]),
+            request(2, &[CacheCommand::Extend(HASH)]),
+            MixedMove::Meet(1, 0),
+            request(2, &[CacheCommand::IncrementField]),
+        ];
+        play_in_cache(100, moves);
     }
 }
