@@ -211,6 +211,7 @@ fn update(siblings: &mut Siblings, dot: Dot, hlc: Hlc, position: u64, entry: &En
     KeyUpdate {
         key: entry.key.clone(),
         before,
+        after: siblings.summary(),
         siblings: siblings.clone(),
         removals: Vec::new(),
         elements: Vec::new(),

@@ -237,7 +237,7 @@ impl EventState {
                 }
                 // A delete without events needs no invalidation of its key. Either it removes a value whose expiry was announced
                 // already, or it belongs to a flush, which invalidates all keys below.
-                let is_silent_delete = events.is_empty() && update.siblings.value_count() == 0;
+                let is_silent_delete = events.is_empty() && update.after.values == 0;
                 changed.extend(trackers.filter(|_| !is_silent_delete).map(|_| update.key.clone()));
                 let wanted = events.into_iter().filter(|event| flags.sends(*event));
                 self.queue.extend(wanted.map(|event| (Some(op.dot), update.key.clone(), event)));

@@ -176,6 +176,7 @@ impl KeyBefore {
         KeyUpdate {
             key: entry.key.clone(),
             before: summary,
+            after: siblings.summary(),
             siblings,
             removals,
             elements: changes,

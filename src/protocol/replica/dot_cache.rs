@@ -69,11 +69,10 @@ impl DotCache {
         }
     }
 
-    pub(super) fn replace(&mut self, key: &str, siblings: &Siblings) {
+    pub(super) fn replace(&mut self, key: &str, siblings: &Siblings, summary: KeySummary) {
         let Some((shard, key)) = self.locate(key) else { return };
         let shard = &mut self.shards[shard];
-        let only =
-            siblings.latest().filter(|it| siblings.len() == 1 && it.meta.is_none() && siblings.summary() == PLAIN);
+        let only = siblings.latest().filter(|it| siblings.len() == 1 && it.meta.is_none() && summary == PLAIN);
         let new = only.map(|only| {
             let Dot { origin: Origin { node, incarnation }, counter } = only.dot;
             CachedDot { key, node, incarnation, counter }
@@ -122,7 +121,7 @@ mod tests {
     fn only_single_value_keys_are_cached() {
         let mut cache = DotCache::new(1 << 20, Seed { boot: 1, random: 2 });
         for state in [&[1][..], &[2], &[2, 3], &[4], &[]].map(siblings) {
-            cache.replace("k", &state);
+            cache.replace("k", &state, state.summary());
             assert_eq!(cache.get("k"), (state.len() == 1).then(|| (&state).into()));
             assert_eq!(cache.get("other"), None);
         }
@@ -132,8 +131,8 @@ mod tests {
     fn memory_is_bounded() {
         let mut cache = DotCache::new(1 << 20, Seed { boot: 1, random: 2 });
         for key in 0..100_000 {
-            cache.replace(&key.to_string(), &siblings(&[1]));
-            cache.replace(&(key / 3).to_string(), &siblings(&[]));
+            cache.replace(&key.to_string(), &siblings(&[1]), PLAIN);
+            cache.replace(&(key / 3).to_string(), &siblings(&[]), KeySummary::default());
         }
         assert!(cache.get("99999").is_some());
         let bytes: usize = cache.shards.iter().map(HashTable::allocation_size).sum();

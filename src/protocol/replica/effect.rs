@@ -342,6 +342,8 @@ pub struct Append {
 pub struct KeyUpdate {
     pub key: Key,
     pub before: KeySummary,
+    /// The summary of `siblings`. The replica and the store need it several times for each write.
+    pub after: KeySummary,
     /// The siblings after the op. Empty: the key is deleted.
     pub siblings: Siblings,
     /// The entry's bulk removals. From now on, the store must apply their masks to the key's records.

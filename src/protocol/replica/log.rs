@@ -196,7 +196,7 @@ impl LogState {
         self.ancestry.advance(&mut self.staged.vector, op.dot);
         for update in &append.states {
             self.staged.totals.remove(update.before.values);
-            self.staged.totals.add(update.siblings.value_count());
+            self.staged.totals.add(update.after.values);
         }
         self.kept_bytes += kept_bytes;
         self.pending.push_back(StagedOp { position, op, source, received, totals: self.staged.totals, kept_bytes });

@@ -87,7 +87,7 @@ impl StagedKeys {
     }
 
     pub(super) fn insert(&mut self, position: u64, update: &KeyUpdate) {
-        self.dot_cache.replace(&update.key, &update.siblings);
+        self.dot_cache.replace(&update.key, &update.siblings, update.after);
         self.overlay.insert(position, update);
     }
 

@@ -198,7 +198,7 @@ impl IncomingState {
         let entry = if self.merge.covers(op.dot) { &nothing } else { entry };
         let mut update = KeyBefore::read(entry, records, &self.ancestry, kept)?.apply(op, position, entry);
         self.totals.remove(update.before.values);
-        self.totals.add(update.siblings.value_count());
+        self.totals.add(update.after.values);
         // Even if the peer's state has the op too, its sibling arrived here at this position: before all siblings of that state.
         update.siblings.arrived(op.dot, position);
         Ok(update)

@@ -101,6 +101,13 @@ impl Siblings {
         self.iter().any(|sibling| self.is_stale(sibling))
     }
 
+    /// Returns the sibling of a key that has exactly one, unless the key is ended.
+    #[inline]
+    pub(crate) fn sole(&self) -> Option<&Sibling> {
+        let [only] = self.as_slice() else { return None };
+        (!self.is_stale(only)).then_some(only)
+    }
+
     /// Whether the key has births or is ended. Such a key is deleted and removed only as a whole.
     pub fn is_session(&self) -> bool {
         !self.births.is_empty() || self.is_ended()

@@ -173,22 +173,16 @@ impl Siblings {
         self.iter().any(|sibling| matches!(&sibling.value, Value::Part(part) if reset.concerns(sibling.dot, part)))
     }
 
-    /// Returns the sibling of a key that holds one string and nothing else, as most keys do. An ended key holds none.
+    /// Returns the sibling of a key that holds one string and nothing else, as most keys do.
+    #[inline]
     pub(crate) fn only_string(&self) -> Option<&Sibling> {
-        match self.as_slice() {
-            [only] if only.value.is_string() && self.tally.is_empty() && !self.is_ended() => Some(only),
-            _ => None,
-        }
+        self.sole().filter(|only| only.value.is_string() && self.tally.is_empty())
     }
 
     /// Like [`only_string`](Self::only_string), but also for a counter that has one part.
+    #[inline]
     pub(crate) fn only_value(&self) -> Option<&Sibling> {
-        match self.as_slice() {
-            [only] if only.value.is_string() || only.value.part().is_some() => {
-                (self.tally.is_empty() && !self.is_ended()).then_some(only)
-            }
-            _ => None,
-        }
+        self.sole().filter(|only| (only.value.is_string() || only.value.part().is_some()) && self.tally.is_empty())
     }
 
     /// Returns the class of the record that has this address; `None` if the record does not exist.

@@ -1,6 +1,6 @@
 //! The keys of one transaction, and the commands that work on all types.
 
-use std::cell::Cell;
+use std::cell::{Cell, LazyCell};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
@@ -46,7 +46,8 @@ pub struct Keyspace<'a> {
     /// The cause that the changes of the present command get.
     pub(super) cause: Option<KeyCause>,
     pub(super) last_counts: LastCounts,
-    pub(super) searched: SearchedLists,
+    /// Few transactions search a list, so the others don't pay for building and dropping this.
+    pub(super) searched: LazyCell<Box<SearchedLists>>,
     messages: Vec<Message>,
     known_siblings: Vec<(Key, Siblings)>,
     /// The size of the op that the drafts and the messages will become.
@@ -68,7 +69,7 @@ impl<'a> Keyspace<'a> {
             supervisor: None,
             work: Cell::default(),
             last_counts: LastCounts::default(),
-            searched: SearchedLists::default(),
+            searched: LazyCell::default(),
             drafts: BTreeMap::new(),
             cause: None,
             messages: Vec::new(),

@@ -74,7 +74,7 @@ pub(super) fn first_removal(key: &Siblings) -> Option<Removal> {
             writer: only.dot.origin.node,
             at: only.expiry.removable_at(),
         }
-    } else if let Some((head, _)) = heads::only_collection(key) {
+    } else if let Some(head) = heads::only_head(key) {
         Removal {
             wait: unless_session(RemovalWait::Collections),
             writer: head.dot.origin.node,

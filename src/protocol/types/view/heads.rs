@@ -35,13 +35,19 @@ pub(super) fn collection(key: &Siblings, kind: CollectionType) -> Option<KeyValu
     KeyValue::new(Some(ShownValue::Collection(collection.numbered_by(&heads))), heads, life)
 }
 
-/// Returns the head and the collection of a key that holds one collection and nothing else, as most such keys do.
-pub(crate) fn only_collection(key: &Siblings) -> Option<(&Sibling, Collection)> {
-    let [head] = key.as_slice() else { return None };
+/// Returns the head of a key that holds one collection and nothing else, as most such keys do.
+#[inline]
+pub(crate) fn only_head(key: &Siblings) -> Option<&Sibling> {
+    let head = key.sole()?;
     let Value::Head(kind) = head.value else { return None };
-    let since = head.meta().since;
-    let is_whole = !key.tally.is_empty()
-        && !key.is_ended()
-        && key.tally.groups().iter().all(|group| group.kind == kind && group.class.since() == Some(since));
-    is_whole.then(|| (head, Collection::whole(kind, since, &key.tally).numbered_by(&[head])))
+    let since = Some(head.meta().since);
+    let is_whole = key.tally.groups().iter().all(|group| group.kind == kind && group.class.since() == since);
+    (is_whole && !key.tally.is_empty()).then_some(head)
+}
+
+/// Returns the [only head](only_head) of a key, and its collection.
+pub(crate) fn only_collection(key: &Siblings) -> Option<(&Sibling, Collection)> {
+    let head = only_head(key)?;
+    let collection = Collection::whole(head.value.collection_type()?, head.meta().since, &key.tally);
+    Some((head, collection.numbered_by(&[head])))
 }

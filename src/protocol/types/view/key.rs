@@ -104,7 +104,7 @@ impl Siblings {
 
     /// Returns the sibling of a key that holds one value and nothing else, as most keys do.
     fn only(&self) -> Option<&Sibling> {
-        self.only_value().or_else(|| Some(heads::only_collection(self)?.0))
+        self.only_value().or_else(|| heads::only_head(self))
     }
 
     /// Returns the number of values, expired ones included. A counter is one value, and so is a collection.
@@ -117,12 +117,16 @@ impl Siblings {
 
     pub fn summary(&self) -> KeySummary {
         let is_large = |sibling: &Sibling| sibling.value.large_bytes().is_some() || !sibling.value.is_loaded();
+        let (values, shown_until) = match self.only() {
+            Some(only) => (1, Some(only.expiry.at)),
+            None => (self.value_count(), self.shown_until()),
+        };
         KeySummary {
-            values: self.value_count(),
+            values,
             removal: garbage::first_removal(self),
             has_large_value: self.iter().any(is_large),
             has_new_forms: self.has_new_forms(),
-            shown_until: self.shown_until(),
+            shown_until,
         }
     }
 

@@ -107,8 +107,8 @@ pub(crate) struct CommitChanges<'a> {
 
 impl<'a> CommitChanges<'a> {
     /// Adds an update's changes of indexes and elements, and its bulk removals. The caller adds the key's siblings to `states`.
-    pub(super) fn note(&mut self, KeyUpdate { key, before, siblings, removals, elements, .. }: &'a KeyUpdate) {
-        self.indexes.note(key, *before, siblings.summary());
+    pub(super) fn note(&mut self, KeyUpdate { key, before, after, removals, elements, .. }: &'a KeyUpdate) {
+        self.indexes.note(key, *before, *after);
         self.removals.extend(removals.iter().map(|removal| (&**key, removal)));
         if !elements.is_empty() {
             self.elements.push((key, elements));

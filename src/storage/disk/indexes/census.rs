@@ -51,7 +51,7 @@ struct CensusChanges(Vec<(usize, ShownSpan, i64)>);
 impl CensusChanges {
     fn of_commit(batch: &CommitBatch, before: &DiskSnapshot, after: &DiskSnapshot) -> Result<Self, Unreadable> {
         let updates = batch.appends.iter().flat_map(|append| &append.states);
-        let ends = |update: &KeyUpdate| update.before.shown_until.zip(update.siblings.shown_until());
+        let ends = |update: &KeyUpdate| update.before.shown_until.zip(update.after.shown_until);
         let mut intricate: BTreeMap<_, _> =
             updates.clone().filter(|update| ends(update).is_none()).map(|it| (&*it.key, &it.siblings)).collect();
         let mut changes = Self::default();

@@ -97,6 +97,7 @@ fn commit_at_random(store: &mut TestStore, random: &mut fastrand::Rng) {
         let update = KeyUpdate {
             key: key.into(),
             before,
+            after: siblings.summary(),
             siblings,
             removals: Vec::new(),
             elements: changed,

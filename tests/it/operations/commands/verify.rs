@@ -65,11 +65,12 @@ fn store(directory: &Path, node: u32, values: &[(String, String)]) {
     let hlc = Hlc(1 << 40);
     let entries = values.iter().map(|(key, value)| Entry::new((**key).into(), Some((**value).into()), Vec::new()));
     let states = values.iter().map(|(key, value)| {
-        let sibling = Sibling::new(dot, hlc, 1, (**value).into());
+        let siblings = Siblings::from(Sibling::new(dot, hlc, 1, (**value).into()));
         KeyUpdate {
             key: (**key).into(),
             before: Default::default(),
-            siblings: Siblings::new(vec![sibling]),
+            after: siblings.summary(),
+            siblings,
             removals: Vec::new(),
             elements: Vec::new(),
             sum: None,
