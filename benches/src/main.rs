@@ -81,8 +81,12 @@ fn main() -> ExitCode {
 fn missing_programs(scenarios: &[Scenario], options: &Options) -> Vec<String> {
     let tools = BTreeSet::from_iter(scenarios.iter().flat_map(|scenario| scenario.tools()));
     let tools = tools.into_iter().filter(|tool| !is_installed(tool)).map(|tool| format!("{tool} is not in PATH"));
-    let binaries = options.baseline.iter().chain([&options.binary]).filter(|binary| !binary.exists());
-    binaries.map(|binary| format!("{} does not exist", binary.display())).chain(tools).collect()
+    let missing = binaries(options).filter(|binary| !binary.exists());
+    missing.map(|binary| format!("{} does not exist", binary.display())).chain(tools).collect()
+}
+
+fn binaries(options: &Options) -> impl Iterator<Item = &PathBuf> {
+    options.baseline.iter().chain([&options.binary])
 }
 
 /// Returns a message for each build that would ignore the library which delays its reads.
@@ -92,8 +96,8 @@ fn static_binaries(options: &Options) -> Vec<String> {
         !String::from_utf8_lossy(&libraries).contains("libc.so")
     };
     let remedy = "measure a binary of 'cargo build', or add --skip cold-reads";
-    let binaries = options.baseline.iter().chain([&options.binary]).filter(is_static);
-    binaries
+    binaries(options)
+        .filter(is_static)
         .map(|binary| format!("cold-reads can't delay the reads of the static {}: {remedy}", binary.display()))
         .collect()
 }

@@ -6,6 +6,7 @@
 
 mod backup;
 mod client;
+mod clock;
 pub mod config;
 mod copy;
 mod credentials;

@@ -23,6 +23,7 @@ use super::fetch::{FETCH_PAUSE, fetch_ops_as_follower};
 use super::namesakes::check_history;
 use super::{BackupArgs, times};
 use crate::client::NodeClient;
+use crate::clock;
 use crate::failure::CliError;
 use crate::output;
 use crate::stop::StopSignals;
@@ -242,7 +243,7 @@ fn keep_dropping(directory: PathBuf, keep: Duration, time: Arc<AtomicU64>) {
         loop {
             thread::sleep(DROP_INTERVAL);
             // Use the earlier of the cluster's time and the local time, so that one clock that is far ahead can't empty the archive.
-            let now = WallMs(time.load(Relaxed)).min(times::now());
+            let now = WallMs(time.load(Relaxed)).min(clock::now());
             if let Err(error) =
                 Archive::open(&directory).and_then(|archive| archive.drop_before(times::earlier(now, keep)))
             {

@@ -11,6 +11,7 @@ use itertools::Itertools;
 use serde_json::{Value, json};
 
 use super::times::{self, shown};
+use crate::clock;
 use crate::failure::CliError;
 use crate::output::{self, Table, counted};
 
@@ -23,14 +24,14 @@ pub(super) fn check_age(directory: &Path, max_age: Duration) -> Result<(), CliEr
     let directory = directory.display();
     // If the follower has stopped while the cluster's clocks were ahead, the stored horizon is too late. So the time at which the
     // file was last modified caps it.
-    let horizon = end.start.horizon.min(times::of_system(archive.modified()?).plus(FILE_TIME_ERROR_MS));
+    let horizon = end.start.horizon.min(clock::of_system(archive.modified()?).plus(FILE_TIME_ERROR_MS));
     let why = if end.backup.is_none() {
         "has no whole backup for its newest writes".to_owned()
     } else if horizon == WallMs(0) {
         "may lack writes: its node has not reached most of the others".to_owned()
-    } else if end.start.horizon > times::now().plus(times::CLOCK_TOLERANCE_MS) {
+    } else if end.start.horizon > clock::now().plus(times::CLOCK_TOLERANCE_MS) {
         format!("ends in the future, at {}: a clock is wrong, or was", shown(end.start.horizon))
-    } else if horizon < times::earlier(times::now(), max_age) {
+    } else if horizon < times::earlier(clock::now(), max_age) {
         format!("is too old: it may lack the writes since {}", shown(horizon))
     } else {
         return output::line(format_args!("{directory} has the writes up to {}", shown(horizon)));

@@ -25,6 +25,7 @@ use super::failure::CliError;
 use super::nodes::NodeAddresses;
 use super::output::{self, Table, counted};
 use super::stop::StopSignals;
+use crate::clock;
 
 #[derive(Clone, Debug, Args)]
 pub struct BackupArgs {
@@ -140,7 +141,7 @@ async fn take(backup: &BackupArgs) -> Result<(), CliError> {
 fn delete_older(file: &Path, keep: Duration) -> Result<(), CliError> {
     let newest = backup::read_head(file)?;
     // Use the earlier of the backup's time and the local time, so that one clock that is far ahead can't empty the directory.
-    let oldest_kept = times::earlier(newest.taken.min(times::now()), keep);
+    let oldest_kept = times::earlier(newest.taken.min(clock::now()), keep);
     let directory = file.with_file_name(".");
     for entry in fs::read_dir(&directory).map_err(CliError::file(&directory))? {
         let path = file.with_file_name(entry.map_err(CliError::file(&directory))?.file_name());

@@ -8,6 +8,7 @@ use causeway_storage::backup::{self, RestoreTarget, RestoredState};
 use clap::Args;
 
 use super::{input_path, summary_json, summary_line, times};
+use crate::clock;
 use crate::config::{self, ConfigSources};
 use crate::failure::CliError;
 use crate::output::{self, counted};
@@ -80,7 +81,7 @@ fn restore_point(
 ) -> Result<RestoredState, CliError> {
     if !file.is_dir() {
         return match point {
-            None => Ok(backup::restore(input_path(file), target, times::now())?),
+            None => Ok(backup::restore(input_path(file), target, clock::now())?),
             Some(_) => Err(CliError::Usage(format!(
                 "--before and --until need the directory of an archive, not {}",
                 file.display()
@@ -92,7 +93,7 @@ fn restore_point(
     for fault in &chain.bypassed {
         output::note(format_args!("this restore does without a file: {fault}"));
     }
-    let restored = archive.restore(&chain, target, times::now())?;
+    let restored = archive.restore(&chain, target, clock::now())?;
     for doubt in &chain.cut.doubts {
         output::note(warning(doubt, chain.cut.next));
     }

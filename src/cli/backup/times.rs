@@ -1,24 +1,17 @@
 //! Parses the times and durations of the command line.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use causeway_protocol::causality::WallMs;
 use causeway_storage::backup::system_time;
-use chrono::{DateTime, Local, NaiveDateTime, TimeZone, Utc};
+use chrono::{DateTime, Local, NaiveDateTime, TimeZone};
 
 use super::zone;
+use crate::clock;
 use crate::output;
 
 /// How far the cluster's time may be ahead of this machine's clock.
 pub(super) const CLOCK_TOLERANCE_MS: u64 = 60_000;
-
-pub(super) fn now() -> WallMs {
-    of_system(SystemTime::now())
-}
-
-pub(super) fn of_system(time: SystemTime) -> WallMs {
-    WallMs(DateTime::<Utc>::from(time).timestamp_millis().max(0).unsigned_abs())
-}
 
 pub(super) fn shown(time: WallMs) -> String {
     output::time(system_time(time))
@@ -43,7 +36,7 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
 
 pub(super) fn moment(text: &str) -> Result<WallMs, String> {
     match moment_at(text, &Local::now(), zone::check_local)? {
-        time if time > now().plus(CLOCK_TOLERANCE_MS) => {
+        time if time > clock::now().plus(CLOCK_TOLERANCE_MS) => {
             Err(format!("{} is in the future: add the date, or the zone", shown(time)))
         }
         time => Ok(time),

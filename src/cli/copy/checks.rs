@@ -7,9 +7,9 @@ use tokio::time::sleep;
 
 use super::history::Continuity;
 use super::info::ServerInfo;
-use super::side::now_ms;
 use super::source::staleness;
 use super::transfer::Transfer;
+use crate::clock;
 use crate::failure::CliError;
 
 /// How long to wait for replication between the source or the target and its peers.
@@ -92,7 +92,7 @@ impl Transfer {
         // compare.
         let source_ms = match self.source.tells_expiry_time {
             true => ServerInfo::of(&mut self.source).await?.time_ms(),
-            false => Some(now_ms()),
+            false => Some(clock::now().0),
         };
         let times = source_ms.zip(info.time_ms());
         self.last_target_info = info;

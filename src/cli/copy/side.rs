@@ -1,12 +1,12 @@
 //! One side of a copy: its connection, and the commands that a hosted server or a proxy may lack.
 
 use std::ops::{Deref, DerefMut};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::address::ServerAddress;
 use super::connection::{RedisClient, Reply};
 use super::login::{self, SharedTls};
 use super::slots::SlotSet;
+use crate::clock;
 use crate::failure::CliError;
 
 pub(super) struct CopySide {
@@ -45,7 +45,7 @@ impl CopySide {
 
     /// Converts the reply of [`Self::expiry_command`] to Unix milliseconds.
     pub(super) fn expiry_time(&self, reply: i64) -> Option<u64> {
-        Some(u64::try_from(reply).ok()? + if self.tells_expiry_time { 0 } else { now_ms() })
+        Some(u64::try_from(reply).ok()? + if self.tells_expiry_time { 0 } else { clock::now().0 })
     }
 
     pub(super) fn database(&self) -> u64 {
@@ -96,10 +96,6 @@ impl CopySide {
         let selected = self.select(index).await?;
         selected.map_err(|why| CliError::Failed(format!("{} refuses database {index}: {why}", self.name())))
     }
-}
-
-pub(super) fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }
 
 impl Deref for CopySide {

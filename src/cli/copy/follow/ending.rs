@@ -4,11 +4,12 @@ use std::time::{Duration, Instant};
 
 use super::compare::{ComparedKey, ask_each, differences};
 use super::mirror::TargetMirror;
+use crate::clock;
 use crate::copy::checks::PEER_WAIT;
 use crate::copy::info::{ServerInfo, pairs};
 use crate::copy::pages::number;
 use crate::copy::separation::probe_key;
-use crate::copy::side::{CopySide, now_ms};
+use crate::copy::side::CopySide;
 use crate::copy::source;
 use crate::copy::transfer::{FIRST_PAGE_ELEMENTS, key_name};
 use crate::failure::CliError;
@@ -112,7 +113,7 @@ impl TargetMirror<'_> {
                 differing.extend(database.lacks(key, difference).then(|| key_name(key, number)));
                 surplus.extend((difference == ComparedKey::OnlyAtTarget).then_some(key));
             }
-            let now = ServerInfo::of(&mut transfer.source).await?.time_ms().unwrap_or_else(now_ms);
+            let now = ServerInfo::of(&mut transfer.source).await?.time_ms().unwrap_or(clock::now().0);
             differing.extend(
                 outliving(&mut transfer.target, surplus, now).await?.into_iter().map(|key| key_name(key, number)),
             );
