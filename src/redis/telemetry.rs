@@ -62,7 +62,8 @@ impl RedisMetrics {
             "causeway_redis_ordered_batches_total",
             "Writes of this node's clients to ordered databases; several that ran together count once.",
         );
-        let commands = Opts::new("causeway_redis_commands_total", "Commands of the Redis protocol.");
+        let commands =
+            Opts::new("causeway_redis_commands_total", "Commands of the Redis protocol, also inside transactions.");
         let errors = Opts::new("causeway_redis_errors_total", "Error replies, by their first word.");
         Self {
             shared,

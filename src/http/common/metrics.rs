@@ -1,4 +1,4 @@
-//! The metrics of the client API (docs/operating/observability.md).
+//! The metrics of the client API.
 //!
 //! Clients can't choose labels: each has a fixed set of values. To count a request takes no lock and allocates nothing,
 //! except for the first one with its labels.

@@ -1,6 +1,6 @@
 //! Problems: every way in which a request can be refused, as `application/problem+json` (RFC 9457).
 //!
-//! A [`Kind`] is a stable `type` with its title and status; `docs/http/api.md` lists them all. The only
+//! A [`Kind`] is a stable `type` with its title and status; `/openapi.json` lists them all. The only
 //! refusal that is not one of these is the plain `404` of a key without a value.
 
 mod kind;

@@ -134,15 +134,11 @@ fn text_is_the_first_content_type() {
 }
 
 #[test]
-fn problem_members_match_the_docs() {
-    let documented = include_str!("../../../docs/http/api.md");
-    let rows: Vec<&str> = documented.lines().filter(|line| line.starts_with("| `/problems/")).collect();
-    assert_eq!(rows.len(), Kind::ALL.len());
+fn each_problem_has_a_schema() {
+    let document = document();
+    let schemas = document["components"]["schemas"].as_object().unwrap().values();
+    let types = BTreeSet::from_iter(schemas.filter_map(|schema| schema["properties"]["type"]["const"].as_str()));
     for kind in Kind::ALL {
-        let name = kind.fields().1;
-        let row = rows.iter().find(|row| row.starts_with(&format!("| `{name}` |"))).unwrap();
-        let members = row.split('|').nth(4).unwrap();
-        let is_documented: BTreeSet<&str> = members.split('`').skip(1).step_by(2).collect();
-        assert_eq!(is_documented, BTreeSet::from_iter(refusals::members(kind).iter().copied()), "{name}");
+        assert!(types.contains(kind.fields().1), "{kind:?}");
     }
 }

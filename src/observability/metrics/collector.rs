@@ -123,13 +123,22 @@ impl NodeCollector {
             scrape.gauge("causeway_ordered_standing", "1 for this node's standing in its group.", &labels, value);
         }
         let status = status.unwrap_or_default();
-        scrape.gauge("causeway_ordered_term", "The term of the last applied entry.", &[], status.term as f64);
+        scrape.gauge(
+            "causeway_ordered_term",
+            "The Raft term, which rises with each new primary.",
+            &[],
+            status.term as f64,
+        );
         let own = self.node.members().own;
         for member in status.voters.iter().chain(&status.learners).chain([&own]).collect::<BTreeSet<_>>() {
             let name = format!("node{member}");
             let mut gauge = |metric, help, is_so: bool| scrape.gauge(metric, help, &[("member", &name)], is_so.into());
             gauge("causeway_ordered_voter", "1 while the member votes.", status.voters.contains(member));
-            gauge("causeway_ordered_lagging", "1 while the member is away or behind.", status.lagging.contains(member));
+            gauge(
+                "causeway_ordered_lagging",
+                "1 while the member is away, has no primary, or is over a second behind it.",
+                status.lagging.contains(member),
+            );
         }
         let apart = self.node.ordering().apart_writes().map_or(0, |apart| apart.writes);
         scrape.counter("causeway_ordered_apart_writes_total", "Ordered writes run without a majority.", &[], apart);
@@ -147,7 +156,7 @@ impl NodeCollector {
         gauge("causeway_conflicts", "Keys that have more than one value.", view.totals.conflicts);
         let reads = self.node.disk_reads();
         gauge("causeway_slow_reads", "1 while reads of files are slow, and run on a pool.", reads.are_slow().into());
-        gauge("causeway_pool_reads", "Reads that are under way on that pool.", reads.under_way() as u64);
+        gauge("causeway_pool_reads", "Reads that are under way on the pool for slow reads.", reads.under_way() as u64);
         if let Ok(log) = self.node.disk().log_size() {
             gauge("causeway_log_ops", "Ops in the op log.", log.ops);
             gauge("causeway_log_bytes", "Encoded size of the ops in the op log.", log.bytes);
@@ -196,7 +205,7 @@ impl NodeCollector {
         gauge("causeway_waiting_requests", "Writes and pushes that wait for the disk.", status.waiting_requests);
         gauge("causeway_waiting_bytes", "Size of the keys and values that wait for the disk.", status.waiting_bytes);
         gauge("causeway_max_waiting_requests", "Limit for waiting writes, and for waiting pushes.", admission.requests);
-        gauge("causeway_may_wait_requests", "Current limit for writes that wait for the disk.", status.may_wait);
+        gauge("causeway_may_wait_requests", "Limit for waiting writes; lower while the disk is slow.", status.may_wait);
         gauge("causeway_max_waiting_bytes", "Size limit for keys and values that wait for the disk.", admission.bytes);
         gauge("causeway_delivery_buffer_ops", "Received ops that wait for dependencies.", status.view.waiting_ops);
         gauge("causeway_delivery_buffer_bytes", "Size of ops that wait for dependencies.", status.view.waiting_bytes);
@@ -250,16 +259,20 @@ fn add_counters(status: &NodeStatus, scrape: &mut Scrape) {
         view.late_messages,
     );
     let doubles = view.double_pops + view.double_deliveries;
-    counter("causeway_double_pops_total", "Elements that both this node and a peer have given out.", doubles);
+    counter(
+        "causeway_double_pops_total",
+        "Elements that two nodes have popped, or delivered to a consumer group.",
+        doubles,
+    );
     counter("causeway_stale_session_writes_total", "Writes to sessions that a delete has beaten.", view.stale_writes);
-    counter("causeway_lost_updates_total", "Computed writes of peers that met a concurrent value.", view.lost_updates);
+    counter("causeway_lost_updates_total", "Updates that a concurrent write hides.", view.lost_updates);
     counter(
         "causeway_late_stream_entries_total",
         "Entries that reached a stream after one with a greater id.",
         view.late_entries,
     );
     let concurrent = view.two_primaries.as_ref().map_or(0, |counted| counted.writes);
-    counter("causeway_ordered_concurrent_writes_total", "Ordered writes whose primary lacked another one.", concurrent);
+    counter("causeway_ordered_concurrent_writes_total", "Ordered writes of a second primary.", concurrent);
     counter("causeway_state_transfer_sent_keys_total", "Keys that peers accepted in state transfers.", sent_keys);
     counter("causeway_state_transfer_sent_bytes_total", "Bytes that peers accepted in state transfers.", sent_bytes);
     counter("causeway_state_transfer_received_keys_total", "Keys received in state transfers.", received_keys);

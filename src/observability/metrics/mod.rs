@@ -1,4 +1,4 @@
-//! Metrics of one node, for Prometheus: docs/operating/observability.md lists the metrics of all modules.
+//! Metrics of one node, for Prometheus. A metric's help text is its documentation for users.
 //!
 //! [`NodeMetrics`] is an [`Observer`] of the node and counts its events. `collector` reads the node's current state at
 //! each scrape. [`process`] adds memory, threads and open files. `main` creates the registry for all of them.

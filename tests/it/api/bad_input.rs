@@ -3,7 +3,6 @@
 mod cases;
 mod good;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cases::Case;
@@ -38,17 +37,6 @@ async fn state(node: &Node) -> (String, String) {
     (keys.body, read.body)
 }
 
-/// Reads the documented problems: type → status.
-fn documented() -> BTreeMap<String, u16> {
-    let text = include_str!("../../../docs/http/api.md");
-    let rows = text.lines().filter_map(|line| line.strip_prefix("| `/problems/"));
-    rows.map(|row| {
-        let (kind, rest) = row.split_once("` | ").unwrap();
-        (kind.to_owned(), rest.split(' ').next().unwrap().parse().unwrap())
-    })
-    .collect()
-}
-
 /// Sends bytes, closes the sending side, and reads the answer; returns `None` if there is none.
 async fn ask(node: &Node, bytes: &[u8]) -> Option<Answer> {
     let mut stream = raw::connect(node.port).await;
@@ -60,7 +48,7 @@ async fn ask(node: &Node, bytes: &[u8]) -> Option<Answer> {
 }
 
 /// Sends the request of a case, and checks the answer against the case and against the documentation.
-async fn check(node: &Node, case: &Case, documented: &BTreeMap<String, u16>) {
+async fn check(node: &Node, case: &Case) {
     let name = case.name;
     let answer = ask(node, &case.bytes).await.unwrap_or_else(|| panic!("{name}: no answer"));
     assert_eq!(answer.status, case.status, "{name}: {answer:?}");
@@ -70,7 +58,7 @@ async fn check(node: &Node, case: &Case, documented: &BTreeMap<String, u16>) {
     let Some(kind) = case.problem else {
         return;
     };
-    assert_eq!(documented.get(kind), Some(&case.status), "{name}: docs/http/api.md says otherwise");
+    assert!(document().await.problems().any(|problem| problem == (kind, case.status.into())), "{name}");
     assert_eq!(answer.header("content-type"), Some("application/problem+json"), "{name}: {answer:?}");
     assert_eq!(answer.header("cache-control"), Some("no-store"), "{name}");
     if answer.body.is_empty() && method == "HEAD" {
@@ -93,12 +81,11 @@ async fn check(node: &Node, case: &Case, documented: &BTreeMap<String, u16>) {
 #[tokio::test]
 async fn bad_requests_get_documented_errors_and_change_nothing() {
     let (node, token) = node().await;
-    let documented = documented();
     let before = state(&node).await;
     let cases = cases::all(&token);
     assert!(cases.len() >= 60, "{}", cases.len());
     for case in &cases {
-        check(&node, case, &documented).await;
+        check(&node, case).await;
         assert_eq!(state(&node).await, before, "{} changed something", case.name);
     }
 }
@@ -129,9 +116,20 @@ const NOT_BY_INPUT: [&str; 18] = [
 async fn every_documented_problem_has_a_case() {
     let (_, token) = node().await;
     let cases = cases::all(&token);
-    for kind in documented().keys() {
-        let elsewhere = NOT_BY_INPUT.contains(&&**kind) || kind == "body-too-slow";
+    for (kind, _) in document().await.problems() {
+        let elsewhere = NOT_BY_INPUT.contains(&kind) || kind == "body-too-slow";
         assert!(elsewhere || cases.iter().any(|case| case.problem == Some(kind)), "{kind} has no case");
+    }
+}
+
+#[tokio::test]
+async fn notes_in_the_manual_name_real_problems() {
+    let rows = include_str!("../../../docs/http/api.md").lines().filter_map(|line| line.strip_prefix("| `/problems/"));
+    let rows = Vec::from_iter(rows);
+    assert!(rows.len() > 10, "{rows:?}");
+    for row in rows {
+        let names = |(kind, status)| row.starts_with(&format!("{kind}` | {status} |"));
+        assert!(document().await.problems().any(names), "{row}");
     }
 }
 
@@ -139,7 +137,7 @@ async fn every_documented_problem_has_a_case() {
 async fn unusual_valid_requests_are_accepted() {
     let (node, token) = node().await;
     for case in good::good(&token) {
-        check(&node, &case, &documented()).await;
+        check(&node, &case).await;
     }
 }
 
@@ -170,7 +168,6 @@ async fn slow_body_gets_408_and_connection_closes() {
         // The client sends nothing more and keeps the connection open, so only the server can end it.
         let answer = raw::parse(&raw::rest(&mut stream).await);
         answer.assert_problem(408, "body-too-slow");
-        assert_eq!(documented()["body-too-slow"], 408);
         assert_eq!(answer.header("connection"), Some("close"));
     }
     assert_eq!(state(&node).await, before);

@@ -3,7 +3,7 @@
 mod logs;
 mod scrape;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use causeway_testkit::pages::section;
 use causeway_testkit::redis::{Client, cluster};
@@ -11,6 +11,8 @@ use causeway_testkit::{Api, Cluster, send, sized, until};
 use reqwest::Method;
 use scrape::Scrape;
 
+/// Each metric with its type and labels. Users rely on them, so a released line never changes.
+const INTERFACE: &str = include_str!("metrics/interface.txt");
 const ACKNOWLEDGED: &str = "causeway_acknowledgement_latency_seconds_count";
 
 async fn scrape(api: &Api) -> Scrape {
@@ -143,40 +145,24 @@ async fn labels_contain_no_client_input() {
     assert!(!text.contains("private") && !text.contains("hidden"), "{text}");
 }
 
-/// docs/operating/observability.md lists every metric with its type and labels, and no others.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_page_about_metrics_is_complete_and_true() {
+async fn metrics_keep_their_names_types_and_labels() {
     let (cluster, redis_ports) = cluster(&[]).await;
     Client::connect(redis_ports[0]).pipeline("GET key; UNKNOWN");
     cluster.api(0).set("key", "value").await;
     cluster.until_equal(1).await;
     let shown = scrape(cluster.api(0)).await;
 
-    let mut listed: BTreeMap<String, (String, BTreeSet<String>)> = BTreeMap::new();
-    for line in include_str!("../../../docs/operating/observability.md").lines() {
-        let columns: Vec<&str> = line.split('|').map(str::trim).collect();
-        let ["", names, kind, labels, meaning, ""] = columns[..] else { continue };
-        if !["gauge", "counter", "histogram"].contains(&kind) {
-            continue;
-        }
-        assert!(meaning.len() > 5, "{line}");
-        for name in scrape::code(names) {
-            listed.insert(name, (kind.to_owned(), scrape::code(labels).collect()));
-        }
-    }
-    assert!(listed.len() > 30, "{listed:?}");
-    for (name, (kind, labels)) in &listed {
-        assert_eq!(shown.kinds.get(name), Some(kind), "{name} of docs/operating/observability.md");
-        assert_eq!(&shown.labels_of(name), labels, "{name} of docs/operating/observability.md");
-    }
-    let unlisted: Vec<&String> = shown.kinds.keys().filter(|name| !listed.contains_key(*name)).collect();
-    assert!(unlisted.is_empty(), "not in docs/operating/observability.md: {unlisted:?}");
+    let line = |(name, kind): (&String, &String)| {
+        Vec::from_iter([name.clone(), kind.clone()].into_iter().chain(shown.labels_of(name))).join(" ")
+    };
+    assert_eq!(Vec::from_iter(shown.kinds.iter().map(line)), Vec::from_iter(INTERFACE.lines()));
 }
 
 #[test]
-fn alerts_have_runbooks_and_use_documented_metrics() {
+fn alerts_have_runbooks_and_name_real_metrics() {
     let alerts = include_str!("../../../deploy/prometheus/alerts.yml");
-    let metrics = include_str!("../../../docs/operating/observability.md");
+    let page = include_str!("../../../docs/operating/observability.md");
     let runbooks = include_str!("../../../docs/help/troubleshooting.md");
     let names: BTreeSet<&str> = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
     assert!(names.len() > 10, "{names:?}");
@@ -187,10 +173,10 @@ fn alerts_have_runbooks_and_use_documented_metrics() {
         assert!(rule.contains("runbook: docs/help/troubleshooting.md#findings\n"), "{rule}");
     }
     let is_part = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
-    for text in [alerts, runbooks] {
+    for text in [alerts, runbooks, page] {
         for word in text.split(|letter| !is_part(letter)).filter(|word| word.starts_with("causeway_")) {
             let name = word.strip_suffix("_bucket").unwrap_or(word);
-            assert!(metrics.contains(&format!("`{name}`")), "{name} is not in docs/operating/observability.md");
+            assert!(INTERFACE.lines().any(|line| line.split(' ').next() == Some(name)), "{name} is no metric");
         }
     }
 }

@@ -23,6 +23,14 @@ impl Document {
         paths.map(|(path, item)| (path, item.as_object().unwrap().keys().map(|name| name.to_uppercase()).collect()))
     }
 
+    /// Returns the type of each problem, without `/problems/`, and its status.
+    pub fn problems(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.0["components"]["schemas"].as_object().unwrap().values().filter_map(|schema| {
+            let constant = |name: &str| &schema["properties"][name]["const"];
+            Some((constant("type").as_str()?.strip_prefix("/problems/")?, constant("status").as_u64()?))
+        })
+    }
+
     /// Returns the calls whose path has no variable segments: method, path, and the required parameters as the start of a
     /// query.
     pub fn calls(&self) -> Vec<(String, String, String)> {

@@ -58,8 +58,3 @@ impl Scrape {
         self.samples.iter().map(|(name, labels, _)| format!("{name}{labels:?}")).collect()
     }
 }
-
-/// The code spans in a piece of Markdown.
-pub(super) fn code(text: &str) -> impl Iterator<Item = String> {
-    text.split('`').skip(1).step_by(2).map(str::to_owned)
-}
