@@ -323,10 +323,10 @@ mod tests {
         MixedMove::CacheRequest { node, commands: commands.into(), commits: true }
     }
 
-    /// Plays the moves in a cache, and panics at a violation. `pause` has the milliseconds before each move.
-    fn play_in_cache(pause: u64, moves: impl IntoIterator<Item = MixedMove>) {
+    /// Plays the moves in a cache, and panics at a violation.
+    fn play_in_cache(moves: impl IntoIterator<Item = MixedMove>) {
         let layout = Layout { nodes: 3, keys: 0, caches: CacheNodes::All, ..Layout::default() };
-        let moves = moves.into_iter().map(|next| (pause, next)).collect();
+        let moves = moves.into_iter().map(|next| (100, next)).collect();
         let scenario = MixedScenario { seed: 0, layout, has_types_in_disputed_cache: false, session_use: None, moves };
         let (_, report) = play(&scenario, None, false);
         assert!(report.violations.is_empty(), "{:?}", report.violations);
@@ -343,7 +343,7 @@ mod tests {
             MixedMove::Search(0),
             request(1, &[CacheCommand::Extend(HASH)]),
         ];
-        play_in_cache(100, moves);
+        play_in_cache(moves);
     }
 
     #[test]
@@ -356,8 +356,8 @@ mod tests {
             request(2, &[CacheCommand::Flush(None)]),
             request(2, &[CacheCommand::Extend(HASH)]),
             MixedMove::Meet(1, 0),
-            request(2, &[CacheCommand::IncrementField]),
+            request(2, &[CacheCommand::Flush(None), CacheCommand::IncrementField]),
         ];
-        play_in_cache(100, moves);
+        play_in_cache(moves);
     }
 }
