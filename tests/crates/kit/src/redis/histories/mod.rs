@@ -25,7 +25,11 @@ pub use self::busy_script::freeze_with_waiting_script;
 pub use self::random_clients::RandomClients;
 use self::wire::{KeyNames, Request};
 use crate::redis::client::Client;
-use crate::until;
+use crate::{HANG_TIMEOUT, until};
+
+/// A reply can wait for a whole fault, which lasts until the other nodes have made progress, and then for the recovery. A test
+/// allows each of these its own [`HANG_TIMEOUT`].
+const REPLY_TIMEOUT: Duration = HANG_TIMEOUT.saturating_mul(4);
 
 /// The histories of one database. Clones share them.
 #[derive(Clone, Default)]
@@ -234,7 +238,7 @@ impl RecordingClient {
     fn connect(&mut self) -> Option<()> {
         if self.connection.is_none() {
             self.connected = self.histories.0.lock().tick();
-            self.connection = Some(Client::try_connect(self.port).ok()?);
+            self.connection = Some(Client::try_connect_to(([127, 0, 0, 1], self.port).into(), REPLY_TIMEOUT).ok()?);
         }
         Some(())
     }
