@@ -27,13 +27,15 @@ const HOUR_SECONDS: usize = 3_600;
 const LOCAL: u8 = 0;
 const CACHE: u8 = 1;
 const ORDERED: u8 = 2;
+/// At this load, caches of the default size still fill in the third quarter, which would look like a leak.
+const SMALL_CACHES: (&str, &str) = ("CAUSEWAY_CACHE_BYTES", "64MiB");
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
 async fn applications_lose_nothing_and_resources_stay_flat() {
     let seconds = scaled(HOUR_SECONDS);
     let quarter = Duration::from_secs(seconds as u64) / 4;
-    let cluster = Cluster::fresh(&[("CAUSEWAY_REDIS_ORDERED", &ORDERED.to_string())]);
+    let cluster = Cluster::fresh(&[("CAUSEWAY_REDIS_ORDERED", &ORDERED.to_string()), SMALL_CACHES]);
     let mut seeds = Random::new(Random::seed("compose::hour"));
     let applications = applications();
     let sites = ALL.map(|node| Arc::new(Site::new(node)));
