@@ -324,8 +324,8 @@ mod tests {
     }
 
     /// Plays the moves in a cache, and panics at a violation.
-    fn play_in_cache(moves: impl IntoIterator<Item = MixedMove>) {
-        let layout = Layout { nodes: 3, keys: 0, caches: CacheNodes::All, ..Layout::default() };
+    fn play_in_cache(nodes: usize, moves: impl IntoIterator<Item = MixedMove>) {
+        let layout = Layout { nodes, keys: 0, caches: CacheNodes::All, ..Layout::default() };
         let moves = moves.into_iter().map(|next| (100, next)).collect();
         let scenario = MixedScenario { seed: 0, layout, has_types_in_disputed_cache: false, session_use: None, moves };
         let (_, report) = play(&scenario, None, false);
@@ -343,7 +343,7 @@ mod tests {
             MixedMove::Search(0),
             request(1, &[CacheCommand::Extend(HASH)]),
         ];
-        play_in_cache(moves);
+        play_in_cache(2, moves);
     }
 
     #[test]
@@ -358,6 +358,6 @@ mod tests {
             MixedMove::Meet(1, 0),
             request(2, &[CacheCommand::Flush(None), CacheCommand::IncrementField]),
         ];
-        play_in_cache(moves);
+        play_in_cache(3, moves);
     }
 }
