@@ -11,7 +11,7 @@ use causeway_testkit::redis::{
     Client, Generator, RedisNode, assert_error, cluster, cluster_with, info, next_message, start_with_full_disk,
     strings, with_all,
 };
-use causeway_testkit::{Random, send_ok, sized, until, until_done};
+use causeway_testkit::{Cluster, Random, send_ok, sized, until, until_done};
 use itertools::Itertools;
 use reqwest::Method;
 use serde_json::json;
@@ -30,6 +30,14 @@ fn write(client: &mut Client, numbers: Range<usize>) {
 
 fn evicted_keys(client: &mut Client) -> usize {
     info(client, "INFO stats")["evicted_keys"].parse().unwrap()
+}
+
+/// Waits until no crash can make a node forget the caches of its peers. A node stores them before it commits its next op.
+async fn until_caches_are_remembered(cluster: &Cluster, port: u16) {
+    for node in &cluster.nodes {
+        node.api.until_status(|status| status["caches"]["databases"] == json!([1])).await;
+    }
+    assert_eq!(Client::connect(port).call("SET mark 1; WAIT 2 0"), 2);
 }
 
 #[tokio::test]
@@ -153,8 +161,7 @@ async fn nothing_is_evicted_until_all_members_have_the_cache() {
 async fn a_node_that_is_cut_off_evicts_and_a_concurrent_write_survives() {
     let (mut cluster, ports) = cluster(&SMALL_CACHE).await;
     assert_eq!(connect(ports[0]).call("SET both old; SET unused old; WAIT 2 0"), 2);
-    cluster.api(2).until_status(|status| status["caches"]["databases"] == json!([1])).await;
-    connect(ports[2]).call("SET mark 1; WAIT 2 0");
+    until_caches_are_remembered(&cluster, ports[0]).await;
     cluster.cut_off(2);
     cluster.restart(2).await;
     let mut lonely = connect(ports[2]);
@@ -267,7 +274,7 @@ async fn the_largest_limit_counts_and_a_large_eviction_is_logged() {
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_of_a_node_without_the_cache_stay_although_the_evicting_node_cannot_hear_it() {
     let (mut cluster, ports) = cluster(&SMALL_CACHE).await;
-    cluster.api(0).until_status(|status| status["caches"]["databases"] == json!([1])).await;
+    until_caches_are_remembered(&cluster, ports[0]).await;
     [(0, 2), (2, 0)].iter().for_each(|link| cluster.links[link].cut());
     cluster.launches[2] = cluster.launches[2].clone().with("CAUSEWAY_REDIS_CACHE", "");
     cluster.restart(2).await;
