@@ -20,7 +20,7 @@ x-node: &node
   # Core dumps would contain the cluster's secret. A limit of one byte disables them; the node sets the same limit.
   ulimits: {core: 1}
   mem_limit: ${CAUSEWAY_MEMORY:-1g}
-  pids_limit: 256
+  pids_limit: 1024
   logging: &logging
     driver: json-file
     options: {max-size: 10m, max-file: "3"}

@@ -113,7 +113,7 @@ x-deploy: &deploy
     delay: 1s
   resources:
     # See docs/operating/limits.md, Memory, for what this covers.
-    limits: {memory: "${CAUSEWAY_MEMORY:-1g}", pids: 256}
+    limits: {memory: "${CAUSEWAY_MEMORY:-1g}", pids: 1024}
     reservations: {memory: "${CAUSEWAY_MEMORY:-1g}"}
 
 services:

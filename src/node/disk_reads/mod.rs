@@ -13,6 +13,7 @@
 //!
 //! A request that waits still counts against the budget for bodies.
 
+mod pool;
 mod wanted;
 
 use std::pin::pin;
@@ -23,9 +24,9 @@ use causeway_storage::{MAX_DISK_WAIT, ReadSpeed, Snapshot, Storage};
 use futures_util::{StreamExt, stream};
 use itertools::Itertools;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use self::pool::ReadPool;
 pub use self::wanted::{KeyPart, WantedRecord};
 
 const POOL_THREADS: usize = 32;
@@ -49,12 +50,19 @@ pub struct ReadPoolFull;
 pub struct DiskReads {
     storage: Arc<dyn Storage>,
     speed: Arc<ReadSpeed>,
+    pool: Arc<ReadPool>,
+    /// One permit for each thread of the pool. Requests wait here, where they can give up.
     threads: Arc<Semaphore>,
 }
 
 impl DiskReads {
     pub(super) fn new(storage: Arc<dyn Storage>) -> Self {
-        Self { speed: storage.disk().read_speed().clone(), storage, threads: Semaphore::new(POOL_THREADS).into() }
+        Self {
+            speed: storage.disk().read_speed().clone(),
+            storage,
+            pool: ReadPool::new(POOL_THREADS).into(),
+            threads: Semaphore::new(POOL_THREADS).into(),
+        }
     }
 
     #[inline]
@@ -75,7 +83,7 @@ impl DiskReads {
     ) -> Result<Option<T>, ReadPoolFull> {
         let thread = self.free_thread().await?;
         let storage = self.storage.clone();
-        let reading = spawn_blocking(move || {
+        let reading = self.pool.spawn(move || {
             let _thread = thread;
             storage.disk().waits().during(read)
         });

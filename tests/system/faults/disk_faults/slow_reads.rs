@@ -165,6 +165,33 @@ async fn reads_beyond_a_hung_pool_are_refused_and_write_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a C compiler"]
+async fn serving_threads_share_the_threads_of_the_pool() {
+    let disk = SlowDisk::install();
+    let node = cold_node(&disk, "PING").await;
+    let api = &node.process.api;
+    // Connections go to the serving threads in turn, so each group has one of them.
+    let serving = thread::available_parallelism().unwrap().get().max(2);
+    let mut groups = [Vec::new(), Vec::new()];
+    for index in 0..serving * POOL_THREADS {
+        let client = connect(node.port, LOCAL);
+        if let Some(group) = groups.get_mut(index % serving) {
+            group.push((client, 1_000 + 1_000 * (index % serving) + 20 * group.len()));
+        }
+    }
+    let mut threads = Vec::new();
+    for mut group in groups {
+        disk.hang();
+        group.iter_mut().for_each(|(client, key)| client.send(&encode(&format!("GET k{key}"))));
+        until_pool_reads(api, POOL_THREADS).await;
+        threads.push(api.metric("process_threads").await.unwrap() as usize);
+        disk.set_delay(DELAY);
+        group.iter_mut().for_each(|(client, key)| assert_eq!(client.reply(), value_of(*key)));
+    }
+    assert!(threads[1] < threads[0] + POOL_THREADS / 2, "{threads:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a C compiler"]
 async fn hung_reads_for_writes_of_other_nodes_delay_no_client() {
     const ORDERED_DATABASE: usize = 2;
     let disks = [(); 3].map(|()| SlowDisk::install());
