@@ -5,7 +5,7 @@
 //! their commit would have come after this one anyway.
 //!
 //! The committer flushes the write buffers before and after a large op. While a state transfer replays an op of more than 2 MiB,
-//! the owner stages nothing either, so all writes on this node wait.
+//! or catches up with writes that have outrun it, the owner stages nothing either. All writes on this node then wait.
 
 use std::collections::VecDeque;
 
@@ -72,7 +72,7 @@ impl Backlog {
     }
 }
 
-/// Stands for a large op that is applied outside of the owner. The backlog counts as full until this is dropped.
+/// Gives the replay of a state transfer the room of a large op. The backlog counts as full until this is dropped.
 pub(super) struct StagingPause<'a> {
     inbox: &'a Inbox,
     _turn: OwnedMutexGuard<()>,

@@ -36,8 +36,6 @@ impl NodeHandle {
             Err(_) => ChunkSpace::Lacking,
         };
         // After the last chunk, the node replays its recent ops on the new state. Any of them may be a large write.
-        // Other writes wait during the replay of an op of more than 2 MiB. If clients keep the node fully busy with large writes,
-        // the replay can't keep up. The transfer then ends some minutes after that load, and loses nothing.
         let _claim = if chunk.is_last { Some(self.account().claim_for_unknown_write().await) } else { None };
         let shared = self.shared.clone();
         let receiving = tokio::task::spawn_blocking(move || {

@@ -67,6 +67,7 @@ pub(super) struct OpLog {
     committed: RwLock<Committed>,
     /// The last segment that was found damaged, by the position of its first op; 0: none.
     damaged: AtomicU64,
+    appended_bytes: AtomicU64,
     found: DamageCount,
 }
 
@@ -192,6 +193,11 @@ impl OpLog {
 
     pub(super) fn size(&self) -> LogSize {
         self.committed.read().index.size()
+    }
+
+    /// The bytes of all ops that were appended since the log was opened.
+    pub(super) fn appended_bytes(&self) -> u64 {
+        self.appended_bytes.load(Ordering::Relaxed)
     }
 
     /// The position after which the log has no gap.
@@ -341,6 +347,7 @@ impl Appender {
             *next = op.position + 1;
             tail.push(op.clone());
         }
+        self.log.appended_bytes.fetch_add(durable.ops.iter().map(|op| op.bytes.len() as u64).sum(), Ordering::Relaxed);
         Ok(())
     }
 

@@ -54,7 +54,12 @@ pub(crate) fn open(
     let preallocated = settle(&segment, synced, end, &rest).at(&segment.path)?;
     segments.insert(segment.first, CommittedSegment { segment: segment.clone(), end, last: next - 1 });
     let committed = Committed { segments, index, tail: LogTail::new(tail_bytes), next };
-    let log = Arc::new(OpLog { committed: RwLock::new(committed), damaged: AtomicU64::new(0), found });
+    let log = Arc::new(OpLog {
+        committed: RwLock::new(committed),
+        damaged: AtomicU64::new(0),
+        appended_bytes: AtomicU64::new(0),
+        found,
+    });
     let directory = directory.to_owned();
     let appender = Appender { directory, log: log.clone(), segment, end, preallocated, next, segment_bytes, syncs };
     Ok((appender, log))

@@ -2,5 +2,6 @@
 
 pub(super) mod directory_builder;
 pub(super) mod recovery;
+mod replay_pace;
 mod replayed;
 pub(super) mod state_transfer;

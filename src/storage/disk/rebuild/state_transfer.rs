@@ -14,6 +14,7 @@ use causeway_protocol::replica::{Checkpoint, IncomingState, InstalledState, Kept
 use causeway_protocol::types::{Address, Key, KeySummary, Siblings};
 use parking_lot::MutexGuard;
 
+use super::replay_pace::ReplayPace;
 use super::replayed::ReplayedChanges;
 use crate::disk::CommitState;
 use crate::disk::directory::generation::{Generation, Generations};
@@ -36,6 +37,8 @@ pub struct StateBuilder {
     own: Option<Arc<DiskSnapshot>>,
     /// Keeps the ops in the log that are not replayed yet.
     hold: LogHold,
+    /// Begins anew with the last chunk.
+    pace: ReplayPace,
     shared: SharedComponents,
 }
 
@@ -77,7 +80,8 @@ impl StateBuilder {
         let ancestry = incoming.ancestry().iter();
         let records = ancestry.map(|(origin, parents)| record::ancestry(origin, parents)).collect();
         generation.engine().write(CommitChanges { records, ..CommitChanges::default() })?;
-        Ok(Self { generation, incoming, own, hold, shared })
+        let pace = ReplayPace::begin(shared.log.appended_bytes());
+        Ok(Self { generation, incoming, own, hold, pace, shared })
     }
 
     /// Checks that this is the newest builder of the store that owns `shared`.
@@ -93,11 +97,15 @@ impl StateBuilder {
     /// Replays the log up to a position. Returns the number of ops.
     fn replay_to<P>(&mut self, to: u64, pause_writes: impl Fn() -> P) -> Result<u64, StorageError> {
         let mut replayed = 0;
+        let mut pause = None;
         while self.incoming.position() < to {
             let ops = self.shared.log.retained_ops_after(self.incoming.position(), BATCH)?;
             let Some(last) = ops.last().map(|op| op.position) else { break };
-            let pause = ops.iter().any(|op| op.bytes.len() > Op::LONG_ENCODING_BYTES).then(&pause_writes);
-            if pause.is_some() {
+            let has_long_op = ops.iter().any(|op| op.bytes.len() > Op::LONG_ENCODING_BYTES);
+            if has_long_op || self.is_outrun() {
+                pause.get_or_insert_with(&pause_writes);
+            }
+            if has_long_op {
                 self.flush()?;
             }
             let decode = |StoredOp { position, bytes, .. }: &StoredOp| {
@@ -105,15 +113,20 @@ impl StateBuilder {
             };
             // If an op keeps too much of the peer's state, the transfer fails. The next one begins after the op.
             self.redo(ops.iter().map(decode), KeptBytes::DEFAULT_LIMIT)?;
-            if pause.is_some() {
+            if has_long_op {
                 self.flush()?;
             }
             self.incoming.reached(last);
+            self.hold = self.shared.holds.hold(|| last);
+            self.pace.note_replayed(ops.iter().map(|op| op.bytes.len()).sum());
+            pause.take_if(|_| !self.is_outrun());
             replayed += ops.len() as u64;
         }
-        let position = self.incoming.position();
-        self.hold = self.shared.holds.hold(|| position);
         Ok(replayed)
+    }
+
+    fn is_outrun(&self) -> bool {
+        self.pace.is_outrun(self.shared.log.appended_bytes())
     }
 
     /// Applies ops that follow the peer's state, and are not in this node's log. Each comes with the position of its siblings.
@@ -190,8 +203,11 @@ impl StateBuilder {
         let own = own.take_while(|own| own.as_ref().map_or(true, |(key, _)| !is_behind(key)));
         let mut written = PendingKeys::new(self.generation.engine());
         self.incoming.merge(own, keys, through, |key, siblings| written.add(key, siblings))?;
-        // Releases this node's snapshot after the last chunk. It keeps replaced tables on the disk, and the replay can take minutes.
-        self.own.take_if(|_| through.is_none());
+        if through.is_none() {
+            // This node's snapshot keeps replaced tables on the disk, and the replay can take minutes.
+            self.own = None;
+            self.pace = ReplayPace::begin(self.shared.log.appended_bytes());
+        }
         written.write()
     }
 
@@ -204,10 +220,13 @@ impl StateBuilder {
     /// Call after the last [`put`](Self::put). Returns the number of replayed ops.
     ///
     /// Before it replays a large op, this method calls `pause_writes`. It holds the returned guard until the op is flushed from memory.
+    /// It also holds such a guard while writes [outrun](super::replay_pace) the replay.
     pub fn replay_log<P>(&mut self, pause_writes: impl Fn() -> P) -> Result<u64, StorageError> {
         self.check(&self.shared)?;
         self.incoming.check_whole()?;
-        let replayed = self.replay_to(self.shared.published.load().position(), pause_writes)?;
+        // A statement of its own, because the snapshot must not last through the replay.
+        let newest = self.shared.published.load().position();
+        let replayed = self.replay_to(newest, pause_writes)?;
         // Flush now, so that the installation, which blocks commits, has little left to flush.
         self.flush()?;
         Ok(replayed)

@@ -1,6 +1,8 @@
 //! A process that is killed at any step of a state transfer: the next start finds the old state or the new one,
 //! complete.
 
+use std::cell::{Cell, RefCell};
+
 use causeway_protocol::causality::Hlc;
 use causeway_protocol::types::{Address, Sibling};
 
@@ -145,14 +147,54 @@ fn old_generation_is_deleted_after_its_last_reader() {
 }
 
 #[test]
-fn only_the_replay_of_a_long_op_pauses_writes() {
+fn replay_of_a_long_op_pauses_writes() {
     for (bytes, expected) in [((2 << 20) - 1_000, 0), (2 << 20, 1)] {
         let mut store = old_store();
         let mut builder = store.begin_state_transfer(peer(), MergeBase::State).unwrap();
         store.write(OWN, &[("long", Some(&"v".repeat(bytes)))]);
         builder.put(theirs(), None).unwrap();
-        let pauses = std::cell::Cell::new(0);
+        let pauses = Cell::new(0);
         assert_eq!(builder.replay_log(|| pauses.set(pauses.get() + 1)).unwrap(), 1);
         assert_eq!(pauses.get(), expected);
     }
+}
+
+#[test]
+fn writes_pause_only_while_they_outrun_the_replay() {
+    /// Notes the position up to which the log is free when the pause ends.
+    struct Pause<'a>(&'a DiskStorage, &'a RefCell<Vec<u64>>);
+    impl Drop for Pause<'_> {
+        fn drop(&mut self) {
+            self.1.borrow_mut().push(self.0.shared.holds.lowest(|| u64::MAX));
+        }
+    }
+
+    let value = "v".repeat((1 << 20) - 1_000);
+    // Each op has nearly 1 MiB, and four make a batch. The old store has one op.
+    for (before_last_chunk, later, ends) in [(70, 64, vec![]), (0, 70, vec![1 + 12])] {
+        let mut store = old_store();
+        let mut builder = store.begin_state_transfer(peer(), MergeBase::State).unwrap();
+        (0..before_last_chunk).for_each(|_| _ = store.write(OWN, &[("k", Some(&value))]));
+        builder.put(theirs(), None).unwrap();
+        (0..later).for_each(|_| _ = store.write(OWN, &[("k", Some(&value))]));
+        let ended = RefCell::default();
+        assert_eq!(builder.replay_log(|| Pause(&store, &ended)).unwrap(), before_last_chunk + later);
+        assert_eq!(ended.into_inner(), ends);
+    }
+}
+
+#[test]
+fn replay_keeps_no_snapshot_of_the_old_state() {
+    let mut store = old_store();
+    let mut builder = store.begin_state_transfer(peer(), MergeBase::State).unwrap();
+    store.write(OWN, &[("long", Some(&"v".repeat(2 << 20)))]);
+    builder.put(theirs(), None).unwrap();
+    let old = Arc::downgrade(&store.snapshot().unwrap());
+    let readers = Cell::new(None);
+    let replace_snapshot = || {
+        store.flush_full_buffers().unwrap();
+        readers.set(Some(old.strong_count()));
+    };
+    builder.replay_log(replace_snapshot).unwrap();
+    assert_eq!(readers.get(), Some(0));
 }
