@@ -211,7 +211,7 @@ impl Sender {
     }
 
     async fn try_chunk(&mut self, peer: NodeId, push: Push, span: &Span) -> Result<ChunkAnswer, PushFailure> {
-        let transfer = match self.transfer.take() {
+        let mut transfer = match self.transfer.take() {
             Some(transfer) => transfer,
             None => TransferSender::begin(&self.handle, peer, span.clone()).await?,
         };
@@ -230,6 +230,10 @@ impl Sender {
     fn chunk_answered(&mut self, chunk: &EncodedChunk, outcome: &ChunkOutcome) -> Result<(), PushFailure> {
         let next_turn = self.pace.next_turn(Instant::now());
         let Some(transfer) = &mut self.transfer else { return Ok(()) };
+        if transfer.is_spent(outcome) {
+            self.give_up("the peer has ended it");
+            return Ok(());
+        }
         let peer = transfer.progress.peer;
         let is_first = transfer.progress.bytes == 0;
         let has_moved = transfer.goes_on(chunk, outcome, next_turn);

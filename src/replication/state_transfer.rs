@@ -3,6 +3,8 @@
 //! Promises: while the transfer lives, the log keeps all ops since that instant, so that the peer can get them
 //! afterwards. Threads that serve requests don't read chunks. The transfer continues from where the peer last said it
 //! is, so cuts and restarts leave nothing out. This module must not decide when to transfer a state: the replica does.
+//!
+//! The last chunk is empty. The peer can take minutes to answer it, and a snapshot would keep all values that are overwritten meanwhile.
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -35,7 +37,8 @@ const MAX_WAIT: Duration = Duration::from_millis(250);
 
 pub(super) struct TransferSender {
     id: u64,
-    snapshot: Arc<dyn Snapshot>,
+    /// `None` once the peer has all records.
+    snapshot: Option<Arc<dyn Snapshot>>,
     head: Arc<StateHead>,
     /// The next chunk begins after this record.
     after: Option<Address>,
@@ -82,13 +85,17 @@ impl TransferSender {
         // The hold comes first, so that no op is trimmed that the snapshot does not include.
         let hold = handle.disk().hold_log();
         let snapshot = handle.lasting_snapshot().await.map_err(PushFailure::unreadable)?;
-        let Some(head) = handle.state_head(&*snapshot).await.map(Arc::new) else {
+        let Some(head) = handle.state_head(&*snapshot).await else {
             return Err(PushFailure::Unreadable("the newest commit is not published".to_owned()));
         };
+        Ok(Self::of_snapshot(snapshot, head, hold, peer, span))
+    }
+
+    fn of_snapshot(snapshot: Arc<dyn Snapshot>, head: StateHead, hold: LogHold, peer: NodeId, span: Span) -> Self {
         let progress = TransferProgress { peer, began: wall_now(), keys: 0, bytes: 0, all_keys: head.keys };
         let now = Instant::now();
-        let id = unique_number();
-        Ok(Self { id, snapshot, head, after: None, progress, began: now, waits_since: now, span, _hold: hold })
+        let (id, snapshot, head) = (unique_number(), Some(snapshot), Arc::new(head));
+        Self { id, snapshot, head, after: None, progress, began: now, waits_since: now, span, _hold: hold }
     }
 
     /// The version vector of the state.
@@ -105,19 +112,26 @@ impl TransferSender {
     }
 
     /// Reads the next chunk, of about `bytes`.
-    pub(super) async fn next(&self, push: Push, bytes: usize) -> Result<EncodedChunk, PushFailure> {
+    pub(super) async fn next(&mut self, push: Push, bytes: usize) -> Result<EncodedChunk, PushFailure> {
         let id = self.id;
         let snapshot = self.snapshot.clone();
         let head = self.head.clone();
         let after = self.after.clone();
         let read = tokio::task::spawn_blocking(move || {
-            let found =
-                snapshot.chunk(after.as_ref(), BatchLimit { ops: MAX_KEYS, bytes }).map_err(PushFailure::unreadable)?;
+            let found = snapshot.map(|snapshot| snapshot.chunk(after.as_ref(), BatchLimit { ops: MAX_KEYS, bytes }));
+            let keys = found.transpose().map_err(PushFailure::unreadable)?.map(|found| found.keys).unwrap_or_default();
             let head = after.is_none().then_some(&*head);
-            let body = state_transfer::encode_chunk(&push, id, after.as_ref(), head, &found.keys, found.is_last);
-            Ok(EncodedChunk { body: body.into(), is_last: found.is_last, after, keys: count_keys(&found.keys) })
+            let body = state_transfer::encode_chunk(&push, id, after.as_ref(), head, &keys, keys.is_empty());
+            Ok(EncodedChunk { body: body.into(), is_last: keys.is_empty(), after, keys: count_keys(&keys) })
         });
-        read.await.map_err(PushFailure::unreadable)?
+        let chunk = read.await.map_err(PushFailure::unreadable).flatten()?;
+        self.snapshot.take_if(|_| chunk.is_last);
+        Ok(chunk)
+    }
+
+    /// Whether the peer asks for records again after the snapshot is gone. Only a new transfer can supply them.
+    pub(super) fn is_spent(&self, outcome: &ChunkOutcome) -> bool {
+        self.snapshot.is_none() && matches!(outcome, ChunkOutcome::UpTo(key) if *key != self.after)
     }
 
     /// Continues from where the peer is after it got `chunk`. Returns whether that is progress. The next chunk can't be
@@ -189,9 +203,56 @@ impl TransferPace {
 
 #[cfg(test)]
 mod tests {
+    use causeway_protocol::causality::{Ancestry, Hlc, Incarnation, Origin};
+    use causeway_protocol::replica::Statement;
+    use causeway_protocol::types::Sibling;
+    use causeway_storage::{DiskStorage, MergeBase, PeerState, Storage, StoreIdentity};
+    use tempfile::TempDir;
+
     use super::*;
 
     const QUARTER: Duration = Duration::from_millis(250);
+
+    /// Returns a store that has the key `k`.
+    fn store(directory: &TempDir) -> DiskStorage {
+        let identity = StoreIdentity { cluster: "test".to_owned(), node: NodeId(0) };
+        let (store, _) = DiskStorage::open(directory.path(), &identity).unwrap();
+        let dot = Origin::new(NodeId(2), Incarnation(1)).dot(1);
+        let peer = PeerState { vector: [dot].into_iter().collect(), ancestry: Ancestry::new() };
+        let mut builder = store.begin_state_transfer(peer, MergeBase::State).unwrap();
+        builder.put(vec![("k".into(), Sibling::new(dot, Hlc(1), 1, "v".into()).into())], None).unwrap();
+        store.install(builder).unwrap();
+        store
+    }
+
+    #[tokio::test]
+    async fn no_snapshot_waits_for_the_answer_to_the_last_chunk() {
+        let directory = TempDir::new().unwrap();
+        let store = store(&directory);
+        let snapshot = store.snapshot().unwrap();
+        let other_readers = Arc::strong_count(&snapshot);
+        let head = StateHead { vector: snapshot.vector().clone(), ancestry: Ancestry::new(), keys: 1 };
+        let sender = Statement::new(NodeId(0), 1, 1, head.vector.clone());
+        let push = Push { cluster: "test".into(), to: Some(NodeId(1)), sender, ops: Vec::new(), echo: None };
+        let mut transfer =
+            TransferSender::of_snapshot(snapshot.clone(), head, store.hold_log(), NodeId(1), Span::none());
+        let (has_all_records, has_lost_them) = (ChunkOutcome::UpTo(Some("k".into())), ChunkOutcome::UpTo(None));
+
+        let chunk = transfer.next(push.clone(), 1 << 20).await.unwrap();
+        assert_eq!((chunk.keys, chunk.is_last), (1, false));
+        assert!(transfer.goes_on(&chunk, &has_all_records, Instant::now()));
+        assert!(!transfer.is_spent(&has_lost_them));
+
+        // The last chunk is sent again if its answer gets lost.
+        for _ in 0..2 {
+            let chunk =
+                state_transfer::decode_chunk(&transfer.next(push.clone(), 1 << 20).await.unwrap().body).unwrap();
+            assert_eq!((chunk.after, chunk.keys.len(), chunk.is_last), (Some("k".into()), 0, true));
+            assert_eq!(Arc::strong_count(&snapshot), other_readers);
+        }
+        assert!(transfer.is_spent(&has_lost_them));
+        assert!(!transfer.is_spent(&has_all_records) && !transfer.is_spent(&ChunkOutcome::All));
+    }
 
     #[test]
     fn chunks_are_paced_with_short_waits() {

@@ -31,7 +31,7 @@ pub use causeway_protocol::replica::PeerState;
 use causeway_protocol::replica::{Append, Checkpoint, KeyStates};
 use causeway_protocol::types::{Address, Key, Removal, Siblings};
 pub use damage::Damage;
-pub use disk::{CountedKeys, DiskOptions, DiskStorage, JournalFile, StateBuilder, StoredVersions};
+pub use disk::{CountedKeys, DiskOptions, DiskStorage, JournalFile, ReplayedOps, StateBuilder, StoredVersions};
 pub use entry_notes::{EntryFact, EntryNote, EntrySum};
 pub use error::{OpenError, StorageError};
 pub use holds::Hold as LogHold;

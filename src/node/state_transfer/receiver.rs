@@ -16,7 +16,7 @@ use causeway_protocol::format::backup::count_keys;
 use causeway_protocol::format::state_transfer::{ChunkOutcome, StateHead, TransferChunk};
 use causeway_protocol::replica::View;
 use causeway_protocol::types::Address;
-use causeway_storage::{MergeBase, PeerState, StateBuilder, Storage, StorageError};
+use causeway_storage::{MergeBase, PeerState, ReplayedOps, StateBuilder, Storage, StorageError};
 use parking_lot::Mutex;
 
 use super::progress::{TransferProgress, Transfers};
@@ -33,9 +33,9 @@ const ABANDONED: Duration = Duration::from_secs(60);
 /// A node that is short of disk space asks for states until one fits. It pauses this long between two transfers.
 const LOW_DISK_PAUSE: Duration = Duration::from_secs(10);
 
-/// A new state that lacks at most this many recent ops is ready: the installation adds them while nothing else is
-/// committed.
-const FEW_OPS: u64 = 1_000;
+/// After a round of adding at most so much, a new state is ready. The installation adds the ops that arrived during that round, while
+/// nothing else is committed.
+const FEW_OPS: ReplayedOps = ReplayedOps { count: 1_000, bytes: 16 << 20 };
 
 /// The most rounds of adding recent ops before that: new ops may arrive faster than a round adds them.
 const MAX_ROUNDS: usize = 32;
@@ -288,7 +288,8 @@ impl OpenTransfer {
         }
         let make_room = || (StagingPause::begin(&node.inbox, &node.account), node.storage.disk().free_write_buffers());
         for _ in 0..MAX_ROUNDS {
-            if self.builder.replay_log(make_room)? <= FEW_OPS {
+            let replayed = self.builder.replay_log(make_room)?;
+            if replayed.count <= FEW_OPS.count && replayed.bytes <= FEW_OPS.bytes {
                 break;
             }
         }

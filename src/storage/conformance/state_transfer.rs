@@ -262,7 +262,7 @@ pub(super) fn a_state_can_be_installed_by_an_empty_store(options: DiskOptions) {
     let (store, _) = subject.open();
     let mut builder = store.begin_state_transfer(peer.state(), MergeBase::State).unwrap();
     builder.put(peer.keys(), None).unwrap();
-    assert_eq!(builder.replay_log(|| ()).unwrap(), 0);
+    assert_eq!(builder.replay_log(|| ()).unwrap().count, 0);
     let installed = store.install(builder).unwrap();
     assert_eq!((&installed.floor, &installed.ancestry), (&peer.checkpoint.vector, &peer.ancestry));
     assert_eq!((installed.checkpoint.totals, installed.checkpoint.hlc), (peer.checkpoint.totals, peer.checkpoint.hlc));

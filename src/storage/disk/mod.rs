@@ -49,7 +49,7 @@ pub use journal::JournalFile;
 pub use migration::StoredVersions;
 use parking_lot::{Mutex, MutexGuard};
 pub(crate) use rebuild::directory_builder::DirectoryBuilder;
-pub use rebuild::state_transfer::StateBuilder;
+pub use rebuild::state_transfer::{ReplayedOps, StateBuilder};
 
 use self::commits::{CommitState, base};
 use self::directory::LockedDirectory;

@@ -115,7 +115,7 @@ impl World {
         }
         builder.put(keys, None).unwrap();
         if script.replays_log {
-            while builder.replay_log(|| ()).unwrap() > 0 {}
+            while builder.replay_log(|| ()).unwrap().count > 0 {}
         }
         script.between.iter().for_each(|step| self.own_step(step));
         let installed = self.store.install(builder).unwrap();

@@ -28,6 +28,13 @@ use crate::{BatchLimit, Holds, LogHold, MergeBase, PeerState, Snapshot, StorageE
 /// Ops of the log that are read at once, and records that are written at once.
 const BATCH: BatchLimit = BatchLimit { ops: 1_024, bytes: 4 << 20 };
 
+/// How much of the log a replay has handled.
+#[derive(Default)]
+pub struct ReplayedOps {
+    pub count: u64,
+    pub bytes: usize,
+}
+
 /// A new state that is being built and that no reader sees. If it is dropped before it is installed, it leaves nothing
 /// behind.
 pub struct StateBuilder {
@@ -94,9 +101,9 @@ impl StateBuilder {
         }
     }
 
-    /// Replays the log up to a position. Returns the number of ops.
-    fn replay_to<P>(&mut self, to: u64, pause_writes: impl Fn() -> P) -> Result<u64, StorageError> {
-        let mut replayed = 0;
+    /// Replays the log up to a position.
+    fn replay_to<P>(&mut self, to: u64, pause_writes: impl Fn() -> P) -> Result<ReplayedOps, StorageError> {
+        let mut replayed = ReplayedOps::default();
         let mut pause = None;
         while self.incoming.position() < to {
             let ops = self.shared.log.retained_ops_after(self.incoming.position(), BATCH)?;
@@ -118,9 +125,11 @@ impl StateBuilder {
             }
             self.incoming.reached(last);
             self.hold = self.shared.holds.hold(|| last);
-            self.pace.note_replayed(ops.iter().map(|op| op.bytes.len()).sum());
+            let bytes = ops.iter().map(|op| op.bytes.len()).sum();
+            self.pace.note_replayed(bytes);
             pause.take_if(|_| !self.is_outrun());
-            replayed += ops.len() as u64;
+            replayed.count += ops.len() as u64;
+            replayed.bytes += bytes;
         }
         Ok(replayed)
     }
@@ -217,11 +226,11 @@ impl StateBuilder {
     }
 
     /// Replays the ops that were committed since the transfer began or since the last call; the latest may be left out.
-    /// Call after the last [`put`](Self::put). Returns the number of replayed ops.
+    /// Call after the last [`put`](Self::put).
     ///
     /// Before it replays a large op, this method calls `pause_writes`. It holds the returned guard until the op is flushed from memory.
     /// It also holds such a guard while writes [outrun](super::replay_pace) the replay.
-    pub fn replay_log<P>(&mut self, pause_writes: impl Fn() -> P) -> Result<u64, StorageError> {
+    pub fn replay_log<P>(&mut self, pause_writes: impl Fn() -> P) -> Result<ReplayedOps, StorageError> {
         self.check(&self.shared)?;
         self.incoming.check_whole()?;
         // A statement of its own, because the snapshot must not last through the replay.

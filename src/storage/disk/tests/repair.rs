@@ -65,7 +65,7 @@ fn damaged_keys_are_repaired_from_peer_and_log() {
     let (state, had) = peer(&["first key", "second key"]);
     let mut builder = store.begin_state_transfer(state, MergeBase::Log).unwrap();
     builder.put(had, None).unwrap();
-    while builder.replay_log(|| ()).unwrap() > 0 {}
+    while builder.replay_log(|| ()).unwrap().count > 0 {}
     store.write(OWN, &[("last", Some("last"))]);
     let installed = store.install(builder).unwrap();
     assert!(installed.ancestry.includes(&installed.checkpoint.vector, &store.checkpoint.vector));

@@ -154,7 +154,7 @@ fn replay_of_a_long_op_pauses_writes() {
         store.write(OWN, &[("long", Some(&"v".repeat(bytes)))]);
         builder.put(theirs(), None).unwrap();
         let pauses = Cell::new(0);
-        assert_eq!(builder.replay_log(|| pauses.set(pauses.get() + 1)).unwrap(), 1);
+        assert_eq!(builder.replay_log(|| pauses.set(pauses.get() + 1)).unwrap().count, 1);
         assert_eq!(pauses.get(), expected);
     }
 }
@@ -178,7 +178,7 @@ fn writes_pause_only_while_they_outrun_the_replay() {
         builder.put(theirs(), None).unwrap();
         (0..later).for_each(|_| _ = store.write(OWN, &[("k", Some(&value))]));
         let ended = RefCell::default();
-        assert_eq!(builder.replay_log(|| Pause(&store, &ended)).unwrap(), before_last_chunk + later);
+        assert_eq!(builder.replay_log(|| Pause(&store, &ended)).unwrap().count, before_last_chunk + later);
         assert_eq!(ended.into_inner(), ends);
     }
 }
