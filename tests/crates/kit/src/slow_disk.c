@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -29,9 +30,17 @@ static int is_log(int file) {
     return readlink(link, path, sizeof path - 1) > 0 && strstr(path, "/log/") != NULL;
 }
 
+/* Nor does a read of the engine's own threads. They open a table that they have just written, which the kernel has in its cache, and
+ * they hold the lock of the list of tables meanwhile. */
+static int is_engine_thread(void) {
+    char name[16] = {0};
+    prctl(PR_GET_NAME, name);
+    return strcmp(name, "merge") == 0 || strcmp(name, "flush") == 0;
+}
+
 ssize_t pread64(int file, void *buffer, size_t bytes, off64_t offset) {
     uint32_t delay;
-    while ((delay = *delay_micros) == HANG && !is_log(file)) usleep(POLL_MICROS);
+    while ((delay = *delay_micros) == HANG && !is_log(file) && !is_engine_thread()) usleep(POLL_MICROS);
     if (delay > 0 && delay != HANG) usleep(delay);
     return syscall(SYS_pread64, file, buffer, bytes, offset);
 }

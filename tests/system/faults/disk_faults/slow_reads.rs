@@ -58,6 +58,8 @@ async fn cold_node(disk: &SlowDisk, commands: &str) -> RedisNode {
     let mut client = connect(node.port, LOCAL);
     client.call(commands);
     fill(&mut client);
+    // A fingerprint waits for the flush of full write buffers. Without that, the start could replay `commands` into its caches.
+    assert_eq!(node.process.api.get("/fingerprint").await.status, 200);
     node.process.crash();
     node.process = node.launch.start_ready().await;
     let mut client = connect(node.port, LOCAL);
@@ -76,7 +78,13 @@ async fn until_pool_reads(api: &Api, count: usize) {
     api.until_metric("causeway_pool_reads", |reads| reads >= count as f64).await;
 }
 
-/// Expects that all serving threads and the owner are free. The key `cached` must be in memory.
+/// Reads the key `cached` first, because other reads may have pushed it out of the cache of keys.
+fn hang_beside_cached_key(disk: &SlowDisk, port: u16) {
+    connect(port, LOCAL).expect("GET cached", json!(["1"]));
+    disk.hang();
+}
+
+/// Expects that all serving threads and the owner are free. Call [`hang_beside_cached_key`] first.
 async fn expect_service(port: u16, node: &Process) {
     let api = &node.api;
     for _ in 0..2 * thread::available_parallelism().unwrap().get() {
@@ -100,8 +108,10 @@ async fn hung_reads_delay_only_their_own_clients() {
     // These keys are then cached, but not their elements, or not their blocks.
     connect(node.port, LOCAL).call("EXISTS read written list scores; SELECT 1; GET page");
     make_reads_slow(&disk, api, &mut connect(node.port, LOCAL)).await;
+    // Those reads can push this key out of the cache.
+    connect(node.port, 1).call("GET page");
 
-    disk.hang();
+    hang_beside_cached_key(&disk, node.port);
     let cases = [
         ("GET k1000", json!(value_of(1_000))),
         ("EXISTS k1100 cached", json!(2)),
@@ -145,7 +155,7 @@ async fn reads_beyond_a_hung_pool_are_refused_and_write_nothing() {
     let node = cold_node(&disk, "PING").await;
     let api = &node.process.api;
     connect(node.port, LOCAL).call("SET cached 1");
-    disk.hang();
+    hang_beside_cached_key(&disk, node.port);
     let key = |client: usize| 1_000 + 20 * client;
     let mut hung = Vec::from_iter((0..POOL_THREADS).map(|it| sent(node.port, LOCAL, &format!("GET k{}", key(it)))));
     until_pool_reads(api, POOL_THREADS).await;
@@ -211,7 +221,7 @@ async fn hung_reads_for_writes_of_other_nodes_delay_no_client() {
     ] {
         let api = cluster.api(hung);
         make_reads_slow(&disks[hung], api, &mut connect(ports[hung], LOCAL)).await;
-        disks[hung].hang();
+        hang_beside_cached_key(&disks[hung], ports[hung]);
         let mut client = sent(ports[writer], database, &format!("SET {key} new"));
         until_pool_reads(api, 1).await;
         expect_service(ports[hung], &cluster.nodes[hung]).await;
