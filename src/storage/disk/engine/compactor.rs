@@ -256,6 +256,12 @@ impl Compactor {
         self.wait_until(|_, state| state.sealed.is_empty())
     }
 
+    /// Waits until no leveled compaction is due, or none can run. One holds a block of each layer, and a block can have a long value.
+    pub(crate) fn wait_for_compactions(&self) -> Result<(), StorageError> {
+        let is_due = || self.shared.space_for(&leveled(self.shared.free_bytes())).is_some();
+        self.wait_until(|_, state| !state.limits_depth() || !is_due())
+    }
+
     pub(super) fn wait_for_room(&self, max_sealed_bytes: u64) -> Result<(), StorageError> {
         self.wait_until(|tree, state| {
             let has_room = !state.limits_depth() || tree.l0_run_count() < MAX_L0_DEPTH;

@@ -24,6 +24,8 @@ pub(super) struct ReplayedChanges<'a> {
     states: BTreeMap<Key, Siblings>,
     elements: BTreeMap<Key, BTreeMap<Name, Siblings>>,
     records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    /// Whether the next op could not read these changes here, and needs them in the engine.
+    is_unreadable: bool,
     /// The number of ops and elements, and the bytes of their values, since the last call of [`write`](Self::write).
     count: usize,
     bytes: usize,
@@ -32,7 +34,17 @@ pub(super) struct ReplayedChanges<'a> {
 impl<'a> ReplayedChanges<'a> {
     pub(super) fn new(engine: &'a Engine) -> Self {
         let (updates, states, elements, records) = Default::default();
-        Self { engine, version: engine.now(), updates, states, elements, records, count: 0, bytes: 0 }
+        Self {
+            engine,
+            version: engine.now(),
+            updates,
+            states,
+            elements,
+            records,
+            is_unreadable: false,
+            count: 0,
+            bytes: 0,
+        }
     }
 
     /// Whether the changes should be written.
@@ -40,7 +52,8 @@ impl<'a> ReplayedChanges<'a> {
         self.count >= MAX_PER_WRITE || self.bytes >= MAX_BYTES_PER_WRITE
     }
 
-    /// Replays an op; `apply` applies one of its entries to the records.
+    /// Replays an op; `apply` applies one of its entries to the records. Leaves the write of its changes to a later call, so that
+    /// the caller can free a large op first.
     pub(super) fn op(
         &mut self,
         op: &Op,
@@ -49,14 +62,14 @@ impl<'a> ReplayedChanges<'a> {
         // A bulk removal reads only the engine's records, and only the engine applies its mask. So the collected changes go to
         // the engine both before and after this op.
         let has_removals = op.entries.iter().any(|entry| !entry.removals.is_empty());
-        if has_removals {
+        if has_removals || self.is_unreadable {
             self.write_to_engine()?;
         }
         let has_many_elements = op.entries.iter().map(|entry| entry.elements.len()).sum::<usize>() >= MAX_PER_WRITE;
-        let writes_at_once = has_removals || has_many_elements;
+        self.is_unreadable = has_removals || has_many_elements;
         for entry in &op.entries {
             match apply(entry, self) {
-                Ok(update) => self.add(update, !writes_at_once),
+                Ok(update) => self.add(update),
                 Err(error) if self.engine.is_damaged() => return Err(StorageError::damaged("the store", error)),
                 Err(error) => return Err(StorageError::Engine(error.to_string())),
             }
@@ -65,15 +78,14 @@ impl<'a> ReplayedChanges<'a> {
             self.records.push(record::ancestry(op.dot.origin, &op.parents));
         }
         self.count += 1;
-        if writes_at_once { self.write_to_engine() } else { Ok(()) }
+        Ok(())
     }
 
-    /// Collects an update. `may_be_read` says whether a later op can read its elements before they are written to the engine.
-    fn add(&mut self, update: KeyUpdate, may_be_read: bool) {
+    fn add(&mut self, update: KeyUpdate) {
         for change in &update.elements {
             self.count += 1;
             self.bytes += change.after.size();
-            if may_be_read {
+            if !self.is_unreadable {
                 self.elements.entry(update.key.clone()).or_default().insert(change.name.clone(), change.after.clone());
             }
         }

@@ -106,32 +106,40 @@ impl StateBuilder {
         let mut replayed = ReplayedOps::default();
         let mut pause = None;
         while self.incoming.position() < to {
-            let ops = self.shared.log.retained_ops_after(self.incoming.position(), BATCH)?;
-            let Some(last) = ops.last().map(|op| op.position) else { break };
+            let mut ops = self.next_ops()?;
             let has_long_op = ops.iter().any(|op| op.bytes.len() > Op::LONG_ENCODING_BYTES);
-            if has_long_op || self.is_outrun() {
+            if has_long_op {
+                // Another large write may have to end first, and needs the memory.
+                drop(ops);
+                self.flush()?;
+                self.generation.engine().compactor.wait_for_compactions()?;
+                pause.get_or_insert_with(&pause_writes);
+                ops = self.next_ops()?;
+            } else if self.is_outrun() {
                 pause.get_or_insert_with(&pause_writes);
             }
-            if has_long_op {
-                self.flush()?;
-            }
-            let decode = |StoredOp { position, bytes, .. }: &StoredOp| {
-                Ok((*position, format::op::decode(bytes).map_err(|error| oplog::unreadable(*position, error))?))
+            let Some(last) = ops.last().map(|op| op.position) else { break };
+            let (count, bytes) = (ops.len() as u64, ops.iter().map(|op| op.bytes.len()).sum());
+            let decode = |StoredOp { position, bytes, .. }| {
+                Ok((position, format::op::decode(&bytes).map_err(|error| oplog::unreadable(position, error))?))
             };
             // If an op keeps too much of the peer's state, the transfer fails. The next one begins after the op.
-            self.redo(ops.iter().map(decode), KeptBytes::DEFAULT_LIMIT)?;
+            self.redo(ops.into_iter().map(decode), KeptBytes::DEFAULT_LIMIT)?;
             if has_long_op {
                 self.flush()?;
             }
             self.incoming.reached(last);
             self.hold = self.shared.holds.hold(|| last);
-            let bytes = ops.iter().map(|op| op.bytes.len()).sum();
             self.pace.note_replayed(bytes);
             pause.take_if(|_| !self.is_outrun());
-            replayed.count += ops.len() as u64;
+            replayed.count += count;
             replayed.bytes += bytes;
         }
         Ok(replayed)
+    }
+
+    fn next_ops(&self) -> Result<Vec<StoredOp>, StorageError> {
+        self.shared.log.retained_ops_after(self.incoming.position(), BATCH)
     }
 
     fn is_outrun(&self) -> bool {
@@ -171,6 +179,7 @@ impl StateBuilder {
             let mut kept = KeptBytes::at_most(max_kept_bytes);
             redo.op(&op, |entry, records| incoming.apply(position, &op, entry, records, &mut kept))?;
             incoming.advance(&op);
+            drop(op);
             if redo.is_large() {
                 redo.write()?;
                 seal_if_full(engine)?;
