@@ -211,6 +211,7 @@ impl Sender {
     }
 
     async fn try_chunk(&mut self, peer: NodeId, push: Push, span: &Span) -> Result<ChunkAnswer, PushFailure> {
+        let is_new = self.transfer.is_none();
         let mut transfer = match self.transfer.take() {
             Some(transfer) => transfer,
             None => TransferSender::begin(&self.handle, peer, span.clone()).await?,
@@ -223,11 +224,17 @@ impl Sender {
         self.pace.sent(chunk.body.len(), Instant::now());
         self.adapt(outcome.as_ref().err());
         let answer = outcome?;
-        self.chunk_answered(&chunk, &answer.outcome)?;
+        self.chunk_answered(&chunk, &answer.outcome, is_new)?;
         Ok(answer)
     }
 
-    fn chunk_answered(&mut self, chunk: &EncodedChunk, outcome: &ChunkOutcome) -> Result<(), PushFailure> {
+    /// `is_new` says that the transfer has sent nothing before this chunk.
+    fn chunk_answered(
+        &mut self,
+        chunk: &EncodedChunk,
+        outcome: &ChunkOutcome,
+        is_new: bool,
+    ) -> Result<(), PushFailure> {
         let next_turn = self.pace.next_turn(Instant::now());
         let Some(transfer) = &mut self.transfer else { return Ok(()) };
         if transfer.is_spent(outcome) {
@@ -240,7 +247,7 @@ impl Sender {
         if let ChunkOutcome::Busy { with } = outcome {
             tracing::debug!(%peer, %with, "the peer is busy with another state transfer");
             // If `with` is this node, the peer may still be working on this chunk, whose answer got lost.
-            if *with != self.handle.members().own {
+            if is_new || *with != self.handle.members().own {
                 self.end_transfer();
             }
             return Ok(());
