@@ -218,7 +218,7 @@ fn components(
         started: wall_now(),
         account: options.account.clone(),
         ordering: OrderedWrites::new(views.clone(), health.clone(), roles.clone()),
-        transfer_receiver: Arc::new(TransferReceiver::new(transfers.clone())),
+        transfer_receiver: Arc::new(TransferReceiver::new(transfers.clone(), &options.account)),
         events: Arc::new(KeyspaceEvents::new(storage.clone(), views.clone(), messages.clone())),
         caches: Arc::new(Caches::new(own, peers.len() + 1, options.replica.caches, views.clone())),
         disk_reads: DiskReads::new(storage.clone()),

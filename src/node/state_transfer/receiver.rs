@@ -17,6 +17,7 @@ use causeway_protocol::format::state_transfer::{ChunkOutcome, StateHead, Transfe
 use causeway_protocol::replica::View;
 use causeway_protocol::types::Address;
 use causeway_storage::{MergeBase, PeerState, ReplayedOps, StateBuilder, Storage, StorageError};
+use causeway_util::budget::{Account, Lease};
 use parking_lot::Mutex;
 
 use super::progress::{TransferProgress, Transfers};
@@ -40,6 +41,10 @@ const FEW_OPS: ReplayedOps = ReplayedOps { count: 1_000, bytes: 16 << 20 };
 /// The most rounds of adding recent ops before that: new ops may arrive faster than a round adds them.
 const MAX_ROUNDS: usize = 32;
 
+/// A new state has write buffers, caches and compactions of its own. They count as one such part of the node's account, so that the
+/// budgets shrink further beside a large write.
+const PARTS_OF_ACCOUNT: usize = 6;
+
 /// Receives one state transfer at a time.
 pub(crate) struct TransferReceiver {
     /// Shows the progress from the first chunk until the state is installed or dropped.
@@ -52,6 +57,8 @@ pub(crate) struct TransferReceiver {
     unfit: Mutex<BTreeSet<NodeId>>,
     /// When a chunk last used the disk reserve.
     used_reserve: Mutex<Option<Instant>>,
+    /// Counts the memory of the new state, for as long as there is one.
+    memory: Mutex<Lease>,
 }
 
 /// The room that the disk has for a chunk.
@@ -83,9 +90,10 @@ pub(crate) enum ReceiveAction {
 }
 
 impl TransferReceiver {
-    pub(crate) fn new(transfers: Arc<Transfers>) -> Self {
+    pub(crate) fn new(transfers: Arc<Transfers>, account: &Arc<Account>) -> Self {
         let (open, is_installing, unfit, used_reserve) = Default::default();
-        Self { transfers, open, is_installing, unfit, used_reserve }
+        let memory = account.budget(account.size() / PARTS_OF_ACCOUNT).lease(0).into();
+        Self { transfers, open, is_installing, unfit, used_reserve, memory }
     }
 
     pub(crate) fn is_receiving(&self) -> bool {
@@ -171,6 +179,7 @@ impl TransferReceiver {
     /// Ends the installation, whether it succeeded or not.
     pub(crate) fn installed(&self) {
         self.transfers.set_incoming(None);
+        self.memory.lock().resize(0);
         self.is_installing.store(false, Ordering::SeqCst);
     }
 
@@ -191,6 +200,7 @@ impl TransferReceiver {
 
     fn close(&self, open: &mut Option<OpenTransfer>) {
         *open = None;
+        self.memory.lock().resize(0);
         self.transfers.set_incoming(None);
     }
 
@@ -242,11 +252,18 @@ impl TransferReceiver {
                 tracing::info!(peer = %sender, keys, "a state transfer begins: this node lacks ops that are not in the peer's log, or that don't fit on its own disk or in its memory");
             }
         }
+        self.count_memory();
         let lacked = (basis == MergeBase::State).then(|| vector.clone());
         let transfer = chunk.transfer;
         let heard = Instant::now();
         *open = Some(OpenTransfer { transfer, boot, builder, lacked, through: None, heard, progress });
         Ok(None)
+    }
+
+    fn count_memory(&self) {
+        let mut memory = self.memory.lock();
+        let bytes = memory.budget.limit();
+        memory.resize(bytes);
     }
 
     /// Logs, once for each peer, that its state can't replace this node's damaged keys.

@@ -3,6 +3,7 @@
 use causeway_protocol::format;
 use causeway_protocol::format::state_transfer::{ChunkOutcome, StateHead, TransferChunk};
 use causeway_storage::KeyChunk;
+use causeway_util::budget::Account;
 
 use super::*;
 
@@ -90,6 +91,20 @@ async fn chunked_state_becomes_visible_atomically() {
     assert_eq!(node.inspector().status().incoming, None);
     node.write(write("b", "settled")).await.unwrap();
     assert_eq!(node.snapshot().unwrap().siblings("b").unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn new_state_counts_against_the_account() {
+    let peer = Peer::of(1, 7, &[("a", "1"), ("b", "2")]).await;
+    let mut options = options(ROOMY);
+    options.account = Account::new(600);
+    let node = TestNode::start(options);
+    let fits = |bytes| node.account().try_claim(bytes).is_some();
+
+    assert_eq!(give(&node, peer.chunk(None, 1)).await, up_to("a"));
+    assert!(fits(500) && !fits(501));
+    assert_eq!(give(&node, peer.chunk(Some("a"), 1)).await, ChunkOutcome::All);
+    assert!(fits(600));
 }
 
 #[tokio::test]
