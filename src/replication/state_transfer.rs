@@ -202,6 +202,7 @@ impl TransferPace {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used)]
 mod tests {
     use causeway_protocol::causality::{Ancestry, Hlc, Incarnation, Origin};
     use causeway_protocol::replica::Statement;
