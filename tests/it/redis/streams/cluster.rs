@@ -123,6 +123,8 @@ async fn consumers_stop_waiting_at_an_expiry_and_at_the_removal_by_a_peer() {
 /// Lets node 2 deliver the entries `a` and `b` of the group `g`, while it lacks the commands of node 0.
 async fn read_beside(cluster: &Cluster, ports: [u16; 3], before: &str, commands: &str) {
     let [mut here, _, mut there] = ports.map(Client::connect);
+    // The flush removes only what has arrived from an earlier round.
+    cluster.until_converged().await;
     here.call(&format!("FLUSHALL; XADD s 11 f a; XADD s 12 f b; XGROUP CREATE s g 0; {before}"));
     here.call("XREADGROUP GROUP g earlier COUNT 1 STREAMS s >");
     cluster.until_converged().await;
