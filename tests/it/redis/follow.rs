@@ -106,6 +106,16 @@ async fn keys_that_expire_are_no_writes() {
     end_following(command).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_that_expire_during_the_last_comparison_do_not_differ() {
+    let (from, to) = two_nodes().await;
+    // A comparison at the target then takes longer than the time between two expiries.
+    let link = Link::distant(to.port, Duration::from_millis(60)).await;
+    let command = follow(&[&url(from.port), &url(link.port)]).await;
+    from.client().call(&Vec::from_iter((1..100).map(|at| format!("SET k{at} v PX {}", at * 100))).join("; "));
+    end_following(command).await;
+}
+
 #[tokio::test]
 async fn refused_key_and_other_writer_of_the_target_are_named() {
     let from = RedisNode::start(&[]).await;

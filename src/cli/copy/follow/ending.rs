@@ -108,15 +108,17 @@ impl TargetMirror<'_> {
         let (database, transfer) = self.enter(number).await?;
         let mut differing = Vec::new();
         for keys in names.chunks(FIRST_PAGE_ELEMENTS) {
-            let mut surplus = Vec::new();
+            let (mut lacked, mut surplus) = (Vec::new(), Vec::new());
             for (key, difference) in keys.iter().zip(differences(transfer, keys, |_| true).await?.0) {
-                differing.extend(database.lacks(key, difference).then(|| key_name(key, number)));
+                lacked.extend(database.lacks(key, difference).then_some(key));
                 surplus.extend((difference == ComparedKey::OnlyAtTarget).then_some(key));
             }
             let now = ServerInfo::of(&mut transfer.source).await?.time_ms().unwrap_or(clock::now().0);
-            differing.extend(
-                outliving(&mut transfer.target, surplus, now).await?.into_iter().map(|key| key_name(key, number)),
-            );
+            // A key that has expired during the comparison differs only if the target keeps it longer.
+            let mut found = outliving(&mut transfer.source, lacked.clone(), now).await?;
+            surplus.extend(lacked.into_iter().filter(|key| !found.contains(key)));
+            found.extend(outliving(&mut transfer.target, surplus, now).await?);
+            differing.extend(found.into_iter().map(|key| key_name(key, number)));
         }
         Ok(differing)
     }
