@@ -190,8 +190,8 @@ pub fn start_tokens(file: Option<(PathBuf, Tokens)>, gauges: &FileGauges) -> Cli
     let active = clients.clone();
     let read = move || read_tokens(&path).map_err(|why| InvalidFile::new(Role::Tokens, &path, why));
     let watch = FileWatch::new(paths, tokens, gauges.invalid_tokens.clone(), read, move |tokens| {
-        log_tokens("the tokens of clients were reloaded", tokens);
         active.replace(tokens.clone());
+        log_tokens("the tokens of clients were reloaded", tokens);
     });
     tokio::spawn(watched("the reload of tokens", watch.run()));
     clients
@@ -239,9 +239,8 @@ impl FileWatch {
         let cluster = cluster.to_owned();
         let read = move || read(&path).map_err(|why| InvalidFile::new(Role::Secrets, &path, why));
         Self::new(paths, current, invalid_gauge, read, move |secrets| {
-            let keyring = Keyring::new(secrets, &cluster);
-            log_keys("the cluster's secrets were reloaded", &keyring);
-            keys.replace(keyring);
+            keys.replace(Keyring::new(secrets, &cluster));
+            log_keys("the cluster's secrets were reloaded", &keys.current());
         })
     }
 
