@@ -202,8 +202,9 @@ impl TransferPace {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use causeway_protocol::causality::{Ancestry, Hlc, Incarnation, Origin};
     use causeway_protocol::replica::Statement;
     use causeway_protocol::types::Sibling;
