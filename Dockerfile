@@ -53,7 +53,7 @@ EXPOSE 8000 7000
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=5s --timeout=3s --start-period=10s --retries=3 CMD ["/causeway", "healthcheck"]
 ENTRYPOINT ["/causeway"]
-ARG VERSION=0.8.0
+ARG VERSION=0.9.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="Causeway" \
       org.opencontainers.image.description="A replicated key-value store that stays writable in every partition" \

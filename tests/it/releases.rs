@@ -74,6 +74,9 @@ async fn expect_stored_data(release: Release, api: &Api, mut client: Client) {
     if release >= 6 {
         client.expect("GET starts; SELECT 1; KEYS *", json!(["6", "+OK", ["page"]]));
     }
+    if release >= 8 {
+        client.expect("SELECT 3; KEYS *; HGETALL visit", json!(["+OK", ["visit"], ["page", "2", "user", "ann"]]));
+    }
 }
 
 /// Returns the commands that write on top of the stored data, and reads with their replies afterwards.
@@ -172,6 +175,11 @@ async fn data_of_0_7_0_opens() {
     check(7).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn data_of_0_8_0_opens() {
+    check(8).await;
+}
+
 /// The first write goes to the node that lags, which must not continue from its own data.
 async fn check_ordered(name: &str) {
     let fixture = unpack(name);
@@ -204,4 +212,9 @@ async fn ordered_cluster_of_0_6_0_continues_its_group() {
 #[tokio::test(flavor = "multi_thread")]
 async fn ordered_cluster_of_0_7_0_continues_its_group() {
     check_ordered("0.7.0-ordered").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ordered_cluster_of_0_8_0_continues_its_group() {
+    check_ordered("0.8.0-ordered").await;
 }

@@ -21,7 +21,7 @@ from causeway_client._steps import Answer, Failure, Outcome, Program, Request, S
 LONGEST_TIMEOUT_SECONDS = 300.0
 # What is left for the way back, when a node may wait.
 RETURN_TRIP_SECONDS = 1.0
-USER_AGENT = "causeway-client/0.8.0"
+USER_AGENT = "causeway-client/0.9.0"
 _VISIBLE = re.compile("[!-~]+")
 
 

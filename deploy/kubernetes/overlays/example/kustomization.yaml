@@ -18,7 +18,7 @@ components:
 images:
   - name: causeway
     newName: registry.example.org/causeway
-    newTag: 0.8.0
+    newTag: 0.9.0
 
 configMapGenerator:
   - name: causeway
