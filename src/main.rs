@@ -347,6 +347,9 @@ fn start_node(config: &Config, options: NodeOptions, observer: Arc<dyn Observer>
     if let Some(redis) = config.redis_advertise.clone() {
         running.handle.roles().advertise(address(redis), config.sentinel_advertise.clone().map(address));
     }
+    if config.redis_listen.is_none() {
+        running.handle.roles().set_http_only();
+    }
     let ordering = match config.ordered {
         Some(settings) => running.handle.enable_ordering(settings, config.own_url.clone(), getrandom::u64()?),
         None => running.handle.disable_ordering(config.has_ordered_setting),

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use causeway_protocol::causality::{NodeId, VersionVector};
-use causeway_protocol::format::group::calls::{self, GroupAnswer, GroupRequest};
+use causeway_protocol::format::group::VoterId;
+use causeway_protocol::format::group::calls::{self, GroupAnswer, GroupCall, GroupRequest, RelayCall};
 use causeway_protocol::replica::View;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -16,6 +17,7 @@ use tokio::task::spawn_blocking;
 
 use crate::host::{CallFailure, GroupHost, GroupNetwork};
 use crate::options::GroupOptions;
+use crate::paths::CallPath;
 use crate::reports::HeardPeers;
 use crate::view::{GroupView, WriteRoute};
 
@@ -41,6 +43,8 @@ pub(crate) struct GroupContext {
     pub(crate) wake: Notify,
     /// Whether a primary must compute no entry yet, because it lacks [writes of its side](crate::rules::side).
     pub(crate) awaits_side: watch::Sender<bool>,
+    /// Whether this node has relayed a call since the driver's last tick.
+    pub(crate) has_relayed: AtomicBool,
     is_suspended: AtomicBool,
     replica: watch::Receiver<Arc<View>>,
     random: Mutex<fastrand::Rng>,
@@ -56,6 +60,7 @@ impl GroupContext {
             view: watch::Sender::default(),
             wake: Notify::new(),
             awaits_side: watch::Sender::new(false),
+            has_relayed: AtomicBool::new(false),
             is_suspended: AtomicBool::new(true),
             options,
             host,
@@ -118,30 +123,71 @@ impl GroupContext {
         self.until_synced(|view| view.ancestry.includes(view.synced_vector(), ops)).await;
     }
 
-    /// Returns the URL of a node by this node's list, or else `fallback`.
-    pub(crate) fn url_of<'a>(&'a self, node: NodeId, fallback: &'a str) -> &'a str {
-        self.peers.lock().link_to(node).map_or(fallback, |link| &self.options.peers[link.0].1)
-    }
-
-    /// Sends a request. `bytes` is its approximate size, which decides the thread that encodes it.
+    /// Sends a request. `address` is the receiver's URL, in case this node does not list it. `bytes` is the request's approximate size,
+    /// which decides the thread that encodes it.
     pub(crate) async fn call(
         &self,
-        url: &str,
+        address: &str,
         request: GroupRequest,
         bytes: usize,
         timeout: Duration,
     ) -> Result<GroupAnswer, CallFailure> {
-        self.call_encoded(url, encode(request, bytes).await, timeout).await
+        let target = request.to.node;
+        self.call_encoded(target, address, encode(request, bytes).await, timeout).await
     }
 
+    /// Sends a request by the best [path](crate::paths).
     pub(crate) async fn call_encoded(
         &self,
-        url: &str,
+        target: NodeId,
+        address: &str,
         request: Bytes,
         timeout: Duration,
     ) -> Result<GroupAnswer, CallFailure> {
-        let answer = self.network.get().ok_or(CallFailure::NotDelivered)?.call(url, request, timeout).await?;
-        compute(answer.len(), move || calls::decode_answer(&answer)).await.map_err(|_| CallFailure::Unanswered)
+        let path = self.peers.lock().path_to(target);
+        let answer = match path {
+            CallPath::Direct => self.send(target, address, request, timeout).await,
+            CallPath::Through(relay) => {
+                let bytes = request.len();
+                let call =
+                    RelayCall { target, timeout_ms: timeout.as_millis() as u64, request: Vec::from(request).into() };
+                let [from, to] = [self.options.node, relay].map(|node| VoterId { node, ..VoterId::default() });
+                let request = GroupRequest { from, to, group: None, call: GroupCall::Relay(call) };
+                self.send(relay, "", encode(request, bytes).await, timeout).await
+            }
+        };
+        let answer = match answer {
+            Ok(answer) => decode(answer).await,
+            Err(failure) => Err(failure),
+        };
+        answer.inspect_err(|_| self.peers.lock().failed_paths.record(target, path))
+    }
+
+    /// Passes the request of another node on to a listed peer, and returns the encoded answer.
+    pub(crate) async fn relay(&self, from: NodeId, RelayCall { target, timeout_ms, request }: RelayCall) -> Vec<u8> {
+        if !self.talks_to(from) || !self.talks_to(target) || self.peers.lock().link_to(target).is_none() {
+            return calls::encode_answer(&GroupAnswer::RelayNotDelivered);
+        }
+        self.has_relayed.store(true, Ordering::Relaxed);
+        match self.send(target, "", Vec::from(request).into(), Duration::from_millis(timeout_ms)).await {
+            Ok(answer) => answer,
+            Err(CallFailure::NotDelivered) => calls::encode_answer(&GroupAnswer::RelayNotDelivered),
+            Err(CallFailure::Unanswered) => calls::encode_answer(&GroupAnswer::RelayUnanswered),
+        }
+    }
+
+    /// Calls a node at its URL in this node's list, or else at `address`.
+    async fn send(&self, to: NodeId, address: &str, request: Bytes, timeout: Duration) -> Result<Vec<u8>, CallFailure> {
+        let url = self.peers.lock().link_to(to).map_or(address, |link| &self.options.peers[link.0].1);
+        self.network.get().ok_or(CallFailure::NotDelivered)?.call(url, request, timeout).await
+    }
+}
+
+async fn decode(answer: Vec<u8>) -> Result<GroupAnswer, CallFailure> {
+    match compute(answer.len(), move || calls::decode_answer(&answer)).await {
+        Ok(GroupAnswer::RelayNotDelivered) => Err(CallFailure::NotDelivered),
+        Ok(GroupAnswer::RelayUnanswered) | Err(_) => Err(CallFailure::Unanswered),
+        Ok(answer) => Ok(answer),
     }
 }
 

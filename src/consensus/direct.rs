@@ -117,7 +117,7 @@ async fn call(context: &GroupContext, [from, to]: [VoterId; 2], batch: Forwarded
     let bytes = batch.size();
     let call = GroupCall::RunApart(context.host.readable(), batch.into());
     let request = GroupRequest { from, to, group: None, call };
-    match context.call(context.url_of(to.node, ""), request, bytes, RUN_TIMEOUT).await {
+    match context.call("", request, bytes, RUN_TIMEOUT).await {
         Ok(GroupAnswer::Outcome(vector, outcome)) => {
             context.until_has(&vector).await;
             outcome

@@ -10,12 +10,12 @@ use causeway_protocol::replica::View;
 use tokio::time::{Instant, timeout};
 
 use crate::group::ConsensusGroup;
-use crate::host::GroupNetwork;
+use crate::host::{GroupNetwork, HostCondition};
 use crate::lifecycle::MemberLifecycle;
 use crate::reports::VoterReports;
 use crate::rules::diagnosis;
 use crate::rules::rivalry::{RivalGroup, RivalryRule};
-use crate::rules::side::SideRule;
+use crate::rules::side::{OwnActivity, SideRule, SideState};
 use crate::rules::standing::{self, OwnCondition, StandingRule};
 use crate::tasks::MemberStatus;
 use crate::view::{GroupView, WriteRoute};
@@ -27,6 +27,9 @@ const TICK: Duration = Duration::from_millis(100);
 /// takes about as long to begin.
 const FIRST_ANSWERS: Duration = Duration::from_millis(1_500);
 
+/// Without the majority setting, a node is ready after this time at the latest, because it takes writes without the group, too.
+const READY_AFTER: Duration = Duration::from_secs(10);
+
 impl ConsensusGroup {
     /// Takes part in the group, and never returns. Call it once, on a runtime that clients can't keep busy.
     pub async fn run(&self, network: Arc<dyn GroupNetwork>) {
@@ -36,7 +39,9 @@ impl ConsensusGroup {
             lifecycle: MemberLifecycle::start(self).await,
             standing: StandingRule::default(),
             side: SideRule::default(),
+            side_state: SideState::default(),
             rivalry: RivalryRule::default(),
+            began: Instant::now(),
             wait_for_answers: FIRST_ANSWERS,
         };
         let mut last_tick = Instant::now();
@@ -54,7 +59,9 @@ struct GroupDriver<'a> {
     lifecycle: MemberLifecycle<'a>,
     standing: StandingRule,
     side: SideRule,
+    side_state: SideState,
     rivalry: RivalryRule,
+    began: Instant,
     /// What is left of [`FIRST_ANSWERS`].
     wait_for_answers: Duration,
 }
@@ -72,10 +79,14 @@ impl GroupDriver<'_> {
         if host.is_serving {
             *self.group.last_served.lock() = Some(Instant::now());
         }
+        if context.has_relayed.swap(false, Ordering::Relaxed) {
+            context.host.forward_ops();
+        }
         let mut reports = context.peers.lock().reports(&context.options, self.group.report());
         let rival = self.rivalry.update(awake, &reports);
         reports.own.is_suspended = self.awaits_answers(awake, &durable, &reports) || is_removed || rival.is_some();
         context.set_suspended(reports.own.is_suspended);
+        reports.own.relays_to.retain(|peer| context.talks_to(*peer));
         reports.own.is_stopping = self.group.is_stopping.load(Ordering::Relaxed);
         reports.own.has_confirmed_time = durable.time.is_confirmed;
         reports.own.is_fit = host.is_serving && !reports.own.is_stopping && !reports.lacks_confirmed_time();
@@ -92,9 +103,15 @@ impl GroupDriver<'_> {
         // Time with a hung disk does not count toward writing apart. The disk could not store those writes either, and the node may
         // find a healthy group when its disk works again.
         let counted = if status.has_hung_disk && !context.options.needs_majority { Duration::ZERO } else { awake };
-        let condition = OwnCondition { has_primary: status.has_primary, is_joining: host.is_joining, is_removed };
+        let condition = OwnCondition {
+            has_primary: status.has_primary,
+            is_joining: host.is_joining,
+            is_removed,
+            side: self.side_state,
+        };
         reports.own.standing = self.standing.update(counted, condition, &reports);
-        let route = standing::route(reports.own.standing, status.followed, self.route_apart(awake, &reports));
+        self.update_side(awake, host, &reports);
+        let route = self.standing.route(reports.own.voter, status.followed, self.side_state);
         let obstacle = if is_removed { Some(diagnosis::REMOVED.to_owned()) } else { self.lifecycle.obstacle() };
         self.publish_view(route, status, obstacle, rival.as_ref(), &reports);
         self.publish_report(&mut reports);
@@ -108,21 +125,21 @@ impl GroupDriver<'_> {
 
     fn awaits_answers(&mut self, awake: Duration, durable: &View, reports: &VoterReports<'_>) -> bool {
         let knows_rivals =
-            reports.own.group.is_none() || reports.peers.len() + reports.outsiders.len() == durable.links.len();
+            reports.own.group.is_none() || reports.peers.len() + reports.non_voters.len() == durable.links.len();
         let has_all = knows_rivals && durable.links.iter().all(|link| link.has_answered);
         self.wait_for_answers = if has_all { Duration::ZERO } else { self.wait_for_answers.saturating_sub(awake) };
         !self.wait_for_answers.is_zero()
     }
 
-    fn route_apart(&mut self, awake: Duration, reports: &VoterReports<'_>) -> WriteRoute {
+    fn update_side(&mut self, awake: Duration, host: HostCondition, reports: &VoterReports<'_>) {
         let context = &self.group.context;
         // Read `is_idle` before the view. If no direct write is running, the view then includes all direct writes.
-        let is_idle = self.group.direct.is_idle();
+        let activity =
+            OwnActivity { is_idle: self.group.direct.is_idle(), is_receiving_state: host.is_receiving_state };
         let durable = context.durable();
-        let route = self.side.update(awake, &durable, is_idle, reports);
+        self.side_state = self.side.update(awake, &durable, activity, reports);
         let awaits = self.side.awaits_last_writes(&durable, reports);
         context.awaits_side.send_if_modified(|before| std::mem::replace(before, awaits) != awaits);
-        route
     }
 
     fn publish_view(
@@ -148,6 +165,7 @@ impl GroupDriver<'_> {
             }
             Standing::Apart | Standing::Unordered | Standing::Alone => true,
         };
+        let is_ready = is_ready || (!reports.options.needs_majority && self.began.elapsed() >= READY_AFTER);
         let is_unavailable = route == WriteRoute::Refuse || self.standing.is_far_behind();
         let rivalry = rival.filter(|_| matches!(standing, Standing::CutOff | Standing::Apart)).map(diagnosis::rivalry);
         let obstacle = obstacle.or(rivalry).or_else(|| diagnosis::obstacle(reports, &member.forgotten_voters));
@@ -196,7 +214,7 @@ fn log_changes(old: &GroupStatus, new: &GroupStatus) {
              or more with CAUSEWAY_REDIS_ORDERED_MAJORITY=1"
         ),
         Standing::Unordered => {
-            tracing::warn!("writes to ordered databases are local until all nodes have CAUSEWAY_REDIS_ORDERED");
+            tracing::warn!("writes to ordered databases are local, because a peer has no ordered databases");
         }
         Standing::Led if matches!(old.standing, Standing::CutOff | Standing::Apart) => {
             tracing::info!("this node has a primary again");

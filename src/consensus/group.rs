@@ -9,7 +9,7 @@ use causeway_protocol::format::forwarding::{BatchOutcome, ForwardedBatch};
 use causeway_protocol::format::group::VoterId;
 use causeway_protocol::format::group::calls::{self, GroupAnswer, GroupCall, GroupRequest};
 use causeway_protocol::format::group::journal::{self, JournalRecord};
-use causeway_protocol::format::group::reports::{GroupPosition, VoterReport};
+use causeway_protocol::format::group::reports::{GroupPosition, Standing, VoterReport};
 use causeway_protocol::replica::LinkId;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -150,13 +150,31 @@ impl ConsensusGroup {
 
     /// Whether the clients of other nodes would notice if this node stopped now.
     pub fn is_needed(&self) -> bool {
-        let is_needed = |member: Arc<RaftMember>| member.leading.lock().is_some() || !member.state.kept.is_empty();
+        let is_needed = |member: Arc<RaftMember>| {
+            member.leading.lock().is_some() || !member.state.kept.is_empty() || self.awaits_demotion(&member)
+        };
         self.member().is_some_and(is_needed) || !self.direct.is_idle()
+    }
+
+    /// Whether this node is one of two voters, and the other one [can go on alone](crate::rules::membership).
+    fn awaits_demotion(&self, member: &RaftMember) -> bool {
+        let own = member.state.own;
+        let voters = member.state.journal.log.lock().applied.members.voters.clone();
+        let Some(pair) = voters.iter().find(|voters| voters.len() == 2 && voters.contains(&own)) else { return false };
+        let goes_on = |peer: &VoterReport| {
+            pair.contains(&peer.voter)
+                && !peer.is_stopping
+                && matches!(peer.standing, Standing::Led | Standing::Searching)
+        };
+        !self.context.options.needs_majority && self.context.peers.lock().answering().any(goes_on)
     }
 
     /// Answers a request that another node has made through its [`GroupNetwork`](crate::GroupNetwork).
     pub async fn answer(&self, request: Vec<u8>) -> Result<Vec<u8>, FormatError> {
         let request = compute(request.len(), move || calls::decode_request(&request)).await?;
+        if let GroupCall::Relay(call) = request.call {
+            return Ok(self.context.relay(request.from.node, call).await);
+        }
         let answer = self.take(request).await.unwrap_or(GroupAnswer::Declined);
         let bytes = if let GroupAnswer::Outcome(_, outcome) = &answer { outcome.size() } else { 0 };
         Ok(compute(bytes, move || calls::encode_answer(&answer)).await)

@@ -39,6 +39,9 @@ pub trait GroupHost: Send + Sync + 'static {
     /// Lets the replica push its ops at once, because a write waits until other nodes have them.
     fn hurry(&self);
 
+    /// Lets the replica [forward](causeway_protocol::replica::Input::Relaying) the ops of third nodes without a delay.
+    fn forward_ops(&self);
+
     fn condition(&self) -> HostCondition;
 
     /// Runs a batch. Unless the mode is [`RunMode::Proposed`], it returns when all that the batch has read or written is durable.

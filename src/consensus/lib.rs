@@ -28,6 +28,8 @@
 //! No replica sees an op before its commit, so the uncommitted ops of a deposed primary never reach the data. The Raft log is only
 //! a short buffer ([`log`], [`journal`]): a member that is further behind gets the ops by replication.
 //!
+//! Two nodes that don't reach each other exchange these calls through a peer that reaches both ([`paths`]).
+//!
 //! # Members
 //!
 //! Nodes tell each other their configured lists and their state ([`reports`]). The [`driver`] applies the [`rules`] to these reports, ten
@@ -61,6 +63,7 @@ mod member;
 mod open_batches;
 mod options;
 mod outbound;
+mod paths;
 mod proposal;
 mod proposer;
 mod raft;

@@ -232,7 +232,7 @@ async fn has_unlisted_majority(member: &RaftMember, reports: &VoterReports<'_>) 
     let if_voting = async |voter: &VoterId| {
         let may_vote = if context.options.removed.contains(&voter.node) {
             let ping = member.state.request(*voter, GroupCall::Ping);
-            context.call(&member.url_of(*voter), ping, 0, CALL_TIMEOUT).await == Ok(GroupAnswer::Accepted)
+            context.call(&member.address_of(*voter), ping, 0, CALL_TIMEOUT).await == Ok(GroupAnswer::Accepted)
         } else {
             !reports.lists(voter.node)
         };

@@ -115,8 +115,9 @@ impl RaftMember {
         raft::members(self.raft.server_metrics().borrow_watched().membership_config.membership())
     }
 
-    pub(crate) fn url_of(&self, member: VoterId) -> String {
+    /// Returns the URL that the group's log has for a member.
+    pub(crate) fn address_of(&self, member: VoterId) -> String {
         let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
-        self.state.context.url_of(member.node, members.get_node(&member).map_or("", String::as_str)).to_owned()
+        members.get_node(&member).cloned().unwrap_or_default()
     }
 }

@@ -59,8 +59,7 @@ impl RaftLink {
         if !context.talks_to(self.target.node) {
             return None;
         }
-        let url = context.url_of(self.target.node, &self.address);
-        context.call(url, self.member.request(self.target, call), bytes, timeout).await.ok()
+        context.call(&self.address, self.member.request(self.target, call), bytes, timeout).await.ok()
     }
 
     /// Sends an append. Returns its result, and whether the follower has taken all entries.

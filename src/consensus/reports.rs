@@ -1,4 +1,4 @@
-//! What the configured peers have said about themselves.
+//! What the configured peers have said about themselves: directly, or through a peer that [relays](crate::paths).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::group::VoterId;
-use causeway_protocol::format::group::reports::VoterReport;
+use causeway_protocol::format::group::reports::{RelayedReport, VoterReport};
 use causeway_protocol::replica::LinkId;
 use tokio::time::Instant;
 
 use crate::options::GroupOptions;
+use crate::paths::{CallPath, FailedPaths};
 
 /// A peer's answer counts for this long after the request. So answers from before a long freeze of this node don't count.
 pub(crate) const MAX_AGE: Duration = Duration::from_secs(2);
@@ -24,13 +25,22 @@ const SLOW_ANSWERS: u32 = 10;
 #[derive(Clone, Debug)]
 pub enum PeerNews {
     Voter(Arc<VoterReport>),
-    /// The peer has no ordered databases.
+    /// The peer has no ordered databases, and may have Redis clients. No group forms without it.
     Outsider(NodeId),
+    /// The peer has no Redis port. The other nodes form a group without it.
+    HttpOnly(NodeId),
 }
 
 impl PeerNews {
-    fn report(&self) -> Option<&VoterReport> {
+    fn report(&self) -> Option<&Arc<VoterReport>> {
         if let Self::Voter(report) = self { Some(report) } else { None }
+    }
+
+    fn node(&self) -> NodeId {
+        match self {
+            Self::Voter(report) => report.voter.node,
+            Self::Outsider(node) | Self::HttpOnly(node) => *node,
+        }
     }
 }
 
@@ -40,78 +50,158 @@ struct HeardPeer {
     last: Option<PeerNews>,
     /// When `last` was asked for; `None` if the peer has failed to answer since.
     asked: Option<Instant>,
+    /// The reports of other nodes that came with `last`, each with its age at `asked`.
+    relayed: Vec<(Arc<VoterReport>, Duration)>,
     /// How many of the last answers in a row took longer than [`MAX_ROUND_TRIP`].
     slow_answers: u32,
-}
-
-/// The last answer of each peer, in the configured order.
-pub(crate) struct HeardPeers(Vec<HeardPeer>);
-
-impl HeardPeers {
-    pub(crate) fn new(options: &GroupOptions) -> Self {
-        Self(options.peers.iter().map(|(node, _)| HeardPeer { node: *node, ..HeardPeer::default() }).collect())
-    }
-
-    pub(crate) fn hear(&mut self, link: LinkId, answer: Option<(PeerNews, Duration)>) {
-        let peer = &mut self.0[link.0];
-        peer.asked = answer.as_ref().and_then(|(_, took)| Instant::now().checked_sub(*took));
-        if let Some((news, took)) = answer {
-            peer.slow_answers = if took > MAX_ROUND_TRIP { peer.slow_answers.saturating_add(1) } else { 0 };
-            peer.node = Some(match &news {
-                PeerNews::Voter(report) => report.voter.node,
-                PeerNews::Outsider(node) => *node,
-            });
-            peer.last = Some(news);
-        }
-    }
-
-    pub(crate) fn link_to(&self, node: NodeId) -> Option<LinkId> {
-        self.0.iter().position(|peer| peer.node == Some(node)).map(LinkId)
-    }
-
-    /// Whether the node of this voter answers as another voter, or as none.
-    pub(crate) fn is_replaced(&self, voter: VoterId) -> bool {
-        match self.link_to(voter.node).and_then(|link| self.0[link.0].answer()) {
-            Some(PeerNews::Voter(report)) => report.voter != voter,
-            Some(PeerNews::Outsider(_)) => true,
-            None => false,
-        }
-    }
-
-    pub(crate) fn answering(&self) -> impl Iterator<Item = &VoterReport> {
-        self.0.iter().filter_map(|peer| peer.answer()?.report())
-    }
-
-    /// Returns the lowest of the peers' limits for the weight of a write. A peer that is away counts with its last report.
-    pub(crate) fn largest_write(&self) -> usize {
-        let reports = self.0.iter().filter_map(|peer| peer.last.as_ref()?.report());
-        reports.map(|report| report.largest_write).min().unwrap_or(usize::MAX)
-    }
-
-    /// Returns the reports that count now. `own` is this node's last report; the result updates its `list` and `reached`.
-    pub(crate) fn reports<'a>(&self, options: &'a GroupOptions, mut own: VoterReport) -> VoterReports<'a> {
-        let mut peers = Vec::new();
-        let mut outsiders = Vec::new();
-        for answer in self.0.iter().filter_map(HeardPeer::answer) {
-            match answer {
-                PeerNews::Voter(report) => peers.push(report.clone()),
-                PeerNews::Outsider(node) => outsiders.push(*node),
-            }
-        }
-        let nodes: Option<BTreeSet<_>> = self.0.iter().map(|peer| peer.node).chain([Some(options.node)]).collect();
-        own.list = nodes.map(Vec::from_iter);
-        own.reached = peers.iter().map(|peer| peer.voter.node).collect();
-        let lists_outsider = self.0.iter().any(|peer| matches!(peer.last, Some(PeerNews::Outsider(_))));
-        let listed = self.0.iter().filter_map(|peer| peer.node).collect();
-        let distant =
-            self.0.iter().filter(|peer| peer.slow_answers >= SLOW_ANSWERS).filter_map(|peer| peer.node).collect();
-        VoterReports { options, own, peers, outsiders, listed, lists_outsider, distant }
-    }
 }
 
 impl HeardPeer {
     fn answer(&self) -> Option<&PeerNews> {
         self.last.as_ref().filter(|_| self.asked.is_some_and(|asked| asked.elapsed() < MAX_AGE))
+    }
+
+    fn report(&self) -> Option<&Arc<VoterReport>> {
+        self.answer()?.report()
+    }
+
+    /// Returns the report of `node` that this peer has relayed, and its present age.
+    fn relayed_report(&self, node: NodeId) -> Option<(&Arc<VoterReport>, Duration)> {
+        let (report, age) = self.relayed.iter().find(|(report, _)| report.voter.node == node)?;
+        Some((report, age.saturating_add(self.asked?.elapsed()))).filter(|(_, age)| *age < MAX_AGE)
+    }
+}
+
+pub(crate) struct HeardPeers {
+    /// The last answer of each peer, in the configured order.
+    peers: Vec<HeardPeer>,
+    pub(crate) failed_paths: FailedPaths,
+}
+
+impl HeardPeers {
+    pub(crate) fn new(options: &GroupOptions) -> Self {
+        let peers = options.peers.iter().map(|(node, _)| HeardPeer { node: *node, ..HeardPeer::default() }).collect();
+        Self { peers, failed_paths: FailedPaths::default() }
+    }
+
+    pub(crate) fn hear(&mut self, link: LinkId, answer: Option<(PeerNews, Duration)>) {
+        let peer = &mut self.peers[link.0];
+        let was_unreachable = peer.answer().is_none();
+        peer.asked = answer.as_ref().and_then(|(_, took)| Instant::now().checked_sub(*took));
+        let Some((news, took)) = answer else { return };
+        if was_unreachable {
+            self.failed_paths.forget(news.node(), CallPath::Direct);
+        }
+        let relayed = news.report().into_iter().flat_map(|report| &report.relayed_reports);
+        peer.relayed = relayed.filter_map(|it| Some((it.report()?.into(), Duration::from_millis(it.age_ms)))).collect();
+        peer.slow_answers = if took > MAX_ROUND_TRIP { peer.slow_answers.saturating_add(1) } else { 0 };
+        peer.node = Some(news.node());
+        peer.last = Some(news);
+    }
+
+    pub(crate) fn link_to(&self, node: NodeId) -> Option<LinkId> {
+        self.peers.iter().position(|peer| peer.node == Some(node)).map(LinkId)
+    }
+
+    /// Returns the path for the next call to a node.
+    pub(crate) fn path_to(&self, target: NodeId) -> CallPath {
+        // This node asks no reports of a member that it does not list, and so can't know that it is unreachable.
+        let may_answer = self.link_to(target).is_none_or(|link| self.peers[link.0].answer().is_some());
+        let relays = self.answering().filter(|peer| peer.relays_to.contains(&target));
+        let relayed = relays.map(|relay| CallPath::Through(relay.voter.node));
+        self.failed_paths.choose(target, may_answer.then_some(CallPath::Direct).into_iter().chain(relayed))
+    }
+
+    /// Returns a peer's own answer, or else the newest of its reports that other peers have relayed.
+    fn news_of(&self, peer: &HeardPeer) -> Option<PeerNews> {
+        if let Some(answer) = peer.answer() {
+            return Some(answer.clone());
+        }
+        let node = peer.node?;
+        let relayed = self.peers.iter().filter_map(|relay| relay.relayed_report(node));
+        relayed.min_by_key(|(_, age)| *age).map(|(report, _)| PeerNews::Voter(report.clone()))
+    }
+
+    /// Whether the node of this voter answers as another voter, or as none.
+    pub(crate) fn is_replaced(&self, voter: VoterId) -> bool {
+        let news = self.link_to(voter.node).and_then(|link| self.news_of(&self.peers[link.0]));
+        news.is_some_and(|news| news.report().is_none_or(|report| report.voter != voter))
+    }
+
+    /// Iterates over the reports of the peers that answer directly.
+    pub(crate) fn answering(&self) -> impl Iterator<Item = &VoterReport> {
+        self.peers.iter().filter_map(HeardPeer::report).map(|report| &**report)
+    }
+
+    /// Returns the lowest of the peers' limits for the weight of a write. A peer that is away counts with its last report.
+    pub(crate) fn largest_write(&self) -> usize {
+        let reports = self.peers.iter().filter_map(|peer| peer.last.as_ref()?.report());
+        reports.map(|report| report.largest_write).min().unwrap_or(usize::MAX)
+    }
+
+    /// Returns the reports of those peers that another peer does not reach.
+    fn reports_to_relay(&self) -> Vec<RelayedReport> {
+        let if_wanted = |peer: &HeardPeer| {
+            let report = peer.report()?;
+            let lacks_it =
+                |other: &VoterReport| other.voter != report.voter && !other.reached.contains(&report.voter.node);
+            let age_ms = peer.asked?.elapsed().as_millis() as u64;
+            self.answering().any(lacks_it).then(|| RelayedReport::new(report, age_ms))
+        };
+        self.peers.iter().filter_map(if_wanted).collect()
+    }
+
+    /// Returns what a peer has last said. For a peer that has been silent since this node's start, the other peers may know that it
+    /// has no Redis port.
+    fn last_news_of(&self, peer: &HeardPeer) -> Option<PeerNews> {
+        let is_http_only = |node: &NodeId| self.answering().any(|other| other.http_only_peers.contains(node));
+        let last = self.news_of(peer).or_else(|| peer.last.clone());
+        last.or_else(|| peer.node.filter(is_http_only).map(PeerNews::HttpOnly))
+    }
+
+    /// Returns the reports that count now. `own` is this node's last report; the result updates what it says about the peers.
+    pub(crate) fn reports<'a>(&self, options: &'a GroupOptions, own: VoterReport) -> VoterReports<'a> {
+        let mut reports = VoterReports {
+            options,
+            own,
+            peers: Vec::new(),
+            non_voters: Vec::new(),
+            outsiders: Vec::new(),
+            silent: Vec::new(),
+            listed: self.peers.iter().filter_map(|peer| peer.node).collect(),
+            distant: Vec::new(),
+        };
+        let mut list = vec![Some(options.node)];
+        for (link, peer) in self.peers.iter().enumerate() {
+            let news = self.news_of(peer);
+            match &news {
+                Some(PeerNews::Voter(report)) => reports.peers.push(report.clone()),
+                Some(PeerNews::Outsider(node) | PeerNews::HttpOnly(node)) => reports.non_voters.push(*node),
+                None => {}
+            }
+            match self.last_news_of(peer) {
+                Some(PeerNews::HttpOnly(_)) => continue,
+                Some(PeerNews::Outsider(node)) => reports.outsiders.push(node),
+                Some(PeerNews::Voter(_)) | None => {}
+            }
+            list.push(peer.node);
+            reports.silent.extend(news.is_none().then_some((peer.node, options.peers[link].1.as_str())));
+            reports.distant.extend(peer.node.filter(|_| peer.slow_answers >= SLOW_ANSWERS));
+        }
+        reports.own.list = list.into_iter().collect::<Option<BTreeSet<_>>>().map(Vec::from_iter);
+        self.describe_links(&mut reports);
+        reports
+    }
+
+    fn describe_links(&self, reports: &mut VoterReports<'_>) {
+        let VoterReports { own, peers, .. } = reports;
+        own.reached = self.answering().map(|peer| peer.voter.node).collect();
+        own.reached_by_relay =
+            peers.iter().map(|peer| peer.voter.node).filter(|node| !own.reached.contains(node)).collect();
+        own.relays_to.clone_from(&own.reached);
+        own.relayed_reports = self.reports_to_relay();
+        let http_only = self.peers.iter().filter(|peer| matches!(peer.last, Some(PeerNews::HttpOnly(_))));
+        own.http_only_peers = http_only.filter_map(|peer| peer.node).collect();
     }
 }
 
@@ -119,14 +209,16 @@ impl HeardPeer {
 pub(crate) struct VoterReports<'a> {
     pub(crate) options: &'a GroupOptions,
     pub(crate) own: VoterReport,
-    /// The peers that answer, and have ordered databases.
+    /// The peers that answer, directly or through a relay, and have ordered databases.
     pub(crate) peers: Vec<Arc<VoterReport>>,
     /// The other peers that answer.
+    pub(crate) non_voters: Vec<NodeId>,
+    /// The peers that were [outsiders](PeerNews::Outsider) when they last answered.
     pub(crate) outsiders: Vec<NodeId>,
+    /// The peers that don't answer, and may have a Redis port: the id if it is known, and the URL.
+    pub(crate) silent: Vec<(Option<NodeId>, &'a str)>,
     /// The peers whose id is known.
     pub(crate) listed: Vec<NodeId>,
-    /// Whether a peer was an outsider when it last answered.
-    pub(crate) lists_outsider: bool,
     /// The peers whose round trip is above [`MAX_ROUND_TRIP`].
     pub(crate) distant: Vec<NodeId>,
 }
@@ -145,9 +237,14 @@ impl VoterReports<'_> {
         self.all().find(|report| report.voter == voter)
     }
 
-    /// Whether all listed nodes answer, and have ordered databases.
+    /// Whether all listed nodes with a Redis port answer, and have ordered databases.
     pub(crate) fn is_complete(&self) -> bool {
-        self.peers.len() == self.options.peers.len()
+        self.silent.is_empty() && self.outsiders.is_empty()
+    }
+
+    /// Whether no peer has a Redis port.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.is_complete() && self.peers.is_empty()
     }
 
     /// Whether this node's list has a node. One whose id is not known yet does not count.
@@ -168,7 +265,7 @@ impl VoterReports<'_> {
                 && (report.voter != voter || report.group.is_some_and(|position| position.id != group))
         };
         self.options.removed.contains(&voter.node)
-            || self.outsiders.contains(&voter.node)
+            || self.non_voters.contains(&voter.node)
             || self.all().any(is_successor)
     }
 }

@@ -86,14 +86,14 @@ async fn fetch(member: &RaftMember, id: BatchId, keeper: VoterId) -> Option<Batc
     if keeper == member.state.own {
         return member.state.kept.take(id);
     }
-    let url = member.url_of(keeper);
+    let address = member.address_of(keeper);
     for _ in 0..MAX_ATTEMPTS {
         let request = member.state.request(keeper, GroupCall::FetchReplies(id));
-        match member.state.context.call(&url, request, 0, CALL_TIMEOUT).await {
+        match member.state.context.call(&address, request, 0, CALL_TIMEOUT).await {
             Ok(GroupAnswer::Outcome(_, outcome)) => {
                 let context = member.state.context.clone();
                 let request = member.state.request(keeper, GroupCall::DropReplies(id));
-                tokio::spawn(async move { context.call(&url, request, 0, CALL_TIMEOUT).await });
+                tokio::spawn(async move { context.call(&address, request, 0, CALL_TIMEOUT).await });
                 return Some(outcome);
             }
             Ok(_) => return None,
@@ -175,9 +175,10 @@ async fn send_bundle(
 /// Sends a bundle until the primary accepts it. If the node gives up, the error is the outcome of all batches in the bundle.
 async fn send_until_taken(member: &RaftMember, leader: LeaderId, request: Bytes) -> Result<(), BatchOutcome> {
     let context = &member.state.context;
-    let url = member.url_of(leader.voter);
+    let address = member.address_of(leader.voter);
     for attempt in 0..MAX_ATTEMPTS {
-        let answer = context.call_encoded(&url, request.clone(), disk_timeout(request.len())).await;
+        let answer =
+            context.call_encoded(leader.voter.node, &address, request.clone(), disk_timeout(request.len())).await;
         if answer == Err(CallFailure::Unanswered) {
             *member.unanswered.lock() = Some((leader, Instant::now()));
         }

@@ -19,6 +19,9 @@ use crate::rules::transfer::{self, TransferReason};
 /// needs no such wait, because its sender has waited already.
 pub(crate) const UNREACHED_FOR: Duration = Duration::from_millis(1_500);
 
+/// After a cut, the reports can take so long to show the paths through a relay.
+const UNSERVED_FOR: Duration = Duration::from_secs(3);
+
 /// How long a successor has to get the last entries. The old primary then falls silent, because its calls would keep the voters
 /// from electing another node.
 const TRANSFER_TIME: Duration = Duration::from_millis(500);
@@ -28,7 +31,7 @@ pub(crate) struct LedTerm {
     member: Arc<RaftMember>,
     pub(crate) term: u64,
     transfer_began: Option<Instant>,
-    /// Since when a majority reaches another voter, and not this node.
+    /// Since when another voter has better links than this node.
     unreached_since: Option<Instant>,
     proposer: JoinSet<Option<()>>,
     member_change: JoinSet<()>,
@@ -83,12 +86,17 @@ impl LedTerm {
     /// Begins a handover if one is due, and returns whether it began. The term ends even if the successor does not take the role.
     pub(crate) async fn transfer(&mut self, membership: &Membership<'_>, sickness: Option<&'static str>) -> bool {
         let wanted = transfer::successor(membership, self.term, sickness).filter(|_| self.transfer_began.is_none());
-        let is_unreached = matches!(wanted, Some((_, TransferReason::Unreached)));
+        let is_unreached = matches!(wanted, Some((_, TransferReason::Unreached | TransferReason::ServesFewer)));
         self.unreached_since = self.unreached_since.or(Some(Instant::now())).filter(|_| is_unreached);
-        let is_lasting = |since: Instant| since.elapsed() >= UNREACHED_FOR || membership.loses_bundles(self.term);
-        let Some((successor, reason)) = wanted.filter(|_| self.unreached_since.is_none_or(is_lasting)) else {
-            return false;
+        let Some((successor, reason)) = wanted else { return false };
+        let delay = match reason {
+            TransferReason::Unreached if !membership.loses_bundles(self.term) => UNREACHED_FOR,
+            TransferReason::ServesFewer => UNSERVED_FOR,
+            _ => Duration::ZERO,
         };
+        if self.unreached_since.is_some_and(|since| since.elapsed() < delay) {
+            return false;
+        }
         tracing::info!("this node hands the role of the primary to node {}, because {}", successor.node, reason.text());
         self.transfer_began = Some(Instant::now());
         let _ = self.member.raft.trigger().transfer_leader(successor).await;
@@ -105,8 +113,10 @@ impl LedTerm {
         self.member_change.try_join_next();
         if !is_busy && let Some(change) = membership.next_change() {
             let raft = self.member.raft.clone();
+            // A voter that stops stays as a learner, because its clients wait for their outcomes in the log.
+            let keeps_learner = membership.goes_on_alone();
             // After a failure, the next tick decides again.
-            self.member_change.spawn(async move { drop(raft.change_membership(change, false).await) });
+            self.member_change.spawn(async move { drop(raft.change_membership(change, keeps_learner).await) });
         }
     }
 }

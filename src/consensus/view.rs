@@ -8,9 +8,10 @@ use causeway_protocol::format::group::reports::GroupStatus;
 pub struct GroupView {
     pub route: WriteRoute,
     pub status: GroupStatus,
-    /// Whether the node has voted and caught up since its start, or has found that no primary admits it.
+    /// Whether the node has voted and caught up since its start, or has found that no primary admits it. Without the
+    /// majority setting, ten seconds end that wait.
     pub is_ready: bool,
-    /// Whether clients should use another node: this one refuses ordered writes, or has been behind its primary for five seconds.
+    /// Whether clients should use another node: this one refuses ordered writes, or has been behind its primary or its side for five seconds.
     pub is_unavailable: bool,
 }
 

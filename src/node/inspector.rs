@@ -137,6 +137,7 @@ impl Inspector {
             symptoms: self.symptoms(disk_bytes),
             settings: self.node.shared.findings.shared_settings.clone(),
             backup: Some(self.own_backup_report()),
+            is_http_only: self.node.roles().report().is_http_only,
             is_catching_up: self.node.health().state() == ServiceState::CatchingUp,
         })
     }

@@ -326,6 +326,7 @@ impl Owner {
                 | Input::Tick
                 | Input::Ask { .. }
                 | Input::Hurry
+                | Input::Relaying
                 | Input::CacheRoom(_)
                 | Input::RoundTrip { .. }
         );

@@ -69,6 +69,11 @@ impl Roles {
         self.choose(|choice| choice.advertise(redis, sentinel));
     }
 
+    /// Tells the peers that this node has no Redis port. Their group then does not wait for it.
+    pub fn set_http_only(&self) {
+        self.choose(RoleChoice::set_http_only);
+    }
+
     /// Passes on a peer's report and how long it took; `None` if the peer does not answer.
     pub fn hear(&self, link: LinkId, answer: Option<(RoleReport, Duration)>) {
         if let Some(ordered) = self.ordered() {
@@ -87,6 +92,9 @@ impl Roles {
         }
         if let Some(voter) = &report.voter {
             return Some(PeerNews::Voter(voter.clone().into()));
+        }
+        if report.is_http_only {
+            return Some(PeerNews::HttpOnly(NodeId(report.node)));
         }
         let has_answered_push = self.views.latest().links[link.0].protocol.is_some();
         has_answered_push.then_some(PeerNews::Outsider(NodeId(report.node)))

@@ -66,11 +66,18 @@ pub(crate) fn obstacle(reports: &VoterReports<'_>, forgotten: &[NodeId]) -> Opti
         ))
     } else if !reports.outsiders.is_empty() {
         Some(format!(
-            "no group can form, because CAUSEWAY_REDIS_ORDERED or the Redis port is missing at the nodes {}",
+            "no group can form, because the nodes {} have no ordered databases. Give all nodes this release, and the same \
+             CAUSEWAY_REDIS_ORDERED",
             ids(&reports.outsiders)
         ))
-    } else if !reports.is_complete() {
-        Some("no group can form until all nodes in CAUSEWAY_PEERS answer. Move those that are gone for good to CAUSEWAY_REMOVED".to_owned())
+    } else if !reports.silent.is_empty() {
+        let name = |(node, url): &(Option<NodeId>, &str)| {
+            node.map_or_else(|| format!("the peer at {url}"), |id| format!("node {id}"))
+        };
+        Some(format!(
+            "no group can form until all nodes in CAUSEWAY_PEERS answer. Start {}, or move nodes that are gone for good to CAUSEWAY_REMOVED",
+            Vec::from_iter(reports.silent.iter().map(name)).join(" and ")
+        ))
     } else {
         None
     }
@@ -88,8 +95,8 @@ pub(crate) fn warnings(reports: &VoterReports<'_>) -> Vec<String> {
     }
     for node in &reports.distant {
         warnings.push(format!(
-            "a round trip to node {node} takes more than {} ms, which is the limit for ordered databases. Their writes can pause or be \
-             refused",
+            "a round trip to node {node} takes more than {} ms, which is the limit for ordered databases. Their writes can pause, run \
+             without a majority, or be refused",
             MAX_ROUND_TRIP.as_millis()
         ));
     }

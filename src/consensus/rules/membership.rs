@@ -5,6 +5,8 @@
 //! 3. The voters move to the primary's list when a majority of them, and all nodes to be added, have that list. Dead voters don't
 //!    count. So a removed voter that has left is dropped before the next restart needs its vote.
 //! 4. A learner goes if it is dead, or if no node lists it.
+//! 5. Without the majority setting, one of two voters becomes a learner before it stops. The other one is then a majority by itself,
+//!    and takes writes without a pause. When the learner has returned and is fit, rule 3 makes it a voter again.
 //!
 //! ```text
 //! voters 0 1 2    lists: 0 has 01234, 1 and 2 have 012    nothing changes
@@ -67,6 +69,15 @@ impl Membership<'_> {
     pub(crate) fn is_reached_by_majority(&self, member: VoterId) -> bool {
         let reaches = |voter| self.reports.report_of(voter).is_some_and(|report| may_reach(report, member));
         holds_for_majority(self.voters(), reaches)
+    }
+
+    /// Returns how many voters could exchange calls with a member, directly or through a relay.
+    pub(crate) fn voters_served_by(&self, member: &VoterReport) -> usize {
+        let has_path = |from: &VoterReport, to: VoterId| may_reach(from, to) || from.has_path_to(to.node);
+        let is_served = |voter: &&VoterId| {
+            has_path(member, **voter) && self.reports.report_of(**voter).is_none_or(|it| has_path(it, member.voter))
+        };
+        self.voters().iter().filter(is_served).count()
     }
 
     /// Whether a voter gets no answer to its bundles for this term.
@@ -160,10 +171,24 @@ impl Membership<'_> {
         }
     }
 
+    /// Whether a learner may become a voter. Each write would wait for a second voter, so that one must also be fit.
+    fn may_vote(&self, learner: VoterId) -> bool {
+        let suits = |report: &VoterReport| report.is_fit || (self.voters().len() > 1 && !report.is_stopping);
+        self.is_current(learner) && self.reports.report_of(learner).is_some_and(suits)
+    }
+
+    /// Whether this node should become the only voter, by rule 5.
+    pub(crate) fn goes_on_alone(&self) -> bool {
+        let VoterReports { own, options, .. } = self.reports;
+        let is_one_of_two = self.voters().len() == 2 && self.voters().contains(&own.voter);
+        let has_stopping_voter = self.voter_reports().any(|report| report.is_stopping);
+        is_one_of_two && has_stopping_voter && !own.is_stopping && !options.needs_majority
+    }
+
     /// Returns the voter of each of these nodes; `None` if one has neither a voter nor a learner that has caught up.
     fn voters_of(&self, nodes: &[NodeId]) -> Option<BTreeSet<VoterId>> {
         let voter_of = |node: &NodeId| {
-            let ready = self.learners().filter(|learner| self.is_current(*learner));
+            let ready = self.learners().filter(|learner| self.may_vote(*learner));
             ready.chain(self.voters().iter().copied()).find(|member| member.node == *node)
         };
         nodes.iter().map(voter_of).collect()
@@ -174,6 +199,9 @@ impl Membership<'_> {
         if self.members.voters.len() > 1 {
             // An earlier primary has begun this change.
             return Some(ChangeMembers::ReplaceAllVoters(present));
+        }
+        if self.goes_on_alone() {
+            return Some(ChangeMembers::ReplaceAllVoters([self.reports.own.voter].into()));
         }
         let new = self.candidates().filter(|report| !self.all().any(|member| member == report.voter));
         let new: BTreeMap<_, _> = new.map(|report| (report.voter, report.address.clone())).collect();

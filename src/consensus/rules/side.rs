@@ -7,8 +7,8 @@
 //! of the lowest node. When it stops supporting a claim, it lets its writes end, and then reports the ops that it has by then. So the
 //! next writer has the last ordered write, and need not catch up with the ongoing writes to other databases.
 //!
-//! A node refuses writes if it has found no writer with which it has caught up, five seconds after it was cut off. That includes
-//! a node whose peers follow a writer that it can't reach.
+//! The ops that a node awaits for this are its *backlog*. If a node finds no writer, and receives no backlog, the
+//! [standing rule](super::standing) lets it write by itself.
 //!
 //! ```text
 //! node 0 lacks ops of node 1      1 claims, 0 supports it, and 1 writes. The writes of node 0's clients wait until it has caught up
@@ -19,14 +19,30 @@
 
 use std::time::Duration;
 
-use causeway_protocol::causality::VersionVector;
+use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format::group::VoterId;
 use causeway_protocol::format::group::reports::{SideReport, Standing, VoterReport, WriterClaim};
 use causeway_protocol::replica::View;
 
-use super::standing::CUT_OFF_AFTER;
 use crate::reports::{MAX_AGE, VoterReports};
-use crate::view::WriteRoute;
+
+/// What its side offers to a node that writes apart.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum SideState {
+    #[default]
+    NoWriter,
+    /// The node has no writer yet, and its backlog is arriving.
+    Backlog,
+    Writer(VoterId),
+}
+
+/// What the node itself is doing.
+#[derive(Clone, Copy)]
+pub(crate) struct OwnActivity {
+    /// Whether all writes that took a route of an earlier tick have ended.
+    pub(crate) is_idle: bool,
+    pub(crate) is_receiving_state: bool,
+}
 
 #[derive(Default)]
 pub(crate) struct SideRule {
@@ -38,44 +54,56 @@ pub(crate) struct SideRule {
     awaited: VersionVector,
     /// For how long the node has not been cut off; `None` while it is.
     since_cut_off: Option<Duration>,
-    without_writer: Duration,
-    has_searching_peer: bool,
+    /// For how long the node has had a primary.
+    led_for: Duration,
+    /// The ops that the node had at the last tick, and for how much longer its backlog counts as arriving.
+    last_vector: VersionVector,
+    backlog_arrives_for: Duration,
 }
 
 impl SideRule {
-    /// Returns the route for a node that writes apart. `is_idle` says that all writes that took a route returned earlier have ended.
     pub(crate) fn update(
         &mut self,
         awake: Duration,
         durable: &View,
-        is_idle: bool,
+        activity: OwnActivity,
         reports: &VoterReports<'_>,
-    ) -> WriteRoute {
-        self.keep_report(awake, durable, is_idle, reports.own.standing);
-        let is_apart = reports.own.standing == Standing::Apart;
+    ) -> SideState {
+        let standing = reports.own.standing;
+        self.led_for = if standing == Standing::Led { self.led_for + awake } else { Duration::ZERO };
+        self.keep_report(awake, durable, activity.is_idle, standing);
+        let is_apart = standing == Standing::Apart;
         self.support(is_apart.then(|| self.best_claim(durable, reports)).flatten(), reports);
-
-        // A peer that still searches for a primary may complete a majority, so choose no writer yet, and wait longer before
-        // refusing writes. If that peer finds no primary, it is cut off within five seconds, too.
+        let has_advanced = is_apart && (activity.is_receiving_state || self.has_received_backlog(durable, reports));
+        self.backlog_arrives_for = if has_advanced { MAX_AGE } else { self.backlog_arrives_for.saturating_sub(awake) };
+        self.last_vector.clone_from(&durable.vector);
+        if !is_apart {
+            return SideState::NoWriter;
+        }
+        // A peer that still searches for a primary may complete a majority, so choose no writer yet.
         let has_searching_peer = reports.peers().any(|peer| peer.standing == Standing::Searching);
-        let patience = if has_searching_peer { 2 * CUT_OFF_AFTER } else { CUT_OFF_AFTER };
-        let has_changed = std::mem::replace(&mut self.has_searching_peer, has_searching_peer) != has_searching_peer;
-        let writer = (is_apart && !has_searching_peer).then(|| self.writer(durable, reports)).flatten();
-        let still_waits = is_apart && writer.is_none() && !has_changed;
-        self.without_writer = if still_waits { self.without_writer + awake } else { Duration::ZERO };
-        match writer {
-            Some(writer) => WriteRoute::Apart(writer),
-            None if self.without_writer < patience => WriteRoute::Wait,
-            None => WriteRoute::Refuse,
+        match (!has_searching_peer).then(|| self.writer(durable, reports)).flatten() {
+            Some(writer) => SideState::Writer(writer),
+            None if self.backlog_arrives_for.is_zero() => SideState::NoWriter,
+            None => SideState::Backlog,
         }
     }
 
-    /// Whether this node, as a new primary, should wait for the last writes that its side has run apart. It waits for at most
+    /// Whether ops have arrived since the last tick, of a node of which the backlog has more. The ops of other nodes prove nothing.
+    fn has_received_backlog(&self, durable: &View, reports: &VoterReports<'_>) -> bool {
+        let has_advanced = |node: NodeId| !durable.vector.entries_of(node).eq(self.last_vector.entries_of(node));
+        let mut wanted =
+            side_reports(reports).map(|side| &side.needed).chain([&self.awaited]).flat_map(VersionVector::entries);
+        wanted.any(|dot| !durable.is_visible(dot) && has_advanced(dot.origin.node))
+    }
+
+    /// Whether this node, as a new primary, should wait for the last writes that it or its peers have run apart. It waits for at most
     /// [`MAX_AGE`], because the majority must not depend on nodes outside of it.
     pub(crate) fn awaits_last_writes(&self, durable: &View, reports: &VoterReports<'_>) -> bool {
-        let Some(own) = self.report.as_ref().filter(|_| !reports.options.needs_majority) else { return false };
         let is_open = |side: &SideReport| side.has_written || !durable.includes(&side.needed);
-        self.since_cut_off.is_none_or(|since| since < MAX_AGE && side_reports(reports).chain([own]).any(is_open))
+        !reports.options.needs_majority
+            && self.led_for < MAX_AGE
+            && side_reports(reports).chain(&self.report).any(is_open)
     }
 
     /// Creates the side report when the node is cut off, and drops it a while after that ends. Records in the report
@@ -135,7 +163,7 @@ impl SideRule {
 
 /// Iterates over the peers that this node reaches, and that reach it.
 fn linked_peers<'a>(reports: &'a VoterReports<'_>) -> impl Iterator<Item = &'a VoterReport> {
-    reports.peers().filter(|peer| peer.reached.contains(&reports.options.node))
+    reports.peers().filter(|peer| peer.has_path_to(reports.options.node))
 }
 
 fn apart_peers<'a>(reports: &'a VoterReports<'_>) -> impl Iterator<Item = &'a VoterReport> {

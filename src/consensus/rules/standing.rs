@@ -3,27 +3,35 @@
 //! | the node | its [`Standing`] | its writes |
 //! |---|---|---|
 //! | is removed | `CutOff` | are refused |
-//! | is in no group, and has no peers | `Alone` | are local |
-//! | has a primary | `Led` | go to the primary, once the node has caught up |
-//! | knows of no group, and a peer lacks the setting | `Unordered` | are local |
-//! | has been awake for less than five seconds without a primary | `Searching` | wait |
-//! | still searches, needs no majority, and has just reached a node that has a primary | `Searching` | wait for up to a second |
-//! | needs a majority, has never caught up, or reaches a node that has a primary | `CutOff` | are refused |
-//! | otherwise | `Apart` | run at the writer of its [side](super::side) |
+//! | is in no group, and no peer has a Redis port | `Alone` | are local |
+//! | has a primary, directly or through a [relay](crate::paths) | `Led` | go to the primary, once the node has caught up |
+//! | knows of no group, and a peer is an outsider | `Unordered` | are local |
+//! | has been without a primary for less than five seconds | `Searching` | wait |
+//! | needs a majority | `CutOff` | are refused |
+//! | reaches a node that has a primary, and is not overdue | `Searching` | wait |
+//! | has never caught up | `CutOff` | are refused |
+//! | has a writer on its [side](super::side) | `Apart` | run at that writer |
+//! | is overdue | `Apart` | run at the node itself |
+//! | otherwise | `Apart` | wait |
+//!
+//! A node is *overdue* if for ten seconds it has neither had a node to run its writes, nor received its side's backlog. So without the
+//! majority setting, no state of the network makes a node that has its data refuse a write, or hold it back for ever.
 //!
 //! Only the time in which the node runs counts. After a freeze, the group may be well.
 //! Without the majority setting, time in which the node's disk hangs does not count either.
 
 use std::time::Duration;
 
+use causeway_protocol::format::group::VoterId;
 use causeway_protocol::format::group::reports::Standing;
 
+use super::side::SideState;
 use crate::reports::VoterReports;
 use crate::view::{LeaderId, WriteRoute};
 
-pub(super) const CUT_OFF_AFTER: Duration = Duration::from_secs(5);
-/// When a cut heals, the primary's first call can come this long after the first report of a peer.
-const FIRST_CALL: Duration = Duration::from_secs(1);
+const CUT_OFF_AFTER: Duration = Duration::from_secs(5);
+/// A peer may begin its own search for a primary when this node's has ended, and the side then chooses no writer.
+const OVERDUE_AFTER: Duration = CUT_OFF_AFTER.saturating_mul(2);
 
 /// What the reports don't say about this node.
 #[derive(Clone, Copy, Default)]
@@ -32,46 +40,56 @@ pub(crate) struct OwnCondition {
     /// Whether the node has never caught up, and a peer that answers has ops that it lacks.
     pub(crate) is_joining: bool,
     pub(crate) is_removed: bool,
+    /// The state of the node's side at the last tick.
+    pub(crate) side: SideState,
 }
 
 #[derive(Default)]
 pub(crate) struct StandingRule {
     standing: Standing,
     without_primary: Duration,
-    /// For how long the node has reached a node that has a primary.
-    reaching_order: Duration,
+    /// For how long the node has had no route for its writes, and no backlog.
+    without_route: Duration,
     behind: Duration,
 }
 
 impl StandingRule {
     /// `awake` is how long the node has run since the last call.
     pub(crate) fn update(&mut self, awake: Duration, condition: OwnCondition, reports: &VoterReports<'_>) -> Standing {
-        let is_outside = reports.own.group.is_none();
         let knows_group = reports.all().any(|report| report.was_member);
         let reaches_order = reports.peers().any(|peer| matches!(peer.standing, Standing::Led | Standing::Alone));
-        // When a cut heals, the primary's call is on its way. So the writes of that side wait, and are not refused.
-        let is_healed = self.standing == Standing::Apart && reaches_order;
-        let waited = if is_healed { Duration::ZERO } else { self.without_primary + awake };
-        self.reaching_order = if reaches_order { self.reaching_order + awake } else { Duration::ZERO };
-        let has_just_healed = self.standing == Standing::Searching && reaches_order && self.reaching_order < FIRST_CALL;
+        self.without_primary += awake;
+        self.without_route = match condition.side {
+            SideState::Backlog => Duration::ZERO,
+            // Beside a node that has a primary, the writer is only a last resort. The node stays overdue, or it would wait again.
+            SideState::Writer(_) if !reaches_order => Duration::ZERO,
+            SideState::Writer(_) | SideState::NoWriter => self.without_route + awake,
+        };
         self.standing = if condition.is_removed {
             Standing::CutOff
-        } else if is_outside && reports.options.peers.is_empty() {
+        } else if reports.own.group.is_none() && reports.is_alone() {
             Standing::Alone
         } else if condition.has_primary {
             Standing::Led
-        } else if !knows_group && reports.lists_outsider {
+        } else if !knows_group && !reports.outsiders.is_empty() {
             Standing::Unordered
-        } else if waited < CUT_OFF_AFTER || (has_just_healed && !reports.options.needs_majority) {
+        } else if self.without_primary < CUT_OFF_AFTER {
             Standing::Searching
-        } else if reports.options.needs_majority || condition.is_joining || reaches_order {
+        } else if reports.options.needs_majority {
+            Standing::CutOff
+        } else if reaches_order && !self.is_overdue() {
+            Standing::Searching
+        } else if condition.is_joining {
             Standing::CutOff
         } else {
             Standing::Apart
         };
-        let lacks_primary = matches!(self.standing, Standing::Searching | Standing::CutOff | Standing::Apart);
-        self.without_primary = if lacks_primary { waited } else { Duration::ZERO };
-        let is_behind = self.standing == Standing::Led && !reports.own.is_current;
+        if !matches!(self.standing, Standing::Searching | Standing::CutOff | Standing::Apart) {
+            self.without_primary = Duration::ZERO;
+            self.without_route = Duration::ZERO;
+        }
+        let lags_primary = self.standing == Standing::Led && !reports.own.is_current;
+        let is_behind = lags_primary || condition.side == SideState::Backlog;
         self.behind = if is_behind { self.behind + awake } else { Duration::ZERO };
         self.standing
     }
@@ -79,16 +97,21 @@ impl StandingRule {
     pub(crate) fn is_far_behind(&self) -> bool {
         self.behind >= CUT_OFF_AFTER
     }
-}
 
-/// `followed` is the primary with which this node keeps up, and `apart` is the route that its side offers.
-pub(crate) fn route(standing: Standing, followed: Option<LeaderId>, apart: WriteRoute) -> WriteRoute {
-    match standing {
-        Standing::Led => followed.map_or(WriteRoute::Wait, WriteRoute::Primary),
-        Standing::CutOff => WriteRoute::Refuse,
-        Standing::Apart => apart,
-        Standing::Unordered | Standing::Alone => WriteRoute::Local,
-        Standing::Searching | Standing::Upgrading => WriteRoute::Wait,
+    fn is_overdue(&self) -> bool {
+        self.without_route >= OVERDUE_AFTER
+    }
+
+    /// `followed` is the primary with which this node keeps up.
+    pub(crate) fn route(&self, own: VoterId, followed: Option<LeaderId>, side: SideState) -> WriteRoute {
+        match (self.standing, side) {
+            (Standing::Led, _) => followed.map_or(WriteRoute::Wait, WriteRoute::Primary),
+            (Standing::CutOff, _) => WriteRoute::Refuse,
+            (Standing::Apart, SideState::Writer(writer)) => WriteRoute::Apart(writer),
+            (Standing::Apart, SideState::NoWriter) if self.is_overdue() => WriteRoute::Apart(own),
+            (Standing::Unordered | Standing::Alone, _) => WriteRoute::Local,
+            (Standing::Apart | Standing::Searching | Standing::Upgrading, _) => WriteRoute::Wait,
+        }
     }
 }
 

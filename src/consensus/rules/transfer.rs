@@ -7,6 +7,7 @@
 //! | is not fit | also is fit |
 //! | is not reached by a majority | also is reached |
 //! | has a list that [does not suit](Membership::has_suitable_list) | also has one that suits |
+//! | has no path to some voter, not even through a relay | also has paths to more voters |
 //!
 //! A node is *fit* if it has caught up, has room on its disk, and is not being drained or stopped. It also must not rest after a
 //! sickness, or lack a peer's confirmed time. If all disks are full, the primary stays, and writes get `OOM` after a second.
@@ -28,6 +29,7 @@ pub(crate) enum TransferReason {
     Unfit,
     Unreached,
     OtherList,
+    ServesFewer,
 }
 
 impl TransferReason {
@@ -38,6 +40,7 @@ impl TransferReason {
             Self::Unfit => "it drains, catches up, or lacks room on its disk",
             Self::Unreached => "the calls of most voters don't reach it",
             Self::OtherList => "most voters have another CAUSEWAY_PEERS",
+            Self::ServesFewer => "more voters reach that node",
         }
     }
 }
@@ -56,8 +59,10 @@ pub(crate) fn successor(
 
     let is_reached = |report: &VoterReport| membership.is_reached_by_majority(report.voter);
     let last_entry = |report: &VoterReport| report.group.and_then(|position| position.last);
+    let served = |report: &VoterReport| membership.voters_served_by(report);
     let rank = |report: &&VoterReport| {
-        (!report.is_fit, !is_reached(report), !membership.has_suitable_list(report), Reverse(last_entry(report)))
+        let flaws = (!report.is_fit, !is_reached(report), !membership.has_suitable_list(report));
+        (flaws, Reverse(served(report)), Reverse(last_entry(report)))
     };
     if let Some(sickness) = sickness {
         let voter = current.min_by_key(rank).map(|best| best.voter).or(others().next())?;
@@ -74,8 +79,12 @@ pub(crate) fn successor(
         return None;
     } else if !is_reached(own) {
         TransferReason::Unreached
-    } else if membership.has_suitable_list(best) && !membership.has_suitable_list(own) {
+    } else if !membership.has_suitable_list(best) {
+        return None;
+    } else if !membership.has_suitable_list(own) {
         TransferReason::OtherList
+    } else if served(best) > served(own) {
+        TransferReason::ServesFewer
     } else {
         return None;
     };

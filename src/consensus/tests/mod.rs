@@ -42,6 +42,7 @@ struct Scene {
     nodes: Vec<VoterReport>,
     away: Vec<u32>,
     outsiders: Vec<u32>,
+    http_only: Vec<u32>,
     removed: Vec<u32>,
     needs_majority: bool,
     members: GroupMembers,
@@ -69,6 +70,7 @@ impl Scene {
             nodes: (0..5).map(report).collect(),
             away: Vec::new(),
             outsiders: Vec::new(),
+            http_only: Vec::new(),
             removed: Vec::new(),
             needs_majority: false,
             members: GroupMembers {
@@ -129,8 +131,13 @@ impl Scene {
         let mut heard = HeardPeers::new(&options);
         for (link, node) in peers.iter().enumerate().filter(|(_, node)| !self.away.contains(&node.0)) {
             let report = self.nodes[node.0 as usize].clone();
-            let is_outsider = self.outsiders.contains(&node.0);
-            let news = if is_outsider { PeerNews::Outsider(*node) } else { PeerNews::Voter(report.into()) };
+            let news = if self.outsiders.contains(&node.0) {
+                PeerNews::Outsider(*node)
+            } else if self.http_only.contains(&node.0) {
+                PeerNews::HttpOnly(*node)
+            } else {
+                PeerNews::Voter(report.into())
+            };
             heard.hear(LinkId(link), Some((news, Duration::ZERO)));
         }
         rule(&heard.reports(&options, own))

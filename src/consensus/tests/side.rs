@@ -7,8 +7,8 @@ use causeway_protocol::format::group::reports::Standing;
 use causeway_protocol::replica::View;
 
 use super::{Scene, voter};
-use crate::rules::side::SideRule;
-use crate::view::WriteRoute::{self, Refuse, Wait};
+use crate::rules::side::SideState::{self, Backlog, NoWriter};
+use crate::rules::side::{OwnActivity, SideRule};
 
 struct Side {
     scene: Scene,
@@ -18,8 +18,8 @@ struct Side {
     is_idle: bool,
 }
 
-/// What happens, and the routes of both nodes a second later.
-type Step = (&'static str, fn(&mut Side), [WriteRoute; 2]);
+/// What happens, and the states of both nodes a second later.
+type Step = (&'static str, fn(&mut Side), [SideState; 2]);
 
 impl Side {
     fn new() -> Self {
@@ -34,41 +34,43 @@ impl Side {
     }
 
     /// Both nodes decide by the reports of the last tick.
-    fn tick(&mut self) -> [WriteRoute; 2] {
-        let routes = [0, 1].map(|node| {
+    fn tick(&mut self) -> [SideState; 2] {
+        let states = [0, 1].map(|node| {
             let view = self.view(node);
             self.scene.own = node as u32;
-            self.scene
-                .judge(|reports| self.rules[node].update(Duration::from_millis(100), &view, self.is_idle, reports))
+            let activity = OwnActivity { is_idle: self.is_idle, is_receiving_state: false };
+            self.scene.judge(|reports| self.rules[node].update(Duration::from_millis(100), &view, activity, reports))
         });
         for node in [0, 1] {
             self.scene.nodes[node].side.clone_from(&self.rules[node].report);
         }
-        routes
+        states
     }
 
     fn play(steps: &[Step]) -> Self {
         let mut side = Self::new();
         for (name, change, expected) in steps {
             change(&mut side);
-            let routes = [(); 10].map(|()| side.tick());
-            assert!(side.scene.away.contains(&0) || !routes.contains(&[at(0), at(1)]), "{name}: {routes:?}");
-            assert_eq!(routes[9], *expected, "{name}");
+            let states = [(); 10].map(|()| side.tick());
+            assert!(side.scene.away.contains(&0) || !states.contains(&[at(0), at(1)]), "{name}: {states:?}");
+            assert_eq!(states[9], *expected, "{name}");
         }
         side
     }
 }
 
-fn at(node: u32) -> WriteRoute {
-    WriteRoute::Apart(voter(node))
+fn at(node: u32) -> SideState {
+    SideState::Writer(voter(node))
 }
 
 #[test]
 fn writer_has_caught_up_and_keeps_its_role() {
     Side::play(&[
-        ("node 0 is behind", |s| s.ops[1] = [1, 9], [Wait, at(1)]),
-        ("for 4.9 s", |s| _ = [(); 29].map(|()| s.tick()), [Wait, at(1)]),
-        ("for longer", |_| {}, [Refuse, at(1)]),
+        ("node 0 is behind", |s| s.ops[1] = [1, 9], [Backlog, at(1)]),
+        ("nothing arrives", |_| {}, [Backlog, at(1)]),
+        ("for two seconds", |_| {}, [NoWriter, at(1)]),
+        ("other ops arrive", |s| s.ops = [[2, 1], [2, 9]], [NoWriter, at(1)]),
+        ("a part of the backlog arrives", |s| s.ops[0] = [2, 8], [Backlog, at(1)]),
         ("it has what node 1 had", |s| s.ops = [[5, 9], [1, 20]], [at(1); 2]),
         ("it has all", |s| s.ops = [[5, 20]; 2], [at(1); 2]),
     ]);
@@ -79,8 +81,8 @@ fn role_is_handed_over_with_the_last_write() {
     Side::play(&[
         ("both have all", |_| {}, [at(0); 2]),
         ("a write runs", |s| s.is_idle = false, [at(0); 2]),
-        ("the writer drains", |s| s.scene.nodes[0].is_fit = false, [Wait; 2]),
-        ("the write ends", |s| (s.ops[0], s.is_idle) = ([2, 1], true), [Wait; 2]),
+        ("the writer drains", |s| s.scene.nodes[0].is_fit = false, [NoWriter; 2]),
+        ("the write ends", |s| (s.ops[0], s.is_idle) = ([2, 1], true), [NoWriter; 2]),
         ("it arrives", |s| s.ops[1] = [2, 1], [at(1); 2]),
         ("both drain", |s| s.scene.nodes[1].is_fit = false, [at(1); 2]),
     ]);
@@ -91,8 +93,8 @@ fn of_two_writers_the_first_to_catch_up_goes_on() {
     Side::play(&[
         ("they are cut", |s| s.scene.away = vec![0, 1, 2], [at(0), at(1)]),
         ("both write", |s| s.ops = [[2, 1], [1, 9]], [at(0), at(1)]),
-        ("they meet", |s| s.scene.away = vec![2], [Wait; 2]),
-        ("the few ops arrive", |s| s.ops[1] = [2, 9], [Wait, at(1)]),
+        ("they meet", |s| s.scene.away = vec![2], [NoWriter; 2]),
+        ("the few ops arrive", |s| s.ops[1] = [2, 9], [NoWriter, at(1)]),
     ]);
 }
 
@@ -100,10 +102,10 @@ fn of_two_writers_the_first_to_catch_up_goes_on() {
 fn writer_needs_the_time_and_the_ops_of_each_peer() {
     Side::play(&[("node 0 lacks the time", |s| s.scene.nodes[0].has_confirmed_time = false, [at(1); 2])]);
     Side::play(&[
-        ("node 1 searches", |s| s.scene.nodes[1].standing = Standing::Searching, [Wait; 2]),
-        ("it gets ops", |s| s.ops[1] = [1, 9], [Wait; 2]),
-        ("it has the majority setting", |s| s.scene.nodes[1].standing = Standing::CutOff, [Wait; 2]),
-        ("its ops arrive", |s| s.ops[0] = [1, 9], [at(0), Wait]),
+        ("node 1 searches", |s| s.scene.nodes[1].standing = Standing::Searching, [NoWriter; 2]),
+        ("it gets ops", |s| s.ops[1] = [1, 9], [NoWriter; 2]),
+        ("it has the majority setting", |s| s.scene.nodes[1].standing = Standing::CutOff, [NoWriter; 2]),
+        ("its ops arrive", |s| s.ops[0] = [1, 9], [at(0), NoWriter]),
     ]);
 }
 
@@ -112,7 +114,7 @@ fn new_primary_awaits_the_last_write_for_two_seconds() {
     let mut side = Side::play(&[
         ("node 0 writes", |_| {}, [at(0); 2]),
         ("again", |s| s.ops[0] = [2, 1], [at(0); 2]),
-        ("node 1 is elected", |s| _ = s.scene.change(&[0, 1], |it| it.standing = Standing::Led), [Wait; 2]),
+        ("node 1 is elected", |s| _ = s.scene.change(&[0, 1], |it| it.standing = Standing::Led), [NoWriter; 2]),
     ]);
     let awaits =
         |side: &Side, ops_of| side.scene.judge(|reports| side.rules[1].awaits_last_writes(&side.view(ops_of), reports));

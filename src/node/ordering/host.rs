@@ -81,6 +81,10 @@ impl GroupHost for NodeHost {
         self.views.hurry();
     }
 
+    fn forward_ops(&self) {
+        self.inbox.feed(Input::Relaying);
+    }
+
     fn condition(&self) -> HostCondition {
         HostCondition {
             is_serving: self.health.serves_group(),

@@ -59,10 +59,8 @@ pub enum OrderRefusal {
     Unwritable(#[from] SubmitError),
     #[error("no majority of the nodes follows a primary (CAUSEWAY_REDIS_ORDERED_MAJORITY)")]
     NoMajority,
-    #[error(
-        "this node is cut off from the primary, and may not write apart: it reaches a node that has a primary, it has not caught up, or its side has no writer"
-    )]
-    CutOff,
+    #[error("this node is new, has no primary, and still lacks the writes of a peer")]
+    Joining,
     #[error(transparent)]
     NotJoined(#[from] StalledJoin),
 }
@@ -233,19 +231,22 @@ impl OrderedWrites {
                 self.health.check_takes_ops()?;
                 match route {
                     WriteRoute::Refuse if needs_majority => Err(OrderRefusal::NoMajority),
-                    WriteRoute::Refuse => Err(OrderRefusal::CutOff),
+                    WriteRoute::Refuse => Err(OrderRefusal::Joining),
                     _ => Ok(None),
                 }
             }
         }
     }
 
-    /// Returns the databases whose expired values only the primary removes.
+    /// Returns the databases whose expired values only the primary removes. Without a group, and while this node writes apart, it
+    /// removes them like those of other databases. A dead member would otherwise stop all removals.
     pub(super) fn removed_by_primary(&self) -> OrderedSettings {
-        let has_group = |status: GroupStatus| {
-            matches!(status.standing, Standing::Searching | Standing::Led | Standing::CutOff | Standing::Apart)
+        let awaits_primary = |status: GroupStatus| match status.standing {
+            Standing::Searching | Standing::Led => true,
+            Standing::CutOff => !status.voters.is_empty(),
+            Standing::Apart | Standing::Unordered | Standing::Upgrading | Standing::Alone => false,
         };
-        self.settings().filter(|_| self.status().is_some_and(has_group)).unwrap_or_default()
+        self.settings().filter(|_| self.status().is_some_and(awaits_primary)).unwrap_or_default()
     }
 
     /// Prepares a stop that leaves no ordered write in doubt. Peers must still reach this node. Afterwards, its clients'

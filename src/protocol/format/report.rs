@@ -130,6 +130,9 @@ pub struct NodeReport {
     /// `None` if the node's settings name no session database.
     #[n(30)]
     pub sessions: Option<SessionReport>,
+    /// Whether the node has no Redis port. Release 0.8.0 does not report that.
+    #[cbor(n(31), default, skip_if = "std::ops::Not::not")]
+    pub is_http_only: bool,
 }
 
 /// The session databases of a node, with a bit for each.

@@ -48,6 +48,9 @@ pub struct RoleReport {
     /// `None` if the node has no ordered databases.
     #[n(12)]
     pub voter: Option<VoterReport>,
+    /// Whether the node has no Redis port. Release 0.8.0 does not report that.
+    #[cbor(n(13), default, skip_if = "std::ops::Not::not")]
+    pub is_http_only: bool,
 }
 
 impl RoleReport {

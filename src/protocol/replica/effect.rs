@@ -107,6 +107,9 @@ pub enum Input {
     /// A client waits until peers have this node's ops. For [two beats](super::HURRY_MS), no link holds a push back.
     /// For one digest interval, a peer that has buffered ops gets digests more often.
     Hurry,
+    /// This node relays calls between peers that don't reach each other, and these calls wait for ops. For the next second, it
+    /// forwards the ops of third nodes without a delay.
+    Relaying,
     /// A push or a chunk of some peer is under way, and has been for a while. So no peer is [stalled](super::PeerFlow::Stalled).
     SlowPush,
     /// Time passed. Needed when something is [due](super::Replica::due).

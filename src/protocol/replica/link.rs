@@ -38,6 +38,9 @@ const RESEND_AFTER_MS: u64 = 1_000;
 const FORWARD_STAGGER_MS: u64 = 100;
 const MAX_FORWARD_STAGGER_MS: u64 = 1_000;
 
+/// How long an [`Input::Relaying`](super::Input::Relaying) lasts.
+const RELAYING_MS: u64 = 1_000;
+
 /// How many earlier boots of a peer are remembered, to recognize their late statements.
 const MAX_OLD_BOOTS: usize = 8;
 
@@ -48,6 +51,8 @@ pub(super) struct Links {
     options: ReplicaOptions,
     /// The time of the last [`Input::Hurry`](super::Input).
     hurried: Option<MonoMs>,
+    /// Until then, the links forward the ops of third nodes without a delay.
+    relays_until: MonoMs,
     /// The caches that the sender of the last push has named. They stand in for the peers' cache settings while no link knows any.
     caches_of_sender: Option<DatabaseSet>,
 }
@@ -222,9 +227,14 @@ impl Link {
     }
 
     /// Returns the lacking ops that this node must send: its own, and those that it forwards.
-    fn wanted(&self, lacks: &[OpRange], own: NodeId) -> Vec<OpRange> {
-        let is_wanted = |range: &&OpRange| range.origin.node == own || self.forward.contains(&range.origin);
+    fn wanted(&self, lacks: &[OpRange], own: NodeId, is_relaying: bool) -> Vec<OpRange> {
+        let is_wanted = |range: &&OpRange| range.origin.node == own || self.forwards(range.origin, is_relaying);
         lacks.iter().filter(is_wanted).copied().collect()
+    }
+
+    /// A relay does not hurry with the group's own ops, because the calls that it relays carry them.
+    fn forwards(&self, origin: Origin, is_relaying: bool) -> bool {
+        self.forward.contains(&origin) || (is_relaying && origin.node != NodeId::GROUP)
     }
 
     /// Returns the ops of `wanted` that were not sent yet.
@@ -282,7 +292,7 @@ impl Links {
             Link { node: *node, configured: node.is_some(), caches, sessions, ..Link::default() }
         };
         let links = options.peers.iter().enumerate().map(link).collect();
-        Self { links, options, hurried: None, caches_of_sender: None }
+        Self { links, options, hurried: None, relays_until: MonoMs(0), caches_of_sender: None }
     }
 
     /// Iterates over the session databases that each peer last named.
@@ -326,10 +336,11 @@ impl Links {
     }
 
     /// Notes that ops of these origins are visible now and may have to be sent.
-    pub(super) fn make_due_for(&mut self, applied: &BTreeSet<Origin>) {
+    pub(super) fn make_due_for(&mut self, now: MonoMs, applied: &BTreeSet<Origin>) {
+        let is_relaying = now < self.relays_until;
         let own = applied.iter().any(|origin| origin.node == self.options.node);
         for link in &mut self.links {
-            if own || applied.iter().any(|origin| link.forward.contains(origin)) {
+            if own || applied.iter().any(|origin| link.forwards(*origin, is_relaying)) {
                 link.make_due();
             }
         }
@@ -358,6 +369,11 @@ impl Links {
 
     pub(super) fn hurry(&mut self, now: MonoMs) {
         self.hurried = Some(now);
+        self.make_all_due();
+    }
+
+    pub(super) fn begin_relaying(&mut self, now: MonoMs) {
+        self.relays_until = MonoMs(now.0 + RELAYING_MS);
         self.make_all_due();
     }
 
@@ -402,7 +418,7 @@ impl Links {
         }
         let lacks = link.lacks(log);
         let link = &self.links[id.0];
-        let wanted = link.wanted(&lacks, self.options.node);
+        let wanted = link.wanted(&lacks, self.options.node, now < self.relays_until);
         if link.failures > 0 {
             return LinkAction::Send(link.unsent(wanted));
         }

@@ -37,7 +37,8 @@
 //! because a node that was restored from a backup has fewer ops than before.
 //!
 //! This node offers its own ops at once, as far as the link's [`window`] allows. It forwards another node's ops
-//! only if the direct path seems broken: the peer lacks these ops and has received none of them for `forward_after_ms`.
+//! only if the direct path seems broken: the peer lacks these ops and has received none of them for `forward_after_ms`,
+//! or this node [relays](Input::Relaying) the calls of the consensus group.
 //!
 //! If there are no ops to send, an empty push (a *digest*) asks for a statement every `digest_interval_ms`. In a large
 //! cluster, only peers that are stuck get a digest in each interval. The others take turns, `digests_per_interval` at a
@@ -395,6 +396,7 @@ impl Replica {
             Input::RoundTrip { link, took_ms } => self.links.note_round_trip(link, took_ms),
             Input::Ask { link } => self.links.ask(link),
             Input::Hurry => self.links.hurry(now.mono),
+            Input::Relaying => self.links.begin_relaying(now.mono),
             Input::SlowPush => self.links.note_slow_push(now.mono),
             Input::Tick => {}
             Input::Resume => self.resume(states, &mut effects),

@@ -228,7 +228,7 @@ impl Replica {
         self.idempotency.answer_repeats(self.log.applied().position, effects);
         self.links.note_own_keys(own_keys);
         self.links.note_ops(&self.log);
-        self.links.make_due_for(&origins);
+        self.links.make_due_for(self.now.mono, &origins);
         self.answer_durable(effects);
     }
 

@@ -185,6 +185,11 @@ impl RoleChoice {
         self.view.own.sentinel = sentinel;
     }
 
+    /// Records that the node has no Redis port.
+    pub fn set_http_only(&mut self) {
+        self.view.own.is_http_only = true;
+    }
+
     /// Sets this node's voter report, and the primary that its group has appointed. Only a node with ordered databases calls this.
     pub fn appoint(&mut self, report: VoterReport, status: &GroupStatus) {
         self.view.own.voter = Some(report);

@@ -1,10 +1,11 @@
 //! The calls between the members of a consensus group, and their answers. The first five are those of Raft.
 
+use minicbor::bytes::ByteVec;
 use minicbor::encode::Write;
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
 use super::{Ballot, BatchId, GroupEntry, GroupEntryId, GroupSnapshot, VoterId};
-use crate::causality::VersionVector;
+use crate::causality::{NodeId, VersionVector};
 use crate::format::forwarding::{BatchOutcome, ForwardedBatch};
 use crate::format::{FormatError, dto};
 
@@ -53,6 +54,21 @@ pub enum GroupCall {
     /// Asks whether the receiver is still in the group.
     #[n(9)]
     Ping,
+    #[n(10)]
+    Relay(#[n(0)] RelayCall),
+}
+
+/// Asks the receiver to pass a request on to one of its peers, once, and to return that peer's answer. The call is between two nodes,
+/// so the voter ids around it have no identity.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct RelayCall {
+    #[n(0)]
+    pub target: NodeId,
+    #[n(1)]
+    pub timeout_ms: u64,
+    /// An encoded [`GroupRequest`].
+    #[n(2)]
+    pub request: ByteVec,
 }
 
 /// Without entries, it is a heartbeat or tells of a commit.
@@ -158,6 +174,12 @@ pub enum GroupAnswer {
     /// With the ops that the client's node must have before it replies.
     #[n(6)]
     Outcome(#[n(0)] VersionVector, #[n(1)] BatchOutcome),
+    /// The relay has not passed the request on.
+    #[n(7)]
+    RelayNotDelivered,
+    /// The relay has no answer. Its target may have got the request, or may still get it.
+    #[n(8)]
+    RelayUnanswered,
 }
 
 pub fn encode_request(request: &GroupRequest) -> Vec<u8> {

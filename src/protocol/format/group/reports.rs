@@ -3,6 +3,7 @@
 //! A *side* is a set of nodes that reach each other. A side *writes apart* if it runs ordered writes without a primary. A
 //! *bundle* is a call that carries batches of clients to the primary.
 
+use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
 use super::{GroupEntryId, VoterId};
@@ -31,7 +32,7 @@ pub enum Standing {
     /// Only release 0.5.0 reports this: the node orders writes as release 0.4.0 does, because a peer may still run 0.4.0.
     #[n(5)]
     Upgrading,
-    /// The node has no peers, and so needs no group.
+    /// The node has no peer with a Redis port, and so needs no group.
     #[n(6)]
     Alone,
 }
@@ -62,10 +63,11 @@ pub struct VoterReport {
     /// The node's URL, according to its own configuration.
     #[n(1)]
     pub address: String,
-    /// The ids of all configured nodes, this one included, in order; `None` while the node knows only the address of a peer.
+    /// The ids of all configured nodes that may have a Redis port, this one included, in order; `None` while the node knows only the
+    /// address of a peer.
     #[n(2)]
     pub list: Option<Vec<NodeId>>,
-    /// The peers that answer the node, except for a primary that leaves the node's bundles without an answer.
+    /// The peers that answer the node directly, except for a primary that leaves the node's bundles without an answer.
     #[n(3)]
     pub reached: Vec<NodeId>,
     #[n(4)]
@@ -105,6 +107,48 @@ pub struct VoterReport {
     /// Whether the node neither votes nor leads at present: it has just started, is removed, or yields to another group.
     #[cbor(n(16), skip_if = "std::ops::Not::not")]
     pub is_suspended: bool,
+    /// The peers to which the node relays the calls of other nodes. Release 0.8.0 relays none.
+    #[cbor(n(17), default, skip_if = "Vec::is_empty")]
+    pub relays_to: Vec<NodeId>,
+    /// The peers that the node reaches only through a relay.
+    #[cbor(n(18), default, skip_if = "Vec::is_empty")]
+    pub reached_by_relay: Vec<NodeId>,
+    /// The reports of those peers that another peer does not reach. They have no relayed reports themselves.
+    #[cbor(n(19), default, skip_if = "Vec::is_empty")]
+    pub relayed_reports: Vec<RelayedReport>,
+    /// The peers that have told the node that they have no Redis port.
+    #[cbor(n(20), default, skip_if = "Vec::is_empty")]
+    pub http_only_peers: Vec<NodeId>,
+}
+
+impl VoterReport {
+    /// Whether a peer answers the node, directly or through a relay.
+    pub fn has_path_to(&self, peer: NodeId) -> bool {
+        [&self.reached, &self.relays_to, &self.reached_by_relay].iter().any(|peers| peers.contains(&peer))
+    }
+}
+
+/// A peer's report that a node passes on.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct RelayedReport {
+    /// The time since the relay asked for the report.
+    #[n(0)]
+    pub age_ms: u64,
+    /// The encoded [`VoterReport`]. With the type itself, a deeply nested report could overflow the decoder's stack.
+    #[n(1)]
+    encoded: ByteVec,
+}
+
+impl RelayedReport {
+    pub fn new(report: &VoterReport, age_ms: u64) -> Self {
+        let report = VoterReport { relayed_reports: Vec::new(), ..report.clone() };
+        Self { age_ms, encoded: minicbor::to_vec(report).expect("a vector takes all bytes").into() }
+    }
+
+    /// Returns `None` if the report is malformed.
+    pub fn report(&self) -> Option<VoterReport> {
+        minicbor::decode(&self.encoded).ok()
+    }
 }
 
 /// What a node reports for the choice of the *writer*: the node that runs the writes of a side without a primary.

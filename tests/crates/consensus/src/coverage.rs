@@ -57,6 +57,7 @@ const OF_FAULTS: &[&str] = &[
     "append in conflict",
     "snapshot taken",
     "snapshot declined",
+    "call relayed",
     "bundle declined",
     "bundle taken twice",
     // Disks.

@@ -175,7 +175,12 @@ impl Owner {
         }
         let changes_view = !matches!(
             input,
-            Input::Write { .. } | Input::Committed { .. } | Input::Tick | Input::Hurry | Input::RoundTrip { .. }
+            Input::Write { .. }
+                | Input::Committed { .. }
+                | Input::Tick
+                | Input::Hurry
+                | Input::Relaying
+                | Input::RoundTrip { .. }
         );
         let effects = self.replica.handle(self.clocks(), input, &*self.process.disk.volume.read());
         if changes_view {

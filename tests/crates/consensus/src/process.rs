@@ -283,6 +283,7 @@ impl Process {
                 count_if(!self.taken_bundles.lock().insert(bundle.first), "bundle taken twice");
             }
             (GroupCall::FetchReplies(_), GroupAnswer::Outcome(..)) => count("large reply fetched"),
+            (GroupCall::Relay(_), GroupAnswer::Accepted) => count("call relayed"),
             (GroupCall::RunApart(..), GroupAnswer::Outcome(..)) => count("write apart at a peer"),
             _ => {}
         }
@@ -305,6 +306,7 @@ fn describe(call: &GroupCall) -> String {
         GroupCall::DropReplies(_) => "drop".to_owned(),
         GroupCall::Ping => "ping".to_owned(),
         GroupCall::RunApart(..) => "batch apart".to_owned(),
+        GroupCall::Relay(call) => format!("relay to node{}", call.target),
     }
 }
 
@@ -346,6 +348,10 @@ impl GroupHost for SimulatedHost {
 
     fn hurry(&self) {
         self.process().feed(Input::Hurry);
+    }
+
+    fn forward_ops(&self) {
+        self.process().feed(Input::Relaying);
     }
 
     fn condition(&self) -> HostCondition {
