@@ -53,7 +53,7 @@ pub(super) fn take_sentinel_addresses(
     Some((listen, advertise.unwrap_or_else(|| (host.clone(), listen.port()))))
 }
 
-/// Returns `None` if no database is ordered.
+/// Returns `None` if no database is ordered. The majority setting does not apply to the default, because it makes databases refuse writes.
 pub(super) fn take_ordered(
     values: &mut MergedValues,
     own: Option<NodeId>,
@@ -63,7 +63,9 @@ pub(super) fn take_ordered(
 ) -> Option<OrderedSettings> {
     let needs_majority = values.switch(MAJORITY_KEY).unwrap_or_default();
     let taken = kinds.caches.union(kinds.sessions);
-    let databases = match take_databases(values, DATABASES_KEY)? {
+    let is_default = values.is_default(DATABASES_KEY);
+    let named = if is_default { u16::MAX } else { take_databases(values, DATABASES_KEY)? };
+    let databases = match named {
         u16::MAX => !taken.0,
         listed if listed & taken.0 == 0 => listed,
         listed => {
@@ -72,11 +74,14 @@ pub(super) fn take_ordered(
             return values.invalid(DATABASES_KEY, &expected);
         }
     };
-    if needs_majority && databases == 0 {
+    if needs_majority && (is_default || databases == 0) {
         return values.invalid(MAJORITY_KEY, "0, or CAUSEWAY_REDIS_ORDERED beside it");
     }
     if needs_majority && peers.is_some_and(|peers| peers.len() < 2) {
         return values.invalid(MAJORITY_KEY, "0 in a cluster of fewer than three nodes");
+    }
+    if is_default && !has_port {
+        return None;
     }
     if databases != 0
         && peers.into_iter().flatten().map(|peer| peer.id).chain([own]).any(|id| id == Some(NodeId::GROUP))

@@ -45,7 +45,11 @@ pub(crate) const SETTINGS: &[Setting] = &[
         None,
         "Databases in which a delete wins against concurrent writes, for sessions: such as 3 or 3,4 [default: none]",
     ),
-    setting("redis_ordered", None, "Databases whose writes run at the primary: all, or such as 0,2 [default: none]"),
+    setting(
+        "redis_ordered",
+        None,
+        "Databases whose writes run at the primary: all, none, or such as 0,2 [default: all]",
+    ),
     setting("redis_ordered_majority", Some("0"), "1: refuse these writes unless a majority follows the primary"),
     setting(
         "redis_shards",

@@ -41,6 +41,8 @@ use crate::{free_port, free_ports, until};
 /// The smallest size that a log may be limited to, which [`heal_by_state_transfer`] exceeds.
 pub const SHORT_LOG_BYTES: u64 = 4 << 20;
 pub const SHORT_LOG: (&str, &str) = ("CAUSEWAY_LOG_MAX_BYTES", "4194304");
+/// No database is ordered, so each node runs the writes of its clients.
+pub const ACTIVE_ACTIVE: (&str, &str) = ("CAUSEWAY_REDIS_ORDERED", "none");
 /// Makes database 0 a session database.
 pub const SESSIONS: (&str, &str) = ("CAUSEWAY_REDIS_SESSIONS", "0");
 /// The first three databases that the manual advises: 0 is local, 1 is a cache, and 2 is ordered with the majority setting.
@@ -120,7 +122,8 @@ pub async fn start_with_full_disk(launch: &Launch) -> Process {
     process
 }
 
-/// Starts three nodes with links that can be cut, and returns their Redis ports, too.
+/// Starts three nodes with links that can be cut, and returns their Redis ports, too. Their databases are [`ACTIVE_ACTIVE`], unless
+/// `settings` name ordered ones.
 pub async fn cluster(settings: &[(&str, &str)]) -> (Cluster, [u16; 3]) {
     cluster_with(|_, launch| with_all(launch, settings)).await
 }
@@ -132,6 +135,15 @@ pub async fn cluster_with(change: impl Fn(u32, Launch) -> Launch) -> (Cluster, [
 
 /// Like [`cluster_with`], with links that delay all bytes each way.
 pub async fn distant_cluster(delay: Duration, change: impl Fn(u32, Launch) -> Launch) -> (Cluster, [u16; 3]) {
+    start_linked(delay, |id, launch| change(id, with_all(launch, &[ACTIVE_ACTIVE]))).await
+}
+
+/// Like [`cluster()`], but the databases are of the default kind.
+pub async fn default_cluster(settings: &[(&str, &str)]) -> (Cluster, [u16; 3]) {
+    start_linked(Duration::ZERO, |_, launch| with_all(launch, settings)).await
+}
+
+async fn start_linked(delay: Duration, change: impl Fn(u32, Launch) -> Launch) -> (Cluster, [u16; 3]) {
     let ports = free_ports();
     let change =
         |id, launch| change(id, with_port(launch, ports[id as usize])).with("OTEL_SERVICE_NAME", &format!("node{id}"));
