@@ -172,6 +172,8 @@ impl GroupHost for EmptyHost {
         unreachable!()
     }
 
+    fn forward_ops(&self) {}
+
     fn condition(&self) -> HostCondition {
         unreachable!()
     }
