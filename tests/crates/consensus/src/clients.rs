@@ -32,10 +32,14 @@ pub(crate) async fn write(process: Arc<Process>, kind: ClientKind) {
     say(|| format!("client sends request {} for key set {}: {:?}", request.number, request.key_set, request.commands));
     let began = now();
     let is_impatient = kind == ClientKind::Writer && fastrand::u32(..10) == 0;
-    match submit(&process, &request, is_impatient).await {
+    process.history.lock().waiting_since.insert(request.number, (process.node, began));
+    let submitted = submit(&process, &request, is_impatient).await;
+    process.history.lock().waiting_since.remove(&request.number);
+    match submitted {
         (BatchOutcome::Ran(replies), route, _) => {
             take_replies(&process, &request, commands::number_in(&replies.bytes));
             let mut history = process.history.lock();
+            history.requests[request.number].is_answered = true;
             history.last_success[process.node] = history.last_success[process.node].max(began);
             if matches!(route, WriteRoute::Primary(_)) {
                 history.may_write_unordered = false;
@@ -49,8 +53,11 @@ pub(crate) async fn write(process: Arc<Process>, kind: ClientKind) {
             }
         }
         (BatchOutcome::InDoubt, route, sent) => judge_doubt(&process, request.number, route, sent),
-        _ => {
+        (_, route, _) => {
             say(|| format!("refuses request {}", request.number));
+            if route == WriteRoute::Refuse && request.counts_runs {
+                violate("available", format!("node{} refuses request {}", process.node, request.number));
+            }
             count("write refused");
             process.history.lock().note_replies(&request, &[Reply::Refused; 2], |_| None);
         }

@@ -21,6 +21,7 @@ use crate::commands;
 use crate::disk::StoredVoters;
 use crate::edges::Edges;
 use crate::history::History;
+use crate::links::Reachability;
 use crate::machine::Machine;
 use crate::network::Network;
 use crate::process::{Configuration, Process, Surroundings};
@@ -44,6 +45,8 @@ pub(crate) struct Cluster {
     pub(crate) history: Arc<Mutex<History>>,
     pub(crate) availability: Availability,
     pub(crate) edges: Edges,
+    /// Set only in the schedules of [`links`](crate::links).
+    pub(crate) reachability: Option<Reachability>,
     /// The list that the operator wants at present.
     pub(crate) list: NodeSet,
     /// Whether all nodes of that list have been voters of one group.
@@ -52,6 +55,7 @@ pub(crate) struct Cluster {
     pub(crate) previous_target: usize,
     /// When the last fault so far ends.
     pub(crate) healed_at: Millis,
+    pub(crate) last_step_at: Millis,
 }
 
 pub(crate) fn play(schedule: &Schedule, is_traced: bool) -> Record {
@@ -67,6 +71,7 @@ pub(crate) fn play(schedule: &Schedule, is_traced: bool) -> Record {
                 cluster.recover();
                 cluster.bring_back_removed_nodes();
             }
+            ScheduleKind::Links => cluster.play_link_faults(&schedule.steps),
             ScheduleKind::Superseded => cluster.play_superseded_group(&schedule.steps),
             ScheduleKind::Rivals => cluster.play_rival_groups(&schedule.steps),
             ScheduleKind::Undone => cluster.play_undone_removal(&schedule.steps),
@@ -103,6 +108,7 @@ impl Cluster {
         });
         let mut history = History::default();
         history.large_replies_percent = settings.large_replies_percent;
+        history.counts_runs = settings.counts_runs;
         history.may_write_apart = !settings.needs_majority;
         history.may_write_unordered = settings.starts_unordered;
         Self {
@@ -111,11 +117,13 @@ impl Cluster {
             history: Mutex::new(history).into(),
             availability: Availability::default(),
             edges: Edges::default(),
+            reachability: None,
             list,
             is_formed: false,
             has_lost_disk: false,
             previous_target: 0,
             healed_at: 0,
+            last_step_at: 0,
             settings,
         }
     }
@@ -174,6 +182,7 @@ impl Cluster {
         self.network.cuts.lock().retain(|cut| begin < cut.until);
         (0..MACHINES).for_each(|node| self.operate(node));
         self.note_edges();
+        self.note_reachability();
         if begin.is_multiple_of(JUDGE_MS) {
             self.note_voters();
             if self.judge_availability() {

@@ -156,6 +156,9 @@ fn execute(keys: &mut Keyspace<'_>, request: &Request, command: Command) -> (Rep
     if local_sum < request.local_sum {
         violate("causal", format!("request {} runs without local writes that its client has read", request.number));
     }
+    if request.counts_runs {
+        increment(keys, &runs_key(request, command)).expect(VALID);
+    }
     if request.is_large {
         set(keys, "padding", &[b'x'; PACKET_BYTES]).expect(VALID);
     }
@@ -179,6 +182,10 @@ fn reply_to(keys: &mut Keyspace<'_>, key_set: usize, command: Command) -> Result
 
 fn key_names(key_set: usize) -> [String; 3] {
     ["ids", "lock", "queue"].map(|name| format!("{key_set}:{name}"))
+}
+
+fn runs_key(request: &Request, command: Command) -> String {
+    format!("runs:{}:{command:?}", request.number)
 }
 
 fn number(bytes: &[u8]) -> u64 {
@@ -210,6 +217,10 @@ fn reader(volume: &Volume) -> Keyspace<'_> {
 
 pub(crate) fn read_local_sum(volume: &Volume) -> u64 {
     get(&reader(volume), LOCAL_COUNTER).unwrap_or(0)
+}
+
+pub(crate) fn read_runs(volume: &Volume, request: &Request, command: Command) -> u64 {
+    get(&reader(volume), &runs_key(request, command)).unwrap_or(0)
 }
 
 pub(crate) fn read(volume: &Volume, key_set: usize) -> Keys {

@@ -7,6 +7,18 @@ use crate::schedule::ScheduleKind;
 pub(crate) fn situations(kind: ScheduleKind) -> &'static [&'static str] {
     match kind {
         ScheduleKind::Faults => OF_FAULTS,
+        ScheduleKind::Links => &[
+            "call relayed",
+            "bundle taken twice",
+            "handover: stop",
+            "handover: serves fewer",
+            "only voter",
+            "write apart",
+            "write apart at a peer",
+            "connected again",
+            "history judged",
+            "history excused",
+        ],
         ScheduleKind::Superseded => &[
             "superseded group returns",
             "lost group writes",
@@ -90,7 +102,8 @@ const OF_FAULTS: &[&str] = &[
 ];
 
 /// Words of the product's log, and the situation that they show. No verdict depends on them.
-pub(crate) const LOGGED: [(&str, &str); 9] = [
+pub(crate) const LOGGED: [(&str, &str); 10] = [
+    ("more voters reach that node", "handover: serves fewer"),
     ("joins another group", "group left for a rival"),
     ("leaves its group", "doomed group left"),
     ("founds a group", "group founded"),

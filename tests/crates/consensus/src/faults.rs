@@ -34,6 +34,7 @@ impl Cluster {
         let (node, until) = (self.resolve(target), now() + lasts);
         say(|| format!("STEP {action:?} at node{node} ({target:?}) until {until}"));
         self.previous_target = node;
+        self.last_step_at = now();
         self.healed_at = self.healed_at.max(until);
         let machine = &mut self.machines[node];
         match action {
@@ -104,7 +105,10 @@ impl Cluster {
         let is_any_off = self.machines.iter().any(|machine| machine.is_lost && machine.unordered_until > 0);
         let is_any_lost = self.machines.iter().any(|machine| machine.is_lost);
         let is_steady = self.is_formed && self.list == self.settings.last_list && !is_any_lost;
-        let is_covered = self.spare_disks() > 0 && !is_any_off && (loss != Loss::SettingOff || is_steady);
+        // While one of two nodes is only a learner, the writes are on one disk.
+        let is_on_one_disk = self.machines.iter().any(|machine| machine.has_only_one_voter());
+        let is_covered =
+            self.spare_disks() > 0 && !is_on_one_disk && !is_any_off && (loss != Loss::SettingOff || is_steady);
         let machine = &mut self.machines[node];
         machine.crash(if loss == Loss::SettingOff { 20 } else { lasts });
         if !is_covered || self.history.lock().may_write_unordered {

@@ -2,13 +2,17 @@
 //!
 //! The checker's search grows with the writes that have no reply. So a run has many *key sets*, each with a short history.
 
+use std::collections::BTreeMap;
+
 use causeway_checker::linearizability::{self, Command, Keys, Operation, Reply, Tick};
 use causeway_consensus::RunMode;
 
+use crate::commands;
 use crate::process::Process;
 use crate::recorder::{Millis, count, count_if, violate};
 use crate::returns::LostGroup;
 use crate::schedule::{MACHINES, NodeSet};
+use crate::volume::Volume;
 
 const MAX_OPERATIONS: usize = 40;
 const MAX_WITHOUT_REPLY: usize = 4;
@@ -31,6 +35,8 @@ pub(crate) struct Request {
     pub(crate) runner: Option<usize>,
     /// Whether a command of the request has run on a tentative entry.
     pub(crate) is_proposed: bool,
+    pub(crate) counts_runs: bool,
+    pub(crate) is_answered: bool,
 }
 
 #[derive(Clone, Default)]
@@ -56,7 +62,10 @@ pub(crate) struct History {
     first_open_set: usize,
     ticks: Tick,
     pub(crate) large_replies_percent: u32,
+    pub(crate) counts_runs: bool,
     pub(crate) may_write_apart: bool,
+    /// For each request that waits, its node and when it was sent.
+    pub(crate) waiting_since: BTreeMap<usize, (usize, Millis)>,
     /// Whether the operator turns ordered databases on node by node, and no group has answered a write yet.
     pub(crate) may_write_unordered: bool,
     /// Whether a fault has occurred that the design does not cover.
@@ -136,6 +145,8 @@ impl History {
             place: None,
             runner: None,
             is_proposed: false,
+            counts_runs: self.counts_runs,
+            is_answered: false,
         }
     }
 
@@ -202,6 +213,28 @@ impl History {
             operation.reply = Some((replied, *reply));
         }
         operations[operations.len() - 1].read = read(request.key_set).map(|keys| (read_at, keys));
+    }
+
+    /// Records whether the nodes are [connected](crate::links). Later writes get new key sets. The earlier sets are judged only if
+    /// the nodes have been connected until all their writes had ended.
+    pub(crate) fn set_connected(&mut self, is_connected: bool) {
+        for set in &mut self.key_sets[self.first_open_set..] {
+            set.is_excused |= is_connected || set.operations.iter().any(|operation| operation.reply.is_none());
+        }
+        self.end_key_sets();
+        self.may_write_apart = !is_connected;
+    }
+
+    /// Checks the property [`once`](crate::links) on the state on which the nodes have converged.
+    pub(crate) fn judge_runs(&self, volume: &Volume) {
+        for request in &self.requests {
+            for command in &request.commands {
+                let runs = commands::read_runs(volume, request, *command);
+                if runs > 1 || (request.is_answered && runs == 0) {
+                    violate("once", format!("{command:?} of request {} has taken effect {runs} times", request.number));
+                }
+            }
+        }
     }
 
     /// Ends all key sets, because their keys go back to an earlier state.

@@ -100,6 +100,11 @@ impl Machine {
         files.voters = None;
     }
 
+    pub(crate) fn has_only_one_voter(&self) -> bool {
+        let files = self.disk.files.lock();
+        files.voters.as_ref().is_some_and(|stored| stored.voters.iter().any(|voters| voters.len() == 1))
+    }
+
     pub(crate) fn is_frozen(&self) -> bool {
         now() < self.frozen_until
     }
@@ -148,6 +153,7 @@ impl Machine {
     pub(crate) fn crash(&mut self, down_ms: Millis) {
         if let Some(RunningProcess { process, runtime, .. }) = self.running.take() {
             say(|| format!("node{} ends", process.node));
+            process.history.lock().waiting_since.retain(|_, (node, _)| *node != process.node);
             process.network.end_process(process.node, runtime);
         }
         self.disk.lose_power();

@@ -5,7 +5,8 @@
 //! - A [`machine`] has a [`disk`] and a [`process`], whose [`owner`] feeds the replica. Processes meet on the [`network`].
 //! - [`clients`] send [`commands`], and the [`history`] of their replies must be linearizable.
 //! - [`availability`] judges how soon there is a primary, and [`edges`] judges removed nodes, writes apart and clocks.
-//! - [`returns`] has the other kinds of schedules, in which removed nodes are listed again.
+//! - [`links`] has the schedules for the default settings, and their oracle.
+//! - [`returns`] has the schedules in which removed nodes are listed again.
 //! - The [`recorder`] has the trace, the violation and the [`coverage`].
 //!
 //! This program must not use the machine's clock, a thread within a run, or the order of a hash map.
@@ -41,6 +42,7 @@ mod edges;
 mod episodes;
 mod faults;
 mod history;
+mod links;
 mod machine;
 mod network;
 mod owner;

@@ -15,6 +15,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
+use crate::cluster::ROUND_MS;
 use crate::process::Process;
 use crate::recorder::{Millis, count, count_if, now, sleep, sleep_until};
 use crate::schedule::{MACHINES, NodeSet};
@@ -38,6 +39,13 @@ pub(crate) enum LinkFault {
     Pushes,
     /// Some messages are lost, and some take seconds.
     Flaky,
+    /// Each message takes so much longer.
+    Delay(Millis),
+    /// The link carries all messages for a while, and then none.
+    Flapping {
+        up_ms: Millis,
+        down_ms: Millis,
+    },
 }
 
 pub(crate) struct Cut {
@@ -115,6 +123,18 @@ impl Network {
         drop(self.closing.lock().take());
     }
 
+    /// Whether two nodes can exchange all messages, each round trip within `max_round_trip_ms`.
+    pub(crate) fn is_link_sound(&self, one: usize, other: usize, max_round_trip_ms: Millis) -> bool {
+        let mut round_trip_ms = 2 * (self.usual_ms + ROUND_MS);
+        for (from, to) in [(one, other), (other, one)] {
+            for cut in self.cuts.lock().iter().filter(|cut| cut.links[from].has(to)) {
+                let LinkFault::Delay(delay_ms) = cut.fault else { return false };
+                round_trip_ms += delay_ms;
+            }
+        }
+        round_trip_ms <= max_round_trip_ms
+    }
+
     fn fate(&self, Message { from, to, kind, bytes }: Message) -> Fate {
         let (now, is_answer) = (now(), kind == MessageKind::Answer);
         let mut takes = fastrand::u64(1..=self.usual_ms);
@@ -126,6 +146,11 @@ impl Network {
                 LinkFault::Answers => is_answer,
                 LinkFault::Large => bytes > PACKET_BYTES,
                 LinkFault::Pushes => kind == MessageKind::Push,
+                LinkFault::Flapping { up_ms, down_ms } => now % (up_ms + down_ms) >= up_ms,
+                LinkFault::Delay(delay_ms) => {
+                    takes += delay_ms;
+                    false
+                }
                 LinkFault::Flaky => {
                     takes += fastrand::u64(..=[0, 50, 300, FLAKY_MS][fastrand::usize(..4)]);
                     fastrand::u32(..8) == 0

@@ -9,7 +9,7 @@ use crate::disk::DiskFault;
 use crate::episodes::{edge_episode, lone_episode, narrow_majority, wrong_clock};
 use crate::network::LinkFault;
 use crate::recorder::Millis;
-use crate::returns;
+use crate::{links, returns};
 
 /// Node ids are below this.
 pub(crate) const MACHINES: usize = 6;
@@ -81,6 +81,8 @@ pub(crate) struct Settings {
     pub(crate) large_replies_percent: u32,
     /// Whether the clock of any process may be up to 3 s ahead. Otherwise at most one node has a wrong clock.
     pub(crate) has_rough_clocks: bool,
+    /// Whether each command also counts its runs in a key of its own.
+    pub(crate) counts_runs: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -165,6 +167,8 @@ pub(crate) struct Step {
 pub(crate) enum ScheduleKind {
     /// Faults of all kinds, and changes of the members.
     Faults,
+    /// The default settings, with faults of the links and clean stops.
+    Links,
     /// Lost hosts return with a group that is superseded.
     Superseded,
     /// Lost hosts return, and neither group is superseded.
@@ -215,7 +219,7 @@ impl Settings {
             last_list: nodes[going..going + staying + coming].iter().copied().collect(),
             names_removed: going >= staying || rng.bool(),
             starts_unordered: false,
-            needs_majority: rng.u32(..4) > 0,
+            needs_majority: rng.u32(..4) > 1,
             lists_ids: rng.bool(),
             log_period: Duration::from_millis(pick(rng, &[300, 1_500, 30_000, 30_000])),
             log_bytes: pick(rng, &[4 << 10, 32 << 20, 32 << 20, 32 << 20]),
@@ -223,14 +227,21 @@ impl Settings {
             disk_ms: pick(rng, &[2, 10, 30]),
             large_replies_percent: pick(rng, &[3, 3, 3, 3, 3, 70]),
             has_rough_clocks: rng.u32(..4) == 0,
+            counts_runs: false,
         }
     }
 }
 
 pub(crate) fn generate(kind: ScheduleKind, seed: u64) -> Schedule {
-    if kind != ScheduleKind::Faults {
-        return returns::generate(kind, seed);
+    match kind {
+        ScheduleKind::Faults => generate_faults(seed),
+        ScheduleKind::Links => links::generate(seed),
+        ScheduleKind::Superseded | ScheduleKind::Rivals | ScheduleKind::Undone => returns::generate(kind, seed),
     }
+}
+
+fn generate_faults(seed: u64) -> Schedule {
+    let kind = ScheduleKind::Faults;
     let rng = &mut rng_of(seed);
     let story = rng.u32(..100);
     let [staying, coming, going] = if story < 25 { pick(rng, &CHANGES) } else { [pick(rng, &SIZES), 0, 0] };
@@ -336,7 +347,7 @@ pub(crate) fn action(rng: &mut Rng) -> Action {
     }
 }
 
-fn shape(rng: &mut Rng) -> CutShape {
+pub(crate) fn shape(rng: &mut Rng) -> CutShape {
     match rng.u32(..10) {
         0..4 => CutShape::Around,
         4 => CutShape::Outbound,

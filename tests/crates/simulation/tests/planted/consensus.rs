@@ -4,6 +4,7 @@ use crate::bugs::{Bug, bug};
 
 const CLUSTER_CLOCK: &str = "src/protocol/replica/cluster_clock.rs";
 const TENTATIVE: &str = "src/protocol/replica/tentative.rs";
+const CONTEXT: &str = "src/consensus/context.rs";
 const DRIVER: &str = "src/consensus/driver.rs";
 const FORMING: &str = "src/consensus/rules/forming.rs";
 const GROUP: &str = "src/consensus/group.rs";
@@ -17,16 +18,19 @@ const MEMBERSHIP: &str = "src/consensus/rules/membership.rs";
 const OPEN_BATCHES: &str = "src/consensus/open_batches.rs";
 const PROPOSER: &str = "src/consensus/proposer.rs";
 const REMOVALS: &str = "src/protocol/replica/members.rs";
+const REPORTS: &str = "src/consensus/reports.rs";
 const RIVALRY: &str = "src/consensus/rules/rivalry.rs";
 const SIDE: &str = "src/consensus/rules/side.rs";
 const STANDING: &str = "src/consensus/rules/standing.rs";
 const SUBMISSION: &str = "src/consensus/submission.rs";
 const TERM: &str = "src/consensus/term.rs";
+const TRANSFER: &str = "src/consensus/rules/transfer.rs";
 const WATCHDOG: &str = "src/consensus/watchdog.rs";
 
 /// The bugs, and the options of the simulator that find them.
-pub(crate) const CONSENSUS_SUITES: [(&[Bug], &[&str]); 4] = [
+pub(crate) const CONSENSUS_SUITES: [(&[Bug], &[&str]); 5] = [
     (FAULTS_BUGS, &[]),
+    (LINKS_BUGS, &["--kind", "links"]),
     (SUPERSEDED_BUGS, &["--kind", "superseded"]),
     (RIVALS_BUGS, &["--kind", "rivals"]),
     (UNDONE_BUGS, &["--kind", "undone"]),
@@ -75,7 +79,7 @@ const FAULTS_BUGS: &[Bug] = &[
     bug("group-founded-without-all-nodes", FORMING).replace("«!reports.is_complete()»", "false"),
     bug("group-founded-without-all-nodes", LIFECYCLE).replace("«reports.is_complete()»", "true"),
     bug("rest-of-a-doomed-log-dropped", LIFECYCLE).replace("if «applies_rest» {", "false"),
-    bug("majority-setting-ignored", STANDING).replace("if «reports.options.needs_majority» ||", "false"),
+    bug("majority-setting-ignored", STANDING).replace("if «reports.options.needs_majority» {", "false"),
     // Removed nodes.
     bug("removed-node-stays-in-its-group", DRIVER).replace("«durable.agreed_removals.has_this_node()»", "false"),
     bug("removal-agreed-by-one-node", REMOVALS).replace("«naming.len() >= needed»", "true"),
@@ -90,11 +94,20 @@ const FAULTS_BUGS: &[Bug] = &[
         .replace("wanted_ms = if «self.time.is_confirmed» {", "false"),
     bug("primary-does-not-wait-for-the-time", MEMBERSHIP).replace("«reports.own.has_confirmed_time»", "true"),
     // Liveness.
-    bug("unreachable-primary-stays", TERM).replace("«self.unreached_since.is_none_or(is_lasting)»", "!is_unreached"),
+    bug("unreachable-primary-stays", TERM).replace("«self.unreached_since.is_some_and(|since| since.elapsed() < delay)»", "is_unreached"),
     bug("lost-bundles-not-reported", SUBMISSION).replace("«answer == Err(CallFailure::Unanswered)»", "false"),
     bug("hung-disk-not-noticed", JOURNAL).replace("«deadline < Instant::now()»", "false"),
     bug("hung-disk-not-noticed", WATCHDOG).replace("«now - *since > *limit»", "false"),
     bug("lost-entries-not-noticed", WATCHDOG).replace("«now - *since > *limit»", "false"),
+];
+
+const LINKS_BUGS: &[Bug] = &[
+    // The caller takes a call that may have arrived for one that has not, and sends its batches again under new ids.
+    bug("relay-runs-a-batch-twice", CONTEXT).replace("«&GroupAnswer::RelayUnanswered»", "&GroupAnswer::RelayNotDelivered"),
+    bug("no-relay", REPORTS).replace("«peer.relays_to.contains(&target)»", "false"),
+    bug("distant-primary-stays", TRANSFER).replace("«served(best) > served(own)»", "false"),
+    bug("node-waits-for-ever", STANDING).replace("«self.without_route >= OVERDUE_AFTER»", "false"),
+    bug("clean-stop-is-a-partition", MEMBERSHIP).replace("«is_one_of_two && has_stopping_voter»", "false"),
 ];
 
 const SUPERSEDED_BUGS: &[Bug] =
