@@ -233,7 +233,6 @@ fn spawn_check_for_findings(
     let sources = SymptomSources {
         files,
         peer_refusals: components.guard.refusals(),
-        limit_refusals: components.redis.as_ref().map(|redis| redis.limit_refusals()),
         lost_log_lines: log.lost_lines(),
         lost_spans: telemetry.lost_spans(),
     };
@@ -351,7 +350,12 @@ fn start_node(config: &Config, options: NodeOptions, observer: Arc<dyn Observer>
         running.handle.roles().set_http_only();
     }
     let ordering = match config.ordered {
-        Some(settings) => running.handle.enable_ordering(settings, config.own_url.clone(), getrandom::u64()?),
+        Some(settings) => running.handle.enable_ordering(
+            settings,
+            config.has_ordered_setting,
+            config.own_url.clone(),
+            getrandom::u64()?,
+        ),
         None => running.handle.disable_ordering(config.has_ordered_setting),
     };
     ordering.map_err(system("can't use the journal of the ordered databases"))?;

@@ -482,7 +482,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "Consumers at a and at another node got the same jobs"
-              description: "Keep queues in an ordered database: CAUSEWAY_REDIS_ORDERED, docs/redis/ordered.md."
+              description: "The finding double-pops names the queues. Only the majority setting prevents this in a partition."
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayDoublePops, eval_time: 25m}
 
@@ -498,17 +498,18 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "a has noticed that concurrent updates hide each other"
-              description: "Write each key that the log names at one node, or keep it in an ordered database: docs/redis/ordered.md."
+              description: "The finding lost-updates names the keys. Only the majority setting prevents this in a partition."
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayLostUpdates, eval_time: 25m}
 
-  - name: one node refuses ordered writes, and later another writes apart
+  - name: one node refuses ordered writes, and later another writes apart, which is normal until a finding says otherwise
     interval: 1m
     input_series:
       - {series: 'causeway_ordered_standing{instance="a",standing="cut-off"}', values: '0 1 0 1 1 0x25'}
       - {series: 'causeway_ordered_standing{instance="a",standing="apart"}', values: '0x30'}
       - {series: 'causeway_ordered_standing{instance="b",standing="apart"}', values: '0x5 1 1 0x23'}
       - {series: 'causeway_ordered_apart_writes_total{instance="b"}', values: '0x5 3x25'}
+      - {series: 'causeway_findings{instance="b",kind="wrote-apart",severity="warning"}', values: '0x8 1x14 0x6'}
     alert_rule_test:
       - {alertname: CausewayNoMajority, eval_time: 1m}
       - alertname: CausewayNoMajority
@@ -517,25 +518,17 @@ tests:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations:
               summary: "a is cut off from the majority of its ordered databases"
-              description: "It refuses their writes, or its side writes apart."
+              description: "It refuses their writes."
               runbook: docs/help/troubleshooting.md#findings
-      - alertname: CausewayNoMajority
-        eval_time: 7m
-        exp_alerts:
-          - exp_labels: {severity: critical, instance: b}
-            exp_annotations:
-              summary: "b is cut off from the majority of its ordered databases"
-              description: "It refuses their writes, or its side writes apart."
-              runbook: docs/help/troubleshooting.md#findings
-      - {alertname: CausewayNoMajority, eval_time: 8m}
-      - {alertname: CausewayWritesApart, eval_time: 5m}
+      - {alertname: CausewayNoMajority, eval_time: 7m}
+      - {alertname: CausewayWritesApart, eval_time: 8m}
       - alertname: CausewayWritesApart
         eval_time: 10m
         exp_alerts:
-          - exp_labels: {severity: warning, instance: b}
+          - exp_labels: {severity: warning}
             exp_annotations:
-              summary: "b has written to ordered databases without a majority"
-              description: "Ids, locks and jobs may have repeated. Its log lines 'this node has written apart' name the keys."
+              summary: "A node can't tell whether both sides of a partition have written the same keys"
+              description: "Ids, locks and jobs may have repeated. The finding wrote-apart names the node."
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayWritesApart, eval_time: 25m}
 
@@ -584,11 +577,11 @@ tests:
           - exp_labels: {severity: warning, instance: a, standing: unordered}
             exp_annotations:
               summary: "a is in no group for its ordered databases: unordered"
-              description: "A peer lacks CAUSEWAY_REDIS_ORDERED, or runs release 0.4.0 or older. Ids, locks and jobs can repeat."
+              description: "A peer orders no database, by its settings or by the default of its release. Ids, locks and jobs can repeat."
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayUnordered, eval_time: 37m}
 
-  - name: two primaries in a partition, but not in a handover or in two clusters
+  - name: two primaries in a partition, but not in a handover, in two clusters, or with a side that writes apart
     interval: 1m
     input_series:
       - {series: 'causeway_build_info{instance="a",cluster="shop"}', values: '1x20'}
@@ -597,6 +590,9 @@ tests:
       - {series: 'causeway_primary{instance="a"}', values: '1 1 1 0 0 1x5 0x9'}
       - {series: 'causeway_primary{instance="b"}', values: '0 0 1x18'}
       - {series: 'causeway_primary{instance="c"}', values: '1x20'}
+      - {series: 'causeway_build_info{instance="d",cluster="blog"}', values: '1x20'}
+      - {series: 'causeway_primary{instance="d"}', values: '1x20'}
+      - {series: 'causeway_ordered_standing{instance="d",standing="apart"}', values: '1x20'}
     alert_rule_test:
       - {alertname: CausewayTwoPrimaries, eval_time: 2m}
       - alertname: CausewayTwoPrimaries
@@ -608,18 +604,20 @@ tests:
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayTwoPrimaries, eval_time: 12m}
 
-  - name: one concurrent write of a second primary
+  - name: concurrent writes of two sides, of which only the later ones share a key
     interval: 1m
     input_series:
-      - {series: 'causeway_ordered_concurrent_writes_total{instance="a"}', values: '0x5 1x30'}
+      - {series: 'causeway_ordered_concurrent_writes_total{instance="a"}', values: '0 1x4 2x30'}
+      - {series: 'causeway_findings{instance="a",kind="concurrent-ordered-writes",severity="critical"}', values: '0x5 1x14 0x14'}
     alert_rule_test:
       - {alertname: CausewayConcurrentOrderedWrites, eval_time: 5m}
       - alertname: CausewayConcurrentOrderedWrites
         eval_time: 7m
         exp_alerts:
-          - exp_labels: {severity: warning, instance: a}
+          - exp_labels: {severity: warning}
             exp_annotations:
-              summary: "Two primaries have written; the log of a names the keys"
+              summary: "Both sides of a partition have written the same keys"
+              description: "Ids, locks and jobs may have repeated. The finding concurrent-ordered-writes names the keys."
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayConcurrentOrderedWrites, eval_time: 25m}
 

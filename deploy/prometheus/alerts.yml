@@ -29,7 +29,7 @@ groups:
         # Leaves out the kinds that have an alert of their own. The severity is that of the finding.
         expr: >
           max by (job, namespace, kind, severity) (causeway_findings{
-            kind!~"read-only|disk-stalled|damage|unreachable|no-majority|writing-apart|concurrent-ordered-writes|double-pops",
+            kind!~"read-only|disk-stalled|damage|unreachable|no-majority|concurrent-ordered-writes|double-pops",
             kind!~"lost-updates|duplicate-id|restarts|unordered|two-primaries|wrote-apart|voter-lags|wrong-clock",
             kind!~"clock-skew|disk-low|damage-found|overloaded|limit-refusals|certificate-expires|invalid-file|peers-refused",
             kind!~"log-lines-lost|spans-lost|conflicts"}) > 0
@@ -219,7 +219,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Consumers at {{ $labels.instance }} and at another node got the same jobs"
-          description: "Keep queues in an ordered database: CAUSEWAY_REDIS_ORDERED, docs/redis/ordered.md."
+          description: "The finding double-pops names the queues. Only the majority setting prevents this in a partition."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayLostUpdates
@@ -227,24 +227,24 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has noticed that concurrent updates hide each other"
-          description: "Write each key that the log names at one node, or keep it in an ordered database: docs/redis/ordered.md."
+          description: "The finding lost-updates names the keys. Only the majority setting prevents this in a partition."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayNoMajority
-        expr: sum without (standing) (causeway_ordered_standing{standing=~"cut-off|apart"}) > 0
+        expr: sum without (standing) (causeway_ordered_standing{standing="cut-off"}) > 0
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is cut off from the majority of its ordered databases"
-          description: "It refuses their writes, or its side writes apart."
+          description: "It refuses their writes."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayWritesApart
-        expr: increase(causeway_ordered_apart_writes_total[15m]) > 0
+        expr: max by (job, namespace) (causeway_findings{kind="wrote-apart"}) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has written to ordered databases without a majority"
-          description: "Ids, locks and jobs may have repeated. Its log lines 'this node has written apart' name the keys."
+          summary: "A node can't tell whether both sides of a partition have written the same keys"
+          description: "Ids, locks and jobs may have repeated. The finding wrote-apart names the node."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayVoterLags
@@ -268,11 +268,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is in no group for its ordered databases: {{ $labels.standing }}"
-          description: "A peer lacks CAUSEWAY_REDIS_ORDERED, or runs release 0.4.0 or older. Ids, locks and jobs can repeat."
+          description: "A peer orders no database, by its settings or by the default of its release. Ids, locks and jobs can repeat."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayTwoPrimaries
-        expr: sum by (job, namespace, cluster) (causeway_build_info and on (job, namespace, instance) causeway_primary == 1) > 1
+        # A side of a partition that writes apart is normal, so its writer does not count.
+        expr: >
+          sum by (job, namespace, cluster) (causeway_build_info and on (job, namespace, instance) causeway_primary == 1
+            unless on (job, namespace, instance) causeway_ordered_standing{standing="apart"} == 1) > 1
         for: 30s
         labels: {severity: warning}
         annotations:
@@ -280,10 +283,11 @@ groups:
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayConcurrentOrderedWrites
-        expr: increase(causeway_ordered_concurrent_writes_total[15m]) > 0
+        expr: max by (job, namespace) (causeway_findings{kind="concurrent-ordered-writes"}) > 0
         labels: {severity: warning}
         annotations:
-          summary: "Two primaries have written; the log of {{ $labels.instance }} names the keys"
+          summary: "Both sides of a partition have written the same keys"
+          description: "Ids, locks and jobs may have repeated. The finding concurrent-ordered-writes names the keys."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayOrderedSettingsDiffer

@@ -1,136 +1,139 @@
-//! Notes double pops, lost updates, writes apart and concurrent ordered writes as incidents, and logs their keys. A program with
-//! many keys must not flood the log.
+//! Notes double pops, lost updates and concurrent ordered writes as incidents, and logs their counts. No line names a key, because
+//! a key can be a secret, such as a session id. Only findings name keys, to clients whose tokens may read them.
 
-use std::collections::BTreeSet;
-use std::fmt;
 use std::sync::Arc;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
-use causeway_protocol::causality::{Dot, NodeId, Origin};
-use causeway_protocol::replica::Op;
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::replica::{View, Visible};
 use causeway_protocol::types::Key;
-use causeway_protocol::types::key_name::{database_of, name_of};
+use causeway_protocol::types::key_name::database_of;
+use parking_lot::Mutex;
 
+use super::apart::{ApartHistory, Overlap};
 use super::{FindingKind, Incidents};
 
-/// The most keys that the log names: for double pops and for lost updates since the start, and for ordered writes in one [`PERIOD`].
-const MAX_KEYS: usize = 100;
-const PERIOD: Duration = Duration::from_secs(60);
-/// The end of the year 9999. RFC 3339 has no later times.
-const LAST_MS: u64 = 253_402_300_799_999;
+/// The least time between two log lines about one kind of event.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+struct EventCount {
+    since_start: u64,
+    last_line: Option<Instant>,
+}
+
+impl EventCount {
+    /// Counts an event. Returns the count if a log line is due.
+    fn add(&mut self) -> Option<u64> {
+        self.since_start += 1;
+        self.last_line.take_if(|last| last.elapsed() >= LOG_INTERVAL);
+        let is_due = self.last_line.is_none();
+        self.last_line.get_or_insert_with(Instant::now);
+        is_due.then_some(self.since_start)
+    }
+}
 
 pub(super) struct KeyWarnings {
     incidents: Arc<Incidents>,
-    double_pop_keys: BTreeSet<Key>,
-    lost_update_keys: BTreeSet<Key>,
-    period_began: Option<Instant>,
-    /// The keys of ordered writes that were logged in this period, each with its writer.
-    ordered_keys: BTreeSet<(Origin, Key)>,
+    apart: Arc<Mutex<ApartHistory>>,
+    double_pops: EventCount,
+    lost_updates: EventCount,
+    apart_writes: EventCount,
+    concurrent_writes: EventCount,
 }
 
 impl KeyWarnings {
-    pub(super) fn new(incidents: Arc<Incidents>) -> Self {
+    pub(super) fn new(incidents: Arc<Incidents>, apart: Arc<Mutex<ApartHistory>>) -> Self {
         Self {
             incidents,
-            double_pop_keys: BTreeSet::new(),
-            lost_update_keys: BTreeSet::new(),
-            period_began: None,
-            ordered_keys: BTreeSet::new(),
+            apart,
+            double_pops: EventCount::default(),
+            lost_updates: EventCount::default(),
+            apart_writes: EventCount::default(),
+            concurrent_writes: EventCount::default(),
         }
     }
 
     pub(super) fn double_pop(&mut self, key: &Key) {
-        self.incidents.note(
-            FindingKind::DoublePops,
-            "consumers got elements that another node gave out, too",
-            Some(key),
-            1,
-        );
-        if self.double_pop_keys.len() < MAX_KEYS && self.double_pop_keys.insert(key.clone()) {
+        let text = "consumers got elements that another node gave out, too";
+        self.incidents.note(FindingKind::DoublePops, text, Some(key), 1);
+        if let Some(count) = self.double_pops.add() {
             tracing::warn!(
-                key = &**key,
-                "consumers at this node and at a peer got the same element: keep queues in an ordered database \
-                 (CAUSEWAY_REDIS_ORDERED, docs/redis/ordered.md)"
+                count,
+                database = database_of(key),
+                "consumers at this node and at a peer got the same element: see the finding 'double-pops'"
             );
         }
     }
 
     pub(super) fn lost_update(&mut self, key: &Key) {
-        self.incidents.note(
-            FindingKind::LostUpdates,
-            "updates were lost, because two nodes changed a key at once",
-            Some(key),
-            1,
-        );
-        if self.lost_update_keys.len() < MAX_KEYS && self.lost_update_keys.insert(key.clone()) {
+        let text = "updates were lost, because two nodes changed a key at once";
+        self.incidents.note(FindingKind::LostUpdates, text, Some(key), 1);
+        if let Some(count) = self.lost_updates.add() {
             tracing::warn!(
-                key = &*String::from_utf8_lossy(&name_of(key)),
+                count,
                 database = database_of(key),
-                "an update was lost, because two nodes changed this key at once: write it at one node, or keep it in an \
-                 ordered database (CAUSEWAY_REDIS_ORDERED, docs/redis/ordered.md)"
+                "an update was lost, because two nodes changed a key at once: see the finding 'lost-updates'"
             );
         }
     }
 
-    pub(super) fn apart_write(&mut self, op: &Op) {
-        self.note_op(FindingKind::WroteApart, "ordered writes have run without a majority", op);
-        self.ordered_write(
-            op,
-            "this node has written apart",
-            format_args!("the write merges when the node has a primary again"),
-        );
-    }
-
-    pub(super) fn concurrent_ordered_write(&mut self, op: &Op, concurrent_with: Dot) {
-        self.note_op(FindingKind::ConcurrentOrderedWrites, "the writes of two primaries have met", op);
-        let writer = writer_of(op.dot);
-        let other = writer_of(concurrent_with);
-        self.ordered_write(
-            op,
-            "two primaries have written",
-            format_args!("{writer} wrote this key without an ordered write of {other}"),
-        );
-    }
-
-    fn note_op(&self, kind: FindingKind, text: &str, op: &Op) {
-        for entry in &op.entries {
-            self.incidents.note(kind, text, Some(&entry.key), 1);
+    /// Records a write apart of this node, or compares another ordered op with these writes.
+    pub(super) fn ordered_op(&mut self, visible: &Visible, view: &View) {
+        let op = &*visible.op;
+        if visible.from.is_none() {
+            if self.apart.lock().record(op, visible.received) {
+                self.apart_writes.last_line = None;
+            }
+            if let Some(count) = self.apart_writes.add() {
+                tracing::info!(count, "this node has written apart: the writes merge when it has a primary again");
+            }
+            return;
+        }
+        // No partition gives two groups, so their writes are a fault whatever their keys.
+        let other_writer = visible.concurrent_with.map(|dot| dot.origin.node);
+        if op.dot.origin.node == NodeId::GROUP && other_writer == Some(NodeId::GROUP) {
+            let keys = op.entries.iter().map(|entry| &entry.key);
+            self.concurrent_write("two primaries have written, each with a majority", keys);
+        }
+        let overlap = self.apart.lock().compare(op, &view.ancestry);
+        match overlap {
+            Overlap::None => {}
+            Overlap::Merged(count) => tracing::info!(count, "the writes that this node ran apart have merged"),
+            Overlap::Keys(keys) => self.concurrent_write("both sides of a partition have written the same keys", keys),
+            Overlap::Unknown => self.unknown_overlap(),
         }
     }
 
-    fn ordered_write(&mut self, op: &Op, headline: &str, detail: fmt::Arguments<'_>) {
-        if self.period_began.is_none_or(|began| began.elapsed() >= PERIOD) {
-            self.period_began = Some(Instant::now());
-            self.ordered_keys.clear();
+    /// `before` is the view without the peer's state.
+    pub(super) fn state_transfer(&self, before: &View) {
+        if self.apart.lock().awaits_other_side(before) {
+            self.unknown_overlap();
         }
-        for entry in &op.entries {
-            if self.ordered_keys.len() == MAX_KEYS {
-                return;
-            }
-            if !self.ordered_keys.insert((op.dot.origin, entry.key.clone())) {
-                continue;
-            }
-            tracing::warn!(
-                key = &*String::from_utf8_lossy(&name_of(&entry.key)),
-                database = database_of(&entry.key),
-                written = %humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(op.hlc.wall().0.min(LAST_MS))),
-                dot = %op.dot,
-                "{headline}: {detail}",
-            );
-            if self.ordered_keys.len() == MAX_KEYS {
-                tracing::warn!("{headline}: the log names no more than {MAX_KEYS} keys a minute");
+    }
+
+    fn concurrent_write<'a>(&mut self, text: &str, keys: impl IntoIterator<Item = &'a Key>) {
+        for key in keys {
+            self.incidents.note(FindingKind::ConcurrentOrderedWrites, text, Some(key), 1);
+            if let Some(count) = self.concurrent_writes.add() {
+                tracing::warn!(
+                    count,
+                    database = database_of(key),
+                    "{text}: see the finding 'concurrent-ordered-writes'"
+                );
             }
         }
     }
-}
 
-fn writer_of(dot: Dot) -> String {
-    if dot.origin.node == NodeId::GROUP { "the majority".to_owned() } else { format!("node {}", dot.origin.node) }
+    fn unknown_overlap(&self) {
+        let text = "it is unknown whether both sides of a partition have written the same keys";
+        self.incidents.note(FindingKind::WroteApart, text, None, 1);
+    }
 }
 
 pub(super) fn warn_of_resets(key: &str) {
     tracing::warn!(
-        key,
+        database = database_of(key),
         "a delete took more incremented elements than one write can name: concurrent increments of the rest may bring back earlier ones"
     );
 }

@@ -16,7 +16,6 @@ use causeway_storage::{CommitBatch, Damage, StateBuilder, Storage, StorageError}
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
-use super::apart::ApartCounter;
 use super::backlog::Backlog;
 use super::caches::Caches;
 use super::catch_up::CatchUpTracker;
@@ -60,7 +59,6 @@ pub(super) struct Owner {
     pub(super) events: Arc<KeyspaceEvents>,
     pub(super) waiters: Arc<KeyWaiters>,
     pub(super) tombstones: Arc<TombstoneQueue>,
-    pub(super) apart: ApartCounter,
     pub(super) warnings: KeyWarnings,
     pub(super) view: watch::Sender<Arc<View>>,
     pub(super) state: OwnerState,
@@ -266,6 +264,7 @@ impl Owner {
                 self.caches.note_installed_state();
                 self.note_shortage();
                 self.lose_messages();
+                self.warnings.state_transfer(&self.view.borrow());
                 self.feed(Input::Installed(installed));
                 self.waiters.all_changed();
                 let took_ms = wall_now().0.saturating_sub(began.0);
@@ -393,11 +392,8 @@ impl Owner {
     }
 
     fn visible(&mut self, visible: &Visible) {
-        if let Some(other) = visible.concurrent_with {
-            self.warnings.concurrent_ordered_write(&visible.op, other);
-        }
-        if self.apart.note(visible) {
-            self.warnings.apart_write(&visible.op);
+        if visible.op.is_ordered {
+            self.warnings.ordered_op(visible, &self.view.borrow());
         }
         self.events.deliver(visible.op.dot);
         self.waiters.visible(&visible.op.entries);

@@ -149,9 +149,14 @@ impl Inspector {
         timeout(wait, self.node.shared.reports.slots[index].ask(request)).await.ok()?
     }
 
-    /// Returns the peers whose last report has other settings for ordered databases than this node.
+    /// Returns the peers whose last report has other settings for ordered databases than this node. These settings mean nothing
+    /// without a Redis port.
     pub fn differently_ordered_peers(&self) -> Vec<u32> {
+        if self.node.roles().report().is_http_only {
+            return Vec::new();
+        }
         let reports = self.last_reports().into_iter().flatten().map(|report| report.content);
+        let reports = reports.filter(|report| !report.is_http_only);
         reports.filter(|report| report.ordered != self.node.ordering().settings()).map(|report| report.node).collect()
     }
 

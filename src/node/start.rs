@@ -13,7 +13,6 @@ use causeway_util::budget::Account;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::admission::{Admission, AdmissionLimit};
-use super::apart::ApartCounter;
 use super::catch_up::CatchUpTracker;
 use super::command::Command;
 use super::committer::Committer;
@@ -153,8 +152,7 @@ pub fn start(
         events: components.events.clone(),
         waiters: components.waiters.clone(),
         tombstones: components.tombstones.clone(),
-        apart: ApartCounter { writes: components.ordering.apart.clone() },
-        warnings: KeyWarnings::new(components.incidents.clone()),
+        warnings: KeyWarnings::new(components.incidents.clone(), components.ordering.apart.clone()),
         view,
         state: OwnerState::default(),
     };

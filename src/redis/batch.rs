@@ -122,7 +122,7 @@ impl BatchResult {
         let mut result = Self { finished: steps.len(), ..Self::empty(session) };
         result.session.unfinished = None;
         for step in steps {
-            result.replies.push_error(&step.blame(error.clone()));
+            result.replies.push_error(&step.blame(error.clone()).in_database(result.session.database));
             result.session.watched.take_if(|_| matches!(step, Step::Exec(_)));
         }
         result

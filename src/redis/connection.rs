@@ -286,7 +286,7 @@ impl RedisConnection<'_> {
         if self.session.has_chosen_caching && !steps.iter().all(Step::keeps_choice_of_caching) {
             self.session.has_chosen_caching = false;
         }
-        self.server.options.metrics.answered(steps, replies);
+        self.server.options.metrics.answered(steps, replies, self.server.node.incidents());
         let mut bytes = std::mem::take(&mut replies.bytes);
         if steps.is_empty() {
             bytes.clear();

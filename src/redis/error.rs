@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use causeway_node::{OrderRefusal, PatternTooLong, SubmitError};
+use causeway_node::{Incidents, OrderRefusal, PatternTooLong, SubmitError};
 use causeway_protocol::replica::WriteError;
 use causeway_protocol::types::{Interruption, KeyspaceError, Limit};
 use causeway_storage::StorageError;
@@ -44,25 +44,35 @@ pub(super) enum ErrorScope {
     InDoubt,
 }
 
-/// What the log says about a refusal by a limit.
+/// What the log and the finding say about a refusal by a limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct LimitRefusal {
     pub(super) setting: &'static str,
     pub(super) command: Option<&'static str>,
-    pub(super) key: Option<String>,
+    /// The command's first key, and its database. Only the finding may name the key.
+    pub(super) key: Option<Vec<u8>>,
+    pub(super) database: Option<usize>,
 }
 
 impl CommandError {
     /// Marks the error as a refusal by a limit.
     pub(super) fn by_limit(self, setting: &'static str) -> Self {
-        Self { limit: Some(LimitRefusal { setting, command: None, key: None }.into()), ..self }
+        Self { limit: Some(LimitRefusal { setting, command: None, key: None, database: None }.into()), ..self }
     }
 
     /// Names the command that a limit has refused, unless a command inside of it is named already.
     pub(super) fn of_command(mut self, command: &'static str, key: Option<&[u8]>) -> Self {
         if let Some(limit) = self.limit.as_mut().filter(|limit| limit.command.is_none()) {
             limit.command = Some(command);
-            limit.key = key.map(|key| shown(key).into());
+            limit.key = key.filter(|key| key.len() <= Incidents::MAX_KEY_BYTES).map(Vec::from);
+        }
+        self
+    }
+
+    /// Names the database of the command that a limit has refused, unless it is named already.
+    pub(super) fn in_database(mut self, database: usize) -> Self {
+        if let Some(limit) = &mut self.limit {
+            limit.database.get_or_insert(database);
         }
         self
     }

@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use causeway_node::{FindingKind, Incidents};
 use causeway_protocol::types::KeyspaceLimits;
+use causeway_protocol::types::key_name::stored_key;
 use parking_lot::Mutex;
 use prometheus::IntCounterVec;
 
@@ -70,7 +72,7 @@ impl RedisLimits {
 /// Counts and logs the refusals by limits.
 #[derive(Debug)]
 pub(super) struct RefusalLog {
-    pub(super) counts: IntCounterVec,
+    counts: IntCounterVec,
     last_lines: Mutex<BTreeMap<&'static str, Instant>>,
 }
 
@@ -79,17 +81,21 @@ impl RefusalLog {
         Self { counts, last_lines: Mutex::default() }
     }
 
-    /// Counts a refusal by a limit, and logs at most one line per setting and [`LOG_INTERVAL`]. Ignores all other errors.
-    pub(super) fn note(&self, error: &CommandError) {
-        let Some(LimitRefusal { setting, command, key }) = error.limit.as_deref() else { return };
+    /// Counts a refusal by a limit, notes it as an incident, and logs at most one line per setting and [`LOG_INTERVAL`]. Ignores all
+    /// other errors.
+    pub(super) fn note(&self, error: &CommandError, incidents: &Incidents) {
+        let Some(LimitRefusal { setting, command, key, database }) = error.limit.as_deref() else { return };
         debug_assert!(SETTINGS.contains(setting), "{setting}");
         let count = self.counts.with_label_values(&[setting]);
         count.inc();
+        let key = database.zip(key.as_deref()).map(|(database, name)| stored_key(database, name));
+        let text = format!("a limit has refused Redis commands ({setting})");
+        incidents.note(FindingKind::LimitRefusals, &text, key.as_deref(), 1);
         let mut last_lines = self.last_lines.lock();
         if last_lines.get(setting).is_none_or(|last| last.elapsed() >= LOG_INTERVAL) {
             last_lines.insert(setting, Instant::now());
             let refusals = count.get();
-            tracing::warn!(command, key, setting, refusals, "a limit refused a Redis command: {}", error.message);
+            tracing::warn!(command, database, setting, refusals, "a limit refused a Redis command: {}", error.message);
         }
     }
 }

@@ -94,9 +94,11 @@ impl StepRunner<'_, '_> {
             Step::Exec(Ok(_)) => self.timed_transaction(step)?,
             Step::Exec(Err(error)) => {
                 self.result.session.watched = None;
-                self.result.replies.push_error(error);
+                self.result.replies.push_error(&error.clone().in_database(self.result.session.database));
             }
-            Step::Fail(error) => self.result.replies.push_error(error),
+            Step::Fail(error) => {
+                self.result.replies.push_error(&error.clone().in_database(self.result.session.database))
+            }
         }
         self.turn.max_work.set(None);
         Ok(())
@@ -107,9 +109,8 @@ impl StepRunner<'_, '_> {
         let limit = self.server.options.limits.transaction_time();
         if self.overdue == Some(self.next) {
             let message = format!("Transaction discarded because it ran for {limit:?}: split it");
-            self.result
-                .replies
-                .push_error(&step.blame(refusal("EXECABORT", message).by_limit("CAUSEWAY_MAX_SCRIPT_MS")));
+            let error = step.blame(refusal("EXECABORT", message).by_limit("CAUSEWAY_MAX_SCRIPT_MS"));
+            self.result.replies.push_error(&error.in_database(self.result.session.database));
             self.result.session.watched = None;
             return Ok(());
         }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Instant;
 
+use causeway_node::Incidents;
 use causeway_observability::register::{counter, counter_by, counts_by_label, histogram_by};
 use causeway_observability::requests::{RequestMetrics, SECONDS, is_sampled, note_key, span_context, trace_context};
 use causeway_protocol::causality::Dot;
@@ -93,27 +94,22 @@ impl RedisMetrics {
         counts_by_label(&self.errors)
     }
 
-    /// Returns the counts of the commands that a limit has refused, by setting.
-    pub fn limit_refusals(&self) -> IntCounterVec {
-        self.refusals.counts.clone()
-    }
-
     pub(super) fn count_ordered(&self, outcome: &str) {
         self.ordered_batches.with_label_values(&[outcome]).inc();
     }
 
-    pub(super) fn note_refusals(&self, replies: &ReplyBuffer) {
-        replies.refusals.iter().for_each(|refusal| self.refusals.note(refusal));
+    pub(super) fn note_refusals(&self, replies: &ReplyBuffer, incidents: &Incidents) {
+        replies.refusals.iter().for_each(|refusal| self.refusals.note(refusal, incidents));
     }
 
-    pub(super) fn answered(&self, steps: &[Step], replies: &ReplyBuffer) {
+    pub(super) fn answered(&self, steps: &[Step], replies: &ReplyBuffer, incidents: &Incidents) {
         for step in steps {
             let exec = matches!(step, Step::Exec(_)).then(CommandSpec::exec);
             for spec in step.commands().iter().map(|command| command.spec).chain(exec) {
                 self.commands_found[spec.index()].get_or_init(|| self.commands.with_label_values(&[spec.name])).inc();
             }
         }
-        self.note_refusals(replies);
+        self.note_refusals(replies, incidents);
         for code in &replies.errors {
             self.errors.with_label_values(&[code]).inc();
             match &**code {

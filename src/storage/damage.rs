@@ -3,8 +3,8 @@
 //! Promises: each read that finds damage notes it, so that it can be reported and repaired. The note goes when the
 //! damaged data is replaced or dropped. An I/O error is not damage: it says nothing about what the disk holds.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use super::StorageError;
 
@@ -27,6 +27,8 @@ pub(super) struct DamageCount(Arc<AtomicU64>);
 #[derive(Clone, Debug, Default)]
 pub(super) struct DamageTracker {
     is_damaged: Arc<AtomicBool>,
+    /// If no peer can repair the damage, the operator must know this key.
+    first_key: Arc<OnceLock<String>>,
     found: DamageCount,
 }
 
@@ -43,7 +45,7 @@ impl DamageCount {
 impl DamageTracker {
     /// Returns a tracker for a component without known damage.
     pub(super) fn new(found: DamageCount) -> Self {
-        Self { is_damaged: Arc::default(), found }
+        Self { is_damaged: Arc::default(), first_key: Arc::default(), found }
     }
 
     /// Returns the outcome of a read, and notes it if it is damage.
@@ -54,14 +56,20 @@ impl DamageTracker {
     /// Like [`track_damage`](Self::track_damage), for a read that has failed.
     #[cold]
     pub(super) fn note(&self, error: StorageError) -> StorageError {
-        if let StorageError::Damaged { .. } = error {
-            // Logs the first damaged record: if no peer can repair it, the operator must know which one it is.
+        if let StorageError::Damaged { key, .. } = &error {
+            if let Some(key) = key {
+                self.first_key.get_or_init(|| key.clone());
+            }
             if !self.is_damaged.swap(true, Ordering::SeqCst) {
                 tracing::error!(error = error.to_string(), "found a damaged record");
             }
             self.found.count();
         }
         error
+    }
+
+    pub(super) fn first_key(&self) -> Option<String> {
+        self.first_key.get().cloned()
     }
 
     pub(super) fn is_damaged(&self) -> bool {

@@ -15,9 +15,9 @@ pub enum StorageError {
     /// A file can't be read or written. The error names it.
     #[error("{0}")]
     File(#[from] io::Error),
-    /// The content of a record is not valid.
+    /// The content of a record is not valid. The text omits `key`, because errors are logged.
     #[error("{record} is damaged: {problem}")]
-    Damaged { record: String, problem: String },
+    Damaged { record: String, problem: String, key: Option<String> },
     /// A [limited snapshot](crate::Snapshot::limited) would have to read more than it may.
     #[error("the read needs more bytes from files than its limit allows")]
     ReadLimit,
@@ -83,6 +83,11 @@ impl From<StorageError> for Unreadable {
 impl StorageError {
     /// The error for a record whose content is not valid.
     pub fn damaged(record: impl ToString, problem: impl ToString) -> Self {
-        Self::Damaged { record: record.to_string(), problem: problem.to_string() }
+        Self::Damaged { record: record.to_string(), problem: problem.to_string(), key: None }
+    }
+
+    /// Like [`damaged`](Self::damaged), for a record of a client's key.
+    pub(crate) fn damaged_key(key: impl ToString, record: &str, problem: impl ToString) -> Self {
+        Self::Damaged { record: record.to_owned(), problem: problem.to_string(), key: Some(key.to_string()) }
     }
 }

@@ -13,11 +13,11 @@ use crate::common::view::time;
 #[derive(Serialize, PartialEq, ToSchema)]
 #[schema(as = OrderedDatabases)]
 pub(super) struct OrderedDatabasesView {
-    /// The numbers of the databases; empty if all are local.
+    /// The numbers of the databases; empty if none is ordered.
     databases: Vec<u32>,
     /// Whether their writes are refused unless a majority follows the primary.
     majority: bool,
-    /// `null` if the node has not noticed since its start that two primaries have written.
+    /// `null` if the node has not noticed since its start that two sides have written, to whichever keys. That is normal after a partition.
     #[schema(required)]
     two_primaries: Option<TwoPrimariesView>,
     /// `null` if the node has no ordered databases, or runs release 0.4.0 or an older one.
@@ -34,7 +34,7 @@ pub(super) struct OrderedDatabasesView {
 struct GroupStatusView {
     /// `led`: the node has a primary. `searching`: it has had none for less than five seconds, and its ordered writes wait.
     /// `cut-off`: it refuses them. `apart`: its side writes without a majority. `unordered`: they are local, because a peer
-    /// lacks the setting. `upgrading`: it runs 0.5.0, and orders them as 0.4.0 does. `alone`: it has no peers.
+    /// orders no database. `upgrading`: it runs 0.5.0, and orders them as 0.4.0 does. `alone`: it has no peer with a Redis port.
     standing: &'static str,
     /// The group's primary, or the node at which this side writes apart; `null` if there is neither.
     #[schema(required)]
@@ -56,7 +56,7 @@ struct GroupStatusView {
 }
 
 /// Ordered writes that the node has run without a majority. The times describe the latest incident, which ends after a
-/// minute without such a write. The node's log names the keys.
+/// minute without such a write.
 #[derive(Serialize, PartialEq, ToSchema)]
 #[schema(as = ApartWrites)]
 struct ApartWritesView {

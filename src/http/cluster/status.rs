@@ -81,7 +81,7 @@ struct StatusView {
     #[schema(required)]
     primary: Option<u32>,
     ordered: OrderedDatabasesView,
-    /// The peers whose settings for ordered databases differ from this node's, as last heard.
+    /// The peers whose settings for ordered databases differ from this node's, as last heard. Nodes without a Redis port don't count.
     ordered_differs: Vec<u32>,
     /// `null` if the node has no cache databases.
     #[schema(required)]

@@ -143,10 +143,11 @@ fn trace_url(options: &HttpOptions, trace: Option<TraceContext>) -> Option<Strin
     Some(url.replace("{trace_id}", &view::trace_id(trace)?))
 }
 
-/// Returns the first key of each ordered database that the entries write to.
+/// Returns the first key of each database with the majority setting that the entries write to. Other ordered databases accept
+/// writes that merge, so an HTTP write to them is no mistake.
 fn ordered_keys(node: &NodeHandle, entries: &[(Key, Change)]) -> BTreeMap<usize, Key> {
     let mut keys = BTreeMap::new();
-    if let Some(ordered) = node.ordering().settings() {
+    if let Some(ordered) = node.ordering().settings().filter(|ordered| ordered.needs_majority) {
         for (key, _) in entries.iter().filter(|(key, _)| ordered.has(database_of(key))) {
             keys.entry(database_of(key)).or_insert_with(|| key.clone());
         }
@@ -193,7 +194,7 @@ pub(super) struct WriteAnswer<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Vec<String>)]
     missing: Option<&'a [Key]>,
-    /// A sentence for people; only if the write has a key of an ordered database.
+    /// A sentence for people; only if the write has a key of a database with the majority setting.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String)]
     warning: Option<&'static str>,

@@ -24,6 +24,9 @@ struct Incident {
 }
 
 impl Incidents {
+    /// A finding leaves longer keys out.
+    pub const MAX_KEY_BYTES: usize = super::MAX_KEY_BYTES;
+
     pub(crate) fn new(own: NodeId, lifetime: Duration) -> Self {
         Self { own, lifetime, by_kind: Mutex::default() }
     }

@@ -68,13 +68,13 @@ kinds! {
         "Reads of damaged keys fail at that node until a peer has sent a good copy."
         "Start or connect a peer without damage. If there is none, restore a backup."
     OrderedSettingMissing "ordered-setting-missing" Critical
-        "Ids, locks and jobs can repeat."
-        "Set CAUSEWAY_REDIS_ORDERED, CAUSEWAY_REDIS_ORDERED_MAJORITY, CAUSEWAY_REDIS_CACHE and CAUSEWAY_REDIS_SESSIONS as they were, and restart the node. With Compose, put them in .env and run docker compose up -d. If no database should be ordered, set CAUSEWAY_REDIS_ORDERED=none."
+        "Ids, locks and jobs can repeat in a partition."
+        "Set CAUSEWAY_REDIS_ORDERED, CAUSEWAY_REDIS_ORDERED_MAJORITY, CAUSEWAY_REDIS_CACHE and CAUSEWAY_REDIS_SESSIONS as they were, and restart the node. With Compose, put them in .env and run docker compose up -d. If no write should need a majority, set CAUSEWAY_REDIS_ORDERED=all."
     ShardMapsDiffer "shard-maps-differ" Critical
         "Clients are sent to different addresses. If the slots differ, keys can land in the wrong shard."
         "Give all nodes of all shards the same CAUSEWAY_REDIS_SHARDS, and restart them one at a time. Wipe a node that refuses the right map."
     Unreachable "unreachable" Critical
-        "Replication waits, unless another node can relay writes. Keys that clients write on both sides can get several values."
+        "Replication waits, unless another node can relay writes. Keys that clients write on both sides can get several values. Without the majority setting, ids, locks and jobs can repeat."
         "Start the peer, or repair the network, the address, the secret or the certificate. Remove a node that is gone for good."
     GroupBlocked "group-blocked" Critical
         "The node does not vote, or finds no primary for the ordered databases, even if all links work."
@@ -82,18 +82,15 @@ kinds! {
     NoMajority "no-majority" Critical
         "The node refuses writes to ordered databases. Reads, HTTP and the other databases need no majority."
         "Start or connect nodes until most voters reach each other. If half of them or more are gone for good, follow docs/redis/recovery.md."
-    WritingApart "writing-apart" Critical
-        "Ids, locks and jobs can repeat."
-        "Connect the nodes. If half of them or more are gone for good, follow docs/redis/recovery.md. To refuse such writes, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 on all nodes."
     ConcurrentOrderedWrites "concurrent-ordered-writes" Critical
         "An id, a lock or a job may have been given twice."
-        "Check the keys that the nodes' logs name. Set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 on all nodes. If they have it, two groups have written: keep removed hosts from starting."
+        "Check the keys that this finding names. To refuse writes without a majority, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 beside CAUSEWAY_REDIS_ORDERED on all nodes. If they have it, two groups have written: keep removed hosts from starting."
     DoublePops "double-pops" Critical
         "Jobs may have run twice."
-        "Keep queues in an ordered database (CAUSEWAY_REDIS_ORDERED) with the majority setting."
+        "Keep queues in an ordered database, which is the default. To prevent this in a partition, too, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 beside CAUSEWAY_REDIS_ORDERED on all nodes."
     LostUpdates "lost-updates" Critical
         "Readers see only one of the changes, or a mixture of two collections."
-        "Write such a key at one node, or keep it in an ordered database (CAUSEWAY_REDIS_ORDERED)."
+        "Keep such a key in an ordered database, which is the default, or write it at one node. To prevent this in a partition, too, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 beside CAUSEWAY_REDIS_ORDERED on all nodes."
     DuplicateId "duplicate-id" Warning
         "The writes of both processes are kept, but clients of one of them may read stale data."
         "Stop one of them. To run it again, give it a new id and an empty data directory."
@@ -138,16 +135,19 @@ kinds! {
         "Connect the node to a peer that has the missing writes."
     Unordered "unordered" Warning
         "Ids, locks and jobs can repeat."
-        "Give all nodes this release and the same CAUSEWAY_REDIS_ORDERED."
+        "Finish the upgrade, if one is under way. Otherwise give all nodes with a Redis port the same CAUSEWAY_REDIS_ORDERED."
+    WritingApart "writing-apart" Warning
+        "Ids, locks and jobs can repeat."
+        "Check the links and the disks of the nodes. If half of them or more are gone for good, follow docs/redis/recovery.md. To refuse such writes, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 beside CAUSEWAY_REDIS_ORDERED on all nodes."
     TwoPrimaries "two-primaries" Warning
         "Clients of different primaries can get the same id, lock or job."
         "Repair the links between these nodes. One primary then remains."
     WroteApart "wrote-apart" Warning
         "An id, a lock or a job may have been given twice."
-        "Check the keys that the nodes' logs name. Set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 on all nodes."
+        "Check the ids, locks and jobs from the time of the partition. To refuse writes without a majority, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 beside CAUSEWAY_REDIS_ORDERED on all nodes."
     HttpWriteToOrdered "http-write-to-ordered" Warning
         "HTTP writes bypass the order, so they can take a held lock or repeat an id."
-        "Write these keys over the Redis protocol. Keep the keys of HTTP clients in a database that is not ordered."
+        "Write these keys over the Redis protocol. Keep the keys of HTTP clients in a database without the majority setting."
     VoterLags "voter-lags" Warning
         "Ordered writes at that node can wait or fail. At the others they go on, but survive fewer further failures."
         "After a partition, wait until the nodes have exchanged their writes. Otherwise check the node's links, disk and log. Replace it if it is gone for good."
@@ -180,7 +180,7 @@ kinds! {
         "Send less at once, spread the clients over more nodes, or check whether the disk is slow."
     LimitRefusals "limit-refusals" Warning
         "Many libraries hide that error, so a queue can stand still or a cache stay stale."
-        "Raise the setting on all nodes, or do less at once. The log names the command and its key."
+        "Raise the setting on all nodes, or do less at once. The log names the command."
     CertificateExpires "certificate-expires" Warning
         "Clients and peers refuse new connections once it has expired."
         "Replace the certificate, which the log names."
@@ -198,7 +198,7 @@ kinds! {
         "Start the trace collector, or lower OTEL_TRACES_SAMPLER_ARG."
     Conflicts "conflicts" Warning
         "All values are kept, but a plain HTTP read shows only one, which can differ between nodes."
-        "Redis clients already see the newest value at every node, and need nothing. For HTTP clients, choose a value in the console, or write the key again. In an ordered database, write it with a Redis client."
+        "Redis clients already see the newest value at every node, and need nothing. For HTTP clients, choose a value in the console, or write the key again. If the key is an id or a lock of Redis clients, write it with a Redis client."
 }
 
 impl FindingKind {
@@ -206,7 +206,13 @@ impl FindingKind {
     /// members, so a remedy that could lead to that case gets a further sentence.
     pub(super) fn remedy_in(self, members: usize, needs_majority: bool) -> String {
         let condition = match self {
-            Self::WritingApart | Self::WroteApart | Self::ConcurrentOrderedWrites | Self::DoublePops if members < 3 => {
+            Self::WritingApart
+            | Self::WroteApart
+            | Self::ConcurrentOrderedWrites
+            | Self::DoublePops
+            | Self::LostUpdates
+                if members < 3 =>
+            {
                 " The majority setting needs three nodes, so add a third one first."
             }
             Self::Removed | Self::Unreachable | Self::GroupBlocked | Self::Draining

@@ -6,7 +6,8 @@ use causeway_protocol::format::report::Symptom;
 use causeway_protocol::replica::{CLOCK_AGREEMENT_MS, LinkId, PeerContact, PeerFlow, View};
 use causeway_storage::{DiskSpace, MAX_DISK_WAIT};
 
-use super::FindingKind;
+use super::reported::DAMAGED_KEYS;
+use super::{FindingKind, add_key};
 use crate::{CatchUp, NodeHandle, wall_now};
 
 const MAX_SKEW_MS: u64 = 1_000;
@@ -27,8 +28,13 @@ pub(super) fn symptoms(node: &NodeHandle, data_bytes: u64) -> Vec<Symptom> {
         symptoms.push(Symptom { since_ms, ..FindingKind::DiskStalled.at(own, text) });
     }
     if node.ordering().lacks_setting() {
-        let text = "databases that were ordered are local, because CAUSEWAY_REDIS_ORDERED is no longer set";
+        let text = "CAUSEWAY_REDIS_ORDERED is no longer set, so no write needs a majority";
         symptoms.push(FindingKind::OrderedSettingMissing.at(own, text));
+    }
+    if let Some(key) = node.disk().damaged_key() {
+        let mut symptom = FindingKind::Damage.at(own, DAMAGED_KEYS);
+        add_key(&mut symptom.keys, &key);
+        symptoms.push(symptom);
     }
     if view.out_of_incarnations {
         let text = "the id has used all its incarnations. Replace the node by one with another id";

@@ -8,6 +8,8 @@ use super::FindingKind;
 
 /// Replication lags if a write has waited longer than this for a peer that answers.
 const MAX_LAG_MS: u64 = 10_000;
+/// The node adds a symptom with this text and a key. The two merge into one finding.
+pub(super) const DAMAGED_KEYS: &str = "stored keys are damaged";
 
 /// `made` is the time of the report by its node's clock.
 pub(super) fn symptoms(report: &NodeReport, made: WallMs) -> Vec<Symptom> {
@@ -21,7 +23,7 @@ pub(super) fn symptoms(report: &NodeReport, made: WallMs) -> Vec<Symptom> {
         symptoms.push(FindingKind::ReadOnly.at(node, "a write to the disk has failed"));
     }
     if let Some(damage) = report.damage {
-        let text = if damage.keys { "stored keys are damaged" } else { "the log of writes is damaged" };
+        let text = if damage.keys { DAMAGED_KEYS } else { "the log of writes is damaged" };
         symptoms.push(FindingKind::Damage.at(node, text));
     }
     if let Some(transfer) = report.incoming_transfer {

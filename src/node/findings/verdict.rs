@@ -25,7 +25,7 @@ pub(super) fn judge(own: &NodeReport, current: &[&NodeReport], now: WallMs) -> V
     symptoms.retain(|symptom| !is_consequence(symptom, current, &findings));
     findings.extend(merge(&symptoms));
     findings.extend(differing_members(&lists));
-    findings.extend(differing_settings(current));
+    findings.extend(differing_settings(own, current));
     findings.extend(differing_maps(current));
     findings.extend(several_primaries(current));
     let versions = Vec::from_iter(current.iter().map(|report| (report.node, report.version.clone())));
@@ -44,6 +44,8 @@ fn is_consequence(symptom: &Symptom, current: &[&NodeReport], of_links: &[Findin
     match FindingKind::of(symptom) {
         Some(FindingKind::ReplicationLags) => report.is_some_and(must_lag),
         Some(FindingKind::VoterLags) => report.is_some_and(must_lag) || of_links.iter().any(is_unreachable),
+        // Writing apart is what a node should do in a partition.
+        Some(FindingKind::WritingApart) => of_links.iter().any(|finding| finding.kind == FindingKind::Unreachable),
         Some(FindingKind::CatchUpStalled) => report.is_some_and(|report| reported::is_removed(report)),
         _ => false,
     }
@@ -102,12 +104,18 @@ fn differing_members(lists: &[MemberList]) -> Option<Finding> {
     Some(Finding::new(FindingKind::MembersDiffer, lists.iter().map(|list| list.node).collect(), message))
 }
 
-fn differing_settings(current: &[&NodeReport]) -> Vec<Finding> {
+fn differing_settings(own: &NodeReport, current: &[&NodeReport]) -> Vec<Finding> {
+    let mut groups = current.iter().filter_map(|report| report.group.as_ref());
+    let is_unordered = groups.any(|group| group.standing == Standing::Unordered);
     let mut by_name = BTreeMap::<&str, Vec<(u32, String)>>::new();
     for report in current {
         let mut add = |name, value| by_name.entry(name).or_default().push((report.node, value));
         add("CAUSEWAY_REDIS_CACHE", databases(report.cache.map_or(0, |cache| cache.configured)));
-        add("CAUSEWAY_REDIS_ORDERED", databases(report.ordered.map_or(0, |ordered| ordered.databases)));
+        // Release 0.8.0 orders no database by default. Its upgrade is the remedy, which `Unordered` and `VersionsDiffer` name.
+        let awaits_upgrade = is_unordered && report.ordered.is_none() && report.version != own.version;
+        if !report.is_http_only && !awaits_upgrade {
+            add("CAUSEWAY_REDIS_ORDERED", databases(report.ordered.map_or(0, |ordered| ordered.databases)));
+        }
         if let Some(ordered) = report.ordered {
             add("CAUSEWAY_REDIS_ORDERED_MAJORITY", u8::from(ordered.needs_majority).to_string());
         }
@@ -166,22 +174,41 @@ fn several_primaries(current: &[&NodeReport]) -> Option<Finding> {
     (ids.len() > 1).then(|| Finding::new(FindingKind::TwoPrimaries, ids, message))
 }
 
-/// Whether a node that calls itself the primary can commit nothing: it needs a majority, and has lost it.
+/// Whether a node that calls itself the primary has lost the majority of its group. It then commits nothing, or writes apart.
 fn is_deposed(report: &NodeReport, current: &[&NodeReport]) -> bool {
-    let Some((ordered, group)) = report.ordered.zip(report.group.as_ref()) else { return false };
+    let Some(group) = &report.group else { return false };
     let mut others = current.iter().filter_map(|other| other.group.as_ref());
-    ordered.needs_majority
-        && (group.standing != Standing::Led
-            || others.any(|other| other.voters == group.voters && other.term > group.term))
+    match group.standing {
+        Standing::Searching | Standing::CutOff | Standing::Apart => true,
+        Standing::Led => others.any(|other| other.voters == group.voters && other.term > group.term),
+        Standing::Unordered | Standing::Upgrading | Standing::Alone => false,
+    }
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
 
+    use causeway_protocol::format::group::reports::GroupStatus;
     use causeway_protocol::format::report::{LinkReport, TransferReport};
+    use causeway_protocol::format::role::OrderedSettings;
 
     use super::*;
+
+    #[test]
+    fn default_of_an_older_release_is_no_difference_of_settings() {
+        let own = NodeReport {
+            version: "0.9.0".to_owned(),
+            ordered: Some(OrderedSettings { databases: u16::MAX, needs_majority: false }),
+            group: Some(GroupStatus { standing: Standing::Unordered, ..GroupStatus::default() }),
+            ..NodeReport::default()
+        };
+        for (version, cause) in [("0.8.0", FindingKind::VersionsDiffer), ("0.9.0", FindingKind::SettingsDiffer)] {
+            let peer = NodeReport { node: 1, version: version.to_owned(), ..NodeReport::default() };
+            let findings = judge(&own, &[&own, &peer], WallMs(0));
+            assert_eq!(Vec::from_iter(findings.iter().map(|finding| finding.kind)), [FindingKind::Unordered, cause]);
+        }
+    }
 
     #[test]
     fn state_transfer_explains_only_the_lag_of_its_receiver() {

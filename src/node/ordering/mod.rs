@@ -18,6 +18,7 @@ use causeway_protocol::format::forwarding::{BatchOutcome, ForwardedBatch};
 use causeway_protocol::format::group::reports::{ApartWrites, GroupStatus, Standing};
 use causeway_protocol::format::role::OrderedSettings;
 use causeway_protocol::replica::View;
+use causeway_storage::JournalFile;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use host::NodeHost;
@@ -25,6 +26,7 @@ use parking_lot::Mutex;
 use tokio::sync::{RwLock, RwLockReadGuard};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use super::apart::ApartHistory;
 use super::roles::OrderedRole;
 use super::{NodeHandle, NodeHealth, Roles, StalledJoin, SubmitError, Views};
 
@@ -70,8 +72,8 @@ pub struct OrderedWrites {
     health: Arc<NodeHealth>,
     roles: Arc<Roles>,
     runner: Arc<RunnerSlot>,
-    /// The writes that this node has run apart. The owner updates the count.
-    pub(super) apart: Arc<Mutex<Option<ApartWrites>>>,
+    /// The writes that this node has run apart. The owner records them.
+    pub(super) apart: Arc<Mutex<ApartHistory>>,
     /// Each write of this node's clients holds a read lock. A node that stops takes the write lock, and never releases it.
     gate: RwLock<()>,
     lacks_setting: AtomicBool,
@@ -87,8 +89,14 @@ pub struct OrderedWrite<'a> {
 
 impl NodeHandle {
     /// Turns ordered databases on, before any peer can ask for a report. `address` is this node's own URL, and `seed` are random
-    /// bits of this process. Reads the journal.
-    pub fn enable_ordering(&self, settings: OrderedSettings, address: String, seed: u64) -> io::Result<()> {
+    /// bits of this process. `has_setting` says whether `CAUSEWAY_REDIS_ORDERED` is set. Reads the journal.
+    pub fn enable_ordering(
+        &self,
+        settings: OrderedSettings,
+        has_setting: bool,
+        address: String,
+        seed: u64,
+    ) -> io::Result<()> {
         let members = self.members();
         let ids = self.view().links.iter().map(|link| link.node).collect::<Vec<_>>();
         let options = GroupOptions {
@@ -99,8 +107,14 @@ impl NodeHandle {
             account: self.account().clone(),
             ..GroupOptions::new(members.own, seed)
         };
-        let journal = self.disk().journal();
-        journal.forget_removal()?;
+        let mut journal = self.disk().journal();
+        if !self.check_setting(&journal, has_setting)? {
+            journal.set_needs_majority(settings.needs_majority)?;
+        }
+        if !settings.needs_majority && members.count > 1 {
+            let history = ApartHistory::recover(members.own, &self.view(), self.disk());
+            *self.ordering().apart.lock() = history;
+        }
         let stored = journal.read()?;
         let group = ConsensusGroup::new(options, Arc::new(NodeHost::new(&self.shared, journal)), stored.as_deref());
         self.roles().order(OrderedRole { settings, group: group.into() });
@@ -108,17 +122,25 @@ impl NodeHandle {
     }
 
     /// Removes the journal. Call this at a start without ordered databases: the peers then count this node's voter as dead, so
-    /// that voter must never return. `has_setting` says whether `CAUSEWAY_REDIS_ORDERED` is set, even if only to `none`. If the
-    /// node had ordered databases and the setting is missing, the node reports a finding.
+    /// that voter must never return. `has_setting` says whether `CAUSEWAY_REDIS_ORDERED` is set, even if only to `none`.
     pub fn disable_ordering(&self, has_setting: bool) -> io::Result<()> {
         let journal = self.disk().journal();
         let was_ordered = journal.remove()?;
-        self.ordering().lacks_setting.store(was_ordered && !has_setting, Ordering::Relaxed);
-        if was_ordered && has_setting {
+        if !self.check_setting(&journal, has_setting)? && was_ordered {
             tracing::info!("this node has no ordered databases any more, and has left their group");
-            journal.forget_removal()?;
         }
         Ok(())
+    }
+
+    /// Returns whether the node may have lost the majority setting. It then reports a finding, and leaves the directory's marks as
+    /// they are, so that the next start finds the same.
+    fn check_setting(&self, journal: &JournalFile, has_setting: bool) -> io::Result<bool> {
+        let lacks_setting = !has_setting && journal.may_have_needed_majority()?;
+        self.ordering().lacks_setting.store(lacks_setting, Ordering::Relaxed);
+        if !lacks_setting {
+            journal.forget_removal()?;
+        }
+        Ok(lacks_setting)
     }
 }
 
@@ -135,7 +157,7 @@ impl OrderedWrites {
         }
     }
 
-    /// Whether the node had ordered databases, and has started without `CAUSEWAY_REDIS_ORDERED`.
+    /// Whether the node may have had the majority setting, and has started without `CAUSEWAY_REDIS_ORDERED`.
     pub(super) fn lacks_setting(&self) -> bool {
         self.lacks_setting.load(Ordering::Relaxed)
     }
@@ -160,7 +182,7 @@ impl OrderedWrites {
 
     /// Returns `None` if this node has not written apart since its start.
     pub fn apart_writes(&self) -> Option<ApartWrites> {
-        self.apart.lock().clone()
+        self.apart.lock().counts.clone()
     }
 
     /// Whether ordered writes must go through [`Self::open`], because this node has peers or is in a group.

@@ -23,8 +23,6 @@ const LOST_SPANS_LIFETIME: Duration = Duration::from_secs(30);
 pub struct SymptomSources {
     pub files: FileGauges,
     pub peer_refusals: IntCounterVec,
-    /// `None` without a Redis port.
-    pub limit_refusals: Option<IntCounterVec>,
     pub lost_log_lines: IntCounter,
     pub lost_spans: [IntCounter; 2],
 }
@@ -72,9 +70,6 @@ impl SymptomRules {
                 node.incidents().note(kind, text, None, events);
             }
         };
-        for (setting, count) in sources.limit_refusals.iter().flat_map(counts_by_label) {
-            note(FindingKind::LimitRefusals, &format!("a limit has refused Redis commands ({setting})"), count);
-        }
         for (reason, count) in counts_by_label(&sources.peer_refusals) {
             // Each peer signs with an outdated challenge once after this node's restart. That refusal is no fault.
             if reason != RejectReason::OtherChallenge.reason() {

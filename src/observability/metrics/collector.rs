@@ -272,7 +272,7 @@ fn add_counters(status: &NodeStatus, scrape: &mut Scrape) {
         view.late_entries,
     );
     let concurrent = view.two_primaries.as_ref().map_or(0, |counted| counted.writes);
-    counter("causeway_ordered_concurrent_writes_total", "Ordered writes of a second primary.", concurrent);
+    counter("causeway_ordered_concurrent_writes_total", "Ordered writes of another side of a partition.", concurrent);
     counter("causeway_state_transfer_sent_keys_total", "Keys that peers accepted in state transfers.", sent_keys);
     counter("causeway_state_transfer_sent_bytes_total", "Bytes that peers accepted in state transfers.", sent_bytes);
     counter("causeway_state_transfer_received_keys_total", "Keys received in state transfers.", received_keys);

@@ -361,10 +361,10 @@ impl CommandSpec {
         call.keys.count_read(0)?;
         call.keys.set_cause(self.cause);
         let args = call.args.clone();
-        (self.handler)(call).map_err(|error| self.blame(error, args))
+        (self.handler)(call).map_err(|error| self.blame(error, args).in_database(call.session.database))
     }
 
-    /// If `error` is a refusal by a limit, adds this command's name and first key to it, for the log.
+    /// If `error` is a refusal by a limit, adds this command's name and first key to it.
     pub(crate) fn blame(&self, error: CommandError, args: Words) -> CommandError {
         error.of_command(self.name, self.keys(args).next())
     }

@@ -117,7 +117,7 @@ fn is_for_next_primary(server: &ServerState, error: &CommandError) -> bool {
 
 pub(super) fn outcome_of(server: &ServerState, result: BatchResult) -> BatchOutcome {
     let BatchResult { finished, replies, mut session, dot, .. } = result;
-    server.options.metrics.note_refusals(&replies);
+    server.options.metrics.note_refusals(&replies, server.node.incidents());
     BatchOutcome::Ran(BatchReplies {
         finished,
         bytes: replies.bytes.into(),

@@ -13,6 +13,8 @@ const JOURNAL: &str = "group";
 const UNFINISHED_JOURNAL: &str = "group.new";
 /// An empty file, which says that the node once had a journal.
 const REMOVAL_MARK: &str = "group.removed";
+/// An empty file, which says that the node's last settings for its journal needed no majority. Releases up to 0.8.0 don't write it.
+const NO_MAJORITY_MARK: &str = "group.no-majority";
 
 /// The file is extended with this many zeros at a time. Most appends then keep its length, so their sync need not write its metadata.
 const GROWTH_BYTES: u64 = 64 << 10;
@@ -21,6 +23,8 @@ pub struct JournalFile {
     directory: Arc<LockedDirectory>,
     /// `None` until this process has replaced the file.
     open: Option<OpenJournal>,
+    /// Whether [`NO_MAJORITY_MARK`] must be written before the journal.
+    is_mark_due: bool,
 }
 
 struct OpenJournal {
@@ -33,7 +37,7 @@ struct OpenJournal {
 impl DiskStorage {
     /// Returns a handle of the journal. A node must use only one handle at a time.
     pub fn journal(&self) -> JournalFile {
-        JournalFile { directory: self.generations.directory.clone(), open: None }
+        JournalFile { directory: self.generations.directory.clone(), open: None, is_mark_due: false }
     }
 }
 
@@ -66,12 +70,48 @@ impl JournalFile {
         files::remove_file(&self.directory.path().join(REMOVAL_MARK))
     }
 
+    /// Whether the node has or had a journal, and no mark says that it needed no majority.
+    pub fn may_have_needed_majority(&self) -> io::Result<bool> {
+        Ok((self.has(JOURNAL)? || self.has(REMOVAL_MARK)?) && !self.has(NO_MAJORITY_MARK)?)
+    }
+
+    /// Stores whether the node's settings need a majority. Works on a full disk: a mark that has no room waits for the journal's
+    /// next write.
+    pub fn set_needs_majority(&mut self, needs_majority: bool) -> io::Result<()> {
+        let has_mark = self.has(NO_MAJORITY_MARK)?;
+        self.is_mark_due = !needs_majority && !has_mark;
+        if needs_majority && has_mark {
+            files::remove_file(&self.directory.path().join(NO_MAJORITY_MARK))?;
+            files::sync_dir(self.directory.path())?;
+        } else if self.has(JOURNAL)? {
+            self.write_due_mark().or_else(|error| if files::is_out_of_space(&error) { Ok(()) } else { Err(error) })?;
+        }
+        Ok(())
+    }
+
+    fn write_due_mark(&mut self) -> io::Result<()> {
+        if self.is_mark_due {
+            let mark = self.directory.path().join(NO_MAJORITY_MARK);
+            fs::write(&mark, []).at(&mark)?;
+            files::sync_dir(self.directory.path())?;
+            self.is_mark_due = false;
+        }
+        Ok(())
+    }
+
+    fn has(&self, name: &str) -> io::Result<bool> {
+        let path = self.directory.path().join(name);
+        fs::exists(&path).at(&path)
+    }
+
     /// Replaces the file atomically and durably.
     pub fn replace(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let _wait = self.directory.waits.begin();
+        let waits = self.directory.waits.clone();
+        let _wait = waits.begin();
         self.open = None;
         self.directory.check_in_place()?;
         self.directory.allow_journal()?;
+        self.write_due_mark()?;
         let directory = self.directory.path();
         // The journal contains clients' values, so it gets the permissions of the store's directory.
         let store = directory.join(STORE);

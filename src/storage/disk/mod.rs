@@ -212,6 +212,11 @@ impl DiskStorage {
         self.shared.log.ops(ranges, limit)
     }
 
+    /// Returns the first key that a read has found damaged, until a state transfer replaces the keys.
+    pub fn damaged_key(&self) -> Option<String> {
+        self.shared.published.load().engine().damaged_key()
+    }
+
     pub fn has_ops(&self, ranges: &[OpRange]) -> bool {
         self.shared.log.has(ranges)
     }

@@ -319,5 +319,5 @@ impl KeyStates for DiskSnapshot {
 }
 
 fn text(key: &[u8]) -> Result<&str, StorageError> {
-    std::str::from_utf8(key).map_err(|error| StorageError::damaged(format!("key {key:?}"), error))
+    std::str::from_utf8(key).map_err(|error| StorageError::damaged("the name of a key", error))
 }

@@ -149,7 +149,7 @@ impl Snapshot for UnreadableSnapshot {
     }
 
     fn siblings(&self, key: &str) -> Result<Siblings, StorageError> {
-        Err(StorageError::Damaged { record: format!("key {key}"), problem: "its checksum is wrong".to_owned() })
+        Err(StorageError::damaged(format!("key {key}"), "its checksum is wrong"))
     }
 
     fn records(&self) -> &dyn KeyStates {
@@ -157,7 +157,7 @@ impl Snapshot for UnreadableSnapshot {
     }
 
     fn walk_with<'a>(&'a self, _: &str, _: Option<&str>, _: KeyFilter<'a>) -> StoredKeys<'a> {
-        let damaged = StorageError::Damaged { record: "a key".to_owned(), problem: "its checksum is wrong".to_owned() };
+        let damaged = StorageError::damaged("a key", "its checksum is wrong");
         Box::new(std::iter::once(Err(damaged)))
     }
 
@@ -166,7 +166,7 @@ impl Snapshot for UnreadableSnapshot {
     }
 
     fn chunk(&self, _: Option<&Address>, _: BatchLimit) -> Result<KeyChunk, StorageError> {
-        Err(StorageError::Damaged { record: "a key".to_owned(), problem: "its checksum is wrong".to_owned() })
+        Err(StorageError::damaged("a key", "its checksum is wrong"))
     }
 
     fn removals(

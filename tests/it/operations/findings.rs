@@ -2,6 +2,8 @@
 //! elsewhere also checks its finding.
 
 mod conflicts;
+mod defaults;
+mod partitions;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -114,14 +116,11 @@ async fn partition_leaves_incidents_with_their_databases_and_keys() {
     here.call("LPOP jobs; SELECT 3; APPEND log here; SELECT 2; INCR id");
     there.call("LPOP jobs; SELECT 3; APPEND log there; SELECT 2; INCR id");
     cluster.api(1).until_finding_at("unreachable", &[2]).await;
-    assert!(!cluster.api(2).until_finding_at("writing-apart", &[2]).await["remedy"].to_string().contains("third"));
 
     cluster.heal();
     cluster.until_converged().await;
     let witness = cluster.api(1);
     witness.until_no_finding("unreachable").await;
-    cluster.api(2).until_no_finding("writing-apart").await;
-    assert_about(&witness.until_finding_at("wrote-apart", &[2]).await, 2, &["db2/id"], 1);
     for (finding, database, key) in [
         (witness.until_finding_at("double-pops", &[0, 2]).await, 0, "jobs"),
         (witness.until_finding("lost-updates").await, 3, "db3/log"),
@@ -224,7 +223,7 @@ async fn token_needs_the_scope_and_sees_only_keys_that_it_may_read() {
         "reader --scope read,write",
     ]
     .map(|arguments| tokens::issue(&Vec::from_iter(arguments.split(' '))));
-    let launch = with_all(Launch::temporary(), &[ORDERED]);
+    let launch = Launch::temporary().with("CAUSEWAY_MAX_VALUE_BYTES", "1");
     let file = launch.directory.join("tokens");
     tokens::write(&file, &[&all, &shop, &monitor, &reader]);
     let node = RedisNode::launched(launch.with_path("CAUSEWAY_TOKENS_FILE", &file)).await;
@@ -233,10 +232,7 @@ async fn token_needs_the_scope_and_sees_only_keys_that_it_may_read() {
     assert_eq!(api.get("/findings").await.status, 401);
     assert_eq!(ask(&reader.token).await.status, 403);
 
-    let keys = ["db2/shop/cart", "db2/wages/ann"];
-    for key in keys {
-        send_ok(api.patch("", &json!({key: "value"})).bearer_auth(&all.token)).await;
-    }
+    node.client_with(&all).pipeline("SELECT 2; SET shop/cart too-long; SET wages/ann too-long");
     for (issued, sees) in [(&all, [true, true]), (&shop, [true, false]), (&monitor, [false, false])] {
         let has_both = async || Some(ask(&issued.token).await.body).filter(|body| body.contains(r#""count":2"#));
         let body = until(has_both, async || ask(&issued.token).await.body).await;
@@ -280,33 +276,21 @@ async fn monitor_of_redis_programs_ignores_only_conflicts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn forgotten_ordered_setting_is_critical_until_the_node_gets_one() {
-    let (mut cluster, _) = cluster(&[ORDERED]).await;
-    until_primary_among(&cluster, &[0, 1, 2]).await;
-    // An empty value is what Compose passes for a variable that is not set.
-    for (node, settings) in [(0, ["", "", "none", ""]), (1, ["", "", "2", "none"])] {
-        for (setting, is_critical) in settings.into_iter().zip([true, true, false, false]) {
-            cluster.launches[node] = cluster.launches[node].clone().with(ORDERED.0, setting);
-            cluster.restart(node).await;
-            let api = cluster.api(node);
-            if is_critical {
-                assert_eq!(api.until_finding_at("ordered-setting-missing", &[node]).await["severity"], "critical");
-            } else {
-                api.until_no_finding("ordered-setting-missing").await;
-            }
-        }
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn last_of_two_nodes_is_not_told_a_setting_that_stops_it() {
-    let [one, other] = Launch::pair().map(|launch| RedisNode::launched(with_all(launch, &[ORDERED])));
+    let [one, other] = Launch::pair().map(RedisNode::launched);
     let (node, peer) = tokio::join!(one, other);
-    node.client().call("SELECT 2; INCR id");
+    node.client().call("INCR id");
     peer.process.kill();
-    let findings = node.process.api.until_only_findings(&["unreachable", "writing-apart"]).await;
-    assert_says(&findings[1]["remedy"], "add a third one first");
-    assert_says(&findings[1]["remedy"], "docs/redis/recovery.md");
+    node.process.api.until_status(|status| status["ordered"]["group"]["standing"] == "apart").await;
+    node.client().call("INCR id");
+    node.process.api.until_only_findings(&["unreachable"]).await;
+    node.process.kill();
+
+    let process = peer.launch.start_ready().await;
+    Client::connect(peer.port).call("INCR id");
+    let _node = node.launch.start_ready().await;
+    let finding = process.api.until_finding("concurrent-ordered-writes").await;
+    assert_says(&finding["remedy"], "add a third one first");
 }
 
 #[tokio::test(flavor = "multi_thread")]

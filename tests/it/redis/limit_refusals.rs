@@ -9,7 +9,7 @@ const MIB: usize = 1 << 20;
 const RESULT: &str = "CAUSEWAY_MAX_RESULT_BYTES";
 
 #[tokio::test]
-async fn refusals_are_counted_and_logged_with_command_key_and_setting() {
+async fn refusals_are_counted_and_logged_and_only_their_findings_name_keys() {
     let cases = [
         ("CAUSEWAY_MAX_KEY_BYTES", "20", "incr", "a-key-of-21-bytes-xxx", "INCR #"),
         ("CAUSEWAY_MAX_VALUE_BYTES", "999", "hset", "in-script", "EVAL redis.pcall('HSET','#',1,('x'):rep(1e3)) 0"),
@@ -23,11 +23,14 @@ async fn refusals_are_counted_and_logged_with_command_key_and_setting() {
     for (setting, _, name, key, command) in cases {
         let series = format!(r#"causeway_redis_limit_refusals_total{{setting="{setting}"}}"#);
         assert_eq!(node.process.api.metric(&series).await, Some(0.0));
-        let replies = node.client().pipeline(&format!("INCR n; {}", command.replace('#', key)));
+        let replies = node.client().pipeline(&format!("SELECT 3; INCR n; {}", command.replace('#', key)));
         assert_error(replies.last().unwrap(), setting);
         assert_eq!(node.process.api.metric(&series).await, Some(1.0));
-        let is_it = |line: &str| [setting, name, key].iter().all(|field| line.contains(&format!("{field:?}")));
+        let is_it = |line: &str| [setting, name].iter().all(|field| line.contains(&format!("{field:?}")));
         until(async || node.process.log().lines().any(is_it).then_some(()), async || node.process.log()).await;
+        let finding = node.process.api.until_finding_says("limit-refusals", setting).await;
+        assert_eq!(finding["keys"], json!([format!("db3/{key}")]), "{finding}");
+        assert_eq!(node.process.times_logged(&format!("{key}\"")), 0);
     }
     node.client().pipeline(&["DEL a b c"; 500].join("; "));
     assert!(node.process.times_logged("a limit refused") < 20);

@@ -5,7 +5,7 @@ use std::thread;
 
 use causeway_testkit::redis::{Client, RedisNode, cluster, expect_everywhere, strings};
 use causeway_testkit::sized;
-use serde_json::{Value, json};
+use serde_json::json;
 
 /// With this limit, one op removes about 400 elements.
 const SMALL_OPS: [(&str, &str); 2] = [("CAUSEWAY_MAX_RESULT_BYTES", "327680"), ("CAUSEWAY_MAX_VALUE_BYTES", "4096")];
@@ -97,7 +97,7 @@ async fn consumers_at_one_node_get_each_job_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn double_pops_are_counted_and_logged_once_for_a_key() {
+async fn double_pops_are_counted_and_logged_without_their_keys() {
     let (cluster, ports) = cluster(&[]).await;
     let [mut one, _, mut other] = ports.map(Client::connect);
     one.call("RPUSH jobs a b c d; ZADD due 1 a 2 b; RPUSH purged a; RPUSH ends a b");
@@ -108,13 +108,13 @@ async fn double_pops_are_counted_and_logged_once_for_a_key() {
     one.call("DEL purged; LPOP ends");
     other.call("LPOP purged; RPOP ends");
     expect_everywhere(&cluster, ports, "LRANGE jobs 0 -1; ZRANGE due 0 -1", json!([["d"], ["b"]])).await;
-    for (node, pops, keys) in [(0, 4.0, json!(["jobs", "due"])), (1, 0.0, json!([])), (2, 4.0, json!(["jobs", "due"]))]
-    {
+    for (node, pops) in [(0, 4.0), (1, 0.0), (2, 4.0)] {
         assert_eq!(cluster.api(node).metric(DOUBLE_POPS).await, Some(pops));
-        let log = cluster.nodes[node].log();
-        let warnings = log.lines().filter(|line| line.contains("in an ordered database (CAUSEWAY_REDIS_ORDERED"));
-        let key_of = |line: &str| ["jobs", "due"].into_iter().find(|key| line.contains(key));
-        assert_eq!(Value::from_iter(warnings.map(key_of)), keys, "{log}");
+    }
+    assert_eq!(cluster.api(0).until_finding("double-pops").await["keys"], json!(["jobs", "due"]));
+    for node in [&cluster.nodes[0], &cluster.nodes[2]] {
+        node.until_logged("got the same element").await;
+        assert_eq!([node.times_logged("got the same element"), node.times_logged("\"jobs")], [1, 0]);
     }
 }
 

@@ -4,19 +4,11 @@ use std::time::{Duration, SystemTime};
 
 use causeway_testkit::redis::ordered::{MAJORITY, ORDERED, split, until_primary_among};
 use causeway_testkit::redis::{Client, cluster, cluster_with, with_all};
-use causeway_testkit::{Cluster, Process, ask, until};
+use causeway_testkit::{Cluster, ask, until};
 use serde_json::{Value, json};
 
 const CONCURRENT: &str = "causeway_ordered_concurrent_writes_total";
 const APART: &str = "causeway_ordered_apart_writes_total";
-
-/// Waits for a node's line with this alarm, and checks that it is the only one and has this text.
-async fn expect_one_alarm(node: &Process, alarm: &str, text: &str) {
-    node.until_logged(alarm).await;
-    let log = node.log();
-    let lines = Vec::from_iter(log.lines().filter(|line| line.contains(alarm)));
-    assert!(matches!(lines[..], [only] if only.contains(text)), "{lines:?}");
-}
 
 async fn until_status_prints(cluster: &Cluster, node: usize, text: &str) {
     let status = || ask(cluster.launches[node].port, &["status"]).printed();
@@ -30,7 +22,7 @@ async fn until_group(cluster: &Cluster, node: usize, standing: &str, lagging: &[
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_side_of_a_partition_reports_the_ordered_writes_of_the_other() {
+async fn each_side_of_a_partition_counts_the_ordered_writes_of_the_other() {
     let (cluster, ports) = cluster(&[ORDERED]).await;
     until_group(&cluster, 0, "led", &[]).await;
     split(&cluster).await;
@@ -43,8 +35,7 @@ async fn each_side_of_a_partition_reports_the_ordered_writes_of_the_other() {
     }
     cluster.api(2).set("http", "1").await;
     let ended = SystemTime::now();
-    until_status_prints(&cluster, 2, "At node 2, ordered writes run without a majority.").await;
-    expect_one_alarm(&cluster.nodes[2], "this node has written apart", r#""key":"invoice","database":2"#).await;
+    until_status_prints(&cluster, 2, "Node 2 reaches no peer, and still takes writes.").await;
     cluster.heal();
     cluster.until_converged().await;
     let expect_times = |report: &Value| {
@@ -59,12 +50,6 @@ async fn each_side_of_a_partition_reports_the_ordered_writes_of_the_other() {
         expect_times(report);
     }
     expect_times(&cluster.api(2).status().await["ordered"]["apart"]);
-    expect_one_alarm(&cluster.nodes[0], "two primaries have written", r#""key":"invoice","database":2"#).await;
-    cluster.nodes[2].until_logged("no more than 100 keys").await;
-    // A node logs at most 100 keys a minute. The key that it has written apart counts, too, if it falls into the same minute.
-    assert!((99..=100).contains(&cluster.nodes[2].times_logged("wrote this key")));
-    until_status_prints(&cluster, 0, "wrote-apart, 2 times").await;
-    until_status_prints(&cluster, 0, "concurrent-ordered-writes, 2 times").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

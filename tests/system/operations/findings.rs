@@ -6,8 +6,8 @@ use std::time::Duration;
 use causeway_replication::{GROUP_CALL, REPORT_CALL};
 use causeway_testkit::otlp::Collector;
 use causeway_testkit::redis::caches::CACHE;
-use causeway_testkit::redis::ordered::{MAJORITY, ORDERED, OrderedNodes};
-use causeway_testkit::redis::{BusyClient, cluster, cluster_with, start_with_full_disk, with_all};
+use causeway_testkit::redis::ordered::{MAJORITY, ORDERED, OrderedNodes, until_primary_among};
+use causeway_testkit::redis::{BusyClient, cluster, cluster_with, default_cluster, start_with_full_disk, with_all};
 use causeway_testkit::{Authority, Clocks, Cluster, Launch, TlsFiles, free_port};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -97,17 +97,45 @@ async fn voter_that_gets_no_entries_lags() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
-async fn node_that_only_answers_is_a_second_primary() {
+async fn node_that_only_answers_is_no_second_primary() {
     let nodes = OrderedNodes::linked(&[ORDERED]).await;
     let [second, witness] = nodes.followers;
     for node in [nodes.primary, witness] {
         nodes.cluster.links[&(node, second)].hold(GROUP_CALL);
         nodes.cluster.links[&(second, node)].cut();
     }
-    let finding = nodes.cluster.api(witness).until_finding("two-primaries").await;
-    assert!(finding["nodes"].as_array().unwrap().contains(&second.into()), "{finding}");
+    let is_writer = |cluster: &Value| cluster["nodes"][second]["facts"]["primary"] == second;
+    nodes.cluster.api(witness).until_shows("/cluster", is_writer).await;
+    let findings = nodes.cluster.api(witness).findings().await;
+    assert!(findings.iter().all(|finding| finding["kind"] != "two-primaries"), "{findings:?}");
     nodes.cluster.heal();
     nodes.cluster.until_healthy().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes long"]
+async fn nodes_that_reach_each_other_without_a_primary_write_apart() {
+    let (cluster, _) = default_cluster(&[]).await;
+    until_primary_among(&cluster, &[0, 1, 2]).await;
+    cluster.links.values().for_each(|link| link.hold(GROUP_CALL));
+    assert_eq!(cluster.api(0).until_finding("writing-apart").await["severity"], "warning");
+    cluster.heal();
+    cluster.until_healthy().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes long"]
+async fn node_without_a_group_that_only_answers_is_a_second_primary() {
+    let (cluster, _) = cluster(&[]).await;
+    let primary = until_primary_among(&cluster, &[0, 1, 2]).await;
+    let [second, witness] = [(primary + 1) % 3, (primary + 2) % 3];
+    cluster.cut_off(second);
+    until_primary_among(&cluster, &[second]).await;
+    cluster.links[&(witness, second)].heal();
+    let finding = cluster.api(witness).until_finding("two-primaries").await;
+    assert!(finding["nodes"].as_array().unwrap().contains(&second.into()), "{finding}");
+    cluster.heal();
+    cluster.until_healthy().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -26,7 +26,7 @@ const EXACT: [(&str, &str); 2] = [ORDERED, MAJORITY];
 const THREE: [u32; 3] = [0, 1, 2];
 const FIVE: [u32; 5] = [0, 1, 2, 3, 4];
 
-/// Begins the line that a node logs for each key that it writes apart.
+/// Begins the line that a node logs when it begins to write apart, and then once a minute.
 const WROTE_APART: &str = "this node has written apart";
 
 fn without(ids: &[u32], excluded: &[u32]) -> Vec<u32> {

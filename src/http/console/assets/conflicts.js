@@ -1,7 +1,7 @@
 // The view "Conflicts": keys whose values need a choice, each with a form that settles it.
 
 import * as api from "./api.js";
-import { kindIn, unorderedWriteNotice } from "./databases.js";
+import { needsMajority, unorderedWriteNotice } from "./databases.js";
 import { h, keyLink, problem, render, writeLink } from "./dom.js";
 import { databaseOf } from "./names.js";
 import { COLLECTIONS, collectionType, confirmations, content, countdown, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
@@ -130,7 +130,7 @@ export class Conflicts {
       h("fieldset", {}, h("legend", { class: "unseen" }, "The value to keep"),
         card.siblings.map((sibling, number) => option(name, `${index}-${number}`, sibling)),
         own(name, index, card.siblings)),
-      this.#cluster && kindIn(this.#cluster, database) === "ordered" ? unorderedWriteNotice(database) : null,
+      needsMajority(this.#cluster, database) ? unorderedWriteNotice(database) : null,
       confirmations(card.siblings, "Settling"),
       card.newer ? h("p", { class: "notice", role: "status" }, "The key has changed. Settling replaces only what you see here. ",
         h("button", { type: "button", onclick: () => this.#renew(card) }, "Show what it holds now")) : null,

@@ -3,23 +3,29 @@
 import { h } from "./dom.js";
 
 const KINDS = {
-  local: "is local: each node takes writes on its own, and they merge.",
-  ordered: "is ordered: the primary runs its Redis writes.",
+  local: "is active-active: each node takes writes on its own, and they merge.",
+  ordered: "is ordered: the primary runs its Redis writes, and each node takes HTTP writes.",
   cache: "is a cache: the nodes evict keys when it is full.",
   sessions: "is for sessions: a delete wins against concurrent writes, so a log-out holds at every node.",
 };
 
 export const describe = (database, kind) => `Database ${database} ${KINDS[kind]}`;
 
-/** Returns the kind of a database by this node's report. */
+/** Returns the name of a database's kind by this node's report. */
 export function kindIn(cluster, database) {
   const { ordered, caches, sessions } = cluster.self.facts;
   if (ordered.databases.includes(database)) return "ordered";
   if (caches?.databases.includes(database)) return "cache";
-  return sessions?.databases.includes(database) ? "sessions" : "local";
+  return sessions?.databases.includes(database) ? "sessions" : "active-active";
 }
 
-/** Returns the warning that belongs before each control that writes to an ordered database. */
+/** Whether a database has the majority setting. Only then is an HTTP write to it worth a warning. */
+export function needsMajority(cluster, database) {
+  const ordered = cluster?.self.facts.ordered;
+  return Boolean(ordered?.majority && ordered.databases.includes(database));
+}
+
+/** Returns the warning that belongs before each control that writes to a database with the majority setting. */
 export function unorderedWriteNotice(database) {
   return h("p", { class: "notice", "data-key": "unordered" }, h("b", {}, `Database ${database} is ordered, but a change from this page is not. `),
     "This node takes it at once, without the primary or a majority, and it merges with concurrent writes. ",

@@ -2,7 +2,7 @@
 
 import * as api from "./api.js";
 import { downloadButton } from "./bytes.js";
-import { describe, unorderedWriteNotice } from "./databases.js";
+import { describe, needsMajority, unorderedWriteNotice } from "./databases.js";
 import { h, keyLink, keyName, problem, render, writeLink } from "./dom.js";
 import { Elements } from "./elements.js";
 import { Groups } from "./groups.js";
@@ -16,6 +16,7 @@ const UNITS = { seconds: 1, minutes: 60, hours: 3_600, days: 86_400 };
 export class KeyPane {
   #announce;
   #list;
+  #cluster = null;
   #key = null;
   #held = null;
   /** The kind of the key's database, or null while it is unknown. */
@@ -60,6 +61,13 @@ export class KeyPane {
     }
     if (key !== null) this.#read();
     this.#draw();
+  }
+
+  /** Takes the last report of the cluster, which has the majority setting. */
+  setCluster(cluster) {
+    const isNew = cluster && cluster.self.facts.ordered.majority !== Boolean(this.#cluster?.self.facts.ordered.majority);
+    this.#cluster = cluster ?? this.#cluster;
+    if (isNew) this.#draw();
   }
 
   /** Reads the key again, unless the user is confirming its deletion. */
@@ -136,7 +144,7 @@ export class KeyPane {
       ["cache", "sessions"].includes(this.#kind) ? h("p", { class: "muted", "data-key": "kind" }, describe(databaseOf(key), this.#kind)) : null,
       this.#error ? problem(this.#error) : null,
       held ? h("div", { "data-key": "values" }, this.#values(held), this.#groups?.view()) : null,
-      held && this.#kind === "ordered" ? unorderedWriteNotice(databaseOf(key)) : null,
+      held && needsMajority(this.#cluster, databaseOf(key)) ? unorderedWriteNotice(databaseOf(key)) : null,
       held?.siblings.length ? this.#expiryForm() : null,
       this.#changed ? h("p", { class: "notice", role: "status" }, "The key has changed. Saving replaces only what you see here. ",
         h("button", { type: "button", onclick: () => this.#renew() }, "Show what it holds now")) : null,

@@ -93,6 +93,7 @@ export class Keys {
     const seen = cluster && JSON.stringify(cluster.self.facts.vector);
     const changed = !cluster || seen !== this.#seen;
     this.#seen = seen;
+    this.#pane.setCluster(cluster);
     if (this.#shown && changed) this.#pane.refresh();
     [...this.#database.options].forEach((option, number) => {
       const label = cluster ? `${number}, ${kindIn(cluster, number)}` : String(number);

@@ -28,9 +28,10 @@ const namesOf = (ids) => list(ids.map((id) => nodeName(id)), 12);
 
 function primarySentence({ primary, ordered: { group } }) {
   if (group.standing === "unordered") return "The writes are not ordered yet.";
+  if (group.standing === "alone") return "This node runs all Redis writes.";
   const id = group.primary ?? primary;
   if (id === null) return "There is no primary at the moment.";
-  return group.standing === "apart" ? `This side writes apart, at ${nodeName(id)}.` : `The primary is ${nodeName(id)}.`;
+  return group.standing === "apart" ? `This side writes apart, at ${nodeName(id)}, and its writes merge later.` : `The primary is ${nodeName(id)}.`;
 }
 
 /** Returns the group as its primary reports it, or else as the member that is nearest to that. */

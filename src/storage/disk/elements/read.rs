@@ -224,5 +224,5 @@ pub(super) fn note_damage(
     prefix: &ElementPrefix,
     problem: impl std::fmt::Display,
 ) -> StorageError {
-    reader.damage.note(StorageError::damaged(format!("an element of key '{}'", prefix.key_text()), problem))
+    reader.damage.note(StorageError::damaged_key(prefix.key_text(), "an element", problem))
 }

@@ -344,6 +344,10 @@ impl Engine {
         self.reader.damage.is_damaged()
     }
 
+    pub(super) fn damaged_key(&self) -> Option<String> {
+        self.reader.damage.first_key()
+    }
+
     /// The records of a range of keys, in order. The range must lie in one [section](record::Section).
     pub(super) fn range(&self, version: &ReadVersion, range: Range<impl AsRef<[u8]>>) -> Records {
         self.reader.range(version, range.start.as_ref()..range.end.as_ref(), false)

@@ -59,7 +59,7 @@ fn corrupt_key_is_an_error_not_a_miss() {
     let store = store();
     flip_record(&store, b"k");
     let error = store.shared.published.load().uncached_in_line("k").unwrap_err();
-    assert_eq!(error.to_string(), "key 'k' is damaged: key record does not match its checksum");
+    assert_eq!(error.to_string(), "a key is damaged: key record does not match its checksum");
     let snapshot = store.snapshot().unwrap();
     assert!(matches!(snapshot.siblings("k"), Err(StorageError::Damaged { .. })));
     assert!(matches!(snapshot.keys("", None, 10), Err(StorageError::Damaged { .. })));

@@ -170,5 +170,5 @@ pub(crate) fn decode(key: &str, record: &[u8]) -> Result<KeyRecord, StorageError
 }
 
 fn damaged(key: &str, problem: impl std::fmt::Display) -> StorageError {
-    StorageError::damaged(format!("key '{key}'"), problem)
+    StorageError::damaged_key(key, "a key", problem)
 }

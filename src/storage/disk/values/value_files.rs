@@ -175,7 +175,7 @@ impl ValueFiles {
             }
             Err(error) => return Err(StorageError::File(files::named(&path, error))),
         };
-        Err(StorageError::damaged(format!("key '{key}'"), format!("its value in {} {problem}", path.display())))
+        Err(StorageError::damaged_key(key, "a key", format!("its value in {} {problem}", path.display())))
     }
 
     /// Returns the files that have left a log which starts after `log_start`, and of which less than half is used. For a

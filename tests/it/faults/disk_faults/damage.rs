@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use causeway_testkit::{Api, Cluster, Launch, Process, free_ports, tree, until};
-use serde_json::json;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// Four values of this size fill a segment of the log, and the node keeps none of them in memory.
@@ -177,8 +177,11 @@ async fn lost_value_blocks_replication_until_rewritten() {
     flip(&data, 2);
 
     let (node, peer) = (launch(0, 2).start_ready().await, launch(1, 2).start_ready().await);
-    node.until_logged("key 'key002' is damaged").await;
+    node.until_logged("a key is damaged").await;
+    let names_key = |finding: &Value| finding["kind"] == "damage" && finding["keys"] == json!(["key002"]);
+    peer.api.until_shows("/findings", |answer| answer["findings"].as_array().unwrap().iter().any(names_key)).await;
     peer.api.until_finding_at("damage", &[0]).await;
+    assert_eq!(node.times_logged("key002"), 0);
     peer.api.until_finding_at("damage-found", &[0]).await;
     write(&node.api, 2..3).await;
     node.kill();

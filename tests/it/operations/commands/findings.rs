@@ -3,9 +3,9 @@
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::get;
-use causeway_testkit::redis::ordered::{ORDERED, until_primary_among};
-use causeway_testkit::redis::{RedisNode, cluster};
-use causeway_testkit::{Launch, ask, until};
+use causeway_testkit::redis::cluster;
+use causeway_testkit::redis::ordered::{MAJORITY, ORDERED, until_primary_among};
+use causeway_testkit::{ask, until};
 use serde_json::{Value, json};
 
 use super::alone;
@@ -102,9 +102,9 @@ async fn status_without_findings_shows_the_tables_and_check_gives_no_verdict() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn write_to_an_ordered_database_warns() {
-    let node = RedisNode::launched(Launch::temporary().with("CAUSEWAY_REDIS_ORDERED", "2")).await;
-    let port = node.process.port;
+async fn write_to_a_database_with_the_majority_setting_warns() {
+    let (cluster, _) = cluster(&[("CAUSEWAY_REDIS_ORDERED", "2"), MAJORITY]).await;
+    let port = cluster.nodes[0].port;
     ask(port, &["set", "lock", "local"]).printed();
     for command in ["set db2/lock stolen", "touch db2/lock --ttl 1h", "add db2/id --json", "delete db2/lock"] {
         let written = ask(port, &Vec::from_iter(command.split(' ')));

@@ -96,11 +96,6 @@ async fn page_shows_the_voters_writes_apart_and_different_settings() {
         assert_eq!(Client::connect(ports[node]).call("INCR id"), 1);
     }
     browser.until("[data-key=unreachable]", "Node 2").await;
-    // Node 2 still reaches no peer, so it keeps the role.
-    cluster.links[&(0, 2)].heal();
-    browser.until("[data-key=two-primaries]", "acts as the primary").await;
-    browser.until(".bad[data-key=writing-apart]", "node 2").await;
-    browser.until(".warn[data-key=wrote-apart]", "once").await;
     browser.picture("apart").await;
     cluster.heal();
     browser.until("[data-key=concurrent-ordered-writes] a.key[href='#/keys?key=id']", "id").await;

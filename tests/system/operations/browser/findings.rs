@@ -2,6 +2,7 @@
 
 use causeway_testkit::Cluster;
 use causeway_testkit::redis::caches::CACHE;
+use causeway_testkit::redis::ordered::MAJORITY;
 use causeway_testkit::redis::{Client, RedisNode, cluster};
 
 use super::driver::Browser;
@@ -12,11 +13,11 @@ use super::settle::conflict;
 async fn page_begins_with_the_findings() {
     const QUEUE: &str = "<i>jobs</i>";
     let browser = Browser::start().await;
-    let (cluster, ports) = cluster(&[("CAUSEWAY_REDIS_ORDERED", "2")]).await;
+    let (cluster, ports) = cluster(&[("CAUSEWAY_REDIS_ORDERED", "2"), MAJORITY]).await;
     Client::connect(ports[0]).call(&format!("RPUSH {QUEUE} a b"));
     cluster.until_converged().await;
     browser.open(&cluster.nodes[0], "/").await;
-    browser.until("#ordered", "Database 2 is ordered (writes need no majority). The primary is ").await;
+    browser.until("#ordered", "Database 2 is ordered (writes need a majority). The primary is ").await;
     browser.until("#verdict[data-level=good]", "All is well. 3 nodes, no findings.").await;
 
     cluster.cut_all();

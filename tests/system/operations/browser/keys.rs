@@ -1,7 +1,7 @@
 //! The view of keys: its list and searches, binary names, JSON, groups, expiries, and a phone's screen.
 
 use causeway_testkit::redis::caches::CACHE;
-use causeway_testkit::redis::ordered::ORDERED;
+use causeway_testkit::redis::ordered::{MAJORITY, ORDERED};
 use causeway_testkit::redis::{BINARY, Client, RedisNode, cluster};
 use causeway_testkit::until;
 use serde_json::json;
@@ -124,7 +124,7 @@ async fn search_by_pattern_goes_on_past_pages_without_a_match() {
 async fn database_shows_its_kind_and_ordered_keys_have_a_warning() {
     const WARNING: &str = "Database 2 is ordered, but a change from this page is not.";
     let browser = Browser::start().await;
-    let (cluster, ports) = cluster(&[ORDERED, CACHE, ("CAUSEWAY_REDIS_SESSIONS", "4")]).await;
+    let (cluster, ports) = cluster(&[ORDERED, MAJORITY, CACHE, ("CAUSEWAY_REDIS_SESSIONS", "4")]).await;
     Client::connect(ports[0]).call("SELECT 1; SET page html; SELECT 3; SET cart tea; SELECT 4; SET visit ann");
     cluster.api(0).set("db2/lock", "ann").await;
     cluster.api(0).until_shows("/keys?database=1", |page| page["database_kind"] == "cache").await;
@@ -133,7 +133,7 @@ async fn database_shows_its_kind_and_ordered_keys_have_a_warning() {
     browser.until("#key-count", "This database has no key.").await;
     for (database, kind, name) in [
         ("1", "is a cache", "page"),
-        ("3", "is local", "cart"),
+        ("3", "is active-active", "cart"),
         ("4", "is for sessions", "visit"),
         ("2", "is ordered", "lock"),
     ] {
@@ -143,7 +143,7 @@ async fn database_shows_its_kind_and_ordered_keys_have_a_warning() {
         browser.click(".key-list a", name).await;
         browser.until(".one h2", &format!("db{database}/{name}")).await;
         browser.until(".expiry", "never expires").await;
-        assert_eq!(browser.text().await.contains("a change from this page is not"), database == "2");
+        assert!(database == "2" || !browser.text().await.contains("a change from this page is not"));
     }
     browser.until(".one .notice", WARNING).await;
     browser.pictures("ordered-key").await;
@@ -156,6 +156,21 @@ async fn database_shows_its_kind_and_ordered_keys_have_a_warning() {
     conflict(&cluster, "db2/job", ["a", "b"]).await;
     browser.click("nav a", "Conflicts").await;
     browser.until(".card .notice", WARNING).await;
+    browser.assert_no_errors().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
+async fn key_of_a_default_database_has_no_warning() {
+    let browser = Browser::start().await;
+    let node = RedisNode::start(&[]).await;
+    node.client().call("SET lock ann");
+    browser.open(&node.process, "/").await;
+    browser.until("#ordered", "This node runs all Redis writes.").await;
+    browser.open(&node.process, "/#/keys?key=lock").await;
+    browser.until("#key-database", "0, ordered").await;
+    browser.until(".expiry", "never expires").await;
+    assert!(!browser.text().await.contains("a change from this page is not"));
     browser.assert_no_errors().await;
 }
 

@@ -30,7 +30,7 @@ async fn cut_off_side_writes_apart_at_one_node_and_merges() {
     let writer = bed.primary_among(&two).await;
     bed.node(writer).until_logged(WROTE_APART).await;
     let log = bed.node(writer).log();
-    assert!(log.lines().any(|line| line.contains(WROTE_APART) && line.contains("order-id")), "{log}");
+    assert!(!log.contains("order-id"), "{log}");
 
     bed.settle().await;
     bed.until_converged().await;
