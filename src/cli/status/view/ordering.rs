@@ -44,7 +44,10 @@ impl StatusAnswer {
     /// Returns `None` if the asked node has no ordered databases.
     pub(super) fn ordering(&self) -> Option<String> {
         let own = self.own_report().filter(|own| !own.ordered.databases.is_empty())?;
-        let primary = own.primary.map_or("none".to_owned(), |node| format!("node {node}"));
+        // A node without a group runs all writes, even if it has not claimed the role.
+        let is_alone = own.ordered.group.as_ref().is_some_and(|group| group.standing == Standing::Alone.name());
+        let primary =
+            own.primary.or(is_alone.then_some(self.node)).map_or("none".to_owned(), |node| format!("node {node}"));
         let mut lines = vec![format!("ordered: {}", own.ordered.settings()), format!("primary: {primary}")];
         if let Some(group) = self.best_informed_group() {
             lines.push(format!("voters: {} (term {})", nodes(&group.voters), group.term));

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use causeway_testkit::redis::ordered::{MAJORITY, until_primary_among};
 use causeway_testkit::redis::{Client, RedisNode, default_cluster, start_with_full_disk, with_all, with_port};
-use causeway_testkit::{Cluster, Launch, Process, ask, free_ports, send_ok, succeed};
+use causeway_testkit::{Cluster, Launch, Process, ask, free_ports, send_ok, succeed, until};
 use reqwest::Method;
 use serde_json::json;
 
@@ -12,16 +12,18 @@ use super::ORDERED;
 
 const MISSING: &str = "ordered-setting-missing";
 
-/// Checks that a node has no finding, and has logged no warning about ordered databases.
+/// Checks that a node has no finding, and has logged no false alarm. A busy machine can cause true ones, such as a slow link.
 async fn expect_calm(node: &Process) {
     node.api.until_healthy().await;
     assert_eq!(node.api.metric("causeway_ordered_differing_peers").await, Some(0.0));
     assert_eq!(node.api.status().await["ordered_differs"], json!([]));
-    let status = ask(node.port, &["status", "--check"]).printed();
-    assert!(!status.contains("primary: none"), "{status}");
-    let log = node.log();
-    let is_alarm = |line: &&str| line.contains(r#""WARN""#) && line.to_lowercase().contains("ordered");
-    assert_eq!(log.lines().find(is_alarm), None, "{log}");
+    let status = || ask(node.port, &["status"]).printed();
+    until(async || (!status().contains("primary: none")).then_some(()), async || status()).await;
+    for alarm in
+        ["http-write-to-ordered", "settings-differ", "unordered", "no ordered databases", "written apart", MISSING]
+    {
+        assert_eq!(node.times_logged(alarm), 0, "{}", node.log());
+    }
 }
 
 async fn until_voters(node: &Process, voters: &[u32]) {

@@ -30,7 +30,8 @@ async fn heal(cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_to_different_keys_leave_no_finding() {
     let (cluster, ports) = default_cluster(&[]).await;
-    write_on_both_sides(&cluster, ports, "INCR here", "INCR there; INCR there").await;
+    write_on_both_sides(&cluster, ports, "INCR here", "INCR there").await;
+    Client::connect(ports[2]).call("INCR there");
     // An HTTP write is not ordered, so its key does not count.
     cluster.api(0).set("there", "2").await;
     cluster.api(0).delete("there").await;
