@@ -47,7 +47,7 @@ impl NodeHandle {
         // so the time of this request serves as the horizon.
         let horizon = if view.links.is_empty() { Some(Horizon { majority: asked, all: asked }) } else { view.horizon };
         let peers = self.members().addresses.iter().zip(&view.links);
-        let is_ordered = |database: &usize| self.ordering().is_ordered(*database);
+        let with_quorum = self.ordering().settings().filter(|ordered| ordered.needs_majority).unwrap_or_default();
         Ok(FetchedOps {
             cluster: self.members().cluster.to_string(),
             node: self.members().own,
@@ -59,7 +59,7 @@ impl NodeHandle {
             horizon_of_all: horizon.map(|horizon| horizon.all).unwrap_or_default(),
             away: peers.filter(|(_, link)| link.away_since.is_some()).map(|(address, _)| address.clone()).collect(),
             cache_databases: view.caches.numbers().collect(),
-            ordered_databases: (0..DATABASES.len()).filter(is_ordered).collect(),
+            ordered_databases: (0..DATABASES.len()).filter(|database| with_quorum.has(*database)).collect(),
         })
     }
 

@@ -45,7 +45,7 @@ pub struct UndoArgs {
     /// The first dot of a flush, or the dot of another delete, as 'causeway backup --list DIR' shows it
     #[arg(value_name = "DOT", required = true)]
     dots: Vec<Dot>,
-    /// Only these Redis databases, which may be ordered ones [default: all but ordered databases and caches]
+    /// Only these Redis databases, which may require a quorum [default: all but caches and those that require a quorum]
     #[arg(long, value_name = "NUMBER", value_delimiter = ',', value_parser = clap::value_parser!(u8).range(..DATABASES.len() as i64))]
     database: Vec<u8>,
     /// Shows what would happen, and writes nothing to the cluster

@@ -11,6 +11,10 @@ use super::fates::{KeyFate, KeyFates, MistakenKey};
 use crate::failure::CliError;
 use crate::output::{self, counted, escaped_bytes};
 
+/// An undo writes old values past the order of a database, and can't tell which keys are ids, locks or jobs.
+const IDS_AND_LOCKS: &str = "check ids, locks and queues: a counter may be below the ids that clients have taken, \
+    a restored lock may have no holder, and a restored job may run again";
+
 /// What has become of a key. Each key of the mistake has exactly one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum KeyOutcome {
@@ -69,6 +73,9 @@ impl UndoReport {
             )?;
         }
         line(&self.summary(count))?;
+        if count(KeyOutcome::Returned) > 0 {
+            output::note(IDS_AND_LOCKS);
+        }
         self.verdict(count)
     }
 

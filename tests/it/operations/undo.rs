@@ -9,8 +9,8 @@ use causeway_protocol::types::{CollectionType, Expiry, SavedKey, SavedValue};
 use causeway_testkit::redis::copy::add_entries;
 use causeway_testkit::redis::ordered::until_primary_among;
 use causeway_testkit::redis::{
-    BINARY, Client, EMPTY, LAYOUT, RedisNode, SHORT_LOG, SHORT_LOG_BYTES, assert_same_contents, cluster, contents_of,
-    expect_everywhere, fill, write_unseen,
+    BINARY, Client, EMPTY, LAYOUT, RedisNode, SHORT_LOG, SHORT_LOG_BYTES, assert_same_contents, caches, cluster,
+    contents_of, default_cluster, expect_everywhere, fill, write_unseen,
 };
 use causeway_testkit::{Api, BackupFollower, Cluster, ask, send, send_ok};
 use reqwest::{Method, RequestBuilder};
@@ -134,7 +134,30 @@ async fn delete_of_a_prefix_is_found_and_undone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn caches_are_left_out_and_ordered_databases_unless_named() {
+async fn flush_of_default_databases_is_undone_with_a_warning() {
+    let (cluster, ports) = default_cluster(&[caches::CACHE, ("CAUSEWAY_MAX_ENTRIES", "10")]).await;
+    let node = (until_primary_among(&cluster, &[0, 1, 2]).await + 1) % 3;
+    let follower = follower_of(&cluster).await;
+    let mut client = Client::connect(ports[node]);
+    // The flush takes several ops.
+    client.call(&Vec::from_iter((0..30).map(|key| format!("SET {key} v"))).join("; "));
+    client.call("SELECT 1; SET k cached; SELECT 2; INCRBY id 41; SET lock mine NX");
+    client.call("FLUSHALL");
+    let flush = follower.last_flush().await;
+    let undo = || follower.run("undo", &[&flush, "--node", &cluster.launches[node].port.to_string()]);
+    let first = undo();
+    let expected = "\
+        left out database 1 with 1 key: it is a cache\n\
+        brought back 32 keys; 0 changed since, 0 expired\n";
+    assert_eq!((first.code, &*first.out), (Some(0), expected));
+    assert!(first.err.starts_with("causeway: check ids, locks and queues"), "{first:?}");
+    assert!(undo().printed().ends_with("32 back already\n"));
+    client.expect("INCR id; SET lock other NX", json!([42, null]));
+    expect_everywhere(&cluster, ports, "DBSIZE; SELECT 2; MGET id lock", json!([30, "+OK", ["42", "mine"]])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn caches_are_left_out_and_databases_with_a_quorum_unless_named() {
     let (cluster, ports) = cluster(&LAYOUT).await;
     until_primary_among(&cluster, &[0, 1, 2]).await;
     let follower = follower_of(&cluster).await;

@@ -127,7 +127,8 @@ async fn peak_mib_of_undo(settings: &[(&str, &str)]) -> u64 {
     // A process that has ended has no memory to report.
     let has_ended = async || usage::memory(undo.id()).map(|memory| peak = memory.peak).is_err().then_some(());
     until_within(WORK_TIMEOUT, has_ended, async || undo.notes()).await;
-    assert_eq!(undo.ended().await.printed(), "brought back 1000000 keys; 0 changed since, 0 expired\n");
+    let undo = undo.ended().await;
+    assert_eq!((undo.code, &*undo.out), (Some(0), "brought back 1000000 keys; 0 changed since, 0 expired\n"));
     println!("the undo needed {} MiB", peak >> 20);
     assert!(peak > 1 << 20, "the memory was not measured");
     peak >> 20

@@ -80,8 +80,11 @@ impl BackupFollower {
         self.listed("deletes", &[]).last().unwrap()["dot"].as_str().unwrap().to_owned()
     }
 
+    /// Runs `causeway undo`. Drops the warning about ids and locks, which each run prints if it restores a key.
     pub fn undo(&self, options: &[&str]) -> Run {
-        self.run("undo", &[options, &["--node", &self.nodes]].concat())
+        let mut run = self.run("undo", &[options, &["--node", &self.nodes]].concat());
+        run.err = run.err.split_inclusive('\n').filter(|line| !line.contains("check ids, locks and queues")).collect();
+        run
     }
 
     pub fn restore_to(&self, data: &Path, options: &[&str]) -> Run {
