@@ -18,7 +18,7 @@ pub struct DeleteArgs {
     /// Deletes all keys that begin with this prefix
     #[arg(long, conflicts_with_all = ["keys", "idempotency_key"])]
     prefix: Option<String>,
-    /// Only the keys of this Redis database. Without it, a prefix such as 'db' spares only the ordered databases
+    /// Only the keys of this Redis database. Without it, a prefix such as 'db' spares only the databases that require a quorum
     #[arg(long, requires = "prefix", conflicts_with = "keys", value_name = "NUMBER")]
     database: Option<u8>,
     #[command(flatten)]

@@ -36,11 +36,11 @@ struct DeletedPrefix<'a> {
     deleted: usize,
     /// Whether keys are left for another request.
     more: bool,
-    /// The ordered databases that have keys with the prefix, and that the request did not name. Their keys stay. Absent if there are none.
+    /// The databases that require a quorum, have keys with the prefix, and that the request did not name. Their keys stay. Absent if there are none.
     #[serde(skip_serializing_if = "<[usize]>::is_empty")]
     #[schema(required = false)]
     spared_databases: &'a [usize],
-    /// A sentence for people; only if the request has deleted a key of an ordered database.
+    /// A sentence for people; only if the request has deleted a key of a database that requires a quorum.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String)]
     warning: Option<&'static str>,
@@ -51,7 +51,7 @@ refusals!(Refusals: query::REFUSALS, session::REFUSALS, write::REFUSALS, problem
 /// Delete the keys with a prefix
 ///
 /// One request deletes as many keys as one write may have. Repeat it while `more` is true. `Idempotency-Key` is refused. The keys
-/// of an ordered database stay, unless `database` or the prefix names that database. Database 0 has no such protection.
+/// of a database that requires a quorum stay, unless `database` or the prefix names that database. Database 0 has no such protection.
 /// With `database`, a prefix that no key of that database can have is refused: the keys of database 2 begin with `db2/`.
 #[utoipa::path(
     delete, path = "/keys", operation_id = "delete_prefix", tag = "data",
@@ -184,7 +184,9 @@ impl DeleteScope {
     fn spares(&self, state: &DataState, database: usize) -> bool {
         match self.database {
             Some(named) => named != database,
-            None => state.node.ordering().is_ordered(database),
+            None => {
+                state.node.ordering().settings().is_some_and(|ordered| ordered.needs_majority && ordered.has(database))
+            }
         }
     }
 }
@@ -195,7 +197,7 @@ struct DeleteBatch {
     /// How many of the keys have a live value.
     deleted: usize,
     more: bool,
-    /// The ordered databases whose keys were skipped, because the request does not name them.
+    /// The databases whose keys were skipped, because they require a quorum and the request does not name them.
     spared: Vec<usize>,
 }
 

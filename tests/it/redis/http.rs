@@ -5,8 +5,8 @@ mod collections;
 mod ranked;
 mod watch;
 
-use causeway_testkit::redis::ordered::ORDERED;
-use causeway_testkit::redis::{BINARY, RedisNode, assert_error};
+use causeway_testkit::redis::ordered::{MAJORITY, ORDERED};
+use causeway_testkit::redis::{BINARY, Client, RedisNode, assert_error, cluster, default_cluster, expect_everywhere};
 use causeway_testkit::{ask, send, send_ok, until};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -109,11 +109,19 @@ async fn both_ports_share_the_memory_for_bodies() {
     until(async || (write(LIMIT / 4).await == 200).then_some(()), async || "the memory is not freed".into()).await;
 }
 
-#[tokio::test]
-async fn delete_of_a_prefix_takes_an_ordered_database_only_by_its_name() {
-    let node = RedisNode::start(&[ORDERED]).await;
+#[tokio::test(flavor = "multi_thread")]
+async fn delete_of_a_prefix_takes_default_databases() {
+    let (cluster, ports) = default_cluster(&[]).await;
+    Client::connect(ports[0]).call("SET db_host a; SET cart 1; SELECT 2; INCR id");
+    assert_eq!(ask(cluster.launches[0].port, &["delete", "--prefix", "db"]).out, "deleted 2 keys\n");
+    expect_everywhere(&cluster, ports, "KEYS *; SELECT 2; DBSIZE", json!([["cart"], "+OK", 0])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn delete_of_a_prefix_takes_a_database_with_a_quorum_only_by_its_name() {
+    let (cluster, _) = cluster(&[ORDERED, MAJORITY]).await;
     let keys = ["db_host", "db1/page", "db10/cart", "db2/id"];
-    let api = &node.process.api;
+    let api = cluster.api(0);
     for (query, left, spared) in [
         ("prefix=db", vec!["db2/id"], json!([2])),
         ("prefix=db2", keys.to_vec(), json!([2])),
@@ -133,7 +141,8 @@ async fn delete_of_a_prefix_takes_an_ordered_database_only_by_its_name() {
         let answer = send(api.request(Method::DELETE, &format!("/keys?{query}"))).await.unwrap();
         assert!(answer.status == 400 && answer.body.contains(remedy), "{}", answer.body);
     }
-    node.client().call("SELECT 2; INCR id");
-    assert!(ask(node.launch.port, &["delete", "--prefix", "db"]).err.contains("--database 2 deletes them"));
-    assert_eq!(ask(node.launch.port, &["delete", "--prefix", "db", "--database", "2"]).printed(), "deleted 1 key\n");
+    api.set("db2/id", "1").await;
+    let port = cluster.launches[0].port;
+    assert!(ask(port, &["delete", "--prefix", "db"]).err.contains("--database 2 deletes them"));
+    assert_eq!(ask(port, &["delete", "--prefix", "db", "--database", "2"]).out, "deleted 1 key\n");
 }
