@@ -80,7 +80,8 @@ pub(super) fn take_ordered(
     if needs_majority && peers.is_some_and(|peers| peers.len() < 2) {
         return values.invalid(MAJORITY_KEY, "0 in a cluster of fewer than three nodes");
     }
-    if is_default && !has_port {
+    // `causeway init` spells the default out, which is no mistake at a node that only serves HTTP.
+    if named == u16::MAX && !needs_majority && !has_port {
         return None;
     }
     if databases != 0

@@ -97,7 +97,7 @@ impl MemberSettings {
     /// Returns the settings of a cluster that has no members yet.
     pub(super) fn new_cluster(init: &InitArgs) -> Self {
         Self {
-            redis_ordered: Value::from(init.ordered.as_str()),
+            redis_ordered: Value::from(init.ordered_databases()),
             redis_ordered_majority: u8::from(init.ordered_majority),
             redis_cache: Value::from(init.cache.as_str()),
             redis_sessions: Value::from(init.sessions.as_str()),
@@ -132,6 +132,11 @@ impl MemberSettings {
 
     fn cluster(&self) -> &str {
         self.cluster.as_deref().unwrap_or("causeway")
+    }
+
+    /// A node whose file lacks the setting orders all databases.
+    fn ordered_databases(&self) -> String {
+        if self.redis_ordered.kind == ValueKind::Nil { "all".to_owned() } else { databases_text(&self.redis_ordered) }
     }
 
     fn cache_max_bytes(&self) -> String {
@@ -294,7 +299,7 @@ impl HostFolder {
         let has_same_peers = BTreeSet::from_iter(&ours.peers) == BTreeSet::from_iter(&theirs.peers);
         let difference = if !has_same_peers || ours.removed != theirs.removed {
             "peers or removed"
-        } else if databases_text(&ours.redis_ordered) != databases_text(&theirs.redis_ordered) {
+        } else if ours.ordered_databases() != theirs.ordered_databases() {
             "redis_ordered"
         } else if ours.redis_ordered_majority != theirs.redis_ordered_majority {
             "redis_ordered_majority"
@@ -353,7 +358,7 @@ impl HostFolder {
             cluster = settings.cluster(),
             peers = peers.join("\n"),
             removed = Vec::from_iter(&settings.removed),
-            redis_ordered = databases_text(&settings.redis_ordered),
+            redis_ordered = settings.ordered_databases(),
             redis_cache = databases_text(&settings.redis_cache),
             sessions = sessions,
             redis_cache_max_bytes = settings.cache_max_bytes(),

@@ -73,11 +73,10 @@ pub struct InitArgs {
     #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=3_650))]
     days: u32,
     // The next five options apply to a new cluster. An added host gets the settings of the others.
-    /// The Redis databases whose writes run at one primary: a list such as 2, or all. For ids, locks and queues,
-    /// add --ordered-majority
-    #[arg(long, value_name = "DATABASES", default_value = "none", value_parser = databases, conflicts_with = "action")]
-    ordered: String,
-    /// Refuses these writes at a node without a majority. Otherwise that node goes on writing, and ids can repeat
+    /// The Redis databases with linearizable writes: all but caches and session databases, none, or a list such as 2 [default: all]
+    #[arg(long, value_name = "DATABASES", value_parser = databases, conflicts_with = "action")]
+    ordered: Option<String>,
+    /// The databases of --ordered require a quorum. Otherwise each side of a partition keeps writing, and ids can repeat
     #[arg(long, conflicts_with = "action")]
     ordered_majority: bool,
     /// The Redis databases that evict keys and don't wait for the disk: a list such as 1,2
@@ -100,6 +99,12 @@ pub struct InitArgs {
     /// For systemd and Compose: copies a service's files from its FOLDER to DIR, where the group may read them
     #[arg(long, group = "action", value_name = "FOLDER", conflicts_with = "hosts")]
     install: Option<PathBuf>,
+}
+
+impl InitArgs {
+    fn ordered_databases(&self) -> &str {
+        self.ordered.as_deref().unwrap_or("all")
+    }
 }
 
 fn cache_size(text: &str) -> Result<u64, String> {

@@ -19,8 +19,9 @@ use crate::{credentials, output};
 
 pub(super) const HOW_TO_START_NODE: &str = "as /etc/causeway, and start the node there with one of:\n  \
      systemctl enable --now /etc/causeway/causeway.service\n  docker compose up -d";
-const MAJORITY_ADVICE: &str = "\nA node that is cut off will go on writing to the ordered databases, and ids can repeat.\n\
-     For ids, locks and queues, use three hosts or more, and set redis_ordered_majority = 1 in each folder.";
+const MAJORITY_ADVICE: &str = "\nWrites to ordered databases are linearizable while the nodes are connected. \
+     In a partition, each side keeps writing, and ids can repeat.\n\
+     To require a quorum instead, use three hosts or more, and set redis_ordered_majority = 1 in each folder.";
 
 /// A token for all keys.
 pub(super) struct NewToken {
@@ -83,7 +84,7 @@ pub(super) fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError
         follower::HOW_TO_START,
         dir.display(),
         init.days,
-        majority_advice(init)
+        majority_advice(init, hosts.len())
     ))
 }
 
@@ -140,14 +141,15 @@ pub(super) fn console_advice(init: &InitArgs, dir: &Path, host: &SiteHost) -> St
     )
 }
 
-pub(super) fn majority_advice(init: &InitArgs) -> &'static str {
-    if init.ordered != "none" && !init.ordered_majority { MAJORITY_ADVICE } else { "" }
+pub(super) fn majority_advice(init: &InitArgs, hosts: usize) -> &'static str {
+    if hosts > 1 && init.ordered_databases() != "none" && !init.ordered_majority { MAJORITY_ADVICE } else { "" }
 }
 
 /// Refuses the lists of databases with which the nodes would not start.
 fn check_kinds(init: &InitArgs) -> Result<(), CliError> {
     // `--ordered all` means all databases that are no caches or session databases, so it can't collide with those.
-    let ordered = if init.ordered == "all" { "none" } else { &init.ordered };
+    let orders_all = init.ordered_databases() == "all";
+    let ordered = if orders_all { "none" } else { init.ordered_databases() };
     let kinds = [("--ordered", ordered), ("--cache", &init.cache), ("--sessions", &init.sessions)];
     let mut has_ordered = false;
     for number in (0..DATABASES.len()).map(|number| number.to_string()) {
@@ -155,12 +157,14 @@ fn check_kinds(init: &InitArgs) -> Result<(), CliError> {
             [(one, _), (other, _), ..] => {
                 return Err(CliError::Usage(format!("database {number} is in {one} and in {other}: choose one")));
             }
-            [] => has_ordered |= init.ordered == "all",
+            [] => has_ordered |= orders_all,
             [_] => has_ordered |= lists(ordered, &number),
         }
     }
-    if init.ordered_majority && !has_ordered {
-        return Err(CliError::Usage("--ordered-majority needs ordered databases: add --ordered 2".to_owned()));
+    if init.ordered_majority && !(has_ordered && init.ordered.is_some()) {
+        return Err(CliError::Usage(
+            "--ordered-majority needs ordered databases: add --ordered 2, or --ordered all".to_owned(),
+        ));
     }
     Ok(())
 }
@@ -170,12 +174,13 @@ fn lists(databases: &str, number: &str) -> bool {
     databases == "all" || databases.split(',').any(|listed| listed == number)
 }
 
-/// Returns an example URL for each kind of database that the cluster has. Without a session database, sessions get a local one.
+/// Returns an example URL for each kind of database that the cluster has. Without a session database, sessions get an active-active one.
 fn redis_urls(init: &InitArgs, host: &SiteHost) -> String {
     let variable_for = |database: usize| match database.to_string() {
         number if lists(&init.cache, &number) => "CACHE_URL",
         number if lists(&init.sessions, &number) => "SESSIONS_URL",
-        number if lists(&init.ordered, &number) => "JOBS_URL",
+        _ if init.ordered_databases() == "all" && !init.ordered_majority => "REDIS_URL",
+        number if lists(init.ordered_databases(), &number) => "JOBS_URL",
         _ if init.sessions == "none" => "SESSIONS_URL",
         _ => "DATA_URL",
     };
@@ -186,5 +191,5 @@ fn redis_urls(init: &InitArgs, host: &SiteHost) -> String {
             "  {variable}=\"rediss://:$token@{address}/{database}?ssl_cert_reqs=required&ssl_ca_certs={CA}\"\n"
         ))
     };
-    ["DATA_URL", "SESSIONS_URL", "CACHE_URL", "JOBS_URL"].into_iter().filter_map(line).collect()
+    ["REDIS_URL", "DATA_URL", "SESSIONS_URL", "CACHE_URL", "JOBS_URL"].into_iter().filter_map(line).collect()
 }

@@ -120,6 +120,6 @@ fn next_steps(init: &InitArgs, address: &str) -> String {
          Each shard needs a continuous backup of its own, from its folder causeway-backup.\n\
          Keep {dir} private. The certificates last {} days; 'causeway init --renew --dir {dir}/SHARD' makes new ones.{}",
         init.days,
-        majority_advice(init)
+        majority_advice(init, first.hosts.len())
     )
 }

@@ -105,14 +105,34 @@ fn each_open_port_without_tokens_gets_one_warning() {
 #[test]
 fn ordered_databases_are_all_none_or_a_list() {
     let with = |databases| node0(&[("CAUSEWAY_REDIS_LISTEN", "127.0.0.1:6379"), ("CAUSEWAY_REDIS_ORDERED", databases)]);
-    for (text, bits) in [("", None), ("None", None), ("ALL", Some(0xffff)), ("0", Some(1)), ("15, 2,", Some(0x8004))] {
+    for (text, bits) in
+        [("", Some(0xffff)), ("None", None), ("ALL", Some(0xffff)), ("0", Some(1)), ("15, 2,", Some(0x8004))]
+    {
         assert_eq!(load(&with(text)).unwrap().ordered.map(|it| it.databases), bits, "{text}");
     }
     for text in ["16", "-1", "all,1", "true"] {
         assert!(problems(&with(text))[0].contains("such as 0,2"), "{text}");
     }
-    let without_port = load(&node0(&[("CAUSEWAY_REDIS_ORDERED", "all")])).unwrap();
-    assert_eq!((without_port.ordered, without_port.warnings.len()), (None, 1));
+}
+
+#[test]
+fn default_orders_all_but_caches_and_sessions_without_a_quorum() {
+    let port = ("CAUSEWAY_REDIS_LISTEN", "127.0.0.1:6379");
+    let kinds = [port, ("CAUSEWAY_REDIS_CACHE", "1"), ("CAUSEWAY_REDIS_SESSIONS", "3")];
+    for (settings, databases) in [(&[port][..], 0xffff), (&kinds, !0b1010)] {
+        let config = load(&node0(settings)).unwrap();
+        assert_eq!(config.ordered.map(|it| (it.databases, it.needs_majority)), Some((databases, false)));
+        assert!(!config.has_ordered_setting);
+    }
+    assert_eq!(load(&node0(&[port, ("CAUSEWAY_REDIS_CACHE", "all")])).unwrap().ordered, None);
+}
+
+#[test]
+fn node_without_a_port_orders_nothing_and_warns_only_of_a_list() {
+    for (databases, warnings) in [("", 0), ("all", 0), ("none", 0), ("0,2", 1)] {
+        let config = load(&node0(&[("CAUSEWAY_REDIS_ORDERED", databases)])).unwrap();
+        assert_eq!((config.ordered, config.warnings.len()), (None, warnings), "{databases}");
+    }
 }
 
 #[test]
@@ -127,7 +147,9 @@ fn majority_needs_ordered_databases_and_three_nodes() {
     };
     assert!(load(&with("8000,8001,8002", "all")).unwrap().ordered.unwrap().needs_majority);
     assert!(problems(&with("8000,8001", "all"))[0].contains("fewer than three nodes"));
-    assert!(problems(&with("8000,8001,8002", ""))[0].contains("CAUSEWAY_REDIS_ORDERED beside it"));
+    for databases in ["", "none"] {
+        assert!(problems(&with("8000,8001,8002", databases))[0].contains("CAUSEWAY_REDIS_ORDERED beside it"));
+    }
 }
 
 #[test]

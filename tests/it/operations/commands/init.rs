@@ -198,10 +198,12 @@ fn list_of_nodes_needs_no_export_and_may_be_missing() {
 fn new_cluster_prints_a_url_for_each_kind_of_database() {
     let place = InitDirectory::with(&["a"]);
     for (options, expected) in [
-        ("--dir=plain", "SESSIONS_URL 0"),
+        ("--dir=plain", "REDIS_URL 0"),
+        ("--dir=kinds --cache=1 --sessions=3", "REDIS_URL 0, SESSIONS_URL 3, CACHE_URL 1"),
+        ("--dir=none --ordered=none", "SESSIONS_URL 0"),
         ("--dir=layout --cache=1 --ordered=2", "SESSIONS_URL 0, CACHE_URL 1, JOBS_URL 2"),
         ("--dir=sessions --cache=1 --ordered=2 --sessions=3", "DATA_URL 0, SESSIONS_URL 3, CACHE_URL 1, JOBS_URL 2"),
-        ("--dir=ordered --cache=0 --ordered=all", "CACHE_URL 0, JOBS_URL 1"),
+        ("--dir=ordered --cache=0 --ordered=all", "REDIS_URL 1, CACHE_URL 0"),
     ] {
         let printed = place.init(&Vec::from_iter(options.split(' ').chain(["a", "b"]))).out;
         let urls = printed.lines().filter_map(|line| line.trim().split_once("=\"rediss://:$token@a:6379/"));
@@ -293,6 +295,36 @@ fn first_and_added_hosts_get_the_ordered_databases() {
 }
 
 #[test]
+fn added_host_orders_the_databases_that_the_members_order() {
+    const DEFAULT: &str = "\nredis_ordered = \"all\"\n";
+    const NONE: &str = "\nredis_ordered = \"none\"\n";
+    for (of_members, expected) in [(DEFAULT, DEFAULT), (NONE, NONE), ("\n", DEFAULT)] {
+        let place = InitDirectory::with(&["a"]);
+        place.edit("a/causeway.toml", DEFAULT, of_members);
+        place.init_succeeds(&["--add", "b"]);
+        place.init_succeeds(&["--add", "c"]);
+        assert!(place.read("c/causeway.toml").contains(expected), "{of_members}");
+        assert_eq!(place.read("a/causeway.toml").contains(DEFAULT), of_members == DEFAULT);
+    }
+}
+
+#[test]
+fn advice_on_partitions_needs_peers_and_ordered_databases_without_a_quorum() {
+    let place = InitDirectory::with(&["a"]);
+    for (arguments, has_advice) in [
+        ("--dir=two a b", true),
+        ("--dir=shards --shard=one=a,b --shard=two=c,d", true),
+        ("--dir=one a", false),
+        ("--dir=none --ordered=none a b", false),
+        ("--dir=quorum --ordered=all --ordered-majority a b c", false),
+    ] {
+        let printed = place.init(&Vec::from_iter(arguments.split(' '))).printed();
+        assert_eq!(printed.contains("ids can repeat"), has_advice, "{arguments}");
+    }
+    assert!(place.read("shards/two/d/causeway.toml").contains("\nredis_ordered = \"all\"\n"));
+}
+
+#[test]
 fn first_and_added_hosts_get_the_session_databases() {
     let place = InitDirectory::with(&["--sessions", "3, 4", "--ordered", "all", "a", "b"]);
     place.init_succeeds(&["--add", "c"]);
@@ -321,6 +353,7 @@ fn ordered_option_needs_real_databases_and_a_new_cluster() {
     let place = InitDirectory::with(&["a"]);
     for (arguments, reason) in [
         (["--dir=new", "--ordered=0,16", "a"], "numbers from 0 to 15"),
+        (["--dir=new", "--ordered-majority", "a"], "add --ordered 2"),
         (["--add", "--ordered=all", "b"], "cannot be used with"),
     ] {
         let run = place.init(&arguments);

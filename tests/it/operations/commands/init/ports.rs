@@ -1,6 +1,7 @@
 //! The ports that a user chooses.
 
 use causeway_testkit::init::InitDirectory;
+use causeway_testkit::until;
 
 #[test]
 fn chosen_ports_reach_each_file_and_a_host_that_is_added() {
@@ -28,4 +29,6 @@ async fn three_sites_run_on_one_machine() {
         nodes.push(place.start(host, http).await);
     }
     place.client("causeway set greeting hello --acks all").printed();
+    let status = || place.client("causeway status").out;
+    until(async || status().contains("\nprimary: node").then_some(()), async || status()).await;
 }
