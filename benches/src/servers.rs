@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use causeway_testkit::redis::ordered::until_primary_among;
-use causeway_testkit::redis::{Client, RealRedis, RedisNode, with_all, with_port};
+use causeway_testkit::redis::{ACTIVE_ACTIVE, Client, RealRedis, RedisNode, with_all, with_port};
 use causeway_testkit::{Cluster, Launch, Process, free_port, free_ports};
 use tempfile::TempDir;
 
@@ -115,14 +115,17 @@ pub(crate) struct RespCluster {
 
 impl RespCluster {
     /// Starts three nodes, and writes at each, so that each has heard from the others. `delay` applies each way between two
-    /// nodes, but not to clients. If it is zero, no link lies between the nodes.
+    /// nodes, but not to clients. If it is zero, no link lies between the nodes. The databases are active-active, unless
+    /// `settings` name ordered ones.
     pub(crate) fn start(build: &Build, delay: Duration, settings: &[(&str, &str)]) -> Self {
         Self::start_with(build, delay, |launch| with_all(launch, settings))
     }
 
     pub(crate) fn start_with(build: &Build, delay: Duration, change: impl Fn(Launch) -> Launch) -> Self {
         let ports: [u16; NODES] = free_ports();
-        let change = |id: u32, launch| change(with_port(build.configure(launch), ports[id as usize]));
+        let change = |id: u32, launch| {
+            change(with_all(with_port(build.configure(launch), ports[id as usize]), &[ACTIVE_ACTIVE]))
+        };
         let cluster = if delay.is_zero() {
             block_on(Cluster::mesh_with(change))
         } else {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use causeway_testkit::redis::{Client, RealRedis, strings, with_port};
+use causeway_testkit::redis::{ACTIVE_ACTIVE, Client, RealRedis, strings, with_all, with_port};
 use causeway_testkit::{Api, Cluster, Launch, free_ports};
 use tempfile::TempDir;
 
@@ -48,11 +48,12 @@ impl ComparedServers {
         let [node, peer] = [0, 1].map(|id| {
             let launch =
                 build.configure(Launch::by_arguments(directory.path(), id as u32, http_ports[id], &http_ports));
-            with_port(launch, redis_ports[id]).with(ADVERTISE, &format!("127.0.0.1:{}", redis_ports[id]))
+            with_port(with_all(launch, &[ACTIVE_ACTIVE]), redis_ports[id])
+                .with(ADVERTISE, &format!("127.0.0.1:{}", redis_ports[id]))
         });
         let container = CappedContainer::prepare(directory.path());
-        let node =
-            node.under(container.wrapper(&build.binary, directory.path(), &["CAUSEWAY_REDIS_LISTEN", ADVERTISE]));
+        let settings = ["CAUSEWAY_REDIS_LISTEN", ADVERTISE, ACTIVE_ACTIVE.0];
+        let node = node.under(container.wrapper(&build.binary, directory.path(), &settings));
         let cluster = block_on(Cluster::start(directory, vec![node, peer], BTreeMap::new()));
         let valkey = durable_valkey();
         let mut servers = Self {

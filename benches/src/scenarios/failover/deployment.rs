@@ -4,7 +4,7 @@ use std::fs;
 use std::process::{Command, Stdio};
 
 use causeway_testkit::network::{Network, SITES, site_address};
-use causeway_testkit::redis::Client;
+use causeway_testkit::redis::{ACTIVE_ACTIVE, Client, with_all};
 use causeway_testkit::{HANG_TIMEOUT, KillOnDrop, Launch, Process, free_port};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -110,7 +110,7 @@ impl Deployment {
             .with("CAUSEWAY_REDIS_LISTEN", &format!("{address}:{REDIS_PORT}"))
             .with("CAUSEWAY_REDIS_ADVERTISE", &format!("{address}:{REDIS_PORT}"));
         let _inside = self.network.enter(site);
-        block_on(self.build.configure(launch).start_ready())
+        block_on(self.build.configure(with_all(launch, &[ACTIVE_ACTIVE])).start_ready())
     }
 
     /// Starts a server or a Sentinel. An existing configuration file stays, because Valkey saves its role there.

@@ -6,7 +6,9 @@ use std::process::{Child, Command};
 use std::thread;
 
 use causeway_testkit::redis::ordered::{MAJORITY, ORDERED, until_primary_among};
-use causeway_testkit::redis::{Client, RedisNode, caches, cluster, encode, expect_role, with_port};
+use causeway_testkit::redis::{
+    ACTIVE_ACTIVE, Client, RedisNode, caches, cluster, encode, expect_role, with_all, with_port,
+};
 use causeway_testkit::{Cluster, Process, ask, free_ports, until, until_answers, until_done};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
@@ -252,7 +254,8 @@ async fn stalled_node_sends_sentinel_clients_away_only_while_a_peer_serves() {
     let ports: [u16; 3] = free_ports();
     let advertising = |id, launch| {
         let port = ports[id as usize];
-        with_port(launch, port).with("CAUSEWAY_REDIS_ADVERTISE", &format!("localhost:{port}"))
+        with_all(with_port(launch, port), &[ACTIVE_ACTIVE])
+            .with("CAUSEWAY_REDIS_ADVERTISE", &format!("localhost:{port}"))
     };
     let mut cluster = Cluster::linked_with(advertising).await;
     cluster.until_acknowledged().await;
