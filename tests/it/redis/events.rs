@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use causeway_testkit::redis::events::{CASES, Listener};
-use causeway_testkit::redis::{Client, Generator, RedisNode, cluster, next_message, until_newer};
+use causeway_testkit::redis::ordered::until_primary_among;
+use causeway_testkit::redis::{Client, Generator, RedisNode, cluster, default_cluster, next_message, until_newer};
 use causeway_testkit::{Random, sized};
 use serde_json::json;
 
@@ -12,6 +13,18 @@ const ALL_EVENTS: [(&str, &str); 1] = [("CAUSEWAY_REDIS_NOTIFY_KEYSPACE_EVENTS",
 #[tokio::test(flavor = "multi_thread")]
 async fn each_node_has_the_events_of_each_command() {
     let (_cluster, ports) = cluster(&ALL_EVENTS).await;
+    expect_events_of_each_command(ports);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_node_has_the_events_of_each_forwarded_command() {
+    let (cluster, mut ports) = default_cluster(&ALL_EVENTS).await;
+    ports.rotate_left(until_primary_among(&cluster, &[0, 1, 2]).await + 1);
+    expect_events_of_each_command(ports);
+}
+
+/// Runs the commands at the first port.
+fn expect_events_of_each_command(ports: [u16; 3]) {
     let [mut listener, mut peers @ ..] = ports.map(Listener::connect);
     for (commands, events, _) in CASES {
         assert_eq!(listener.events_of(commands), *events, "{commands}");

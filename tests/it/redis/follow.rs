@@ -4,9 +4,10 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use causeway_testkit::redis::copy::{
-    add_entries, copy_with, end_following, follow, linked_cluster, until_copied, until_following,
+    add_entries, copy_with, end_following, follow, linked_cluster, until_copied, until_following, until_info,
     until_source_is_refused, url,
 };
+use causeway_testkit::redis::ordered::OrderedNodes;
 use causeway_testkit::redis::{Client, RedisNode, assert_same_contents, contents_of, fill};
 use causeway_testkit::{Link, RunningCommand, copy_directory, until};
 use rustix::process::Signal;
@@ -156,6 +157,25 @@ async fn end_needs_the_peers_of_both_sides() {
     let (outward, inward) = tokio::join!(outward.stop(), inward.stop());
     assert!(outward.code == Some(1) && outward.out.contains("FROM has missed"), "{outward:?}");
     assert!(inward.code == Some(1) && inward.out.contains("the peers of TO lack"), "{inward:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_move_into_a_default_cluster_and_back() {
+    let (nodes, old) = tokio::join!(OrderedNodes::start(&[]), RedisNode::start(&[]));
+    let port = nodes.ports[nodes.followers[0]];
+    until_info(port, "causeway_sync", |sync| sync == "ok").await;
+    old.client().call("SET text v EX 999; INCR id; RPUSH list a b; ZADD zset 1 a; HSET hash a 1");
+    fill(&mut old.client(), "SADD large", "#", 600);
+    add_entries(&mut old.client(), "stream", 300);
+    old.client().call("XGROUP CREATE stream g 0; XREADGROUP GROUP g ann COUNT 9 STREAMS stream >");
+    nodes.follower().call("SET surplus v");
+    for (from, to) in [(old.port, port), (port, old.port)] {
+        let command = follow(&[&url(from), &url(to), "--take-over"]).await;
+        Client::connect(from).call("INCR id; LPOP list; XADD stream * f v");
+        end_following(command).await;
+        assert_same_contents(&contents_of(to, 0), &contents_of(from, 0));
+    }
+    assert_eq!(nodes.follower().call("INCR id"), 4);
 }
 
 #[tokio::test]

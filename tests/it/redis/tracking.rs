@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 
+use causeway_testkit::redis::ordered::OrderedNodes;
 use causeway_testkit::redis::{
     Client, RedisNode, SHORT_LOG, caches, cluster, encode, heal_by_state_transfer, info, is_error, number, strings,
 };
@@ -45,6 +46,19 @@ impl CachingClient {
             self.kept.insert(key.to_owned(), value);
         }
         self.kept[key].clone()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn forwarded_reads_are_tracked_and_own_forwarded_writes_are_skipped() {
+    let nodes = OrderedNodes::start(&[]).await;
+    let mut tracker = CachingClient::over(nodes.follower(), " NOLOOP");
+    tracker.get("own");
+    tracker.client.pipeline("SET own 1; GET between; SET own 2; MULTI; INCR n; GET inside; EXEC");
+    assert_eq!(tracker.invalidated(), [""; 0]);
+    for key in ["between", "inside"] {
+        nodes.follower().call(&format!("SET {key} 1"));
+        assert_eq!(tracker.invalidated(), [key]);
     }
 }
 

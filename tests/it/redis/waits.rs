@@ -1,5 +1,6 @@
 //! What `WAIT` and `WAITAOF` cover.
 
+use causeway_testkit::redis::ordered::OrderedNodes;
 use causeway_testkit::redis::{Client, RedisNode, caches, cluster};
 use serde_json::json;
 
@@ -15,6 +16,15 @@ async fn wait_covers_what_a_write_has_read() {
     cluster.heal();
     second.expect("WAIT 2 0; WAITAOF 1 2 0", json!([2, [1, 2]]));
     assert_eq!(Client::connect(ports[1]).call("EXISTS k"), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waits_count_the_disks_with_a_forwarded_write() {
+    let mut nodes = OrderedNodes::start(&[]).await;
+    let mut client = nodes.follower();
+    client.expect("SET k 1; WAIT 2 0; DEL none; WAITAOF 1 2 0", json!(["+OK", 2, 0, [1, 2]]));
+    nodes.cluster.nodes[nodes.followers[1]].crash();
+    client.expect("SET k 2; WAIT 1 0; WAIT 2 50", json!(["+OK", 1, 1]));
 }
 
 #[tokio::test]
