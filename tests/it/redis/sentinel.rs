@@ -1,7 +1,7 @@
 //! Nodes as Redis Sentinels. tests/suites/redis has the libraries of other languages.
 
 use causeway_testkit::redis::ordered::{MAJORITY, ORDERED};
-use causeway_testkit::redis::{Client, RedisNode, cluster, with_all, with_port};
+use causeway_testkit::redis::{ACTIVE_ACTIVE, Client, RedisNode, cluster, with_all, with_port};
 use causeway_testkit::{Cluster, ask, free_ports, until};
 use redis::TypedCommands;
 use redis::sentinel::{SentinelClient, SentinelServerType};
@@ -20,6 +20,11 @@ struct Sentinels {
 impl Sentinels {
     async fn start() -> Self {
         Self::with(&[]).await
+    }
+
+    /// The nodes choose their primary without Raft.
+    async fn without_group() -> Self {
+        Self::with(&[ACTIVE_ACTIVE]).await
     }
 
     async fn with(settings: &[(&str, &str)]) -> Self {
@@ -147,7 +152,7 @@ async fn any_token_hears_sentinel_events_and_none_can_forge_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn primary_moves_after_a_crash_or_a_stop_and_stays() {
-    let mut sentinels = Sentinels::start().await;
+    let mut sentinels = Sentinels::without_group().await;
     for signal in [Signal::KILL, Signal::TERM] {
         let old = sentinels.until_primary_among(&[0, 1, 2]).await;
         let mut listener = sentinels.sentinel(others(old)[0]);
@@ -165,7 +170,7 @@ async fn primary_moves_after_a_crash_or_a_stop_and_stays() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_side_has_a_primary_and_the_loser_sends_its_clients_away() {
-    let sentinels = Sentinels::start().await;
+    let sentinels = Sentinels::without_group().await;
     let old = sentinels.until_primary_among(&[0, 1, 2]).await;
     let (mut consumer, mut listener) = (sentinels.consumer(old).await, sentinels.client(old));
     listener.call("SUBSCRIBE +switch-master");
@@ -251,7 +256,7 @@ async fn nodes_with_one_address_warn_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn frozen_primary_returns_as_a_follower() {
-    let sentinels = Sentinels::start().await;
+    let sentinels = Sentinels::without_group().await;
     let old = sentinels.until_primary_among(&[0, 1, 2]).await;
     let mut consumer = sentinels.consumer(old).await;
     sentinels.cluster.nodes[old].signal(Signal::STOP);

@@ -80,7 +80,7 @@ fn refused_init_names_the_remedy_and_changes_nothing() {
     refuses(&["--add", "c"], "differ in cluster");
     place.edit("b/causeway.toml", "1073741824", "1Mi");
     refuses(&["--add", "c"], "differ in redis_cache_max_bytes");
-    place.edit("b/causeway.toml", "redis_ordered = \"none\"", "redis_ordered = 0");
+    place.edit("b/causeway.toml", "redis_ordered = \"all\"", "redis_ordered = 0");
     refuses(&["--add", "c"], "differ in redis_ordered");
     place.edit("b/causeway.toml", "removed = []", "removed = [5]");
     refuses(&["--add", "c"], "peers or removed: make them equal");
@@ -318,8 +318,8 @@ fn advice_on_partitions_needs_peers_and_ordered_databases_without_a_quorum() {
         ("--dir=none --ordered=none a b", false),
         ("--dir=quorum --ordered=all --ordered-majority a b c", false),
     ] {
-        let printed = place.init(&Vec::from_iter(arguments.split(' '))).printed();
-        assert_eq!(printed.contains("ids can repeat"), has_advice, "{arguments}");
+        let run = place.init(&Vec::from_iter(arguments.split(' ')));
+        assert_eq!((run.code, run.out.contains("ids can repeat")), (Some(0), has_advice), "{arguments}");
     }
     assert!(place.read("shards/two/d/causeway.toml").contains("\nredis_ordered = \"all\"\n"));
 }

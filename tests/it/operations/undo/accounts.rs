@@ -97,7 +97,8 @@ async fn undo_of_one_of_two_concurrent_flushes_prints_the_command_for_both() {
         command = failure.err.trim_end().split_once("undoes both: causeway ").expect(&failure.err).1.to_owned();
         assert!(command.contains(named) && command.ends_with(other), "{command}");
     }
-    assert!(run(&Vec::from_iter(command.split(' '))).printed().starts_with("brought back 3000 keys"));
+    let both = run(&Vec::from_iter(command.split(' ')));
+    assert!(both.code == Some(0) && both.out.starts_with("brought back 3000 keys"), "{both:?}");
     expect_everywhere(&cluster, ports, "DBSIZE", json!([3_000])).await;
 }
 
