@@ -63,16 +63,17 @@ hosts: []
 
 redis:
   enabled: true
-  # The ordered databases (docs/redis/ordered.md): a list such as [2], or `all`. The same at all sites. To turn them off, set `none`.
+  # The databases with linearizable writes (docs/redis/ordered.md): `all`, `none`, or a list such as [2]. The others are active-active.
+  # The same at all sites. Empty: all that are no caches or session databases.
   ordered: ""
-  # Choose true for ids, locks and queues: a node without a majority then refuses their writes. With false, it goes on writing, and ids can
-  # repeat. It needs three nodes or more, of all sites.
+  # With true, a node without a majority refuses their writes. With false, it goes on writing, so ids and locks can repeat in a partition.
+  # true needs `all` or a list in `ordered`, and three nodes or more, of all sites.
   orderedMajority: false
-  # The cache databases (docs/redis/caches.md): a list such as [1, 2]. The same at all sites. `ordered: all` leaves them out.
+  # The cache databases (docs/redis/caches.md): a list such as [1, 2]. The same at all sites. They are not ordered.
   cache: none
   # The limit for their keys and values together, such as 256Mi. Empty: 1Gi.
   cacheMaxBytes: ""
-  # The session databases (docs/redis/sessions.md): a list such as [3]. The same at all sites. `ordered: all` leaves them out.
+  # The session databases (docs/redis/sessions.md): a list such as [3]. The same at all sites. They are not ordered.
   sessions: none
   # The map of a set of shards (docs/redis/sharding.md), as a list of CLUSTER=HOST:PORT/FIRST-LAST, or as text with commas. It is the same
   # for all shards and sites, and has `cluster` in it. A map adds the Service NAME-shard, which is this shard's address. Empty: no shard.

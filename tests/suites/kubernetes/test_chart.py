@@ -159,8 +159,8 @@ def test_clients_reach_the_optional_sentinel_port(everything: Documents) -> None
 
 @pytest.mark.parametrize(
     ("value", "databases"),
-    [("all", "all"), ([0, 15], "0,15"), ("0, 2", "0,2"), (0, "0"), ("none", "none")]
-    + [(unset, None) for unset in ("", (), None)],
+    [("all", "all"), ([0, 15], "0,15"), ("0, 2", "0,2"), (0, "0"), ("none", "none"), ([], "none")]
+    + [(unset, None) for unset in ("", None)],
 )
 def test_ordered_databases_reach_the_nodes(value: Any, databases: str | None) -> None:
     settings = variables(documents(template({"redis": {"ordered": value}})))
@@ -168,7 +168,7 @@ def test_ordered_databases_reach_the_nodes(value: Any, databases: str | None) ->
     assert "CAUSEWAY_REDIS_ORDERED_MAJORITY" not in settings
 
 
-def test_ordered_setting_is_missing_by_default() -> None:
+def test_nodes_choose_the_ordered_databases_by_default() -> None:
     assert "CAUSEWAY_REDIS_ORDERED" not in variables(documents(template({})))
 
 
@@ -282,6 +282,7 @@ def test_alerts_and_dashboard_arrive_unchanged(everything: Documents) -> None:
         ({"redis": {"cacheMaxBytes": "much"}}, "cacheMaxBytes"),
         ({"redis": {"orderedMajority": True}}, "needs ordered databases"),
         ({"redis": {"ordered": "none", "orderedMajority": True}}, "needs ordered databases"),
+        ({"redis": {"ordered": [], "orderedMajority": True}}, "needs ordered databases"),
         ({"redis": {"ordered": "all", "orderedMajority": True}, "removed": [2]}, "three nodes"),
         ({"settings": {"CAUSEWAY_REDIS_ORDERED": "all"}}, "CAUSEWAY_REDIS_ORDERED"),
         ({"settings": {"CAUSEWAY_SENTINEL_LISTEN": "0.0.0.0:1"}}, "CAUSEWAY_SENTINEL_LISTEN"),

@@ -43,7 +43,7 @@
 {{- end }}
 {{- if .Values.redis.orderedMajority }}
 {{- if not (include "causeway.ordered" .) }}
-{{- fail "redis.orderedMajority needs ordered databases: set redis.ordered=2" }}
+{{- fail "redis.orderedMajority needs ordered databases by name: set redis.ordered to all, or to a list" }}
 {{- end }}
 {{- if lt (add (len $members) (len .Values.site.peers)) 3 }}
 {{- fail "redis.orderedMajority needs three nodes or more" }}

@@ -37,9 +37,14 @@ The policy of a StatefulSet can't change, and a slower readiness probe would pro
 {{ if (.Values.redis.sentinel).enabled }}true{{ end }}
 {{- end }}
 
-{{/* `all`, the numbers of the ordered databases with commas, or empty. The value may be missing, or the number 0. */}}
+{{/* CAUSEWAY_REDIS_ORDERED, or empty for the node's default. An empty list names no database. The value may be missing, or the number 0. */}}
+{{- define "causeway.orderedSetting" -}}
+{{ join "," .Values.redis.ordered | nospace | default (kindIs "slice" .Values.redis.ordered | ternary "none" "") }}
+{{- end }}
+
+{{/* The databases that redis.ordered names: `all`, their numbers with commas, or empty. */}}
 {{- define "causeway.ordered" -}}
-{{ join "," .Values.redis.ordered | nospace | replace "none" "" }}
+{{ include "causeway.orderedSetting" . | replace "none" "" }}
 {{- end }}
 
 {{/* The same for the cache databases. */}}
@@ -126,8 +131,8 @@ CAUSEWAY_PEER_LISTEN: "0.0.0.0:7000"
 {{- if .Values.redis.enabled }}
 CAUSEWAY_REDIS_LISTEN: "0.0.0.0:6379"
 {{- end }}
-{{- /* `none` tells a node that its ordered databases were turned off on purpose. */}}
-{{- with join "," .Values.redis.ordered | nospace }}
+{{- /* The default is not written out, so that a node can report a setting that was lost. */}}
+{{- with include "causeway.orderedSetting" . }}
 CAUSEWAY_REDIS_ORDERED: {{ quote . }}
 {{- end }}
 {{- with include "causeway.cache" . }}
