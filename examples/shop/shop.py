@@ -91,7 +91,7 @@ def product(request: HttpRequest, name: str) -> HttpResponse:
 
 
 def set_price(request: HttpRequest, name: str, price: int) -> HttpResponse:
-    # A real shop has its prices in SQL. This one keeps them in a local database, where nothing is evicted.
+    # A real shop has its prices in SQL. This one keeps them in a database where nothing is evicted.
     caches["data"].set(f"price/{name}", price, timeout=None)
     cache.delete(f"page/{name}")
     return answer("saved")

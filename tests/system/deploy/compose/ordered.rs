@@ -1,4 +1,4 @@
-//! Ordered databases in containers: every site writes on while any node is cut off.
+//! The default databases in containers: every site writes on while any node is cut off.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -26,7 +26,7 @@ type PushJournal = Mutex<[SitePushes; 3]>;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
 async fn every_site_pushes_on_through_disconnects() {
-    let cluster = Cluster::fresh(&[("CAUSEWAY_REDIS_ORDERED", "all")]);
+    let cluster = Cluster::fresh(&[]);
     let journal = Arc::new(PushJournal::default());
     let is_running = Arc::new(());
     until_primaries(&cluster, 1).await;

@@ -57,6 +57,10 @@ async fn pasted_readme_leads_to_the_trace_of_the_partition() {
     let mut clone = Clone::fresh();
     paste_readme(&mut clone).await;
     clone.shell.paste(ORDERED, &["## An example"]);
+    clone.shell.paste(APPLICATION, &["## The layout"]);
+    let with_layout = containers();
+    clone.shell.run("docker compose up -d");
+    assert_eq!(containers(), with_layout, "a later start keeps the settings");
     clone.shell.paste(APPLICATION, &["## Install the shop", "## Run it on one machine"]);
     clone.shell.run("cd ../.. && docker compose down -v");
 }
@@ -101,13 +105,10 @@ async fn paste_readme(clone: &mut Clone) {
     clone.shell.paste(README, &["## Try a partition", "## Connect a Redis client"]);
     until_jaeger_shows_the_partition().await;
     clone.shell.paste(README, &["## Ids, locks and queues"]);
-    // A local database would usually give the same replies, so a metric must prove that the writes were ordered. At least one
+    // An active-active database would usually give the same replies, so a metric must prove that the writes were ordered. At least one
     // of the two nodes is not the primary, and has forwarded its write.
     let metrics = clone.shell.run("curl -sS 'http://127.0.0.1:800[1-2]/metrics'");
     assert!(metrics.contains("causeway_redis_ordered_batches_total{outcome=\"forwarded\"} 1"), "{metrics}");
-    let ordered = containers();
-    clone.shell.run("docker compose up -d");
-    assert_eq!(containers(), ordered, "a later start keeps the settings");
     clone.shell.paste(README, &["## Use it"]);
 }
 

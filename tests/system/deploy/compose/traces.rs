@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use causeway_observability::telemetry::MAX_FAILED_PUSHES_A_MINUTE;
 use causeway_testkit::otlp::{Collector, Span, WHOLE};
+use causeway_testkit::redis::ACTIVE_ACTIVE;
 use causeway_testkit::{HANG_TIMEOUT, docker, succeed};
 use serde_json::Value;
 
@@ -21,8 +22,8 @@ async fn a_write_made_during_a_cut_is_one_trace_even_after_a_restart() {
 #[ignore = "needs Docker"]
 async fn jaeger_shows_a_redis_write_made_during_a_cut() {
     const TRACES: &str = "/api/traces?service=node0&operation=SET&limit=20";
-    let cluster = Cluster::up();
-    compose(&["up", "-d"], &[]);
+    let cluster = Cluster::fresh(&[ACTIVE_ACTIVE]);
+    compose(&["up", "-d"], &[ACTIVE_ACTIVE]);
     until_jaeger_has("/", "<title>Jaeger UI</title>").await;
     cluster.until_equal().await;
     cluster.disconnect(0);
