@@ -270,10 +270,10 @@ class Node:
 
 
 class Cluster:
-    """Three nodes with these settings; when `linked`, over ways that can be cut."""
+    """`size` nodes with these settings; when `linked`, over ways that can be cut."""
 
-    def __init__(self, directory: Path, *, linked: bool = False, **settings: str) -> None:
-        ports = free_ports(3)
+    def __init__(self, directory: Path, size: int = 3, /, *, linked: bool = False, **settings: str) -> None:
+        ports = free_ports(size)
         self.links: dict[tuple[int, int], Relay] = {}
         self.nodes: list[Node] = []
         for node, own in enumerate(ports):

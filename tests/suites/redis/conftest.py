@@ -10,17 +10,32 @@ from support import LAYOUT, Tokens, agreed_primary
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """A cluster with the layout of the docs."""
-    with Cluster(tmp_path_factory.mktemp("nodes"), linked=True, **LAYOUT) as cluster:
+    """A cluster with the default settings."""
+    with Cluster(tmp_path_factory.mktemp("nodes"), linked=True) as cluster:
         agreed_primary(cluster.nodes)
         yield cluster
 
 
 @pytest.fixture(scope="module")
-def local(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """A cluster with the default settings: all databases are local, and each side of a partition has a primary."""
-    with Cluster(tmp_path_factory.mktemp("local"), linked=True) as cluster:
+def layout(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """A cluster with the layout of the docs."""
+    with Cluster(tmp_path_factory.mktemp("layout"), linked=True, **LAYOUT) as cluster:
+        agreed_primary(cluster.nodes)
         yield cluster
+
+
+@pytest.fixture(scope="module")
+def active_active(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """A cluster in which each node runs the writes of its clients."""
+    with Cluster(tmp_path_factory.mktemp("active-active"), linked=True, CAUSEWAY_REDIS_ORDERED="none") as cluster:
+        yield cluster
+
+
+@pytest.fixture(params=["cluster", "layout"], ids=["default", "layout"])
+def each_cluster(request: pytest.FixtureRequest) -> Cluster:
+    """Runs a test with the default settings, and with the layout."""
+    cluster: Cluster = request.getfixturevalue(request.param)
+    return cluster
 
 
 @pytest.fixture(scope="module")

@@ -17,13 +17,14 @@ from nodes import ROOT, WAIT_LIMIT_SECONDS, Cluster, Node, free_ports, until
 
 KITS = Path(os.environ["CAUSEWAY_TEST_KITS"])
 TIMEOUT_SECONDS = 300
-# The databases that the docs advise: 0 is local, 1 is a cache, 2 is ordered, and 3 is for sessions.
+# The layout of docs/redis/application.md: 0 is active-active, 1 is a cache, 2 requires a quorum, and 3 is for sessions.
 LAYOUT = {
     "CAUSEWAY_REDIS_CACHE": "1",
     "CAUSEWAY_REDIS_ORDERED": "2",
     "CAUSEWAY_REDIS_ORDERED_MAJORITY": "1",
     "CAUSEWAY_REDIS_SESSIONS": "3",
 }
+MAJORITY = {"CAUSEWAY_REDIS_ORDERED": "all", "CAUSEWAY_REDIS_ORDERED_MAJORITY": "1"}
 # Commands for `sites_at`.
 DJANGO = "{python} -m django runserver --settings django_app --noreload 127.0.0.1:{port}"
 FLASK = "{python} -m flask --app {name} run --host 127.0.0.1 --port {port}"
@@ -207,9 +208,9 @@ def scaled(size: int) -> int:
 
 
 @contextmanager
-def ordered_cluster(directory: Path, **settings: str) -> Iterator[Cluster]:
-    """Runs three nodes whose databases are all ordered, with 10 ms each way between them."""
-    cluster = Cluster(directory, linked=True, CAUSEWAY_REDIS_ORDERED="all", **settings)
+def distant_cluster(directory: Path, size: int = 3, /, **settings: str) -> Iterator[Cluster]:
+    """Runs nodes with ordered databases, and with 10 ms each way between them."""
+    cluster = Cluster(directory, size, linked=True, **settings)
     for link in cluster.links.values():
         link.delay_seconds = 0.01
     with cluster:
@@ -234,6 +235,16 @@ def ordered_write(node: Node) -> str:
 
 def until_writable(nodes: Sequence[Node]) -> None:
     until(lambda: all(ordered_write(node) == "0" for node in nodes) or None)
+
+
+@contextmanager
+def partitioned(cluster: Cluster, *nodes: int) -> Iterator[None]:
+    """Cuts each of these nodes off. The block begins when the pause is over, and all nodes write to database 0."""
+    with ExitStack() as stack:
+        for node in nodes:
+            stack.enter_context(cluster.without(node))
+        assert {ask_port(node.redis_port, "DEL", "nothing") for node in cluster.nodes} == {"0"}
+        yield
 
 
 @contextmanager

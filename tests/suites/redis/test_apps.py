@@ -1,4 +1,4 @@
-"""Real programs at a node with the default limits. Each driver has scenarios for one program."""
+"""Real programs at nodes with the default limits. Each driver has scenarios for one program."""
 
 import ast
 import json
@@ -59,39 +59,39 @@ def check(scenario: str, port: int) -> None:
 SUPPORTED = [each for each in all_scenarios() if each not in MISSING_COMMANDS]
 
 
-@pytest.mark.parametrize("scenario", SUPPORTED)
-def test_scenario_passes(local: Cluster, scenario: str) -> None:
-    check(scenario, local.nodes[0].redis_port)
-    local.until_equal()
-
-
 @pytest.fixture(scope="module")
-def ordered(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Has no delay, because some drivers send 10,000 commands one by one within their time limit."""
-    with Cluster(tmp_path_factory.mktemp("ordered"), CAUSEWAY_REDIS_ORDERED="all") as cluster:
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """Has the default settings, and no links: some drivers send 10,000 commands one by one within their time limit."""
+    with Cluster(tmp_path_factory.mktemp("nodes")) as cluster:
+        sole_primary(cluster)
         yield cluster
 
 
+@pytest.mark.parametrize("node", range(3))
 @pytest.mark.parametrize("scenario", SUPPORTED)
-def test_scenario_passes_at_an_ordered_follower(ordered: Cluster, scenario: str) -> None:
-    follower = ordered.nodes[sole_primary(ordered) - 1]
-    check(scenario, follower.redis_port)
-    assert follower.metric('causeway_redis_ordered_batches_total{outcome="primary"}') == 0
-    ordered.until_equal()
+def test_scenario_passes_at_each_node(cluster: Cluster, scenario: str, node: int) -> None:
+    check(scenario, cluster.nodes[node].redis_port)
+    cluster.until_equal()
+
+
+@pytest.mark.parametrize("scenario", SUPPORTED)
+def test_scenario_passes_in_an_active_active_database(active_active: Cluster, scenario: str) -> None:
+    check(scenario, active_active.nodes[0].redis_port)
+    active_active.until_equal()
 
 
 @pytest.mark.parametrize("scenario", MISSING_COMMANDS)
-def test_scenario_needs_a_missing_command(local: Cluster, scenario: str) -> None:
-    with needing(MISSING_COMMANDS[scenario], local.nodes[0]) as port:
+def test_scenario_needs_a_missing_command(cluster: Cluster, scenario: str) -> None:
+    with needing(MISSING_COMMANDS[scenario], cluster.nodes[0]) as port:
         check(scenario, port)
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("library", ["redis", "valkey"])
-def test_libraries_parse_the_descriptions(local: Cluster, library: str, protocol: int) -> None:
+def test_libraries_parse_the_descriptions(cluster: Cluster, library: str, protocol: int) -> None:
     program = f"""
 import json, {library}
-client = {library}.Redis("127.0.0.1", {local.nodes[0].redis_port}, db=5, client_name="web", protocol={protocol})
+client = {library}.Redis("127.0.0.1", {cluster.nodes[0].redis_port}, db=5, client_name="web", protocol={protocol})
 client.set("a", "v", ex=9000)
 print(json.dumps([client.client_info(), client.client_list(), client.info("all")]))
 """

@@ -12,10 +12,10 @@ def urls(cluster: Cluster) -> list[str]:
     return [f"redis://127.0.0.1:{node.redis_port}/1" for node in cluster.nodes[:2]]
 
 
-def test_redis_py(cluster: Cluster) -> None:
-    near = cluster.nodes[0]
+def test_redis_py(layout: Cluster) -> None:
+    near = layout.nodes[0]
     with installed_with(documented("caches.md", "Caching in the client", near.redis_port), "caching.py") as directory:
-        printed = output_of(kit_python(), str(directory / "caching.py"), *urls(cluster))
+        printed = output_of(kit_python(), str(directory / "caching.py"), *urls(layout))
     assert printed.decode().split() == ["True"] * ROUNDS
     # Of three reads, two come from the client's memory.
     assert f"cmdstat_mget:calls={ROUNDS}," in ask(near, "INFO", "commandstats")
@@ -29,13 +29,13 @@ def run_java(name: str, settings: str, *arguments: str) -> list[str]:
     return [line for line in printed.splitlines() if " -- " not in line]
 
 
-def test_lettuce(cluster: Cluster) -> None:
+def test_lettuce(layout: Cluster) -> None:
     expected = [f"false java{number} java{number}" for number in range(ROUNDS)]
-    assert run_java("Caching.java", "", *urls(cluster)) == expected
+    assert run_java("Caching.java", "", *urls(layout)) == expected
 
 
-def test_spring_keeps_its_sessions_apart_from_its_cache(cluster: Cluster) -> None:
-    node = cluster.nodes[0]
+def test_spring_keeps_its_sessions_apart_from_its_cache(layout: Cluster) -> None:
+    node = layout.nodes[0]
     recipe = (ROOT / "docs/redis/programs.md").read_text().split("```java\n")[1].split("```")[0]
     properties = documented("programs.md", "Spring", node.redis_port).splitlines()
     properties += ["server.address=127.0.0.1", "server.port=0", "spring.main.banner-mode=off"]

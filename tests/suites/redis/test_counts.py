@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from nodes import Cluster, get
-from support import DJANGO, FLASK, NODE, flush, sites_at
+from support import DJANGO, FLASK, NODE, flush, partitioned, sites_at
 
 # The heading in the page, the file in apps/, and its command.
 LIMITERS = {
@@ -20,10 +20,10 @@ LIMIT = 100
 
 
 @pytest.fixture
-def sites(cluster: Cluster, library: str) -> Iterator[list[str]]:
+def sites(each_cluster: Cluster, library: str) -> Iterator[list[str]]:
     # The strategies of Flask-Limiter use the same keys, with different types.
-    flush(cluster)
-    with sites_at(cluster.nodes, library, *APPS[library]) as sites:
+    flush(each_cluster)
+    with sites_at(each_cluster.nodes, library, *APPS[library]) as sites:
         yield sites
 
 
@@ -46,28 +46,28 @@ def expect_counted(cluster: Cluster, sites: list[str], user: str, hits: int) -> 
 
 
 @pytest.mark.parametrize("library", APPS)
-def test_every_hit_counts(cluster: Cluster, sites: list[str]) -> None:
+def test_every_hit_counts(each_cluster: Cluster, sites: list[str]) -> None:
     # The first hits of a window race only once, so there are several windows.
     for user in range(10):
         hit_all(sites, f"user{user}", 4)
-        expect_counted(cluster, sites, f"user{user}", 12)
+        expect_counted(each_cluster, sites, f"user{user}", 12)
 
 
 @pytest.mark.parametrize("library", APPS)
-def test_every_hit_counts_after_a_partition(cluster: Cluster, sites: list[str]) -> None:
+def test_every_hit_counts_after_a_partition(each_cluster: Cluster, sites: list[str]) -> None:
     hit(sites[0], "known")
-    cluster.until_equal()
-    with cluster.without(0), cluster.without(1):
+    each_cluster.until_equal()
+    with partitioned(each_cluster, 0, 1):
         for user, times in ("known", 5), ("new", 5), ("brief", 1):
             hit_all(sites, user, times)
         assert hit(sites[2], "new") == 6
     for user, hits in ("known", 16), ("new", 16), ("brief", 3):
-        expect_counted(cluster, sites, user, hits)
+        expect_counted(each_cluster, sites, user, hits)
 
 
 @pytest.mark.parametrize("library", LIMITERS)
-def test_hits_of_both_sides_reach_the_limit(cluster: Cluster, sites: list[str]) -> None:
-    with cluster.without(0):
+def test_hits_of_both_sides_reach_the_limit(each_cluster: Cluster, sites: list[str]) -> None:
+    with partitioned(each_cluster, 0):
         hit_all(sites[:2], "eager", LIMIT // 2)
-    cluster.until_equal()
+    each_cluster.until_equal()
     assert [get(f"{site}/count?user=eager").status_code for site in sites] == [429] * 3

@@ -1,4 +1,4 @@
-"""Workers with the settings of the docs and of the shop, while their node is cut off and refuses ordered writes."""
+"""Workers with the settings of the docs and of the shop, while their node is cut off."""
 
 import os
 import subprocess
@@ -17,6 +17,7 @@ from support import (
     ask_port,
     documented,
     installed_with,
+    partitioned,
     refusing,
     running,
     sole_primary,
@@ -136,6 +137,17 @@ def test_worker_goes_on_after_a_cut(cluster: Cluster, nodes: list[Node], setup: 
         worker.run_job("before")
         with refusing(cluster, nodes[0]):
             worker.until_written(worker.log, "NOREPLICAS")
+        worker.run_job("after")
+
+
+@pytest.mark.parametrize("setup", [celery, django, shop, sidekiq_6, sidekiq_7, bullmq])
+def test_worker_goes_on_during_a_cut_by_default(tmp_path: Path, setup: Setup) -> None:
+    with Cluster(tmp_path, linked=True) as cluster, ExitStack() as stack:
+        until_writable(cluster.nodes)
+        worker = Worker(stack, setup, cluster.nodes)
+        worker.run_job("before")
+        with partitioned(cluster, 0):
+            worker.run_job("during")
         worker.run_job("after")
 
 

@@ -10,7 +10,8 @@ from support import output_of
 
 
 @pytest.mark.parametrize("page", ["overview.md", "streams.md", "caches.md", "ordered.md"])
-def test_commands_print_what_the_page_shows(cluster: Cluster, page: str) -> None:
+def test_commands_print_what_the_page_shows(page: str, request: pytest.FixtureRequest) -> None:
+    cluster: Cluster = request.getfixturevalue("layout" if page == "caches.md" else "cluster")
     section = (ROOT / "docs/redis" / page).read_text().split("\n## An example\n")[1].split("\n## ")[0]
     (block,) = re.findall(r"```console\n(.*?)```", section, re.DOTALL)
     before, *typed = block.split("$ redis-cli -p ")

@@ -200,15 +200,20 @@ class TestContainers:
         until_stored(writers, COMPOSE_PORTS)
 
 
+@pytest.mark.parametrize("kind", ["cluster", "active_active"])
 def test_clients_of_primary_meet_after_a_partition(
-    local: Cluster, tmp_path_factory: pytest.TempPathFactory, capsys: pytest.CaptureFixture[str]
+    kind: str,
+    request: pytest.FixtureRequest,
+    tmp_path_factory: pytest.TempPathFactory,
+    capsys: pytest.CaptureFixture[str],
 ) -> None:
-    nodes = primary_first(local)
+    cluster: Cluster = request.getfixturevalue(kind)
+    nodes = primary_first(cluster)
     old, *others = ports = [node.redis_port for node in nodes]
     with ExitStack() as stack:
         minority = stack.enter_context(writing(tmp_path_factory.mktemp("minority"), ports, ["primary"]))
         with reporting("heal of a partition, on the smaller side", minority, capsys):
-            with local.without(local.nodes.index(nodes[0])):
+            with cluster.without(cluster.nodes.index(nodes[0])):
                 until(lambda: old not in map(primary_at, others) or None)
                 majority = stack.enter_context(writing(tmp_path_factory.mktemp("majority"), ports[::-1], ["primary"]))
                 new = primary_at(others[0])

@@ -60,8 +60,8 @@ def gitea_at(node: Node) -> Iterator[str]:
             yield f"http://127.0.0.1:{port}"
 
 
-def test_gitea_uses_all_its_databases(cluster: Cluster) -> None:
-    _, near, far = primary_first(cluster)
+def test_gitea_uses_all_its_databases(each_cluster: Cluster) -> None:
+    _, near, far = primary_first(each_cluster)
     with gitea_at(near) as url, httpx.Client(base_url=url, timeout=WAIT_LIMIT_SECONDS, trust_env=False) as browser:
 
         def call(method: str, path: str, **body: object) -> Any:
@@ -81,14 +81,14 @@ def test_gitea_uses_all_its_databases(cluster: Cluster) -> None:
         assert browser.get("/user/settings").status_code == 200
         assert "README.md" in browser.get(f"/{USER}/new").text
         session = browser.cookies["i_like_gitea"]
-    cluster.until_equal()
+    each_cluster.until_equal()
     assert ask(far, "-n", "3", "EXISTS", session) == "1"
     assert ask(far, "-n", "1", "DBSIZE") != "0"
 
 
-def test_gitea_queue_goes_on_after_a_cut(cluster: Cluster, capfd: pytest.CaptureFixture[str]) -> None:
-    _, near, _ = primary_first(cluster)
-    flush(cluster)
+def test_gitea_queue_goes_on_after_a_cut(layout: Cluster, capfd: pytest.CaptureFixture[str]) -> None:
+    _, near, _ = primary_first(layout)
+    flush(layout)
     with gitea_at(near) as url, httpx.Client(base_url=url, timeout=WAIT_LIMIT_SECONDS, trust_env=False) as api:
         api.auth = (USER, PASSWORD)
         issues = f"/api/v1/repos/{USER}/zoo/issues"
@@ -99,7 +99,7 @@ def test_gitea_queue_goes_on_after_a_cut(cluster: Cluster, capfd: pytest.Capture
 
         api.post("/api/v1/user/repos", json={"name": "zoo"}).raise_for_status()
         index("aardvark")
-        with refusing(cluster, near):
+        with refusing(layout, near):
             # Gitea logs a refused push, but no refused pop.
             api.post(issues, json={"title": "badger"}).raise_for_status()
             until(lambda: "NOREPLICAS" in "".join(capfd.readouterr()) or None)

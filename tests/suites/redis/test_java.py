@@ -87,7 +87,7 @@ def switch(cluster: Cluster, clients: JavaClients, fault: str) -> float:
     return seconds
 
 
-@pytest.mark.parametrize("nodes", ["local", "guarded"])
+@pytest.mark.parametrize("nodes", ["cluster", "active_active", "guarded"])
 def test_clients_end_at_the_primary(
     nodes: str, tokens: Tokens, request: pytest.FixtureRequest, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -105,10 +105,10 @@ def test_spring_with_read_from_follows_with_a_token_for_a_prefix(guarded: Cluste
             switch(guarded, clients, fault)
 
 
-def test_jedis_returns_from_a_node_that_has_lost_its_peers(local: Cluster) -> None:
-    primary, lonely, _ = primary_first(local)
-    with java_clients(local) as clients:
+def test_jedis_returns_from_a_node_that_has_lost_its_peers(active_active: Cluster) -> None:
+    primary, lonely, _ = primary_first(active_active)
+    with java_clients(active_active) as clients:
         clients.until_at(primary)
-        with local.without(local.nodes.index(lonely)):
+        with active_active.without(active_active.nodes.index(lonely)):
             until(lambda: f"Jedis {lonely.redis_port}" in clients.output.read() or None)
             clients.until_at(primary)

@@ -1,4 +1,4 @@
-"""Celery with the settings of the docs, and in a local database with all workers at one node."""
+"""Celery with the settings of the docs, and in an active-active database with all workers at one node."""
 
 import fcntl
 from collections import Counter
@@ -113,24 +113,19 @@ def serving(settings: str) -> Iterator[str]:
         yield f"http://127.0.0.1:{port}"
 
 
-def test_tasks_run_once_with_workers_at_every_node(cluster: Cluster, tmp_path: Path) -> None:
+def test_tasks_run_once_with_workers_at_every_node(each_cluster: Cluster, tmp_path: Path) -> None:
     runs = tmp_path / "runs"
     names = [f"task{number}" for number in range(200)]
     with ExitStack() as stack:
         sites = []
-        for node in cluster.nodes:
+        for node in each_cluster.nodes:
             settings = documented("programs.md", "Celery", node.redis_port)
             stack.enter_context(working(node, settings, runs))
             sites.append(stack.enter_context(serving(settings)))
         for name, site in zip(names, cycle(sites)):
             assert get(f"{site}/call?name={name}").text == name.upper()
     assert runs.read_text().split() == names
-    assert double_pops(cluster) == [0] * 3
-
-
-def local_settings(node: Node) -> str:
-    """Returns the documented settings with the local database in the place of the ordered one."""
-    return documented("programs.md", "Celery", node.redis_port).replace('/2"', '/0"')
+    assert double_pops(each_cluster) == [0] * 3
 
 
 def cut_and_kill(cluster: Cluster, producers: list[Producer], victim: int, runs: Path) -> None:
@@ -157,11 +152,13 @@ def cut_and_kill(cluster: Cluster, producers: list[Producer], victim: int, runs:
     until_more_acknowledged(*producers)
 
 
-def test_local_queue_runs_tasks_once_through_cuts_and_kills(cluster: Cluster, tmp_path: Path) -> None:
+def test_active_active_queue_runs_tasks_once_through_cuts_and_kills(active_active: Cluster, tmp_path: Path) -> None:
+    cluster = active_active
     home = cluster.nodes[0]
+    settings = [documented("programs.md", "Celery", node.redis_port) for node in cluster.nodes]
     runs = tmp_path / "runs"
-    with working(home, local_settings(home), runs), ExitStack() as stack:
-        sites = [stack.enter_context(serving(local_settings(node))) for node in cluster.nodes]
+    with working(home, settings[0], runs), ExitStack() as stack:
+        sites = [stack.enter_context(serving(each)) for each in settings]
         assert [get(f"{site}/call?name=tea").text for site in sites] == ["TEA"] * 3
         runs.write_text("")
         with producing(sites) as producers:
@@ -182,7 +179,7 @@ def test_local_queue_runs_tasks_once_through_cuts_and_kills(cluster: Cluster, tm
     assert not producers[0].failed
     cluster.until_equal()
     # A second copy of a task could still be queued, or reserved by a worker.
-    assert [ask(node, "EXISTS", "celery", "unacked") for node in cluster.nodes] == ["0"] * 3
+    assert [ask(node, *QUEUE_DATABASE, "EXISTS", "celery", "unacked") for node in cluster.nodes] == ["0"] * 3
     assert double_pops(cluster) == [0] * 3
 
 

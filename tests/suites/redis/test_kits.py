@@ -51,10 +51,10 @@ def run(program: str, port: int) -> tuple[int, str]:
 
 
 @pytest.fixture(scope="module")
-def results(local: Cluster) -> Iterator[Results]:
+def results(cluster: Cluster) -> Iterator[Results]:
     programs = [program for program in PROGRAMS if has_node_20() or not program.startswith("node/20/")]
     pool = ThreadPoolExecutor(AT_ONCE)
-    ports = cycle(node.redis_port for node in local.nodes)
+    ports = cycle(node.redis_port for node in cluster.nodes)
     yield {program: pool.submit(run, program, next(ports)) for program in programs}
     pool.shutdown(cancel_futures=True)
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import httpx
 
 from nodes import WAIT_LIMIT_SECONDS, Cluster, Node, get, until
-from support import LAYOUT, ask, sites_at
+from support import ask, partitioned, sites_at
 
 
 class ChatClient:
@@ -37,7 +37,7 @@ def test_socketio_servers_hear_each_other(cluster: Cluster) -> None:
         for speaker, site in zip(clients, sites, strict=True):
             speaker.say(site)
             assert [client.hear() for client in clients] == [[site]] * 3
-        with cluster.without(0):
+        with partitioned(cluster, 0):
             clients[1].say("late")
             assert [client.hear() for client in clients[1:]] == [["late"]] * 2
         assert clients[0].hear() == ["late"]
@@ -49,7 +49,7 @@ def add_route(node: Node, name: str) -> None:
 
 
 def test_traefik_follows_the_routes_of_another_node(tmp_path: Path) -> None:
-    with Cluster(tmp_path, linked=True, CAUSEWAY_REDIS_NOTIFY_KEYSPACE_EVENTS="KEA", **LAYOUT) as cluster:
+    with Cluster(tmp_path, linked=True, CAUSEWAY_REDIS_NOTIFY_KEYSPACE_EVENTS="KEA") as cluster:
         near, _, far = cluster.nodes
         add_route(far, "first")
         cluster.until_equal()
@@ -62,7 +62,7 @@ def test_traefik_follows_the_routes_of_another_node(tmp_path: Path) -> None:
             until_answered("first", 200)
             add_route(far, "second")
             until_answered("second", 200)
-            with cluster.without(0):
+            with partitioned(cluster, 0):
                 assert ask(far, "DEL", *ask(far, "KEYS", "traefik/http/routers/first/*").split()) == "2"
             until_answered("first", 404)
             near.stop()

@@ -80,7 +80,8 @@ def until_shipped(log: Path, orders: range) -> None:
     until(lambda: set(orders) <= set(shipped(log)) or None)
 
 
-def test_shop_keeps_its_logins_and_queued_jobs(cluster: Cluster, tmp_path: Path) -> None:
+def test_shop_keeps_its_logins_and_queued_jobs(each_cluster: Cluster, tmp_path: Path) -> None:
+    cluster = each_cluster
     until_writable(cluster.nodes)
     log = tmp_path / "workers.log"
     log.touch()

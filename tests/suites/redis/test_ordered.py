@@ -1,15 +1,16 @@
-"""Real programs with plain URLs of an ordered database, at each of three nodes that are 10 ms apart."""
+"""Real programs with plain URLs, at each node of a cluster with the default settings. The nodes are 10 ms apart."""
 
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack
+from itertools import product
 from pathlib import Path
 
 import pytest
 
 from nodes import Cluster
-from queues import QUEUES, JobQueue, Site, end_programs, until_all_ran, url_of
-from support import apps_python, ask, double_pops, ordered_cluster, output_of, scaled
+from queues import QUEUES, Site, end_programs, until_all_ran, url_of
+from support import apps_python, ask, distant_cluster, double_pops, output_of, scaled
 
 JOBS = scaled(10_000)
 # At each node. The workers of one node can't keep up with all producers, so every node runs jobs.
@@ -17,13 +18,14 @@ PRODUCERS = 2
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    with ordered_cluster(tmp_path, CAUSEWAY_REDIS_ADVERTISE="") as cluster:
+def cluster(tmp_path: Path, size: int) -> Iterator[Cluster]:
+    with distant_cluster(tmp_path, size, CAUSEWAY_REDIS_ADVERTISE="") as cluster:
         yield cluster
 
 
-@pytest.mark.parametrize("queue", QUEUES.values(), ids=list(QUEUES))
-def test_each_job_runs_once(cluster: Cluster, queue: JobQueue) -> None:
+@pytest.mark.parametrize(("library", "size"), [*product(QUEUES, [3]), *product(["celery", "bullmq"], [2, 5])])
+def test_each_job_runs_once(cluster: Cluster, library: str, size: int) -> None:
+    queue = QUEUES[library]
     names = [f"job{number}" for number in range(JOBS)]
     with ExitStack() as stack:
         sites = [Site(stack, queue, node) for node in cluster.nodes]
@@ -42,8 +44,8 @@ def test_each_job_runs_once(cluster: Cluster, queue: JobQueue) -> None:
     assert times.keys() == set(names)
     assert all(runs)
     cluster.until_equal()
-    assert [ask(node, "EXISTS", *queue.keys) for node in cluster.nodes] == ["0"] * 3
-    assert double_pops(cluster) == [0] * 3
+    assert [ask(node, "EXISTS", *queue.keys) for node in cluster.nodes] == ["0"] * size
+    assert double_pops(cluster) == [0] * size
 
 
 def check_numbers(cluster: Cluster, action: str, times: int) -> None:
@@ -55,9 +57,11 @@ def check_numbers(cluster: Cluster, action: str, times: int) -> None:
     assert [ask(node, "GET", action) for node in cluster.nodes] == [str(times)] * 3
 
 
+@pytest.mark.parametrize("size", [3])
 def test_ids_are_distinct(cluster: Cluster) -> None:
     check_numbers(cluster, "id", scaled(10_000))
 
 
+@pytest.mark.parametrize("size", [3])
 def test_counter_under_a_lock_is_exact(cluster: Cluster) -> None:
     check_numbers(cluster, "count", scaled(1_000))

@@ -16,7 +16,7 @@ import pytest
 
 from nodes import POLL_SECONDS, WAIT_LIMIT_SECONDS, Cluster, Node, until
 from queues import QUEUES, JobQueue, Site, end_programs, until_all_ran
-from support import ask, ask_port, ordered_cluster, scaled, sole_primary
+from support import MAJORITY, ask, ask_port, distant_cluster, scaled, sole_primary
 
 FAULTS = scaled(100)
 CLIENTS_PER_NODE = 3
@@ -192,7 +192,7 @@ def test_no_id_or_lock_is_given_twice(tmp_path: Path, majority: bool) -> None:
     # Without the majority setting, a node that is cut off writes apart.
     faults = ((["drain", "restart", "kill", "freeze"] + ["cut"] * majority) * FAULTS)[:FAULTS]
     random.shuffle(faults)
-    with ordered_cluster(tmp_path, CAUSEWAY_REDIS_ORDERED_MAJORITY=str(int(majority))) as cluster:
+    with distant_cluster(tmp_path, **(MAJORITY if majority else {})) as cluster:
         with ExitStack() as stack:
             load = Load(stack, cluster)
             until_whole(cluster, load)
@@ -227,7 +227,7 @@ def run_jobs_through(cluster: Cluster, queue: JobQueue, fault: str, names: list[
 
 @pytest.mark.parametrize("queue", [QUEUES["bullmq"], QUEUES["sidekiq"]], ids=["bullmq", "sidekiq"])
 def test_each_job_runs_once_while_primaries_fail(tmp_path: Path, queue: JobQueue) -> None:
-    with ordered_cluster(tmp_path, CAUSEWAY_REDIS_ORDERED_MAJORITY="1", CAUSEWAY_REDIS_ADVERTISE="") as cluster:
+    with distant_cluster(tmp_path, CAUSEWAY_REDIS_ADVERTISE="", **MAJORITY) as cluster:
         for number in range(JOB_ROUNDS):
             fault = JOB_FAULTS[number % len(JOB_FAULTS)]
             names = [f"job{number}-{job}" for job in range(JOBS_PER_ROUND)]

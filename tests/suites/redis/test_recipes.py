@@ -1,4 +1,4 @@
-"""The recipes of docs/redis/programs.md, through partitions."""
+"""The recipes of docs/redis/programs.md in an active-active database, through partitions."""
 
 import pytest
 
@@ -18,9 +18,10 @@ return 1
 """
 
 
-@pytest.fixture(autouse=True)
-def empty_nodes(cluster: Cluster) -> None:
-    flush(cluster)
+@pytest.fixture
+def cluster(active_active: Cluster) -> Cluster:
+    flush(active_active)
+    return active_active
 
 
 def replies(node: Node, *commands: str) -> list[str]:

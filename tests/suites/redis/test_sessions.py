@@ -9,7 +9,7 @@ import httpx
 import pytest
 
 from nodes import Cluster, binary, get, until
-from support import DJANGO, FLASK, LAYOUT, NODE, TIMEOUT_SECONDS, ask, sites_at
+from support import DJANGO, FLASK, LAYOUT, NODE, TIMEOUT_SECONDS, ask, partitioned, sites_at
 
 SPRING = (
     "java -XX:TieredStopAtLevel=1 --class-path {class_path} {name} --spring.config.import=file:settings[.properties]"
@@ -121,7 +121,7 @@ def test_a_log_out_holds_against_changes_of_the_session(
 ) -> None:
     ann, bob = logged_in(protected, sites, "ann"), logged_in(protected, sites, "bob")
     with fault(protected, lambda: ann.visit(A, "/logout")):
-        # B's writes are the newest, so they would win in a local database.
+        # B's writes are the newest, so they would win in an active-active database.
         assert [ann.visit(site, "/page") for site in (A, B, B)] == ["nobody", "ann", "ann"]
         assert bob.everywhere("/page") == ["bob"] * 3
     protected.until_equal()
@@ -129,40 +129,57 @@ def test_a_log_out_holds_against_changes_of_the_session(
     assert bob.everywhere("/page") == ["bob"] * 3
 
 
+@pytest.mark.parametrize("library", APPS)
+def test_users_log_in_and_out_in_a_partition_by_default(cluster: Cluster, library: str) -> None:
+    with sites_at(cluster.nodes, library, *APPS[library]) as sites:
+        ann = logged_in(cluster, sites, "ann")
+        assert ann.everywhere("/page") == ["ann"] * 3
+        bob = Browser(sites)
+        with partitioned(cluster, B):
+            ann.visit(A, "/logout")
+            bob.visit(B, "/login?user=bob")
+            assert bob.visit(B, "/page") == "bob"
+        cluster.until_equal()
+        assert ann.everywhere("/page") == ["nobody"] * 3
+        assert bob.everywhere("/page") == ["bob"] * 3
+
+
 @pytest.fixture
-def local_sites(local: Cluster, library: str) -> Iterator[list[str]]:
-    """Sites whose sessions are in a local database."""
-    with sites_at(local.nodes, library, *APPS[library]) as sites:
+def merging_sites(active_active: Cluster, library: str) -> Iterator[list[str]]:
+    """Sites whose sessions are in an active-active database."""
+    with sites_at(active_active.nodes, library, *APPS[library]) as sites:
         assert Browser(sites).everywhere("/user") == ["nobody"] * 3
         yield sites
 
 
 @pytest.mark.parametrize("library", RENEWING)
-def test_a_log_out_in_a_local_database_holds_against_renewals(local: Cluster, local_sites: list[str]) -> None:
-    ann, bob = logged_in(local, local_sites, "ann"), logged_in(local, local_sites, "bob")
-    with local.without(0):
+def test_a_log_out_holds_against_renewals_in_an_active_active_database(
+    active_active: Cluster, merging_sites: list[str]
+) -> None:
+    ann, bob = logged_in(active_active, merging_sites, "ann"), logged_in(active_active, merging_sites, "bob")
+    with active_active.without(0):
         ann.visit(0, "/logout")
-        before = local.nodes[1].status()["vector"]
+        before = active_active.nodes[1].status()["vector"]
         assert ann.everywhere("/user") == ["nobody", "ann", "ann"]
-        assert local.nodes[1].status()["vector"] != before, "a page view renews the session"
+        assert active_active.nodes[1].status()["vector"] != before, "a page view renews the session"
         assert bob.everywhere("/user") == ["bob"] * 3
-    local.until_equal()
+    active_active.until_equal()
     assert ann.everywhere("/user") == ["nobody"] * 3
     assert bob.everywhere("/user") == ["bob"] * 3
 
 
 @pytest.mark.parametrize("library", ["connect-redis"])
-def test_a_cart_keeps_the_items_of_both_sides(local: Cluster, local_sites: list[str]) -> None:
-    ann = logged_in(local, local_sites, "ann")
+def test_a_cart_keeps_the_items_of_both_sides(active_active: Cluster, merging_sites: list[str]) -> None:
+    ann = logged_in(active_active, merging_sites, "ann")
     assert ann.everywhere("/user") == ["ann"] * 3
     ann.visit(1, "/cart?add=bread")
     assert ann.visit(1, "/cart?add=milk") == "bread milk"
-    local.until_equal()
-    with local.without(0):
+    active_active.until_equal()
+    with active_active.without(0):
         assert ann.visit(0, "/cart?add=tea&remove=milk") == "bread tea"
         ann.visit(0, "/logout")
         assert ann.visit(1, "/cart?add=jam") == "bread milk jam"
         assert ann.everywhere("/user") == ["nobody", "ann", "ann"]
-    local.until_equal()
+    active_active.until_equal()
     assert ann.everywhere("/user") == ["nobody"] * 3
-    assert logged_in(local, local_sites, "ann").everywhere("/cart") == ["bread jam tea"] * 3
+    assert logged_in(active_active, merging_sites, "ann").everywhere("/cart") == ["bread jam tea"] * 3

@@ -11,7 +11,7 @@ import pytest
 from causeway_client import Client, SiblingsLeftOut
 
 from nodes import WAIT_LIMIT_SECONDS, Cluster, Node, until
-from support import ask, documented, flush, output_of, running
+from support import ask, documented, flush, output_of, partitioned, running
 
 both_tools = pytest.mark.parametrize("tool", ["redis-cli", "valkey-cli"])
 
@@ -119,27 +119,29 @@ def test_the_documented_commands(node: Node) -> None:
     assert re.search(r"list found \W+mylist\W+ has 1000 items", sizes)
 
 
-def test_benchmarks_at_all_nodes_add_up(cluster: Cluster, node: Node) -> None:
+def test_benchmarks_at_all_nodes_add_up(each_cluster: Cluster) -> None:
     """Each node increments a number that was set, and a field, without knowing of the other two."""
-    ask(node, stdin=b"SET n 10\nHSET h n 10\n")
-    cluster.until_equal()
-    with cluster.without(0), cluster.without(1):
-        for number, each in enumerate(cluster.nodes):
+    flush(each_cluster)
+    ask(each_cluster.nodes[0], stdin=b"SET n 10\nHSET h n 10\n")
+    each_cluster.until_equal()
+    with partitioned(each_cluster, 0, 1):
+        for number, each in enumerate(each_cluster.nodes):
             for command in ("INCR n", "HINCRBY h n 1", f"SADD s {number}"):
                 output_of("redis-benchmark", "-p", str(each.redis_port), "-n", "1000", "-q", *command.split())
-    cluster.until_equal()
-    for each in cluster.nodes:
+    each_cluster.until_equal()
+    for each in each_cluster.nodes:
         assert ask(each, stdin=b"GET n\nHGET h n\nSCARD s\n").split() == ["3010", "3010", "3"]
 
 
-def test_the_python_client_reads_a_hash_as_bytes(cluster: Cluster, node: Node) -> None:
+def test_the_python_client_reads_a_hash_as_bytes(active_active: Cluster) -> None:
+    node = active_active.nodes[0]
     with Client(node.url, timeout=WAIT_LIMIT_SECONDS) as client, client.watch(key="h") as watch:
         events, session = iter(watch), client.session()
         assert next(events).kind == "start"
-        with cluster.without(0):
+        with active_active.without(0):
             ask(node, "HSET", "h", "a", "1")
             assert [(entry.data, entry.map) for entry in next(events).entries] == [(b"\x81\xa1a\xa11", True)]
-            ask(cluster.nodes[1], "HSET", "h", "b", "2")
+            ask(active_active.nodes[1], "HSET", "h", "b", "2")
         merged = b"\x82\xa1a\xa11\xa1b\xa12"
         assert [(entry.data, entry.map) for entry in next(events).entries] == [(merged, True)]
         assert [(sibling.value, sibling.map) for sibling in session.read_bytes("h")] == [(merged, True)]

@@ -36,7 +36,7 @@ class Clients {
         uri.build().getSentinels().forEach(node -> sentinels.sentinel(node.getHost(), node.getPort()));
         sentinels.setPassword(token);
         sentinels.setSentinelPassword(token);
-        var spring = LettuceClientConfiguration.builder().commandTimeout(Duration.ofSeconds(2));
+        var spring = LettuceClientConfiguration.builder().commandTimeout(Duration.ofSeconds(7));
         keepWriting("Spring", writer(new LettuceConnectionFactory(sentinels, spring.build())));
         if (List.of(arguments).contains("readFrom")) {
             spring.readFrom(ReadFrom.REPLICA_PREFERRED);
