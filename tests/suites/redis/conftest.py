@@ -5,14 +5,14 @@ from secrets import token_urlsafe
 import pytest
 
 from nodes import Cluster
-from support import LAYOUT, Tokens, agreed_primary
+from support import LAYOUT, Tokens, agreed_primary, sole_primary
 
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """A cluster with the default settings."""
+    """A cluster with the default settings. Asking a Sentinel would make its nodes close connections in a cut."""
     with Cluster(tmp_path_factory.mktemp("nodes"), linked=True) as cluster:
-        agreed_primary(cluster.nodes)
+        sole_primary(cluster)
         yield cluster
 
 
@@ -20,7 +20,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 def layout(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """A cluster with the layout of the docs."""
     with Cluster(tmp_path_factory.mktemp("layout"), linked=True, **LAYOUT) as cluster:
-        agreed_primary(cluster.nodes)
+        sole_primary(cluster)
         yield cluster
 
 

@@ -36,7 +36,6 @@ QUEUES = {
         [apps_python(), "-m", "celery", "--app=jobs:app", "worker", "--concurrency=1", "--hostname={name}"],
         ["celery", "unacked"],
         'app = Celery("jobs", broker=os.environ["REDIS_URL"])\n',
-        workers=1,
     ),
     "sidekiq": JobQueue(
         "jobs.rb", "ruby", "sidekiq -r ./jobs.rb -c 1 -e production".split(), ["queue:default"], sidekiq_settings()

@@ -208,9 +208,9 @@ def scaled(size: int) -> int:
 
 
 @contextmanager
-def distant_cluster(directory: Path, size: int = 3, /, **settings: str) -> Iterator[Cluster]:
-    """Runs nodes with ordered databases, and with 10 ms each way between them."""
-    cluster = Cluster(directory, size, linked=True, **settings)
+def distant_cluster(directory: Path, **settings: str) -> Iterator[Cluster]:
+    """Runs three nodes with ordered databases, and with 10 ms each way between them."""
+    cluster = Cluster(directory, linked=True, **settings)
     for link in cluster.links.values():
         link.delay_seconds = 0.01
     with cluster:

@@ -1,15 +1,14 @@
-"""Real programs with plain URLs, at each node of a cluster with the default settings. The nodes are 10 ms apart."""
+"""Real programs with plain URLs, at each node of a cluster with the default settings."""
 
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack
-from itertools import product
 from pathlib import Path
 
 import pytest
 
 from nodes import Cluster
-from queues import QUEUES, Site, end_programs, until_all_ran, url_of
+from queues import QUEUES, JobQueue, Site, end_programs, until_all_ran, url_of
 from support import apps_python, ask, distant_cluster, double_pops, output_of, scaled
 
 JOBS = scaled(10_000)
@@ -18,14 +17,25 @@ PRODUCERS = 2
 
 
 @pytest.fixture
-def cluster(tmp_path: Path, size: int) -> Iterator[Cluster]:
-    with distant_cluster(tmp_path, size, CAUSEWAY_REDIS_ADVERTISE="") as cluster:
+def cluster(tmp_path: Path) -> Iterator[Cluster]:
+    with distant_cluster(tmp_path, CAUSEWAY_REDIS_ADVERTISE="") as cluster:
         yield cluster
 
 
-@pytest.mark.parametrize(("library", "size"), [*product(QUEUES, [3]), *product(["celery", "bullmq"], [2, 5])])
-def test_each_job_runs_once(cluster: Cluster, library: str, size: int) -> None:
-    queue = QUEUES[library]
+@pytest.mark.parametrize("library", QUEUES)
+def test_each_job_runs_once_at_distant_nodes(cluster: Cluster, library: str) -> None:
+    check_jobs(cluster, QUEUES[library])
+
+
+@pytest.mark.parametrize("size", [2, 3, 5])
+@pytest.mark.parametrize("library", ["celery", "bullmq"])
+def test_each_job_runs_once_with_a_worker_at_each_node(tmp_path: Path, library: str, size: int) -> None:
+    with Cluster(tmp_path, size, CAUSEWAY_REDIS_ADVERTISE="") as cluster:
+        check_jobs(cluster, QUEUES[library]._replace(workers=1))
+
+
+def check_jobs(cluster: Cluster, queue: JobQueue) -> None:
+    size = len(cluster.nodes)
     names = [f"job{number}" for number in range(JOBS)]
     with ExitStack() as stack:
         sites = [Site(stack, queue, node) for node in cluster.nodes]
@@ -57,11 +67,9 @@ def check_numbers(cluster: Cluster, action: str, times: int) -> None:
     assert [ask(node, "GET", action) for node in cluster.nodes] == [str(times)] * 3
 
 
-@pytest.mark.parametrize("size", [3])
 def test_ids_are_distinct(cluster: Cluster) -> None:
     check_numbers(cluster, "id", scaled(10_000))
 
 
-@pytest.mark.parametrize("size", [3])
 def test_counter_under_a_lock_is_exact(cluster: Cluster) -> None:
     check_numbers(cluster, "count", scaled(1_000))
