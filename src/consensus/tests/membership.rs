@@ -4,7 +4,7 @@ use causeway_protocol::format::group::{GroupEntryId, VoterId};
 use openraft::ChangeMembers::{self, AddNodes, RemoveNodes, ReplaceAllVoters};
 
 use super::{Row, Scene, TERM, ids, voter};
-use crate::rules::transfer::TransferReason::{self, OtherList, Stopping, Unfit, Unreached};
+use crate::rules::transfer::TransferReason::{self, OtherList, ServesFewer, Stopping, Unfit, Unreached};
 use crate::rules::transfer::successor;
 
 const FOUR: [u32; 4] = [0, 1, 2, 3];
@@ -44,6 +44,31 @@ fn members_change_one_step_at_a_time() {
             Some(ReplaceAllVoters([voter(0), voter(1), wiped].into())),
         ),
         ("a change has begun", |s| s.members.voters.push(vec![voter(0)]), voters(&[0])),
+    ];
+    for (name, change, expected) in rows {
+        assert_eq!(Scene::with(change).judge_members(|members| members.next_change()), *expected, "{name}");
+    }
+}
+
+/// Nodes 0 and 1 are the only members, and these are the voters.
+fn pair<'a>(scene: &'a mut Scene, voters: &[u32]) -> &'a mut Scene {
+    scene.members.voters = vec![voters.iter().copied().map(voter).collect()];
+    scene.members.addresses.truncate(2);
+    scene.list(&[0, 1], &[0, 1])
+}
+
+#[test]
+fn one_of_two_voters_is_a_learner_while_it_is_stopped() {
+    let voters = |nodes: &[u32]| Some(ReplaceAllVoters(nodes.iter().copied().map(voter).collect()));
+    let rows: &[Row<Option<ChangeMembers<VoterId, String>>>] = &[
+        ("the other one stops", |s| _ = stopping(pair(s, &[0, 1]), &[1]), voters(&[0])),
+        ("both stop", |s| _ = stopping(pair(s, &[0, 1]), &[0, 1]), None),
+        ("the other one is away", |s| pair(s, &[0, 1]).away = vec![1], None),
+        ("with the majority setting", |s| stopping(pair(s, &[0, 1]), &[1]).needs_majority = true, None),
+        ("one of three stops", |s| _ = stopping(s, &[1]), None),
+        ("the learner is away", |s| pair(s, &[0]).away = vec![1], None),
+        ("it catches up", |s| _ = unfit(pair(s, &[0]), &[1]), None),
+        ("it has caught up", |s| _ = pair(s, &[0]), voters(&[0, 1])),
     ];
     for (name, change, expected) in rows {
         assert_eq!(Scene::with(change).judge_members(|members| members.next_change()), *expected, "{name}");
@@ -102,7 +127,12 @@ fn role_goes_to_the_best_voter_that_stays() {
         ("all drain", |s| _ = unfit(s, &[0, 1, 2]), None),
         ("the fit one lags", |s| unfit(s, &[0, 1]).nodes[2].is_current = false, None),
         ("it was fit before this term", |s| unfit(s, &[0, 1]).position(2).last = EARLIER, None),
-        ("one does not reach it", |s| s.nodes[1].reached = ids(&[2]), None),
+        ("one does not reach it", |s| s.nodes[1].reached = ids(&[2]), Some((2, ServesFewer))),
+        (
+            "that one has a relay",
+            |s| _ = s.change(&[1], |it| (it.reached, it.reached_by_relay) = (ids(&[2]), ids(&[0]))),
+            None,
+        ),
         ("two don't", |s| _ = s.change(&[1, 2], |it| it.reached = ids(&[1, 2])), Some((1, Unreached))),
         ("most have a new list", |s| _ = s.list(&[1, 2], &FOUR), Some((1, OtherList))),
         ("only it has added a node", |s| _ = s.list(&[0], &FOUR), None),

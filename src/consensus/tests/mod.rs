@@ -5,6 +5,7 @@
 mod forming;
 mod membership;
 mod open_batches;
+mod paths;
 mod rivalry;
 mod side;
 mod standing;

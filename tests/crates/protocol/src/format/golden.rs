@@ -26,6 +26,7 @@ use super::examples_of_protocol_6 as sixth;
 use super::examples_of_release_6 as added;
 use super::examples_of_release_7 as latest;
 use super::examples_of_release_8 as eighth;
+use super::examples_of_release_9 as ninth;
 use super::state_transfer::write_chunk;
 use super::{archive, examples, write_push};
 
@@ -161,6 +162,10 @@ golden!(answer_with_sessions, "protocol8", eighth::answer_with_sessions(), encod
 golden!(identity_after_a_restore, "protocol8", eighth::identity_after_a_restore(), identity::encode, identity::decode);
 golden!(identity_with_sessions, "protocol8", eighth::identity_with_sessions(), identity::encode, identity::decode);
 golden!(report_with_sessions, "protocol8", eighth::report_with_sessions(), encode_report, decode_report);
+golden!(relay_request, "protocol8", ninth::relay_request(), calls::encode_request, calls::decode_request);
+golden!(role_report_of_a_relay, "protocol8", ninth::role_report_of_a_relay(), role::encode, role::decode);
+golden!(role_report_without_a_port, "protocol8", ninth::role_report_without_a_port(), role::encode, role::decode);
+golden!(report_without_a_port, "protocol8", ninth::report_without_a_port(), encode_report, decode_report);
 golden!(answer, "protocol7", examples::answer(), encode_answer, decode_answer);
 golden!(ancestry, examples::parents(), |parents: &Vec<_>| ancestry::encode(parents), |bytes: &[u8]| ancestry::decode(
     examples::op().dot.origin,
@@ -229,6 +234,12 @@ fn group_requests_match_golden_bytes() {
 fn group_answers_match_golden_bytes() {
     let stored = fixture!("protocol6/group_answers.hex");
     check_lines(stored, &sixth::group_answers(), calls::encode_answer, calls::decode_answer);
+}
+
+#[test]
+fn relay_answers_match_golden_bytes() {
+    let stored = fixture!("protocol8/relay_answers.hex");
+    check_lines(stored, &ninth::RELAY_ANSWERS, calls::encode_answer, calls::decode_answer);
 }
 
 #[test]

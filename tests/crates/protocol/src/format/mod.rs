@@ -11,6 +11,7 @@ mod examples_of_protocol_6;
 mod examples_of_release_6;
 mod examples_of_release_7;
 mod examples_of_release_8;
+mod examples_of_release_9;
 mod golden;
 mod journal;
 mod state_transfer;

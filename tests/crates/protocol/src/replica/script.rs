@@ -27,6 +27,7 @@ fn scripts() {
 /// - `write NODE key=value… [context=NAME] [once=KEY]`: a client's write; without a value (`key=`) it deletes.
 /// - `persist NODE`, `fail NODE`: the commit of all staged ops succeeds or fails.
 /// - `deliver [N]`: the oldest message (or the oldest N) arrives, or is lost if its connection is cut.
+/// - `relay NODE`: the node has relayed a call of the consensus group.
 /// - `tick MS`: time passes.
 /// - `cut FROM TO`, `heal`: cuts the connection in one direction; restores all connections.
 /// - `restart NODE`: kills the node and starts it from its disk.
@@ -268,6 +269,7 @@ impl goldenscript::Runner for Runner {
             "trim" => self.world.trim(number("node?")?, number("keep how many?")?),
             "copy" => self.world.copy_disk(number("node?")?),
             "restore" => self.world.restore_disk(number("node?")?),
+            "relay" => self.world.feed(number("node?")?, Input::Relaying),
             "tick" => self.world.tick(number("ms?")? as u64),
             "cut" => _ = self.world.cut.insert((number("from?")?, number("to?")?)),
             "heal" => self.world.cut.clear(),

@@ -237,7 +237,7 @@ impl World {
         self.feed(to, Input::Push { request, push });
     }
 
-    fn feed(&mut self, id: usize, input: Input) {
+    pub(super) fn feed(&mut self, id: usize, input: Input) {
         self.act(id, |node| node.feed(input));
     }
 
