@@ -11,6 +11,7 @@ mod collisions;
 mod concurrent;
 mod copy;
 mod costs;
+mod defaults;
 mod events;
 mod examples;
 mod faults;

@@ -6,6 +6,7 @@
 
 mod backlog;
 mod databases;
+mod defaults;
 mod going_back;
 mod kinds;
 mod sessions;
