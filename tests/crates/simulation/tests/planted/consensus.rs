@@ -94,7 +94,8 @@ const FAULTS_BUGS: &[Bug] = &[
         .replace("wanted_ms = if «self.time.is_confirmed» {", "false"),
     bug("primary-does-not-wait-for-the-time", MEMBERSHIP).replace("«reports.own.has_confirmed_time»", "true"),
     // Liveness.
-    bug("unreachable-primary-stays", TERM).replace("«self.unreached_since.is_some_and(|since| since.elapsed() < delay)»", "is_unreached"),
+    bug("unreachable-primary-stays", TERM)
+        .replace("«self.unreached_since.is_some_and(|since| since.elapsed() < delay)»", "is_unreached"),
     bug("lost-bundles-not-reported", SUBMISSION).replace("«answer == Err(CallFailure::Unanswered)»", "false"),
     bug("hung-disk-not-noticed", JOURNAL).replace("«deadline < Instant::now()»", "false"),
     bug("hung-disk-not-noticed", WATCHDOG).replace("«now - *since > *limit»", "false"),
@@ -103,7 +104,8 @@ const FAULTS_BUGS: &[Bug] = &[
 
 const LINKS_BUGS: &[Bug] = &[
     // The caller takes a call that may have arrived for one that has not, and sends its batches again under new ids.
-    bug("relay-runs-a-batch-twice", CONTEXT).replace("«&GroupAnswer::RelayUnanswered»", "&GroupAnswer::RelayNotDelivered"),
+    bug("relay-runs-a-batch-twice", CONTEXT)
+        .replace("«&GroupAnswer::RelayUnanswered»", "&GroupAnswer::RelayNotDelivered"),
     bug("no-relay", REPORTS).replace("«peer.relays_to.contains(&target)»", "false"),
     bug("distant-primary-stays", TRANSFER).replace("«served(best) > served(own)»", "false"),
     bug("node-waits-for-ever", STANDING).replace("«self.without_route >= OVERDUE_AFTER»", "false"),
