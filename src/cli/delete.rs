@@ -18,7 +18,7 @@ pub struct DeleteArgs {
     /// Deletes all keys that begin with this prefix
     #[arg(long, conflicts_with_all = ["keys", "idempotency_key"])]
     prefix: Option<String>,
-    /// Only the keys of this Redis database. Without it, a prefix such as 'db' spares only the databases that require a quorum
+    /// Only the keys of this Redis database. The default is the one that the prefix names, as 'db2/' does, or else 0
     #[arg(long, requires = "prefix", conflicts_with = "keys", value_name = "NUMBER")]
     database: Option<u8>,
     #[command(flatten)]
@@ -73,7 +73,7 @@ async fn delete_batches(write: &WriteArgs, client: &NodeClient, request: &RawReq
         if !more {
             for number in spared_databases {
                 output::note(format_args!(
-                    "the keys of database {number} stay, because it is ordered: --database {number} deletes them"
+                    "the keys of database {number} stay, because the prefix does not name it: --database {number} deletes them"
                 ));
             }
             warn_of_unseen_keys(&client.only(&answer.node)).await;

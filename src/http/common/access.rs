@@ -57,7 +57,8 @@ impl KeyAccess {
         self.check(key, "the key").map_err(|problem| problem.about(key))
     }
 
-    /// Refuses a prefix unless the token covers all keys with it.
+    /// Refuses a prefix unless the token covers all keys with it in the prefix's database. A prefix such as `db` also matches keys of
+    /// other databases, so check [`may_read`](Self::may_read) before showing a key.
     pub(crate) fn to_prefix(&self, prefix: &str) -> Result<(), Problem> {
         self.check(prefix, "all keys with the prefix").map_err(|problem| problem.with("prefix", shown(prefix)))
     }

@@ -36,7 +36,7 @@ struct DeletedPrefix<'a> {
     deleted: usize,
     /// Whether keys are left for another request.
     more: bool,
-    /// The databases that require a quorum, have keys with the prefix, and that the request did not name. Their keys stay. Absent if there are none.
+    /// The other Redis databases that have keys with the prefix. Their keys stay. Absent if there are none, or with `database`.
     #[serde(skip_serializing_if = "<[usize]>::is_empty")]
     #[schema(required = false)]
     spared_databases: &'a [usize],
@@ -50,8 +50,8 @@ refusals!(Refusals: query::REFUSALS, session::REFUSALS, write::REFUSALS, problem
 
 /// Delete the keys with a prefix
 ///
-/// One request deletes as many keys as one write may have. Repeat it while `more` is true. `Idempotency-Key` is refused. The keys
-/// of a database that requires a quorum stay, unless `database` or the prefix names that database. Database 0 has no such protection.
+/// One request deletes as many keys as one write may have. Repeat it while `more` is true. `Idempotency-Key` is refused. A request
+/// applies to one Redis database: the one that `database` or the prefix names, or else database 0.
 /// With `database`, a prefix that no key of that database can have is refused: the keys of database 2 begin with `db2/`.
 #[utoipa::path(
     delete, path = "/keys", operation_id = "delete_prefix", tag = "data",
@@ -135,24 +135,25 @@ pub(super) async fn delete_prefix(State(state): SharedDataState, request: Reques
     }))
 }
 
-/// The parameters `prefix` and `database`. A prefix can span Redis databases: `db` matches all keys of the databases 1 to 15.
+/// The parameters `prefix` and `database`.
 struct DeleteScope {
     prefix: String,
-    /// The only database whose keys may be deleted, if the parameter `database` or the prefix names one.
-    database: Option<usize>,
+    /// The only database whose keys are deleted. The prefix `db` matches the keys of the databases 1 to 15, too.
+    database: usize,
+    /// Whether the answer names the other databases that have keys with the prefix.
+    reports_others: bool,
 }
 
 impl DeleteScope {
     fn of(prefix: &str, database: Option<&str>) -> Result<Self, Problem> {
-        let in_prefix = Some(database_of(prefix)).filter(|number| *number > 0);
         let Some(database) = database.map(query::database).transpose()? else {
-            return Ok(Self { prefix: prefix.to_owned(), database: in_prefix });
+            return Ok(Self { prefix: prefix.to_owned(), database: database_of(prefix), reports_others: true });
         };
         let start = DATABASES[database];
         if start.starts_with(prefix) {
-            Ok(Self { prefix: start.to_owned(), database: Some(database) })
+            Ok(Self { prefix: start.to_owned(), database, reports_others: false })
         } else if database_of(prefix) == database {
-            Ok(Self { prefix: prefix.to_owned(), database: Some(database) })
+            Ok(Self { prefix: prefix.to_owned(), database, reports_others: false })
         } else {
             let form = if database == 0 {
                 format!("without {}", DATABASES[database_of(prefix)])
@@ -166,28 +167,15 @@ impl DeleteScope {
     /// Refuses a token that does not cover the prefix, or that may not empty a database that the prefix covers.
     fn check(&self, state: &DataState, access: &KeyAccess) -> Result<(), Problem> {
         access.to_prefix(&self.prefix)?;
-        let caches = state.node.caches().configured();
-        let is_flush = self.emptied_databases(state).any(|database| !caches.has(database));
+        let is_flush = self.is_whole_database() && !state.node.caches().configured().has(self.database);
         if state.options.flush_needs_admin && is_flush {
             access.require(Scope::Admin).map_err(|refusal| refusal.set_by("CAUSEWAY_FLUSH_NEEDS_ADMIN"))?;
         }
         Ok(())
     }
 
-    fn emptied_databases(&self, state: &DataState) -> impl Iterator<Item = usize> {
-        let empties =
-            |database: &usize| DATABASES[*database].starts_with(&self.prefix) && !self.spares(state, *database);
-        (0..DATABASES.len()).filter(empties)
-    }
-
-    /// Whether the keys of a database stay even if they have the prefix.
-    fn spares(&self, state: &DataState, database: usize) -> bool {
-        match self.database {
-            Some(named) => named != database,
-            None => {
-                state.node.ordering().settings().is_some_and(|ordered| ordered.needs_majority && ordered.has(database))
-            }
-        }
+    fn is_whole_database(&self) -> bool {
+        self.prefix == DATABASES[self.database]
     }
 }
 
@@ -197,7 +185,7 @@ struct DeleteBatch {
     /// How many of the keys have a live value.
     deleted: usize,
     more: bool,
-    /// The databases whose keys were skipped, because they require a quorum and the request does not name them.
+    /// The other databases whose keys were skipped.
     spared: Vec<usize>,
 }
 
@@ -218,9 +206,10 @@ impl DeleteBatch {
             Replaces::Held => true,
             Replaces::Seen(context) => context.seen.covers(dot, &view.ancestry),
         };
-        let change = match scope.emptied_databases(state).next() {
-            Some(_) => Change::Caused(KeyCause::DATABASE_DELETE, Change::Delete.into()),
-            None => Change::Delete,
+        let change = if scope.is_whole_database() {
+            Change::Caused(KeyCause::DATABASE_DELETE, Change::Delete.into())
+        } else {
+            Change::Delete
         };
         let mut entries = Vec::new();
         let mut deleted = 0;
@@ -231,11 +220,10 @@ impl DeleteBatch {
         let mut walk = snapshot.walk(&scope.prefix, None);
         while let Some((key, siblings)) = walk.next().transpose()? {
             let database = database_of(&key);
-            // Skips the databases that must stay. Database 0 is never skipped: a prefix that reaches its keys counts as naming it.
-            if scope.spares(state, database)
+            if database != scope.database
                 && let Some(end) = skip_database(&key)
             {
-                spared.extend((scope.database.is_none() && !spared.contains(&database)).then_some(database));
+                spared.extend((scope.reports_others && !spared.contains(&database)).then_some(database));
                 walk = snapshot.walk(&scope.prefix, Some(&end));
                 continue;
             }

@@ -13,6 +13,7 @@ use axum::extract::{Request, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
 use causeway_node::ConflictWalk;
+use causeway_protocol::types::key_name::skip_database;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -37,6 +38,7 @@ struct KeyRange {
     /// The most keys on the page.
     limit: usize,
     session: RequestSession,
+    access: KeyAccess,
 }
 
 impl KeyRange {
@@ -53,7 +55,12 @@ impl KeyRange {
         let after = after.map(|after| after.into_owned());
         let session = RequestSession::of(headers, &state.options)?;
         session.reached(&state.node).await?;
-        Ok(Self { prefix, after, limit, session })
+        Ok(Self { prefix, after, limit, session, access })
+    }
+
+    /// Returns where the next page begins after a walk that has stopped at `key`, without naming a key that the token does not cover.
+    fn next_after(&self, key: &str) -> String {
+        skip_database(key).filter(|_| !self.access.may_read(key)).unwrap_or_else(|| key.to_owned())
     }
 
     fn blocking_state(&self, state: &DataState) -> Result<SessionState, Problem> {
@@ -176,7 +183,10 @@ fn page(
     let mut walk = SearchWalk::new(&*snapshot, &range.prefix, range.after.as_deref(), search);
     let mut keys = Vec::<ListedKeyView>::new();
     let next = loop {
-        let Some((key, stored)) = walk.next_match()? else { break walk.stopped_at() };
+        let Some((key, stored)) = walk.next_match()? else { break walk.stopped_at().map(|key| range.next_after(&key)) };
+        if !range.access.may_read(&key) {
+            continue;
+        }
         let mut siblings = reader.show(&key, &stored.clone().blanked())?;
         if encoding.is_some() && !stored.is_loaded() && !siblings.is_empty() && keys.len() < range.limit {
             siblings = reader.show(&key, &snapshot.load(&key, stored.clone())?)?;
@@ -264,7 +274,7 @@ fn conflicts_page(
     let mut all = snapshot.walk_conflicts(&range.prefix, range.after.as_deref());
     let mut to_choose = ConflictWalk::new(&state.node, &*snapshot, &range.prefix, range.after.as_deref());
     while let Some((key, stored)) = if needs_choice { to_choose.next_conflict()? } else { all.next().transpose()? } {
-        if !reader.show(&key, &stored.clone().blanked())?.is_conflict() {
+        if !range.access.may_read(&key) || !reader.show(&key, &stored.clone().blanked())?.is_conflict() {
             continue;
         }
         if shown.len() < range.limit
@@ -277,7 +287,7 @@ fn conflicts_page(
             break;
         }
     }
-    let stopped_at = to_choose.stopped_at();
+    let stopped_at = to_choose.stopped_at().map(|key| range.next_after(&key));
     let next = if more { shown.last().map(KeySiblings::key) } else { stopped_at.as_deref() };
     Ok(view::json_of_state(catching_up, &ConflictsPage { keys: &shown, context: &context.text, next }, &context.text))
 }

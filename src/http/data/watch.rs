@@ -120,7 +120,11 @@ fn watched_keys(prefix: Option<&str>, key: Option<&str>, access: &KeyAccess) -> 
         (None, Some(key)) => access.to_key(key)?,
         (prefix, None) => access.to_prefix(prefix.unwrap_or_default())?,
     }
-    Ok(WatchedKeys { prefix: key.or(prefix).unwrap_or_default().into(), is_exact: key.is_some() })
+    Ok(WatchedKeys {
+        prefix: key.or(prefix).unwrap_or_default().into(),
+        is_exact: key.is_some(),
+        access: access.clone(),
+    })
 }
 
 #[derive(Serialize)]

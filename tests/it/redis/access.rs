@@ -5,13 +5,15 @@ mod flushes;
 use std::sync::Arc;
 
 use causeway_testkit::redis::{Client, RedisNode};
-use causeway_testkit::{Authority, TlsFiles};
+use causeway_testkit::tokens::{self, issue};
+use causeway_testkit::{Authority, Events, TlsFiles, send, send_ok};
+use reqwest::Method;
 use rustix::process::Signal;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use serde_json::json;
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 
 #[tokio::test]
 async fn every_command_needs_a_valid_token() {
@@ -156,4 +158,28 @@ async fn prefixes_hold_for_patterns_and_subcommands() {
     let mut reader = node.client_with(&reader);
     assert_eq!(reader.call("SORT in/list BY in/* GET # GET in/* GET store"), json!(["b", "1", null, "a", "2", null]));
     reader.expect_error("SORT in/list ALPHA STORE in/sorted", "lacks the scope 'write'");
+}
+
+#[tokio::test]
+async fn prefix_of_a_token_covers_only_the_database_that_it_names() {
+    let file = NamedTempFile::new().unwrap();
+    let all = issue(&["all", "--scope", "read,write"]);
+    let some = issue(&["some", "--scope", "read,write", "--prefix", "db", "--prefix", "db2/"]);
+    tokens::write(file.path(), &[&all, &some]);
+    let node = RedisNode::start(&[("CAUSEWAY_TOKENS_FILE", file.path().to_str().unwrap())]).await;
+    let api = &node.process.api;
+    let get = |path: &str| api.request(Method::GET, path).bearer_auth(&some.token);
+    let mut changes = Events::open(get("/watch?prefix=db")).await.unwrap().unwrap();
+    changes.expect("start").await;
+    let keys = json!({"db1/secret": "1", "db2/cart": "1", "db_host": "1"});
+    send_ok(api.patch("", &keys).bearer_auth(&all.token)).await;
+
+    let mut client = node.client();
+    assert_eq!(client.call(&format!("AUTH {}; GET db_host; SELECT 2; GET cart", some.token)), "1");
+    client.expect_error("SELECT 1; GET secret", "-NOPERM");
+    client.expect_error("KEYS *", "-NOPERM");
+    assert_eq!(send(get("/read?key=db1/secret")).await.unwrap().status, 403);
+    for shown in [send_ok(get("/keys?prefix=db")).await.body, changes.expect("change").await.data] {
+        assert!(shown.contains("db_host") && shown.contains("db2/cart") && !shown.contains("secret"), "{shown}");
+    }
 }

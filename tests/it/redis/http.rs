@@ -5,8 +5,7 @@ mod collections;
 mod ranked;
 mod watch;
 
-use causeway_testkit::redis::ordered::{MAJORITY, ORDERED};
-use causeway_testkit::redis::{BINARY, Client, RedisNode, assert_error, cluster, default_cluster, expect_everywhere};
+use causeway_testkit::redis::{BINARY, RedisNode, assert_error, default_cluster};
 use causeway_testkit::{ask, send, send_ok, until};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -110,20 +109,14 @@ async fn both_ports_share_the_memory_for_bodies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn delete_of_a_prefix_takes_default_databases() {
-    let (cluster, ports) = default_cluster(&[]).await;
-    Client::connect(ports[0]).call("SET db_host a; SET cart 1; SELECT 2; INCR id");
-    assert_eq!(ask(cluster.launches[0].port, &["delete", "--prefix", "db"]).out, "deleted 2 keys\n");
-    expect_everywhere(&cluster, ports, "KEYS *; SELECT 2; DBSIZE", json!([["cart"], "+OK", 0])).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn delete_of_a_prefix_takes_a_database_with_a_quorum_only_by_its_name() {
-    let (cluster, _) = cluster(&[ORDERED, MAJORITY]).await;
+async fn delete_of_a_prefix_takes_only_the_database_that_it_names() {
+    let (cluster, _) = default_cluster(&[]).await;
     let keys = ["db_host", "db1/page", "db10/cart", "db2/id"];
     let api = cluster.api(0);
     for (query, left, spared) in [
-        ("prefix=db", vec!["db2/id"], json!([2])),
+        ("prefix=db", keys[1..].to_vec(), json!([1, 10, 2])),
+        ("prefix=db1", keys.to_vec(), json!([1, 10])),
+        ("prefix=db1/", vec!["db_host", "db10/cart", "db2/id"], Value::Null),
         ("prefix=db2", keys.to_vec(), json!([2])),
         ("prefix=db&database=0", keys[1..].to_vec(), Value::Null),
         ("prefix=db&database=1", vec!["db_host", "db10/cart", "db2/id"], Value::Null),

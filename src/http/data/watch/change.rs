@@ -18,6 +18,7 @@ use serde::Serialize;
 
 use super::collections::{CollectionDetail, CollectionReader, CurrentCollection};
 use super::cursor::Cursor;
+use crate::common::access::KeyAccess;
 use crate::common::encoding::{EncodedValue, Encoding};
 use crate::common::problem::Problem;
 use crate::common::sse::{self, EventName};
@@ -29,11 +30,12 @@ pub(super) struct WatchedKeys {
     pub(super) prefix: Arc<str>,
     /// Whether the prefix must be the whole key.
     pub(super) is_exact: bool,
+    pub(super) access: KeyAccess,
 }
 
 impl WatchedKeys {
     fn contains(&self, key: &str) -> bool {
-        if self.is_exact { *key == *self.prefix } else { key.starts_with(&*self.prefix) }
+        if self.is_exact { *key == *self.prefix } else { key.starts_with(&*self.prefix) && self.access.may_read(key) }
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use causeway_protocol::types::key_name::database_of;
 use itertools::Itertools;
 use percent_encoding::percent_decode_str;
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
@@ -91,9 +92,11 @@ impl Grant {
         self.prefixes.is_none()
     }
 
-    /// Whether the token covers this key, and therefore all keys that begin with it.
+    /// Whether the token covers this key, and therefore all keys of its database that begin with it. A prefix applies to one
+    /// database: `db` covers `db_host`, but not `db1/cart`.
     pub fn is_for(&self, key: &str) -> bool {
-        self.prefixes.as_ref().is_none_or(|prefixes| prefixes.iter().any(|prefix| key.starts_with(prefix)))
+        let covers = |prefix: &String| key.starts_with(prefix) && database_of(prefix) == database_of(key);
+        self.prefixes.as_ref().is_none_or(|prefixes| prefixes.iter().any(covers))
     }
 }
 
