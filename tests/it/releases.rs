@@ -75,7 +75,8 @@ async fn expect_stored_data(release: Release, api: &Api, mut client: Client) {
         client.expect("GET starts; SELECT 1; KEYS *", json!(["6", "+OK", ["page"]]));
     }
     if release >= 8 {
-        client.expect("SELECT 3; KEYS *; HGETALL visit", json!(["+OK", ["visit"], ["page", "2", "user", "ann"]]));
+        client
+            .expect("SELECT 3; KEYS *; HLEN visit; HMGET visit page user", json!(["+OK", ["visit"], 2, ["2", "ann"]]));
     }
 }
 

@@ -25,6 +25,7 @@ fn options() -> GroupOptions {
 
 fn hear(heard: &mut HeardPeers, node: NodeId, change: impl FnOnce(&mut VoterReport)) {
     let mut report = VoterReport { voter: voter(node.0), relays_to: ids(&[0, 1, 2]), ..VoterReport::default() };
+    report.relays_to.retain(|other| *other != node);
     change(&mut report);
     heard.hear(LinkId(node.0 as usize - 1), Some((PeerNews::Voter(report.into()), Duration::ZERO)));
 }

@@ -66,11 +66,12 @@ fn at(node: u32) -> SideState {
 #[test]
 fn writer_has_caught_up_and_keeps_its_role() {
     Side::play(&[
-        ("node 0 is behind", |s| s.ops[1] = [1, 9], [Backlog, at(1)]),
-        ("nothing arrives", |_| {}, [Backlog, at(1)]),
-        ("for two seconds", |_| {}, [NoWriter, at(1)]),
+        ("node 0 is behind", |s| s.ops[1] = [1, 9], [NoWriter, at(1)]),
         ("other ops arrive", |s| s.ops = [[2, 1], [2, 9]], [NoWriter, at(1)]),
-        ("a part of the backlog arrives", |s| s.ops[0] = [2, 8], [Backlog, at(1)]),
+        ("a part of the backlog arrives", |s| s.ops[0] = [2, 7], [Backlog, at(1)]),
+        ("nothing more arrives", |_| {}, [Backlog, at(1)]),
+        ("for two seconds", |_| {}, [NoWriter, at(1)]),
+        ("another part arrives", |s| s.ops[0] = [2, 8], [Backlog, at(1)]),
         ("it has what node 1 had", |s| s.ops = [[5, 9], [1, 20]], [at(1); 2]),
         ("it has all", |s| s.ops = [[5, 20]; 2], [at(1); 2]),
     ]);

@@ -197,14 +197,16 @@ mod tests {
 
     #[test]
     fn default_of_an_older_release_is_no_difference_of_settings() {
+        let link_to = |node| vec![LinkReport { to: Some(node), ..LinkReport::default() }];
         let own = NodeReport {
             version: "0.9.0".to_owned(),
             ordered: Some(OrderedSettings { databases: u16::MAX, needs_majority: false }),
             group: Some(GroupStatus { standing: Standing::Unordered, ..GroupStatus::default() }),
+            links: link_to(1),
             ..NodeReport::default()
         };
         for (version, cause) in [("0.8.0", FindingKind::VersionsDiffer), ("0.9.0", FindingKind::SettingsDiffer)] {
-            let peer = NodeReport { node: 1, version: version.to_owned(), ..NodeReport::default() };
+            let peer = NodeReport { node: 1, version: version.to_owned(), links: link_to(0), ..NodeReport::default() };
             let findings = judge(&own, &[&own, &peer], WallMs(0));
             assert_eq!(Vec::from_iter(findings.iter().map(|finding| finding.kind)), [FindingKind::Unordered, cause]);
         }

@@ -54,7 +54,7 @@ async fn state_is_compressed() {
     let (cluster, ports) = distant_nodes(|_, launch| with_all(launch, &[SHORT_LOG])).await;
     cluster.cut_off(2);
     write_sessions(&mut Client::connect(ports[0]), SESSIONS);
-    heal_by_state_transfer(&cluster, ports).await;
+    heal_by_state_transfer(&cluster).await;
     cluster.until_converged().await;
     let unpacked = cluster.api(2).metric("causeway_state_transfer_received_bytes_total").await.unwrap() as usize;
     let carried = cluster.links[&(0, 2)].request_bytes() + cluster.links[&(1, 2)].request_bytes();

@@ -41,7 +41,7 @@ async fn numbers_of_many_starts_stay_exact_through_deletes_transfers_and_backups
     cluster.cut_off(2);
     there.call("DEL n f h z");
     here.call(INCREMENTS);
-    heal_by_state_transfer(&cluster, ports).await;
+    heal_by_state_transfer(&cluster).await;
     expect_everywhere(&cluster, ports, READS, json!(["1", "0.1", "1", "1"])).await;
 }
 

@@ -241,7 +241,7 @@ async fn cached_reads_follow_a_state_transfer() {
     for collections in &mut all {
         collections.write(&[Overwrite, Append, RemoveFirst], 1);
     }
-    heal_by_state_transfer(&cluster, ports).await;
+    heal_by_state_transfer(&cluster).await;
     for mut collections in all {
         collections.writer.call("WAIT 2 0");
         collections.expect_last_write();

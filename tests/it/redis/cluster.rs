@@ -138,7 +138,7 @@ async fn all_types_survive_transfer_restart_and_backup() {
     here.call("INCR based; DEL reset deleted; HSET fields n 50");
     there.call(&format!("HSET small there 1; HSET large there {large}; EXPIREAT small 9000000000"));
     there.call("SREM many 2; SADD many 1; INCR based; INCR reset; HINCRBY fields n 1; HSET deleted c 3");
-    heal_by_state_transfer(&cluster, ports).await;
+    heal_by_state_transfer(&cluster).await;
 
     let members = format!("SMISMEMBER many 0 1 2 2999 {long}");
     let cases = [

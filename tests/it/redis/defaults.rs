@@ -65,7 +65,7 @@ fn check_watches(ports: &[u16], rounds: usize) {
         let balance = number(&client.call("WATCH balance; GET balance"));
         client.call(&format!("MULTI; SET balance {}; EXEC", balance + 1))
     });
-    let commits = replies.concat().iter().filter(|reply| !reply.is_null()).count();
+    let commits = replies.concat().iter().filter(|reply| reply.is_array()).count();
     assert!(commits >= rounds, "{commits} commits in {rounds} rounds");
     expect_at_each(ports, "GET balance", json!(commits.to_string()));
 }

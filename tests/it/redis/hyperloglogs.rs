@@ -52,7 +52,7 @@ async fn three_nodes_count_as_one_redis_across_a_partition() {
         Client::connect(ports[0]).call(&format!("EXPIREAT {size} {END}"));
     }
     add_sixths(3..6);
-    heal_by_state_transfer(&cluster, ports).await;
+    heal_by_state_transfer(&cluster).await;
     cluster.restart(1).await;
     for (size, count) in COUNTS {
         let reads = format!("PFCOUNT {size}; EXPIRETIME {size}");

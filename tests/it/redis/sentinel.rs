@@ -199,7 +199,8 @@ async fn draining_node_names_a_peer_and_sends_its_clients_there() {
 
     sentinels.cluster.nodes[node].drain();
     assert_eq!(consumer.next_reply(), None);
-    let substitute = sentinels.named(node, "nearest").filter(|named| *named != node).unwrap();
+    let named_peer = async || sentinels.named(node, "nearest").filter(|named| *named != node);
+    let substitute = until(named_peer, async || "the node names no peer".into()).await;
     assert_eq!(listener.reply(), sentinels.switch("nearest", node, substitute));
     assert_eq!(listener.reply(), sentinels.switch("local", node, substitute));
     assert_eq!(sentinels.cluster.api(node).metric(r#"causeway_service_state{state="draining"}"#).await, Some(1.0));

@@ -68,7 +68,7 @@ async fn each_delete_beats_each_write_on_both_ports() {
         here.pipeline(&all(|case| case.1));
         there.call(&all(|case| case.0.1));
         if is_by_state {
-            heal_by_state_transfer(&cluster, ports).await;
+            heal_by_state_transfer(&cluster).await;
             here.call("DEL filler");
         }
 

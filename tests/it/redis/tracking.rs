@@ -128,7 +128,7 @@ async fn a_state_transfer_invalidates_all_keys() {
     let mut tracker = CachingClient::over(Client::connect(ports[2]), "");
     cluster.cut_off(2);
     assert_eq!([tracker.get("filler"), tracker.get("unchanged")], ["_", "_"]);
-    heal_by_state_transfer(&cluster, ports).await;
+    heal_by_state_transfer(&cluster).await;
     assert!(tracker.invalidated().contains(&"*".to_owned()));
     assert_ne!(tracker.get("filler"), "_");
 }

@@ -4,7 +4,6 @@
 //! `CAUSEWAY_PREVIOUS` names the program of the previous version; `tests/run upgrade` builds it from the last commit that
 //! `tests/releases/commits` names. `tests/it/releases.rs` opens the data of all releases.
 
-mod backlog;
 mod databases;
 mod defaults;
 mod going_back;

@@ -30,13 +30,13 @@ pub use self::server::*;
 use std::path::Path;
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::command::{back_up, restore};
 use crate::process::{Launch, Process};
 use crate::tokens::{self, Issued};
-use crate::{free_port, free_ports, until};
+use crate::{free_port, free_ports, send_ok, until};
 
 /// The smallest size that a log may be limited to, which [`heal_by_state_transfer`] exceeds.
 pub const SHORT_LOG_BYTES: u64 = 4 << 20;
@@ -169,10 +169,11 @@ pub async fn until_sessions_are_protected(cluster: &Cluster) {
 }
 
 /// Ends the partition of node 2 after the other nodes have dropped the ops that it lacks. Leaves the key `filler`.
-pub async fn heal_by_state_transfer(cluster: &Cluster, ports: [u16; 3]) {
-    let (mut client, filler) = (Client::connect(ports[0]), "f".repeat(256 << 10));
+pub async fn heal_by_state_transfer(cluster: &Cluster) {
+    let filler = "f".repeat(256 << 10);
     for _ in 0..28 {
-        client.call(&format!("SET filler {filler}; WAIT 1 0"));
+        // Over HTTP, because Raft's log would keep an ordered write for node 2.
+        send_ok(cluster.api(0).patch("?acks=2", &json!({"filler": filler}))).await;
     }
     for node in &cluster.nodes[..2] {
         node.api.until_trimmed(SHORT_LOG_BYTES).await;

@@ -321,7 +321,7 @@ fn advice_on_partitions_needs_peers_and_ordered_databases_without_a_quorum() {
         let run = place.init(&Vec::from_iter(arguments.split(' ')));
         assert_eq!((run.code, run.out.contains("ids can repeat")), (Some(0), has_advice), "{arguments}");
     }
-    assert!(place.read("shards/two/d/causeway.toml").contains("\nredis_ordered = \"all\"\n"));
+    assert!(place.read("../shards/two/d/causeway.toml").contains("\nredis_ordered = \"all\"\n"));
 }
 
 #[test]

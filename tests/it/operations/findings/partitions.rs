@@ -86,7 +86,7 @@ async fn writer_that_restarts_after_large_writes_cannot_tell() {
 async fn state_transfer_hides_the_keys_of_the_other_side() {
     let (cluster, ports) = default_cluster(&[SHORT_LOG]).await;
     write_on_both_sides(&cluster, ports, "INCR here", "INCR there").await;
-    heal_by_state_transfer(&cluster, ports).await;
+    heal_by_state_transfer(&cluster).await;
     let finding = cluster.api(0).until_finding_at("wrote-apart", &[2]).await;
     assert_eq!(json!([finding["severity"], finding["keys"]]), json!(["warning", []]));
 }
@@ -96,7 +96,7 @@ async fn state_transfer_to_a_node_that_only_took_http_writes_leaves_no_finding()
     let (cluster, ports) = default_cluster(&[SHORT_LOG]).await;
     write_on_both_sides(&cluster, ports, "INCR here", "PING").await;
     cluster.api(2).set("there", "1").await;
-    heal_by_state_transfer(&cluster, ports).await;
+    heal_by_state_transfer(&cluster).await;
     heal(&cluster).await;
     cluster.until_healthy().await;
 }

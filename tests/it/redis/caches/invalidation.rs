@@ -67,7 +67,7 @@ async fn delete_that_comes_with_a_state_takes_concurrent_writes() {
     cluster.cut_off(2);
     connect(ports[2]).call(&format!("{STALE_WRITES}; SELECT 0; SET session 1"));
     connect(ports[0]).call("DEL price hits cart log seen; SET fresh 1");
-    heal_by_state_transfer(&cluster, ports).await;
+    heal_by_state_transfer(&cluster).await;
     until_keys(&cluster, &ports, json!(["fresh"])).await;
     assert_eq!(Client::connect(ports[0]).call("GET session"), "1");
 }
@@ -211,7 +211,7 @@ async fn no_value_outlasts_its_last_delete_through_partitions_kills_and_state_tr
         // The clients pause before the nodes meet, because further deletes would remove stale values by chance.
         source.serve_during(ports, faults).await;
         if round % 3 == 2 {
-            heal_by_state_transfer(&cluster, ports).await;
+            heal_by_state_transfer(&cluster).await;
         }
         cluster.heal();
         cluster.until_converged().await;

@@ -99,7 +99,7 @@ async fn a_state_transfer_disconnects_the_subscribers_of_its_receiver() {
     let ([mut publisher, ..], [_, mut near, mut far]) = (ports.map(Client::connect), ports.map(subscriber));
     cluster.cut_off(2);
     publisher.call("PUBLISH news missed");
-    heal_by_state_transfer(&cluster, ports).await;
+    heal_by_state_transfer(&cluster).await;
     // A push that was under way during the cut may still bring the message.
     assert_eq!(std::iter::from_fn(|| far.next_reply()).find(|message| message[2] != "missed"), None);
     let mut far = subscriber(ports[2]);

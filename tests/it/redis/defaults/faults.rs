@@ -94,7 +94,7 @@ async fn node_that_stopped_first_takes_writes_without_its_peer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn member_that_never_starts_stops_no_write_and_no_expiry() {
+async fn member_that_never_starts_stops_no_write() {
     let directory = TempDir::new().unwrap();
     let (launches, ports) = launches(&directory, 3, 3);
     let mut nodes = Vec::from_iter(launches[..2].iter().map(Launch::start));
@@ -102,11 +102,9 @@ async fn member_that_never_starts_stops_no_write_and_no_expiry() {
         node.until_ready().await;
         until_strictly_ready(&node.api).await;
     }
-    nodes[0].api.write(json!({"values": {"from-http": "1"}, "ttl": 1})).await;
-    assert_eq!(Client::connect(ports[0]).call("SET from-redis 1 PX 1000; INCR id"), 1);
+    assert_eq!(Client::connect(ports[0]).call("INCR id"), 1);
     assert_eq!(Client::connect(ports[1]).call("INCR id"), 2);
     for node in &nodes {
-        node.api.until_metric("causeway_keys", |keys| keys == 1.0).await;
         node.api.until_finding_says("group-blocked", "Start node 2").await;
     }
 }

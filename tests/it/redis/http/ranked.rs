@@ -98,7 +98,7 @@ async fn order_survives_transfer_restart_and_backup() {
     there.call("ZINCRBY z 0.5 raised; ZADD z -inf moved; RPUSH q d e");
     here.call("HSET h q 1 both 1; HDEL h y; HSET h y 2");
     there.call("HSET h both 2 c 1; HINCRBY h z 1");
-    heal_by_state_transfer(&cluster, ports).await;
+    heal_by_state_transfer(&cluster).await;
     cluster.until_converged().await;
     there.call("HSET h a 1 both 3");
 

@@ -52,7 +52,7 @@ async fn groups_outlast_a_state_transfer_a_crash_and_a_backup() {
     add_many(&mut here, 2_000);
     here.call("XGROUP CREATE s g $; XADD s MAXLEN 1 * f pending");
     assert_eq!(deliver(&mut here), ["pending"]);
-    heal_by_state_transfer(&cluster, ports).await;
+    heal_by_state_transfer(&cluster).await;
     cluster.until_converged().await;
     let full = here.pipeline("XINFO STREAM s FULL");
     cluster.restart(1).await;
@@ -116,7 +116,7 @@ async fn consumers_stop_waiting_at_an_expiry_and_at_the_removal_by_a_peer() {
         waiting.iter_mut().for_each(|consumer| assert_error(&consumer.reply(), error));
     }
     here.call("DEL far");
-    heal_by_state_transfer(&cluster, ports).await;
+    heal_by_state_transfer(&cluster).await;
     assert_error(&cut_off.reply(), "UNBLOCKED");
 }
 

@@ -3,8 +3,9 @@
 use causeway_testkit::redis::caches::{self, CACHE};
 use causeway_testkit::redis::start_with_full_disk;
 use causeway_testkit::{Link, WORK_TIMEOUT, until_removal_ran, until_within};
+use serde_json::json;
 
-use super::{DAY, Outage};
+use super::{DAY, Outage, RETURNING};
 
 const SHORT_WAITS: [(&str, &str); 2] = [("CAUSEWAY_EXPIRY_WAIT_MS", "3000"), ("CAUSEWAY_EXPIRY_MAX_WAIT_MS", "15000")];
 const LIMIT: usize = 1 << 20;
@@ -122,4 +123,24 @@ async fn node_that_is_behind_evicts_for_its_own_clients() {
         assert!(caches::size(&mut client) <= LIMIT + LIMIT / 10);
     }
     assert_eq!(outage.cluster.api(0).status().await["state"], "catching-up");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libfaketime"]
+async fn removal_goes_on_if_a_dead_member_keeps_the_group_from_forming() {
+    let mut outage = Outage::start(&SHORT_WAITS).await;
+    outage.cluster.nodes.iter_mut().for_each(|node| node.crash());
+    outage
+        .cluster
+        .launches
+        .iter_mut()
+        .for_each(|launch| *launch = launch.clone().with("CAUSEWAY_REDIS_ORDERED", "all"));
+    outage.restart_majority().await;
+    outage.cluster.api(0).write(json!({"values": {"from-http": "1"}, "ttl": 60})).await;
+    assert_eq!(outage.client(1).call("SET from-redis 1 EX 60; SET lasting 1; WAIT 1 0"), 1);
+    outage.clocks.set_all(2 * DAY);
+    for node in RETURNING {
+        outage.cluster.api(node).until_finding_says("group-blocked", "Start node 2").await;
+        outage.cluster.api(node).until_metric("causeway_keys", |keys| keys == 1.0).await;
+    }
 }

@@ -80,7 +80,7 @@ async fn write_under_faults(cluster: &mut Cluster, ports: [u16; 3], follower: &m
     steps.phase(ports).await;
     follower.until_current().await;
     steps.phase(ports).await;
-    heal_by_state_transfer(cluster, ports).await;
+    heal_by_state_transfer(cluster).await;
     for node in 0..3 {
         steps.phase(ports).await;
         cluster.restart(node).await;

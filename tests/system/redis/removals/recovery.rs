@@ -38,7 +38,7 @@ async fn large_delete_is_exact_after_a_state_transfer() {
     until_newer(&mut sender, &mut receiver).await;
     sender.call("DEL s z");
     receiver.call("DEL h l");
-    heal_by_state_transfer(&cluster, ports).await;
+    heal_by_state_transfer(&cluster).await;
     expect_everywhere(&cluster, ports, READ_ALL_TYPES, survivors()).await;
 }
 
