@@ -126,7 +126,8 @@ async fn nodes_that_reach_each_other_without_a_primary_write_apart() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
 async fn node_without_a_group_that_only_answers_is_a_second_primary() {
-    let (cluster, _) = cluster(&[]).await;
+    let (cluster, _) =
+        cluster_with(|id, launch| launch.with("CAUSEWAY_REDIS_ADVERTISE", &format!("node{id}:6379"))).await;
     let primary = until_primary_among(&cluster, &[0, 1, 2]).await;
     let [second, witness] = [(primary + 1) % 3, (primary + 2) % 3];
     cluster.cut_off(second);

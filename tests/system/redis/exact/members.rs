@@ -4,6 +4,7 @@
 
 use std::fs;
 
+use causeway_testkit::redis::ACTIVE_ACTIVE;
 use causeway_testkit::{Random, back_up, restore};
 use serde_json::json;
 
@@ -201,7 +202,7 @@ async fn one_node_of_two_writes_apart_until_the_other_has_a_new_disk() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root"]
 async fn setting_goes_on_node_by_node_without_a_refusal() {
-    let Some(mut bed) = Testbed::start(&THREE, &[]).await else { return };
+    let Some(mut bed) = Testbed::start(&THREE, &[ACTIVE_ACTIVE]).await else { return };
     let unordered = under_load(&bed, &THREE).await;
     bed.settings = EXACT.to_vec();
     for id in THREE {
@@ -212,7 +213,7 @@ async fn setting_goes_on_node_by_node_without_a_refusal() {
     }
     let side_effects = unordered.stop(&bed).await;
     assert!(side_effects.refusals.is_empty() && side_effects.closings.is_empty(), "{side_effects:?}");
-    assert!(bed.times_logged("writes to ordered databases are local until") >= 2);
+    assert!(bed.times_logged("writes to ordered databases are local, because") >= 2);
 
     bed.histories.skip();
     bed.until_all_vote().await;
@@ -224,7 +225,7 @@ async fn setting_goes_on_node_by_node_without_a_refusal() {
 async fn setting_goes_off_and_keeps_the_data() {
     let Some(mut bed) = Testbed::start(&THREE, &EXACT).await else { return };
     let journal = |bed: &Testbed, id| bed.volume(id).data().join("group");
-    bed.settings.clear();
+    bed.settings = vec![ACTIVE_ACTIVE];
     assert_eq!(bed.client(0).call("INCR id"), 1);
     for id in THREE {
         assert!(journal(&bed, id).exists());

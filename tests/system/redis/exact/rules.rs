@@ -40,17 +40,17 @@ async fn cut_off_side_writes_apart_at_one_node_and_merges() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root"]
-async fn node_that_reaches_a_node_with_a_primary_does_not_write_apart() {
+async fn node_whose_packets_to_the_primary_are_lost_relays_its_writes() {
     let Some(bed) = Testbed::start(&THREE, &[ORDERED]).await else { return };
     let primary = bed.primary_among(&THREE).await;
     let [lonely, between] = [(primary + 1) % 3, (primary + 2) % 3];
     network::damage(&network::links_between(&[primary], &[lonely]), Damage::Silence).await;
     assert_eq!(bed.client(between).call("INCR id"), 1);
-    bed.until_cut_off(lonely).await;
-    bed.client(lonely).expect_error("INCR id", "may not write apart");
+    bed.until_reply(lonely, "DEL nothing", |reply| *reply == 0).await;
+    assert_eq!([lonely, primary, lonely].map(|node| bed.client(node).call("INCR id")), [2, 3, 4]);
 
     bed.settle().await;
-    assert_eq!(bed.client(lonely).call("INCR id"), 2);
+    assert_eq!(bed.client(lonely).call("INCR id"), 5);
     assert_eq!(bed.times_logged(WROTE_APART), 0);
 }
 
