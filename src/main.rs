@@ -302,7 +302,7 @@ fn node_options(config: &Config) -> Result<NodeOptions, StartError> {
             max_waiting_bytes: config.replication.delivery_buffer_bytes,
             dot_cache_bytes: config.disk.cache_bytes / 3,
             forward_after_ms: config.replication.forward_after_ms,
-            removal_waits: config.replication.removal_waits,
+            expiry_wait_ms: config.replication.expiry_wait_ms,
             max_message_age_ms: config.replication.max_message_age_ms,
             sessions: config.kinds.sessions,
             caches: CacheSettings {
@@ -337,6 +337,10 @@ fn start_node(config: &Config, options: NodeOptions, observer: Arc<dyn Observer>
     let (storage, recovered) = DiskStorage::open_with(&config.data_dir, &identity, disk)?;
     let slots = config.sharding.as_ref().map(|sharding| &sharding.own.slots);
     storage.claim_slots(slots, recovered.checkpoint.totals.keys > 0)?;
+    // A node must start on a full disk, too. Its next start tries again.
+    if let Err(error) = storage.store_sessions(config.kinds.sessions) {
+        warn!(%error, "can't store the list of session databases");
+    }
     if config.disk.slow_reads {
         storage.read_speed().assume_slow();
     }

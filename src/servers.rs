@@ -281,6 +281,7 @@ fn redis_options(
         ),
         clients: api.clients.clone(),
         flush_needs_admin: config.flush_needs_admin,
+        allows_anonymous: config.allows_anonymous,
         sampler: api.sampler.clone(),
         traces_keys: config.telemetry.traces_keys,
         metrics,

@@ -78,6 +78,7 @@ pub fn server_with(node: NodeHandle, limits: RedisLimits, bodies: Arc<Budget>, a
         master_names: MasterNames::with_aliases(&[], &[], &[]),
         clients,
         flush_needs_admin: false,
+        allows_anonymous: false,
         sampler: None,
         traces_keys: false,
         metrics,

@@ -5,6 +5,7 @@
 //! standard output. An error is one sentence on standard error and an exit code (`docs/operating/cli.md`).
 
 mod backup;
+mod bootstrap;
 mod client;
 mod clock;
 pub mod config;
@@ -141,6 +142,19 @@ pub enum CliCommand {
                       --undo), 1 some nodes still lack data, 2 wrong command line, 3 no answer or a refusal"
     )]
     Drain(drain::DrainArgs),
+    /// Ends the loading of a node, so that a new cluster can start without some of its hosts
+    ///
+    /// A node with a new data directory refuses most requests until it has the data of a peer, or has heard that no node has any.
+    /// After this command, it answers from the data that it has, and so do the peers that reach it.
+    #[command(after_help = "Exit codes: 0 the node is not loading, 2 wrong command line, 3 no answer or a refusal")]
+    Bootstrap(bootstrap::BootstrapArgs),
+    /// Drops the cluster id of a stopped node, and keeps its data
+    ///
+    /// At its next start, the node adopts the id of its peers. Their data then merges with its own, and that can't be undone.
+    #[command(
+        after_help = "Exit codes: 0 dropped, 2 wrong command line or the node runs, 3 a file can't be read or written"
+    )]
+    ResetClusterId(bootstrap::ResetClusterIdArgs),
     /// Prints changes as they become visible on a node
     ///
     /// Prints one line for each key. If the connection breaks, the command connects again and continues after the last
@@ -259,6 +273,8 @@ async fn execute(command: &CliCommand) -> Result<(), CliError> {
         CliCommand::Status(status) => status::run(status).await,
         CliCommand::Members(members) => members::run(members).await,
         CliCommand::Drain(drain) => drain::run(drain).await,
+        CliCommand::Bootstrap(node) => bootstrap::run(node).await,
+        CliCommand::ResetClusterId(reset) => bootstrap::reset_cluster_id(reset),
         CliCommand::Watch(watch) => watch::run(watch).await,
         CliCommand::Verify(verify) => verify::run(verify).await,
         CliCommand::Backup(backup) => backup::run(backup).await,

@@ -6,8 +6,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Instant;
 
-use causeway_protocol::format::identity::{StoredRemovals, StoredWait};
-use causeway_protocol::replica::{CacheSettings, Checkpoint, DatabaseSet};
+use causeway_protocol::format::identity::StoredRemovals;
+use causeway_protocol::replica::{CacheSettings, Checkpoint, ClusterId, DatabaseSet};
 use causeway_storage::{CommitBatch, StateBuilder, Storage, StorageError};
 use parking_lot::Mutex;
 
@@ -44,7 +44,9 @@ pub(super) enum IdentityChange {
     /// The session databases that the peers last named.
     PeerSessions(BTreeMap<String, DatabaseSet>),
     AgreedRemovals(StoredRemovals),
-    RemovalWait(StoredWait),
+    ClusterId(ClusterId),
+    /// The node is no longer loading.
+    Loaded,
     /// The node has caught up for the first time.
     Joined,
 }
@@ -107,7 +109,8 @@ impl Committer {
             IdentityChange::PeerCaches(peers) => disk.store_peer_caches(peers),
             IdentityChange::PeerSessions(peers) => disk.store_peer_sessions(peers),
             IdentityChange::AgreedRemovals(removals) => disk.store_agreed_removals(removals),
-            IdentityChange::RemovalWait(wait) => disk.store_removal_wait(wait),
+            IdentityChange::ClusterId(id) => disk.store_cluster_id(id),
+            IdentityChange::Loaded => disk.note_loaded(),
             IdentityChange::Joined => disk.note_joined(),
         })
     }

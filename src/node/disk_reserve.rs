@@ -213,8 +213,6 @@ impl DiskReserve {
         self.asks_for_state.store(false, Ordering::Relaxed);
     }
 
-    /// Returns which writes the disk has no room for. A shortage lasts until the largest refused write would fit, even if a
-    /// little more than the reserve is free.
     pub(super) fn shortage(&self, is_receiving_state: bool) -> DiskShortage {
         let has_room = self.take(0, Spender::ClientWrite).is_ok();
         let refuses_peers = self.refuses_peers.fetch_and(!has_room, Ordering::Relaxed);
@@ -226,11 +224,13 @@ impl DiskReserve {
         if asks_for_state {
             return DiskShortage::PeerOps;
         }
+        if self.free.load(Ordering::Relaxed) < 2 * self.min_free { DiskShortage::Low } else { DiskShortage::Nothing }
+    }
+
+    /// Whether the largest refused write of a client still does not fit. It can be larger than the reserve.
+    pub(super) fn lacks_room_for_a_write(&self) -> bool {
         let if_met = |needed| (needed <= self.free.load(Ordering::Relaxed)).then_some(0);
-        match self.needed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, if_met) {
-            Ok(_) => DiskShortage::Nothing,
-            Err(_) => DiskShortage::ClientWrites,
-        }
+        self.needed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, if_met).is_err()
     }
 
     /// Measures the free space. If the whole reserve is free, exempt writes get their full allowance again.
@@ -339,27 +339,36 @@ mod tests {
     }
 
     #[test]
-    fn shortage_lasts_until_the_refused_write_fits() {
-        let (reserve, free, _) = reserve(110);
+    fn room_is_lacking_until_the_refused_write_fits() {
+        let (reserve, free, _) = reserve(210);
+        assert!(!reserve.lacks_room_for_a_write());
+        assert!(reserve.take(120, ClientWrite).is_err());
+        for (bytes, is_lacking) in [(219, true), (220, false), (210, false)] {
+            free.store(bytes, Ordering::Relaxed);
+            reserve.check();
+            assert_eq!(reserve.lacks_room_for_a_write(), is_lacking, "{bytes}");
+        }
+    }
+
+    #[test]
+    fn disk_is_low_below_twice_the_reserve_and_full_without_room_for_peers() {
+        let (reserve, free, _) = reserve(200);
         let shortage_at = |bytes| {
             free.store(bytes, Ordering::Relaxed);
             reserve.check();
             reserve.shortage(false)
         };
-        assert_eq!(shortage_at(110), DiskShortage::Nothing);
-        assert!(reserve.take(20, ClientWrite).is_err());
-        assert_eq!(shortage_at(119), DiskShortage::ClientWrites);
-        assert_eq!(shortage_at(120), DiskShortage::Nothing);
-        assert_eq!(shortage_at(110), DiskShortage::Nothing);
-        assert_eq!(shortage_at(70), DiskShortage::ClientWrites, "no peer has sent anything");
+        assert_eq!(shortage_at(200), DiskShortage::Nothing);
+        assert_eq!(shortage_at(199), DiskShortage::Low);
+        assert_eq!(shortage_at(70), DiskShortage::Low, "no peer has sent anything");
         assert!(reserve.take(10, PeerWrite).is_err());
         assert_eq!(shortage_at(85), DiskShortage::PeerOps);
         assert!(reserve.take(10, PeerWrite).is_ok());
-        assert_eq!(shortage_at(70), DiskShortage::ClientWrites);
+        assert_eq!(shortage_at(70), DiskShortage::Low);
         assert!(reserve.take(30, PeerState).is_err());
         assert_eq!(shortage_at(99), DiskShortage::PeerOps);
-        assert_eq!(shortage_at(100), DiskShortage::Nothing);
-        assert_eq!(shortage_at(99), DiskShortage::ClientWrites);
+        assert_eq!(shortage_at(100), DiskShortage::Low);
+        assert_eq!(shortage_at(99), DiskShortage::Low);
     }
 
     #[test]
@@ -372,10 +381,10 @@ mod tests {
             assert_eq!(reserve.shortage(true), DiskShortage::PeerOps);
         };
         refuse_and_take();
-        assert_eq!(reserve.shortage(false), DiskShortage::ClientWrites, "the transfer was dropped");
+        assert_eq!(reserve.shortage(false), DiskShortage::Low, "the transfer was dropped");
         refuse_and_take();
         reserve.note_installed_state();
-        assert_eq!(reserve.shortage(true), DiskShortage::ClientWrites);
+        assert_eq!(reserve.shortage(true), DiskShortage::Low);
     }
 
     #[test]

@@ -1,19 +1,23 @@
 //! The task that removes expired values. The task only finds the records; the replica checks
 //! each again. A removal is a write like any other, so it pauses while the node is drained or overloaded. Like every
 //! delete, it may use the disk reserve. In an ordered database, only the primary removes, through its group.
+//!
+//! A removal that a low disk has forced takes the oldest values first, and only a few of the keys each second. The store frees their
+//! space a little later, and a faster removal would lose more renewals than it must.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use causeway_consensus::{ConsensusGroup, Proposal};
 use causeway_protocol::replica::{Write, WriteError};
-use causeway_protocol::types::key_name::database_of;
-use causeway_protocol::types::{Change, DueGarbage, Key, KeyStates, Name, NameRange, RemovalHorizon, Unreadable};
+use causeway_protocol::types::{
+    Change, DatabaseSet, DueGarbage, Key, KeyStates, Name, NameRange, RemovalHorizon, Unreadable,
+};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::findings::look_for_overdue_sessions;
-use super::{NodeHandle, SubmitError};
+use super::findings::peers_that_delay_removals;
+use super::{FindingKind, NodeHandle, SubmitError};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -23,6 +27,9 @@ const MAX_ELEMENTS: usize = 2_048;
 const MAX_BYTES: usize = 256 << 10;
 /// The most bytes of values that the owner reads for one op.
 const MAX_READ_BYTES: usize = 16 << 20;
+
+/// The percentage of the stored keys from which a node removes values in one second, if that is forced.
+const FORCED_PERCENT: u64 = 2;
 
 /// A search through keys that have expired values to remove. The removal may take several ops.
 ///
@@ -48,7 +55,7 @@ impl GarbageSearch {
         let mut elements = 0;
         let mut bytes = 0;
         let mut read_bytes = 0;
-        while let Some(key) = self.keys.front().filter(|_| bytes < MAX_BYTES).cloned() {
+        while let Some(key) = self.keys.front().filter(|_| bytes < MAX_BYTES && changes.len() < MAX_KEYS).cloned() {
             let (garbage, rest) = match self.begun.take() {
                 Some(begun) => begun,
                 None => (storage.siblings(&key)?.garbage(self.horizon), NameRange::all()),
@@ -79,23 +86,60 @@ impl GarbageSearch {
 /// Removes expired values whenever they are due. Never returns.
 pub async fn keep_removing_expired(node: NodeHandle) {
     loop {
-        let mut has_more = remove_expired(&node, None).await;
-        if let Some(proposal) = node.ordering().group().and_then(ConsensusGroup::proposal) {
-            has_more |= remove_expired(&node, Some(&proposal)).await;
+        let mut has_more = false;
+        if node.view().removal_horizon.is_some_and(|horizon| horizon.is_forced) {
+            force_removals(&node).await;
+        } else {
+            has_more |= remove_expired(&node, Databases::Unordered).await;
+            if let Some(proposal) = node.ordering().group().and_then(ConsensusGroup::proposal) {
+                has_more |= remove_expired(&node, Databases::Ordered(&proposal)).await;
+            }
         }
         if !has_more {
+            if !peers_that_delay_removals(&node, &node.view()).is_empty() {
+                // The finding needs the number of live keys, which a node without a Redis port does not count otherwise.
+                let _ = node.key_counter().until_counted().await;
+            }
             sleep(CHECK_INTERVAL).await;
         }
     }
 }
 
-/// Removes the garbage of one batch of keys. With a `proposal`, the keys are from the ordered databases, and without one from all
-/// other databases. Returns whether more may be due.
-async fn remove_expired(node: &NodeHandle, proposal: Option<&Proposal>) -> bool {
+async fn force_removals(node: &NodeHandle) {
+    let before = node.view();
+    for _ in 0..=before.totals.keys * FORCED_PERCENT / 100 / MAX_KEYS as u64 {
+        if !remove_expired(node, Databases::All).await {
+            break;
+        }
+    }
+    let removed = node.view().expired_keys - before.expired_keys;
+    if removed > 0 {
+        let text = "the disk is low, so expired values were removed without waiting for all members";
+        node.incidents().note(FindingKind::ExpiryForced, text, None, removed);
+    }
+}
+
+/// The databases from which a batch removes.
+#[derive(Clone, Copy)]
+enum Databases<'a> {
+    /// Those whose values the primary removes, through its group.
+    Ordered(&'a Proposal),
+    Unordered,
+    All,
+}
+
+/// Removes the garbage of one batch of keys. Returns whether more may be due.
+async fn remove_expired(node: &NodeHandle, databases: Databases<'_>) -> bool {
     let searching = node.clone();
+    let ordered = node.ordering().removed_by_primary().databases;
+    let (wanted, proposal) = match databases {
+        Databases::Ordered(proposal) => (DatabaseSet(ordered), Some(proposal)),
+        Databases::Unordered => (DatabaseSet(!ordered), None),
+        Databases::All => (DatabaseSet(u16::MAX), None),
+    };
     let is_ordered = proposal.is_some();
     // A read error needs no handling here: the store notes a damaged record, and the owner logs it.
-    let Ok(Ok(Some(mut search))) = spawn_blocking(move || begin_search(&searching, is_ordered)).await else {
+    let Ok(Ok(Some(mut search))) = spawn_blocking(move || begin_search(&searching, wanted, is_ordered)).await else {
         return false;
     };
     let is_full = search.is_full;
@@ -124,22 +168,27 @@ async fn remove(node: &NodeHandle, proposal: Option<&Proposal>, write: Write) ->
     written.ok_or(SubmitError::Stopping)?.map(drop).map_err(SubmitError::from)
 }
 
-fn begin_search(node: &NodeHandle, is_ordered: bool) -> Result<Option<GarbageSearch>, Unreadable> {
-    if !is_ordered {
-        look_for_overdue_sessions(node)?;
-    }
+fn begin_search(node: &NodeHandle, wanted: DatabaseSet, is_ordered: bool) -> Result<Option<GarbageSearch>, Unreadable> {
     let view = node.view();
     let Some(horizon) = view.removal_horizon.filter(|_| node.versions().may_hold_expiries()) else {
         return Ok(None);
     };
-    let ordered = node.ordering().removed_by_primary();
     let snapshot = node.snapshot()?;
-    let mut keys = VecDeque::new();
+    let mut keys = Vec::new();
+    let mut is_full = false;
+    // Each range of the index has its own limit, so that ended sessions, which can't go yet, hold back no other keys.
     for through in if is_ordered { view.all_due_removals() } else { view.due_removals(node.members().own) } {
-        keys.extend(
-            snapshot.removals(through, MAX_KEYS - keys.len(), &|key| ordered.has(database_of(key)) == is_ordered)?,
-        );
+        let due = snapshot.removals(through, MAX_KEYS, &|key| wanted.has_key(key))?;
+        is_full |= due.len() == MAX_KEYS;
+        keys.extend(due);
     }
-    let is_full = keys.len() == MAX_KEYS;
-    Ok(Some(GarbageSearch { node: node.clone(), horizon, keys, is_full, begun: None }))
+    if horizon.is_forced {
+        let with_time =
+            |key: Key| Ok((snapshot.records().siblings_in_line(&key)?.summary().removal.map(|due| due.at), key));
+        let mut timed = keys.into_iter().map(with_time).collect::<Result<Vec<_>, Unreadable>>()?;
+        timed.sort_unstable();
+        is_full |= timed.len() > MAX_KEYS;
+        keys = timed.into_iter().take(MAX_KEYS).map(|(_, key)| key).collect();
+    }
+    Ok(Some(GarbageSearch { node: node.clone(), horizon, keys: keys.into(), is_full, begun: None }))
 }

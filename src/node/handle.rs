@@ -23,6 +23,7 @@ use super::history::History;
 use super::inbox::Inbox;
 use super::inspector::UsageSource;
 use super::peer_reports::PeerReports;
+use super::recent_deletes::RecentDeletes;
 use super::replies::ReplySender;
 use super::state_transfer::TransferReceiver;
 use super::tombstones::TombstoneQueue;
@@ -80,6 +81,7 @@ pub(super) struct NodeComponents {
     pub(super) key_counter: KeyCounter,
     pub(super) contacts: Contacts,
     pub(super) history: Arc<History>,
+    pub(super) recent_deletes: Arc<RecentDeletes>,
     pub(super) reports: PeerReports,
     pub(super) findings: FindingSources,
     pub(super) incidents: Arc<Incidents>,
@@ -284,6 +286,22 @@ impl NodeHandle {
     pub fn set_draining(&self, draining: bool) {
         self.shared.gate.set_closed(draining);
         self.roles().choose(|_| {});
+    }
+
+    /// Ends the loading of this node, durably. Returns whether it was loading.
+    pub async fn end_loading(&self) -> Result<bool, StorageError> {
+        if !self.health().is_loading() {
+            return Ok(false);
+        }
+        let storage = self.shared.storage.clone();
+        let stored = spawn_blocking(move || storage.disk().note_loaded()).await;
+        stored.map_err(|error| StorageError::Engine(error.to_string()))??;
+        self.shared.inbox.feed(Input::EndLoading);
+        if !self.views().until(PUBLISH_TIMEOUT, |view| !view.is_loading).await {
+            return Err(StorageError::Engine("the node is too busy to end its loading".to_owned()));
+        }
+        self.roles().choose(|_| {});
+        Ok(true)
     }
 
     /// Waits until the node takes no more commands.

@@ -14,9 +14,13 @@ use super::catch_up::{CatchUp, CatchUpStatus, StalledJoin};
 use super::disk_reserve::{DiskReserve, DiskReserveReached, Spender};
 use super::draining::{Draining, WriteGate};
 use super::handle::SubmitError;
+use super::membership::Loading;
 use super::removed_nodes::NodeRemoved;
 use super::state_transfer::Transfers;
 use super::views::Views;
+
+/// The longest time for which a request waits for the end of the loading, right after the start.
+const LOADING_WAIT: Duration = Duration::from_millis(400);
 
 /// What a node can do for clients. If several states apply, the one that is listed last here counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +29,7 @@ pub enum ServiceState {
     Serving,
     /// The disk hangs. Writes wait for it, and reads go on.
     Stalled,
-    /// The node accepts writes, but may lack writes from before its start, or does not vote for its ordered databases yet.
+    /// The node is loading, may lack writes from before its start, or does not vote for its ordered databases yet.
     CatchingUp,
     Draining,
     /// A commit failed, the node's id has no incarnation left, the disk reserve is reached, or the node is removed.
@@ -55,6 +59,9 @@ pub struct NodeHealth {
     pub(super) transfers: Arc<Transfers>,
     /// Set from the start of a node with ordered databases until it [is ready](causeway_consensus::GroupView::is_ready).
     pub(super) awaits_group: AtomicBool,
+    /// Saves each request a look at the view, because loading never begins again.
+    pub(super) has_loaded: AtomicBool,
+    pub(super) addresses: Arc<[String]>,
 }
 
 impl NodeHealth {
@@ -151,13 +158,41 @@ impl NodeHealth {
     /// Whether the node had caught up, and then a further peer has answered.
     pub fn catches_up_again(&self) -> bool {
         let CatchUpStatus { state, was_done, .. } = *self.catch_up.borrow();
-        was_done && state == CatchUp::UnderWay
+        was_done && state == CatchUp::UnderWay && !self.is_loading()
     }
 
-    /// Whether the node has never caught up, and may lack ops of a peer that answers.
+    /// Whether the node has created its data directory, and may still lack the cluster's data.
+    pub fn is_loading(&self) -> bool {
+        if self.has_loaded.load(Ordering::Acquire) {
+            return false;
+        }
+        let is_loading = self.views.latest().is_loading;
+        self.has_loaded.fetch_or(!is_loading, Ordering::Release);
+        is_loading
+    }
+
+    pub fn check_loaded(&self) -> Result<(), Loading> {
+        if self.is_loading() { Err(Loading::of(&self.views.latest(), &self.addresses)) } else { Ok(()) }
+    }
+
+    /// Like [`check_loaded`](Self::check_loaded), but waits briefly during the first 2 s. A new cluster then refuses no request.
+    pub async fn until_loaded(&self) -> Result<(), Loading> {
+        if let Some(left) = self.views.start_wait_left().filter(|_| self.is_loading()) {
+            Box::pin(self.views.until(left.min(LOADING_WAIT), |view| !view.is_loading)).await;
+        }
+        self.check_loaded()
+    }
+
+    /// Whether the node has never caught up on its directory, and a peer belongs to another cluster. The node's own data is then
+    /// likely the wrong one.
+    pub fn is_foreign(&self) -> bool {
+        self.catch_up.borrow().is_new && self.views.latest().links.iter().any(|link| link.foreign.is_some())
+    }
+
+    /// Whether the node is loading or foreign, or has never caught up and may lack ops of a peer that answers.
     pub(super) fn is_joining(&self) -> bool {
         let CatchUpStatus { state, is_new, .. } = *self.catch_up.borrow();
-        is_new && state.is_behind()
+        (is_new && state.is_behind()) || self.is_loading() || self.is_foreign()
     }
 
     pub fn check_join(&self) -> Result<(), StalledJoin> {
@@ -169,11 +204,12 @@ impl NodeHealth {
 
     /// Whether reads may lack older writes of a peer: after the start, or during any state transfer to this node.
     pub fn expects_older_writes(&self) -> bool {
-        self.catch_up().is_behind() || self.is_receiving_state()
+        self.catch_up().is_behind() || self.is_receiving_state() || self.is_loading()
     }
 
-    /// Waits while the node is catching up, but only during the first 2 s after its start.
+    /// Waits while the node is catching up, but only during the first 2 s after its start. A loading node waits less.
     pub async fn wait_for_catch_up(&self) {
+        let Ok(()) = self.until_loaded().await else { return };
         let Some(left) = self.views.start_wait_left() else { return };
         let mut status = self.catch_up.clone();
         // After the time limit, and on a node that has ended, the request goes on with what the node has.

@@ -13,6 +13,9 @@ pub trait MessageSink: Send + Sync + 'static {
     /// Takes the messages of an op. Readers see the op already, and its writer has no answer yet.
     fn deliver(&self, messages: &[Message]);
 
+    /// Takes messages that have arrived too late to be delivered. Their subscribers must learn of the gap.
+    fn skip(&self, messages: &[Message]);
+
     /// Tells that messages may be missing, because the node has installed a state or a commit has failed.
     fn lose(&self);
 

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use causeway_protocol::causality::{Dot, NodeId};
-use causeway_protocol::format::identity::StoredWait;
 use causeway_protocol::replica::{
     Effect, Input, InstalledState, MonoMs, Now, OpRange, PushAnswer, Rejection, Replica, SendOrder, View, Visible,
     Write,
@@ -25,9 +24,10 @@ use super::disk_reserve::DiskReserve;
 use super::history::History;
 use super::key_warnings::{KeyWarnings, warn_of_resets};
 use super::keyspace_events::KeyspaceEvents;
+use super::membership::Membership;
 use super::messages::MessageOutlet;
 use super::observer::Observer;
-use super::removal_wait::WaitRecorder;
+use super::recent_deletes::RecentDeletes;
 use super::removed_nodes::RemovedNodes;
 use super::replies::ReplyBatches;
 use super::state_transfer::{TransferProgress, TransferReceiver};
@@ -53,7 +53,8 @@ pub(super) struct Owner {
     pub(super) peer_versions: PeerVersions,
     pub(super) catch_up: CatchUpTracker,
     pub(super) removed_nodes: RemovedNodes,
-    pub(super) waits: WaitRecorder,
+    pub(super) membership: Membership,
+    pub(super) recent_deletes: Arc<RecentDeletes>,
     pub(super) orders: Vec<mpsc::Sender<SendOrder>>,
     pub(super) messages: Arc<MessageOutlet>,
     pub(super) events: Arc<KeyspaceEvents>,
@@ -78,7 +79,8 @@ pub(super) struct OwnerState {
     /// The known damage of the store at the last check.
     damage: Damage,
     is_directory_check_due: bool,
-    unstored_wait: Option<StoredWait>,
+    /// Since when the disk is short of space.
+    low_since: Option<Instant>,
     writes: OpenRequests<WriteReply>,
     pushes: OpenRequests<Result<PushAnswer, Rejection>>,
     batches: ReplyBatches,
@@ -208,7 +210,7 @@ impl Owner {
                     WorkOutcome::Trim(outcome) => self.trimmed(outcome),
                     WorkOutcome::Install(outcome) => self.installed(outcome),
                     WorkOutcome::DirectoryCheck(Err(error)) => self.stop_writing(&error),
-                    WorkOutcome::DirectoryCheck(Ok(())) | WorkOutcome::Identity(Ok(())) => {}
+                    WorkOutcome::DirectoryCheck(Ok(())) | WorkOutcome::Identity(Ok(())) => self.note_stored_identity(),
                     WorkOutcome::Identity(Err(error)) => {
                         tracing::warn!(%error, "can't store what the peers have told; the node goes on trying");
                     }
@@ -265,6 +267,7 @@ impl Owner {
                 self.note_shortage();
                 self.lose_messages();
                 self.warnings.state_transfer(&self.view.borrow());
+                self.recent_deletes.forget_through(&installed.checkpoint.vector);
                 self.feed(Input::Installed(installed));
                 self.waiters.all_changed();
                 let took_ms = wall_now().0.saturating_sub(began.0);
@@ -363,6 +366,7 @@ impl Owner {
                 self.note_own(append.op.dot);
                 // A transaction sees staged ops, so a waiter need not wait for their commit.
                 self.waiters.changed(&append.op.entries);
+                self.recent_deletes.note(&append);
                 self.state.backlog.note_staged(&append);
                 self.state.staged.push(append);
             }
@@ -400,6 +404,9 @@ impl Owner {
         self.tombstones.note(visible);
         if let (Some(sink), messages @ [_, ..]) = (self.messages.sink(), visible.messages()) {
             sink.deliver(messages);
+        }
+        if let Some(sink) = self.messages.sink().filter(|_| visible.is_late) {
+            sink.skip(visible.op.messages());
         }
         self.observer.visible(visible);
     }

@@ -145,7 +145,16 @@ impl Inspector {
     async fn ask_peer(&self, index: usize, link: &LinkView, about: Option<Dot>, wait: Duration) -> Option<PeerReport> {
         let members = self.node.members();
         let to = link.node.map(|node| node.0);
-        let request = ReportRequest { cluster: members.cluster.to_string(), to, about, from: Some(members.own.0) };
+        let request = ReportRequest {
+            cluster: members.cluster.to_string(),
+            to,
+            about,
+            from: Some(members.own.0),
+            cluster_id: self.node.view().cluster_id,
+        };
+        if link.foreign.is_some() {
+            return None;
+        }
         timeout(wait, self.node.shared.reports.slots[index].ask(request)).await.ok()?
     }
 

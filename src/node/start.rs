@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use causeway_protocol::causality::{MAX_INCARNATIONS, NodeId};
-use causeway_protocol::replica::{MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder, View};
+use causeway_protocol::replica::{ClusterId, MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder, View};
 use causeway_storage::Storage;
 use causeway_util::budget::Account;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -23,10 +23,11 @@ use super::handle::{ConfiguredMembers, NodeComponents, NodeHandle};
 use super::history::History;
 use super::inbox::Inbox;
 use super::key_warnings::KeyWarnings;
+use super::membership::Membership;
 use super::observer::Observer;
 use super::owner::{Owner, OwnerState};
 use super::peer_reports::{MAX_REPORT_REQUESTS, PeerReports, PendingReport};
-use super::removal_wait::WaitRecorder;
+use super::recent_deletes::RecentDeletes;
 use super::removed_nodes::RemovedNodes;
 use super::state_transfer::{TransferReceiver, Transfers};
 use super::trimming::TrimPolicy;
@@ -114,12 +115,9 @@ pub fn start(
     let (order_senders, orders) = channel_per_peer(&options.replica, options.replica.max_in_flight);
     let addresses: Arc<[String]> = options.addresses.clone().into();
     let removed_nodes = RemovedNodes::at_start(addresses.clone(), storage.disk().agreed_removals());
-    let waits = WaitRecorder::at_start(addresses.clone(), options.replica.removal_waits, storage.disk().removal_wait());
-    let replica_options = ReplicaOptions {
-        agreed_removals: removed_nodes.stored.clone(),
-        wait_progress: waits.stored.clone(),
-        ..with_databases_of_peers(&options, &*storage)
-    };
+    let membership = Membership::at_start(storage.disk(), ClusterId(options.seed.random));
+    let replica_options =
+        ReplicaOptions { agreed_removals: removed_nodes.stored.clone(), ..with_stored_identity(&options, &*storage) };
     let (replica, epoch) = start_replica(replica_options, options.seed, recovered);
     let (view, published) = watch::channel(Arc::new(replica.view()));
     let catch_up = CatchUpTracker::new(orders.len(), storage.disk().is_new());
@@ -146,7 +144,8 @@ pub fn start(
         sync_requests: components.views.sync_requests.clone(),
         catch_up,
         removed_nodes,
-        waits,
+        membership,
+        recent_deletes: components.recent_deletes.clone(),
         orders: order_senders,
         messages: components.messages.clone(),
         events: components.events.clone(),
@@ -169,14 +168,17 @@ pub fn start(
     })
 }
 
-/// Returns the replica's options, with the cache and session databases that each peer has last named.
-fn with_databases_of_peers(options: &NodeOptions, storage: &dyn Storage) -> ReplicaOptions {
+/// Returns the replica's options, with what the identity file says of this node and its peers.
+fn with_stored_identity(options: &NodeOptions, storage: &dyn Storage) -> ReplicaOptions {
     let caches = storage.disk().peer_caches();
     let sessions = storage.disk().peer_sessions();
     let addresses = || options.addresses.iter();
     ReplicaOptions {
         caches_of_peers: addresses().map(|address| caches.get(address).copied()).collect(),
         sessions_of_peers: addresses().map(|address| sessions.get(address).copied().unwrap_or_default()).collect(),
+        is_loading: storage.disk().is_loading(),
+        cluster_id: storage.disk().cluster_id(),
+        is_restored: storage.disk().is_restored(),
         ..options.replica.clone()
     }
 }
@@ -192,6 +194,7 @@ fn components(
     let ReplicaOptions { cluster, node: own, peers, removed, .. } = options.replica.clone();
     let addresses: Arc<[String]> = options.addresses.clone().into();
     let history = Arc::new(History::behind(published.borrow().position));
+    let recent_deletes = Arc::new(RecentDeletes::new(published.borrow().vector.clone()));
     let inbox = Arc::new(Inbox::default());
     let gate = Arc::new(WriteGate::default());
     let messages = Arc::new(MessageOutlet::default());
@@ -208,6 +211,8 @@ fn components(
         catch_up: catch_up.subscribe(),
         transfers: transfers.clone(),
         awaits_group: false.into(),
+        has_loaded: false.into(),
+        addresses: addresses.clone(),
     });
     let roles = Arc::new(Roles::new(own, peers.len(), views.clone(), health.clone()));
     NodeComponents {
@@ -240,6 +245,7 @@ fn components(
         transfers,
         messages,
         history,
+        recent_deletes,
     }
 }
 

@@ -8,7 +8,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Instant;
 
-use causeway_protocol::causality::{Dot, WallMs};
+use causeway_protocol::causality::{Dot, VersionVector, WallMs};
 use causeway_protocol::replica::{StagedState, TentativeEntry, TraceContext, Write, WriteError};
 use causeway_protocol::types::{Key, KeyStates, OpSettings};
 use causeway_storage::{CountedKeys, Snapshot, StorageError};
@@ -85,6 +85,19 @@ impl KeyReader<'_> {
 }
 
 impl NodeHandle {
+    /// Whether a key that has no value for this reader may have had one since the ops of `seen`.
+    pub fn may_have_had_value(
+        &self,
+        reader: &KeyReader<'_>,
+        key: &str,
+        seen: &VersionVector,
+    ) -> Result<bool, StorageError> {
+        let ancestry = self.view().ancestry.clone();
+        let is_staged = reader.staged_keys(Bound::Included(key)).next().is_some_and(|staged| **staged == *key);
+        let has_expired = reader.snapshot.siblings(key)?.deletable().any(|dot| !ancestry.covers(seen, dot));
+        Ok(is_staged || has_expired || self.shared.recent_deletes.may_have(key, seen, &ancestry))
+    }
+
     /// Returns the keys as of the last commit.
     pub fn reader(&self) -> Result<KeyReader<'static>, StorageError> {
         Ok(KeyReader::new(self.snapshot()?, self.cluster_time()))

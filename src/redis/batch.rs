@@ -74,6 +74,8 @@ pub(super) struct CommandBatch {
     pub(super) result: BatchResult,
     /// See [`Keyspace::is_light`].
     pub(super) is_light: bool,
+    /// See [`Turn::is_loading`].
+    is_loading: bool,
     /// See [`StepRunner::over_limit`].
     over_limit: Option<Need>,
     /// The time of the last step. The slow log gets it later, because it includes the staging of the op.
@@ -161,6 +163,7 @@ impl CommandBatch {
             overdue: None,
             result,
             is_light: true,
+            is_loading: server.node.health().is_loading(),
             over_limit: None,
             last_step: None,
         }
@@ -195,6 +198,7 @@ impl CommandBatch {
         turn.group = if is_ordered { server.node.ordering().group() } else { None };
         turn.write_refusal = self.write_refusal.as_deref();
         turn.queues_waiters = !is_ordered;
+        turn.is_loading = self.is_loading;
         let keys = Keyspace::new(records, limits.of_keyspace(), reader.now).for_op(op.unwrap_or_default());
         let mut keys = keys.supervised_by(&turn);
         let mut stats = BatchStats::new(&server.stats);
@@ -206,7 +210,7 @@ impl CommandBatch {
             reader,
             stats: &mut stats,
             turn: &turn,
-            guards_order: !is_ordered && server.forwarding.is_on(),
+            guards_order: !is_ordered && !self.is_loading && server.forwarding.is_on(),
             next: self.range.start,
             overdue: self.overdue,
             over_limit: self.over_limit,

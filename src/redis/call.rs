@@ -9,12 +9,13 @@ use std::time::Instant;
 use causeway_net::security::auth::{Grant, Scope};
 use causeway_node::KeyReader;
 use causeway_protocol::causality::Dot;
+use causeway_protocol::format::forwarding::AbsentKeys;
 use causeway_protocol::types::key_name::{DATABASES, stored_key};
 use causeway_protocol::types::{Key, KeyVersion, Keyspace, Span};
 use causeway_util::budget::Lease;
 
 use super::ServerState;
-use super::commands::{BlockedPop, CommandSpec, Flag};
+use super::commands::{BlockedPop, CommandSpec, Flag, loading};
 use super::error::{NOT_AN_INTEGER, Result, SYNTAX, error, refusal, shown, within, wrong_arity};
 use super::framing::Words;
 use super::numbers::integer;
@@ -121,6 +122,8 @@ pub(super) struct ClientLibrary {
 #[derive(Clone, Default)]
 pub(super) struct Watchlist {
     pub(super) keys: BTreeMap<Key, KeyVersion>,
+    /// Those of the keys that had no value.
+    pub(super) absent: Vec<AbsentKeys>,
     pub(super) memory_bytes: usize,
     pub(super) lease: Option<Arc<Lease>>,
 }
@@ -228,6 +231,9 @@ impl<'a> Call<'a, '_> {
             .ok()
             .filter(|index| *index < DATABASES.len())
             .ok_or(error("DB index is out of range"))?;
+        if self.spec.writes_keys() {
+            loading::check_database(self, database)?;
+        }
         self.turn.enter(database).map(|()| database)
     }
 

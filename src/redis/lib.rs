@@ -113,6 +113,8 @@ pub struct RedisOptions {
     pub clients: ClientAccess,
     /// Whether only a token with the scope `admin` may empty a database that is no cache.
     pub flush_needs_admin: bool,
+    /// Whether a node without tokens accepts any user name in `AUTH`.
+    pub allows_anonymous: bool,
     /// Decides which batches get a span. With `None`, no batch gets one.
     pub sampler: Option<Sampler>,
     /// Whether a span names its first key.

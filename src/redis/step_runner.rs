@@ -1,13 +1,15 @@
 //! Runs the steps of a [batch](super::batch): calls the function of each command, and encodes its reply.
 
+use std::ops::Bound;
 use std::time::{Duration, Instant};
 
 use causeway_node::{Growth, KeyReader, OrderedSettings};
+use causeway_protocol::format::forwarding::AbsentKeys;
 use causeway_protocol::types::Keyspace;
 
 use super::ServerState;
 use super::batch::BatchResult;
-use super::call::Call;
+use super::call::{Call, Watchlist};
 use super::commands::CommandSpec;
 use super::error::{CommandError, ErrorScope, Result, refusal};
 use super::memory::ALLOWANCE_BYTES;
@@ -121,12 +123,11 @@ impl StepRunner<'_, '_> {
     }
 
     fn transaction(&mut self, commands: &[Invocation], began: Instant) -> Result<()> {
-        let watched = self.result.session.watched.take();
-        for (key, version) in watched.iter().flat_map(|watched| &watched.keys) {
-            if self.keys.version(key)?.as_ref() != Some(version) {
-                self.result.replies.push(&Reply::NullArray, self.result.session.resp);
-                return Ok(());
-            }
+        if let Some(watched) = self.result.session.watched.take()
+            && self.has_changed(&watched)?
+        {
+            self.result.replies.push(&Reply::NullArray, self.result.session.resp);
+            return Ok(());
         }
         self.result.replies.begin_array(commands.len());
         for command in commands {
@@ -134,6 +135,23 @@ impl StepRunner<'_, '_> {
             self.command(command, Some(began))?;
         }
         Ok(())
+    }
+
+    fn has_changed(&self, watched: &Watchlist) -> Result<bool> {
+        for (key, version) in &watched.keys {
+            if self.keys.version(key)?.as_ref() != Some(version) {
+                return Ok(true);
+            }
+        }
+        for AbsentKeys { keys, seen } in &watched.absent {
+            for key in keys {
+                let is_drafted = self.keys.changed_keys(Bound::Included(key)).next().is_some_and(|it| **it == **key);
+                if is_drafted || self.server.node.may_have_had_value(self.reader, key, seen)? {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     fn command(&mut self, command: &Invocation, transaction: Option<Instant>) -> Result<()> {

@@ -160,6 +160,8 @@ pub(super) struct Turn<'a> {
     pub(super) barred: Cell<OrderedSettings>,
     /// Whether blocking commands enter this node's queues of waiters. Forwarded commands wait at their client's node instead.
     pub(super) queues_waiters: bool,
+    /// Whether the node was loading when the batch took its state.
+    pub(super) is_loading: bool,
 }
 
 impl<'a> Turn<'a> {
@@ -178,6 +180,7 @@ impl<'a> Turn<'a> {
             growth: Cell::default(),
             barred: Cell::default(),
             queues_waiters: true,
+            is_loading: false,
         }
     }
 

@@ -89,7 +89,7 @@ impl PushFailure {
             Self::Stalled(_) => "timeout",
             Self::Lost(_) => "connection-lost",
             Self::Rejected(Rejection::Misdirected { .. }) => "misdirected",
-            Self::Rejected(Rejection::WrongCluster { .. }) => "wrong-cluster",
+            Self::Rejected(Rejection::WrongCluster { .. } | Rejection::OtherCluster(_)) => "wrong-cluster",
             Self::Rejected(Rejection::Removed { .. }) => "removed",
             Self::Rejected(Rejection::ReadOnly) => "peer-read-only",
             Self::Rejected(Rejection::Malformed { .. }) => "malformed",

@@ -265,7 +265,9 @@ impl IntoResponse for CallRefusal {
 fn status(rejection: &Rejection) -> StatusCode {
     match rejection {
         Rejection::Misdirected { .. } => StatusCode::MISDIRECTED_REQUEST,
-        Rejection::WrongCluster { .. } | Rejection::Removed { .. } => StatusCode::FORBIDDEN,
+        Rejection::WrongCluster { .. } | Rejection::OtherCluster(_) | Rejection::Removed { .. } => {
+            StatusCode::FORBIDDEN
+        }
         Rejection::ReadOnly => StatusCode::SERVICE_UNAVAILABLE,
         Rejection::Malformed { .. } => StatusCode::BAD_REQUEST,
         Rejection::Unreadable(_) => StatusCode::INTERNAL_SERVER_ERROR,

@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use causeway_node::{NodeHandle, PendingReport};
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::report::{self, ReportRequest};
-use causeway_protocol::replica::Rejection;
+use causeway_protocol::replica::{ForeignCluster, Rejection};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
@@ -106,6 +106,10 @@ pub(super) async fn read_request(node: &NodeHandle, request: Request) -> Result<
     let refused = |status, why: Rejection| Err(CallRefusal::Bad(status, why.to_string()));
     if request.cluster != *cluster {
         return refused(StatusCode::FORBIDDEN, Rejection::WrongCluster { actual: cluster });
+    }
+    let id = node.view().cluster_id;
+    if request.cluster_id.zip(id).is_some_and(|(theirs, own)| theirs != own) {
+        return refused(StatusCode::FORBIDDEN, Rejection::OtherCluster(ForeignCluster { id }));
     }
     if request.from.is_some_and(|from| node.members().removed.contains(&NodeId(from))) {
         // Only the answer to a push tells the sender whether most nodes agree on its removal.

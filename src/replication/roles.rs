@@ -19,7 +19,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 const ROLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Asks one peer again and again, until the node has ended. The peer is away after two failures in a row, because the first
-/// may come from a stale connection. A peer of an incompatible release is away, too: its clients don't get this node's writes.
+/// may come from a stale connection. A peer of an incompatible release or of another cluster is away, too: its clients don't get this node's writes.
 pub(super) async fn keep_asking(link: LinkId, transport: Transport, node: NodeHandle) {
     let cluster = node.members().cluster.to_string();
     let from = Some(node.members().own.0);
@@ -27,14 +27,17 @@ pub(super) async fn keep_asking(link: LinkId, transport: Transport, node: NodeHa
     loop {
         let to = node.view().links[link.0].node.map(|node| node.0);
         let began = Instant::now();
-        let request = report::encode_request(&ReportRequest { cluster: cluster.clone(), to, about: None, from });
+        let cluster_id = node.view().cluster_id;
+        let request =
+            report::encode_request(&ReportRequest { cluster: cluster.clone(), to, about: None, from, cluster_id });
         let answer = transport.role(request, ROLE_TIMEOUT).await.ok();
         let is_first_failure = answer.is_none() && !has_failed;
         has_failed = answer.is_none();
         if is_first_failure {
             continue;
         }
-        let answer = answer.filter(|_| !node.contacts().is_incompatible(link));
+        let answer =
+            answer.filter(|_| !node.contacts().is_incompatible(link) && node.view().links[link.0].foreign.is_none());
         node.roles().hear(link, answer.map(|report| (report, began.elapsed())));
         tokio::select! {
             () = node.ended() => return,

@@ -31,7 +31,10 @@ pub use causeway_protocol::replica::PeerState;
 use causeway_protocol::replica::{Append, Checkpoint, KeyStates};
 use causeway_protocol::types::{Address, Key, Removal, Siblings};
 pub use damage::Damage;
-pub use disk::{CountedKeys, DiskOptions, DiskStorage, JournalFile, ReplayedOps, StateBuilder, StoredVersions};
+pub use disk::{
+    CountedKeys, DiskOptions, DiskStorage, JournalFile, ReplayedOps, StateBuilder, StoredVersions, reset_cluster_id,
+    stored_sessions,
+};
 pub use entry_notes::{EntryFact, EntryNote, EntrySum};
 pub use error::{OpenError, StorageError};
 pub use holds::Hold as LogHold;
@@ -167,7 +170,7 @@ pub trait Snapshot: Send + Sync {
     fn chunk(&self, after: Option<&Address>, limit: BatchLimit) -> Result<KeyChunk, StorageError>;
 
     /// Returns at most `limit` keys that `is_wanted` accepts and whose [removal](causeway_protocol::types::KeySummary) is due,
-    /// the earliest first. A removal is due if it has the same writer and horizon as `through`, and is not later. Keys that are
+    /// the earliest first. A removal is due if it has the same writer and kind as `through`, and is not later. Keys that are
     /// not due cost no time.
     fn removals(
         &self,

@@ -1,6 +1,8 @@
 //! Several nodes: how writes reach them, and the effects of partitions, kills and membership changes.
 
+mod cluster_ids;
 mod compression;
+mod loading;
 mod members;
 mod observed;
 mod partitions;

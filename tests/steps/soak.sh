@@ -20,6 +20,7 @@ step_simulation() {
   simulate run 1000 --caches
   simulate run 15000 --types
   simulate run 2000 --hyperloglogs
+  simulate run 10000 --membership
   simulate run 5000 --streams
   simulate run 10000 --invalidations
   simulate run 10000 --mixed

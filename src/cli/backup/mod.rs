@@ -283,7 +283,9 @@ impl From<BackupError> for CliError {
             | BackupError::Incomplete { .. }
             | BackupError::Compressed { .. }
             | BackupError::OfRedis { .. } => Self::Negative(error.to_string()),
-            BackupError::Exists { .. } | BackupError::InUse { .. } => Self::Usage(error.to_string()),
+            BackupError::Exists { .. } | BackupError::InUse { .. } | BackupError::OtherCluster { .. } => {
+                Self::Usage(error.to_string())
+            }
             BackupError::File { path, source } => Self::File { path, source },
             BackupError::Directory(_) if error.is_refusal() => Self::Usage(error.to_string()),
             BackupError::Directory(_) | BackupError::Superseded { .. } => Self::Failed(error.to_string()),

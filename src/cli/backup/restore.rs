@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use causeway_protocol::causality::{Dot, WallMs};
 use causeway_storage::backup::archive::{Archive, RestoreDoubt, RestorePoint};
-use causeway_storage::backup::{self, RestoreTarget, RestoredState};
+use causeway_storage::backup::{self, RestoreTarget, RestoredCluster, RestoredState};
 use clap::Args;
 
 use super::{input_path, summary_json, summary_line, times};
@@ -30,8 +30,8 @@ pub struct RestoreArgs {
     /// The id of the node that will use the directory; any id, not only that of the node in the backup
     #[arg(long, value_name = "ID", env = "CAUSEWAY_NODE_ID", hide_env_values = true)]
     node_id: Option<u32>,
-    /// The cluster of this node [default: the cluster in the backup]
-    #[arg(long, value_name = "NAME", env = "CAUSEWAY_CLUSTER", hide_env_values = true)]
+    /// Begins a new cluster with this name, if the backup has another. Without it, a backup of another cluster than CAUSEWAY_CLUSTER is refused
+    #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
     /// Prints JSON
     #[arg(long)]
@@ -48,8 +48,9 @@ pub(crate) fn run(restore: &RestoreArgs) -> Result<(), CliError> {
     let missing = |option| CliError::Usage(format!("give {option}, or the node's settings with CAUSEWAY_CONFIG"));
     let data_dir = data_dir.clone().or(configured.data_dir).ok_or_else(|| missing("--data-dir"))?;
     let node_id = node_id.or(configured.node_id).ok_or_else(|| missing("--node-id"))?;
-    let cluster = cluster.clone().or(configured.cluster);
-    let target = RestoreTarget { directory: &data_dir, node: node_id, cluster: cluster.as_deref() };
+    let kept = configured.cluster.as_deref().map_or(RestoredCluster::OfBackup, RestoredCluster::Expected);
+    let restored = cluster.as_deref().map_or(kept, RestoredCluster::Renamed);
+    let target = RestoreTarget { directory: &data_dir, node: node_id, cluster: restored };
     let point = before.map(RestorePoint::Before).or(until.map(RestorePoint::Until));
     let RestoredState { summary, expired_keys, ops } = restore_point(file, point, target)?;
     if *json {

@@ -31,7 +31,6 @@ use causeway_net::shards::Sharding;
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::op::MAX_KEY_BYTES;
 use causeway_protocol::format::role::OrderedSettings;
-use causeway_protocol::replica::RemovalWaits;
 use causeway_protocol::types::EventFlags;
 pub use changes::ConfigWatch;
 use ipnet::IpNet;
@@ -115,6 +114,7 @@ pub struct Config {
     pub tokens: Option<(PathBuf, Tokens)>,
     /// Whether only a token with the scope `admin` may empty a database that is no cache.
     pub flush_needs_admin: bool,
+    pub allows_anonymous: bool,
     /// The configured files for TLS, and their content at the start.
     pub tls: (TlsFiles, Arc<TlsMaterial>),
     /// Host names that this node accepts in requests, in addition to those that every node accepts.
@@ -134,8 +134,7 @@ impl Config {
             ("max_result_bytes", self.max_result_bytes),
             ("max_entries", self.limits.entries),
             ("max_siblings", self.limits.siblings),
-            ("expiry_wait_ms", self.replication.removal_waits.silent_ms as usize),
-            ("expiry_max_wait_ms", self.replication.removal_waits.stalled_ms as usize),
+            ("expiry_wait_ms", self.replication.expiry_wait_ms as usize),
         ];
         if !self.kinds.caches.is_empty() {
             limits.push(("redis_cache_max_bytes", self.redis_cache_max_bytes as usize));
@@ -246,7 +245,7 @@ pub struct AdmissionBounds {
 pub struct Replication {
     /// If a peer receives no ops of a third node for this long, this node forwards them.
     pub forward_after_ms: u64,
-    pub removal_waits: RemovalWaits,
+    pub expiry_wait_ms: u64,
     /// How often this node asks an idle peer which ops it has.
     pub digest_interval_ms: u64,
     /// How many ops may wait in the delivery buffer.
@@ -279,7 +278,10 @@ fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Confi
     let node = values.number("node_id", 0..=u32::MAX.into()).map(|id| NodeId(id as u32));
     let cluster = values.text("cluster", parse::name);
     let listen = take_listen(values);
-    let kinds = redis::take_kinds(values);
+    let data_dir = values
+        .optional_text("data_dir", parse::path)
+        .and_then(|path| path.or(node.map(|node| default_data_dir(node.0))));
+    let kinds = redis::take_kinds(values, data_dir.as_deref());
     let (redis_listen, redis_advertise) = redis::take_addresses(values);
     let (sentinel_listen, sentinel_advertise) =
         redis::take_sentinel_addresses(values, redis_advertise.as_ref()).unzip();
@@ -293,7 +295,6 @@ fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Confi
     let peers = peers::take(values, node, own_port, tls.as_ref());
     let removed = peers::take_removed(values, node, peers.as_deref());
     let hosts = peers::take_hosts(values, node, peer_listen.as_ref());
-    let data_dir = values.optional_text("data_dir", parse::path);
     let memory = Memory::take(values, input.memory);
     let limits = take_limits(values, memory);
     Some(Config {
@@ -336,9 +337,10 @@ fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Confi
         removed: removed?,
         listen: listen?,
         peer_listen: peer_listen?,
-        data_dir: data_dir?.unwrap_or(default_data_dir(node?.0)),
+        data_dir: data_dir?,
         secrets: protection.as_ref()?.secrets.clone(),
         flush_needs_admin: protection.as_ref()?.flush_needs_admin,
+        allows_anonymous: protection.as_ref()?.allows_anonymous,
         tokens: protection?.tokens,
         tls: tls?,
         hosts: hosts?,
@@ -365,10 +367,11 @@ pub(crate) struct DirectorySettings {
     pub(crate) cluster: Option<String>,
 }
 
-/// Reads only the settings that a restore needs. Returns none of them if there is no configuration file.
+/// Reads only the settings that a restore needs.
 pub(crate) fn load_directory(input: &ConfigSources) -> Result<DirectorySettings, ConfigProblems> {
     if input.file().is_none() {
-        return Ok(DirectorySettings::default());
+        let cluster = input.variable("CAUSEWAY_CLUSTER").map(|name| name.to_string_lossy().trim().to_owned());
+        return Ok(DirectorySettings { cluster, ..DirectorySettings::default() });
     }
     let mut values = MergedValues::collect(input);
     let node_id = values.optional_limit("node_id", 0..=u32::MAX.into()).map(|id| id as u32);
@@ -405,7 +408,7 @@ fn take_telemetry(values: &mut MergedValues, input: &ConfigSources) -> Telemetry
 }
 
 /// Returns whether spans name their first key. The setting is a switch, or a collector's URL, which means "only if spans go to
-/// this collector". docker-compose.yml uses the URL form: its users can send the spans elsewhere, and Compose 1.29 has no
+/// this collector, and the node has no tokens". docker-compose.yml uses the URL form: its users can send the spans elsewhere, and Compose 1.29 has no
 /// conditional expression that could then turn a switch off.
 fn take_trace_keys(values: &mut MergedValues, input: &ConfigSources) -> bool {
     let Some(url) = values.peek_text("trace_keys").filter(|text| text.contains("://")) else {
@@ -413,7 +416,7 @@ fn take_trace_keys(values: &mut MergedValues, input: &ConfigSources) -> bool {
     };
     let collector =
         input.variable("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT").or(input.variable("OTEL_EXPORTER_OTLP_ENDPOINT"));
-    collector.is_some_and(|collector| *collector == *url)
+    collector.is_some_and(|collector| *collector == *url) && values.peek_text("tokens_file").is_none()
 }
 
 fn take_findings(values: &mut MergedValues) -> FindingSettings {
@@ -457,10 +460,7 @@ fn take_waiting(values: &mut MergedValues, memory: Memory) -> AdmissionBounds {
 fn take_replication(values: &mut MergedValues, memory: Memory) -> Replication {
     Replication {
         forward_after_ms: values.limit("forward_after_ms", 1..=600_000),
-        removal_waits: RemovalWaits {
-            silent_ms: values.limit("expiry_wait_ms", 1_000..=2_592_000_000),
-            stalled_ms: values.limit("expiry_max_wait_ms", 1_000..=2_592_000_000),
-        },
+        expiry_wait_ms: values.limit("expiry_wait_ms", 1_000..=2_592_000_000),
         digest_interval_ms: values.limit("digest_interval_ms", 10..=600_000),
         max_message_age_ms: values.limit("max_message_age_ms", 1..=86_400_000),
         delivery_buffer_ops: values.limit("max_delivery_buffer_ops", 1..=100_000_000) as usize,

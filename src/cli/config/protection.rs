@@ -1,5 +1,6 @@
 //! The files that protect a node: secrets, tokens, and those for TLS. A node without protection listens only on its own
-//! machine, unless the user sets `CAUSEWAY_INSECURE`.
+//! machine, unless the user sets `CAUSEWAY_INSECURE`. A secret keeps only false peers out, so a client port also needs tokens, or
+//! `CAUSEWAY_ALLOW_ANONYMOUS`.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -14,12 +15,13 @@ use super::layers::MergedValues;
 use super::{PeerListen, parse};
 
 const EXPECTED_PROTECTION: &str = "a loopback address, such as 127.0.0.1:8000, because anybody who can connect to an \
-     unprotected node has full access. To use other addresses, set CAUSEWAY_SECRET_FILE. If peers have a separate \
-     port, CAUSEWAY_TLS_CERT_FILE with CAUSEWAY_TLS_CA_FILE is enough, or CAUSEWAY_TOKENS_FILE for the client port \
-     only. CAUSEWAY_INSECURE=1 turns this check off";
+     unprotected node has full access. To use other addresses, set CAUSEWAY_SECRET_FILE for the peers, and \
+     CAUSEWAY_TOKENS_FILE for the clients. If peers have a separate port, CAUSEWAY_TLS_CERT_FILE with CAUSEWAY_TLS_CA_FILE \
+     can replace the secret. CAUSEWAY_INSECURE=1 turns this check off";
 
-const NO_TOKENS: &str = "and this node has no tokens: anybody who can connect can read and write all keys. Set \
-     CAUSEWAY_TOKENS_FILE to admit only your clients";
+const EXPECTED_TOKENS: &str = "a loopback address, because this node has no tokens, and a secret does not protect a client port: \
+     anybody who can connect could read and write all keys. Set CAUSEWAY_TOKENS_FILE (see 'causeway token --help'). If the network \
+     admits only your clients, set CAUSEWAY_ALLOW_ANONYMOUS=1";
 
 /// The files with secrets and tokens, and their content.
 #[derive(Debug)]
@@ -28,7 +30,7 @@ pub(super) struct Protection {
     pub(super) tokens: Option<(PathBuf, Tokens)>,
     pub(super) flush_needs_admin: bool,
     insecure: bool,
-    allows_anonymous: bool,
+    pub(super) allows_anonymous: bool,
 }
 
 const SECRETS: &str = "a file with a secret of at least 32 characters, or several, one per line";
@@ -117,7 +119,7 @@ fn file_fault(path: &Path, error: &SecretsError) -> String {
 
 impl Protection {
     /// Records a problem for each unprotected listener that other machines can reach. With `CAUSEWAY_INSECURE=1`, it
-    /// only adds a warning. It also warns of a port that is protected against false peers, but admits all clients.
+    /// only adds a warning.
     pub(super) fn check(
         &self,
         values: &mut MergedValues,
@@ -132,9 +134,14 @@ impl Protection {
         let requires_peer_certificates = files.identity.is_some() && files.authorities.is_some();
         let is_protected = self.secrets.is_some() || (requires_peer_certificates && only_clients);
         if is_protected && self.tokens.is_none() && !self.allows_anonymous {
-            for (setting, address) in [("CAUSEWAY_LISTEN", listen), ("CAUSEWAY_REDIS_LISTEN", redis)] {
-                let open = address.filter(|address| !is_local(*address));
-                values.warnings.extend(open.map(|address| format!("{setting} is {address}, {NO_TOKENS}")));
+            for (key, address) in [("listen", listen), ("redis_listen", redis)] {
+                match address.filter(|address| !is_local(*address)) {
+                    Some(address) if self.insecure => values.warnings.push(format!(
+                        "CAUSEWAY_INSECURE=1, and this node listens on {address}: anybody who can connect can read and write all keys"
+                    )),
+                    Some(_) => _ = values.invalid::<()>(key, EXPECTED_TOKENS),
+                    None => {}
+                }
             }
         }
         let clients_allowed = is_protected || (self.tokens.is_some() && only_clients);

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
+use std::path::Path;
 
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::role::OrderedSettings;
@@ -106,10 +107,18 @@ pub struct DatabaseKinds {
 
 /// These settings also apply to a node without a Redis port, because its peers evict keys and protect sessions only in the
 /// databases that all members name.
-pub(super) fn take_kinds(values: &mut MergedValues) -> DatabaseKinds {
-    let [caches, sessions] = [CACHES_KEY, SESSIONS_KEY].map(|key| take_databases(values, key).unwrap_or(0));
+///
+/// Without its setting, the list of session databases is that of the last start. A lost `.env` must not let log-outs come undone.
+pub(super) fn take_kinds(values: &mut MergedValues, data_dir: Option<&Path>) -> DatabaseKinds {
+    let [caches, mut sessions] = [CACHES_KEY, SESSIONS_KEY].map(|key| take_databases(values, key).unwrap_or(0));
+    if let Some(data_dir) = data_dir.filter(|_| values.is_default(SESSIONS_KEY)) {
+        sessions = causeway_storage::stored_sessions(data_dir).0;
+    }
     if caches & sessions != 0 {
-        values.invalid::<()>(SESSIONS_KEY, "no database that CAUSEWAY_REDIS_CACHE names, too");
+        values.invalid::<()>(
+            SESSIONS_KEY,
+            "no database that CAUSEWAY_REDIS_CACHE names, too; without a value, it keeps its last one",
+        );
     }
     DatabaseKinds { caches: DatabaseSet(caches), sessions: DatabaseSet(sessions) }
 }

@@ -90,7 +90,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
         "More host names of this node, separated by commas; .edge allows all names that end in it, * any name",
     ),
     setting("insecure", Some("0"), "1: accept connections from other machines even without a secret"),
-    setting("allow_anonymous", Some("0"), "1: don't warn that clients need no token"),
+    setting("allow_anonymous", Some("0"), "1: admit clients from other machines without a token"),
     setting("data_dir", None, "Directory for the data [default: ./causeway-data/ID]"),
     setting(
         "stop_on_change",
@@ -187,16 +187,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     setting("state_max_bytes_per_second", Some("67108864"), "Speed limit of each state transfer; 0: none"),
     setting("peer_compression", Some("1"), "0: this node never compresses what it sends to its peers"),
     setting("max_message_age_ms", Some("60000"), "A message of another node is dropped if it arrives later than this"),
-    setting(
-        "expiry_wait_ms",
-        Some("600000"),
-        "How long the removal of expired values waits for a member that is silent",
-    ),
-    setting(
-        "expiry_max_wait_ms",
-        Some("86400000"),
-        "How long that removal waits for a member that runs, but whose writes don't arrive",
-    ),
+    setting("expiry_wait_ms", Some("600000"), "On a low disk, how long expired values wait for an absent member"),
     setting("forward_after_ms", Some("500"), "Delay before forwarding a third node's writes that a peer lacks"),
     setting(
         "digest_interval_ms",

@@ -60,7 +60,7 @@ fn only_id_and_peers_are_required() {
     assert_eq!(config.limits, limits);
     let replication = Replication {
         forward_after_ms: 500,
-        removal_waits: RemovalWaits::default(),
+        expiry_wait_ms: 600_000,
         digest_interval_ms: 500,
         delivery_buffer_ops: 65_536,
         delivery_buffer_bytes: 64 << 20,

@@ -74,7 +74,7 @@ struct ReturnedKeys {
     everywhere: bool,
 }
 
-refusals!(ReturnRefusals: query::NONE_KNOWN, problem::OF_WRITE, body::OF_BYTES, &[Kind::CollectionTooLarge]);
+refusals!(ReturnRefusals: query::NONE_KNOWN, problem::OF_WRITE, body::OF_BYTES, &[Kind::CollectionTooLarge, Kind::CatchingUp]);
 
 /// Bring deleted keys back
 ///
@@ -90,6 +90,7 @@ refusals!(ReturnRefusals: query::NONE_KNOWN, problem::OF_WRITE, body::OF_BYTES, 
 pub(super) async fn return_keys(State(state): SharedAdminState, request: Request) -> Result<Response, Problem> {
     KeyAccess::of(request.extensions()).require(Scope::Write)?;
     query::params(request.uri().query(), [])?;
+    state.node.health().until_loaded().await?;
     // A page of a saved key ends only once it has reached `FULL_WEIGHT`, and its last element can be as large as a whole request.
     // So this body may exceed the usual limit.
     let limit = state.options.limits.request_bytes + 2 * SavedKey::FULL_WEIGHT;

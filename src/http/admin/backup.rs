@@ -84,6 +84,7 @@ pub(super) async fn backup(State(state): SharedAdminState, request: Request) -> 
 /// Refuses a backup that would look complete although it lacks the cluster's data.
 async fn check_caught_up(node: &NodeHandle) -> Result<(), Problem> {
     node.health().wait_for_catch_up().await;
+    node.health().check_loaded()?;
     // A removed node can never catch up. Its backup is allowed, because it saves the writes that only this node has.
     let catch_up = if node.health().is_removed() { CatchUp::CutOff } else { node.health().catch_up() };
     let why = match catch_up {
@@ -103,8 +104,13 @@ async fn snapshot_and_head(node: &NodeHandle) -> Result<(Arc<dyn Snapshot>, Back
         return Err(Problem::new(Kind::StorageUnreadable, "the newest commit is not published; try again"));
     };
     let members = node.members();
-    let head =
-        BackupHead { cluster: members.cluster.to_string(), node: members.own, taken: node.cluster_time(), state };
+    let head = BackupHead {
+        cluster: members.cluster.to_string(),
+        node: members.own,
+        taken: node.cluster_time(),
+        state,
+        cluster_id: node.view().cluster_id,
+    };
     Ok((snapshot, head))
 }
 

@@ -41,14 +41,16 @@ pub(super) async fn live() -> Healthy {
     HEALTHY
 }
 
-const NOT_READY: &[Kind] = &[Kind::ReadOnly, Kind::TooManyIncarnations, Kind::Draining, Kind::InsufficientStorage];
+const NOT_READY: &[Kind] =
+    &[Kind::ReadOnly, Kind::TooManyIncarnations, Kind::Draining, Kind::InsufficientStorage, Kind::CatchingUp];
 
 refusals!(ReadyRefusals: NOT_READY);
 
 /// Check whether the node accepts reads and writes
 ///
 /// Fails after a failed commit, if the node's id was started too often, while it is being drained, while the disk
-/// has too little room for writes, or once the other nodes have removed it. Needs no peer. A query is ignored.
+/// has too little room for writes, or once the other nodes have removed it. Also fails at a node that has never caught up, if a peer belongs
+/// to another cluster. Needs no peer, so a loading node passes. A query is ignored.
 #[utoipa::path(
     get, path = "/readyz", operation_id = "readyz", tag = "node",
     responses(
@@ -71,6 +73,11 @@ pub(super) async fn ready(State(state): SharedAdminState) -> Result<Healthy, Pro
     if state.node.health().is_removed() {
         return Err(Problem::new(Kind::ReadOnly, NodeRemoved.to_string()));
     }
+    if state.node.health().is_foreign() {
+        let detail =
+            "this node has never caught up, and its data is not that of its peers' cluster: see 'causeway status'";
+        return Err(Problem::new(Kind::CatchingUp, detail));
+    }
     if state.node.health().is_draining() {
         return Err(Draining.into());
     }
@@ -78,12 +85,12 @@ pub(super) async fn ready(State(state): SharedAdminState) -> Result<Healthy, Pro
     Ok(HEALTHY)
 }
 
-refusals!(StrictRefusals: NOT_READY, &[Kind::CatchingUp, Kind::DiskStalled]);
+refusals!(StrictRefusals: NOT_READY, &[Kind::DiskStalled]);
 
 /// Check whether the node is ready and has caught up
 ///
 /// Fails like `/readyz`, and also until the node has caught up, since its start, with the peers that it reaches. A node
-/// that is cut off passes. A node that has never caught up also fails while a peer answers but sends nothing.
+/// that is cut off passes, unless it is loading. A node that has never caught up also fails while a peer answers but sends nothing.
 /// A node with ordered databases also fails after its start until it votes and has caught up with their primary, or has found
 /// that no primary admits it.
 ///
@@ -108,6 +115,7 @@ pub(super) async fn strictly_ready(state: SharedAdminState, RawQuery(query): Raw
         return Err(Problem::new(Kind::DiskStalled, detail));
     }
     health.check_join().map_err(|stalled| Problem::new(Kind::CatchingUp, stalled.to_string()))?;
+    health.check_loaded()?;
     // Chooses the message before the state is checked. The waits for peers and for the group can end at any moment, so a message
     // that was chosen afterwards could name the wrong wait.
     let detail = if health.catch_up() != CatchUp::UnderWay && health.awaits_group() {

@@ -1,6 +1,7 @@
-//! The routes about nodes and the links between them: status, findings, receipts, latencies and draining.
+//! The routes about nodes and the links between them: status, findings, receipts, latencies, draining and bootstrapping.
 
 mod backup;
+pub(super) mod bootstrap;
 mod caches;
 pub(super) mod draining;
 pub(super) mod findings;
@@ -17,7 +18,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::State;
-use axum::routing::get;
+use axum::routing::{get, post};
 use causeway_node::NodeHandle;
 use tokio::sync::Semaphore;
 
@@ -46,5 +47,6 @@ pub(super) fn router(node: NodeHandle, options: Arc<HttpOptions>, answers: Arc<A
         .route(routes::PENDING, get(pending::pending))
         .route(routes::LATENCY, get(latency::latency))
         .route(routes::DRAINING, get(draining::shown).put(draining::set))
+        .route(routes::BOOTSTRAP, post(bootstrap::bootstrap))
         .with_state(Arc::new(state))
 }

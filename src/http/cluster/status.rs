@@ -33,6 +33,9 @@ struct StatusView {
     node: u32,
     /// The cluster's name.
     cluster: String,
+    /// The cluster's id; `null` until all members have reached each other with release 0.9.0 or later.
+    #[schema(required)]
+    cluster_id: Option<String>,
     /// The version of the node's program.
     version: String,
     /// The source revision that the node's program was built from; `null` if unknown.
@@ -68,8 +71,10 @@ struct StatusView {
     /// `serving`, `stalled`, `catching-up`, `draining` or `read-only`; of several, the last. Only a serving node passes
     /// `/readyz/strict`.
     state: &'static str,
-    /// Whether this node has caught up, since its start, with the peers that it reaches. Also true if it reaches none.
+    /// Whether this node has caught up, since its start, with the peers that it reaches. Also true if it reaches none, unless it is loading.
     caught_up: bool,
+    /// Whether the data directory is new, and this node still waits for the cluster's data. It then refuses most requests.
+    loading: bool,
     /// Whether a commit failed. The node then refuses writes until it is restarted.
     read_only: bool,
     /// Damaged data on this node that is not repaired yet; `null` if none is known.
@@ -276,7 +281,8 @@ pub(super) async fn status(State(state): SharedClusterState, request: Request) -
 fn report(node: &NodeHandle, revision: Option<&'static str>, access: &KeyAccess) -> Result<StatusView, Problem> {
     // The state is read before the view, so that an answer that says "caught up" also shows the ops that the node has received.
     let state = node.health().state().name();
-    let caught_up = !node.health().catch_up().is_behind();
+    let loading = node.health().is_loading();
+    let caught_up = !node.health().catch_up().is_behind() && !loading;
     let view: &View = &node.view();
     let report = node.inspector().report(None)?;
     let ancestry = view.ancestry.nearest(&view.vector, SHOWN_INCARNATIONS);
@@ -286,6 +292,7 @@ fn report(node: &NodeHandle, revision: Option<&'static str>, access: &KeyAccess)
     Ok(StatusView {
         node: report.node,
         cluster: node.members().cluster.to_string(),
+        cluster_id: view.cluster_id.map(|id| id.to_string()),
         version: report.version,
         revision,
         protocol: Protocol::OWN.into(),
@@ -302,6 +309,7 @@ fn report(node: &NodeHandle, revision: Option<&'static str>, access: &KeyAccess)
         disk_bytes: report.disk_bytes,
         state,
         caught_up,
+        loading,
         read_only: report.read_only,
         damage: report.damage.map(DamageView::from),
         twins: twins.collect(),

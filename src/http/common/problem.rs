@@ -10,7 +10,7 @@ use axum::http::header::{
 };
 use axum::http::{HeaderValue, Uri};
 use axum::response::{IntoResponse, Response};
-use causeway_node::{ContextNotReached, DiskReserveReached, Draining, ReadPoolFull, SubmitError};
+use causeway_node::{ContextNotReached, DiskReserveReached, Draining, Loading, ReadPoolFull, SubmitError};
 use causeway_protocol::replica::WriteError;
 use causeway_protocol::types::Unreadable;
 use causeway_protocol::types::key_name::counted_bytes;
@@ -238,6 +238,12 @@ impl From<SubmitError> for Problem {
                 Self::new(Kind::TooManySiblings, detail).about(&key).with("siblings", siblings).with("limit", limit)
             }
         }
+    }
+}
+
+impl From<Loading> for Problem {
+    fn from(error: Loading) -> Self {
+        Self::new(Kind::CatchingUp, error.to_string())
     }
 }
 

@@ -25,6 +25,7 @@ pub(crate) const CLUSTER_EVENTS: &str = "/cluster/events";
 pub(crate) const PENDING: &str = "/pending";
 pub(crate) const LATENCY: &str = "/latency";
 pub(crate) const DRAINING: &str = "/draining";
+pub(crate) const BOOTSTRAP: &str = "/bootstrap";
 pub(crate) const LIVEZ: &str = "/livez";
 pub(crate) const READYZ: &str = "/readyz";
 pub(crate) const READYZ_STRICT: &str = "/readyz/strict";
@@ -56,7 +57,7 @@ pub(crate) fn needs(method: &Method, path: &str) -> RequiredScope {
         Some(BACKUP | BACKUP_OPS | BACKUP_KEYS | BACKUP_LOOKUP) => RequiredScope::ForAll(Scope::Admin),
         Some(STATUS | FINDINGS | CLUSTER | CLUSTER_EVENTS | LATENCY | METRICS) => RequiredScope::ForSome(Scope::Status),
         Some(DRAINING) if is_seen => RequiredScope::ForSome(Scope::Status),
-        Some(DRAINING) => RequiredScope::ForSome(Scope::Admin),
+        Some(DRAINING | BOOTSTRAP) => RequiredScope::ForSome(Scope::Admin),
         Some(_) | None => RequiredScope::Token,
     }
 }
@@ -82,6 +83,7 @@ pub(crate) const PATHS: &[&str] = &[
     PENDING,
     LATENCY,
     DRAINING,
+    BOOTSTRAP,
     LIVEZ,
     READYZ,
     READYZ_STRICT,

@@ -13,7 +13,7 @@ use causeway_node::{KeyPart, NodeHandle, WantedRecord};
 use causeway_protocol::causality::{CausalContext, VersionVector};
 use causeway_protocol::format::context;
 use causeway_protocol::replica::DatabaseSet;
-use causeway_protocol::types::Key;
+use causeway_protocol::types::{Key, ShownValue};
 use causeway_storage::Snapshot;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -30,7 +30,7 @@ const PREFER: HeaderName = HeaderName::from_static("prefer");
 const DEFAULT_WAIT: Duration = Duration::from_secs(2);
 
 /// Why the session of a request can be refused.
-pub(super) const REFUSALS: &[Kind] = &[Kind::BadContext, Kind::ContextNotReached];
+pub(super) const REFUSALS: &[Kind] = &[Kind::BadContext, Kind::ContextNotReached, Kind::CatchingUp];
 
 /// The session of a request: its causal context, and how long it may wait.
 #[derive(Clone)]
@@ -69,6 +69,7 @@ impl RequestSession {
     /// Returns the state for a read of keys that are all in this `scope`. The node must have [reached](Self::reached) the context.
     pub(super) async fn state(&self, state: &DataState, scope: ReadScope<'_>) -> Result<SessionState, Problem> {
         let DataState { node, contexts, .. } = state;
+        scope.check_loaded(node).await?;
         let catching_up = CatchingUp::of(node);
         let snapshot = node.snapshot()?;
         let context = match snapshot.last_synced() {
@@ -108,6 +109,29 @@ pub(super) enum ReadScope<'a> {
 }
 
 impl ReadScope<'_> {
+    /// Refuses a read at a loading node, unless each of its keys is in a cache, or holds a string.
+    pub(super) async fn check_loaded(self, node: &NodeHandle) -> Result<(), Problem> {
+        if node.health().is_loading() && !self.is_held(node)? {
+            node.health().until_loaded().await?;
+        }
+        Ok(())
+    }
+
+    fn is_held(self, node: &NodeHandle) -> Result<bool, Problem> {
+        let caches = node.caches().configured();
+        let snapshot = node.snapshot()?;
+        let is_held = |key: &str| -> Result<bool, Problem> {
+            let shown = snapshot.records().siblings_in_line(key)?.blanked().show(node.cluster_time());
+            let is_string = !shown.is_empty() && shown.iter().all(|it| matches!(it.value, ShownValue::String(_)));
+            Ok(caches.has_key(key) || is_string)
+        };
+        match self {
+            Self::Key(key) => is_held(key),
+            Self::Keys(keys) => keys.iter().try_fold(true, |all, key| Ok(all && is_held(key)?)),
+            Self::Prefix(prefix) => Ok(!DatabaseSet(!caches.0).may_have_prefix(prefix)),
+        }
+    }
+
     fn meets(self, caches: DatabaseSet) -> bool {
         match self {
             Self::Key(key) => caches.has_key(key),

@@ -34,6 +34,7 @@ use self::cursor::Cursor;
 pub(super) use self::cursor::ProcessId;
 use self::log::ChangeBatch;
 pub(super) use self::log::WatchedLog;
+use super::session::ReadScope;
 use super::{DataState, SharedDataState};
 use crate::common::access::KeyAccess;
 use crate::common::params::Cursors;
@@ -53,7 +54,7 @@ pub(super) const COLLECTION_READERS: usize = 4;
 
 refusals!(
     Refusals: query::REFUSALS, problem::OF_STORE,
-    &[Kind::BadParameter, Kind::BadCursor, Kind::CursorGone, Kind::Stopping]
+    &[Kind::BadParameter, Kind::BadCursor, Kind::CursorGone, Kind::CatchingUp, Kind::Stopping]
 );
 
 /// Watch the changes of a prefix or a key
@@ -82,6 +83,7 @@ pub(super) async fn watch(State(state): SharedDataState, request: Request) -> Re
     })?;
     let detail = CollectionDetail::parse(collections.as_deref())?;
     let keys = watched_keys(prefix.as_deref(), key.as_deref(), &KeyAccess::of(request.extensions()))?;
+    ReadScope::Prefix(&keys.prefix).check_loaded(&state.node).await?;
     let given = Cursor::given(request.headers(), after.as_deref())?;
     let admitted = state.watchers.clone().try_acquire_owned().map_err(|_| {
         let detail = "this node has reached its limit of watches";

@@ -86,6 +86,12 @@ impl<'a> WriteRequest<'a> {
     pub(super) async fn submit_stored(self, entries: Vec<(Key, Change)>, held: Lease) -> Result<WriteOutcome, Problem> {
         let DataState { node, options, .. } = self.state;
         spans::note_key(options, entries.first().map(|(key, _)| &**key));
+        let needs_data = |(key, change): &(Key, Change)| {
+            !matches!(change, Change::Set(..)) && !node.caches().configured().has_key(key)
+        };
+        if node.health().is_loading() && entries.iter().any(needs_data) {
+            node.health().until_loaded().await?;
+        }
         self.session.reached(node).await?;
         let has_touches = entries.iter().any(|(_, change)| matches!(change, Change::Touch(_)));
         let context = &self.session.context;

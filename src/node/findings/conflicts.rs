@@ -88,17 +88,25 @@ impl ConflictCounter {
             *self = Self::default();
             return Vec::new();
         }
+        let is_new_lap = self.after.is_none();
         // Damage ends the lap. It is a finding itself, and must not hide the others.
         self.after = self.walk(node).unwrap_or(None);
         if self.after.is_none() {
             self.last_lap = std::mem::take(&mut self.this_lap);
         }
-        let mut known = self.this_lap.clone();
-        known.extend(self.last_lap.clone());
+        // A lap of several walks misses the conflicts that arise behind it.
+        let is_exact = is_new_lap && self.after.is_none();
+        let mut known = self.last_lap.clone();
+        for (database, so_far) in &self.this_lap {
+            if known.get(database).is_none_or(|lap| lap.count < so_far.count) {
+                known.insert(*database, so_far.clone());
+            }
+        }
         let mut findings = Vec::new();
         for (database, ConflictCount { count, keys }) in known {
             let subject = if count == 1 { "key has" } else { "keys have" };
-            let message = format!("In database {database}, {count} {subject} conflicting values.");
+            let at_least = if is_exact { "" } else { "at least " };
+            let message = format!("In database {database}, {at_least}{count} {subject} conflicting values.");
             let finding = Finding::new(FindingKind::Conflicts, vec![node.members().own.0], message);
             findings.push(Finding { database: Some(database as u32), count: Some(count), keys, ..finding });
         }

@@ -73,6 +73,12 @@ kinds! {
     ShardMapsDiffer "shard-maps-differ" Critical
         "Clients are sent to different addresses. If the slots differ, keys can land in the wrong shard."
         "Give all nodes of all shards the same CAUSEWAY_REDIS_SHARDS, and restart them one at a time. Wipe a node that refuses the right map."
+    ClusterIdsDiffer "cluster-ids-differ" Critical
+        "These nodes exchange no data. A node that has never caught up on its data directory is not ready."
+        "Correct CAUSEWAY_PEERS. Or give the node with the wrong data an empty directory, or restore the right backup. To merge its data into the other cluster, stop it, and run 'causeway reset-cluster-id'."
+    Loading "loading" Critical
+        "The node refuses most requests. It accepts HTTP writes that set values, and serves its caches and the strings that it has."
+        "Start or connect a node that has the data. If a new cluster must start without some of its hosts, run 'causeway bootstrap' at one node."
     Unreachable "unreachable" Critical
         "Replication waits, unless another node can relay writes. Keys that clients write on both sides can get several values. Without the majority setting, ids, locks and jobs can repeat."
         "Start the peer, or repair the network, the address, the secret or the certificate. Remove a node that is gone for good."
@@ -121,15 +127,15 @@ kinds! {
     ReplicationLags "replication-lags" Warning
         "Reads at the node are stale, and writes that wait for it time out. Ordered writes can wait at both ends of the link."
         "Check the disk of the node that lacks the writes, and the network to it. Or write less."
+    ExpiryForced "expiry-forced" Warning
+        "Renewals that an absent member has accepted may be lost, and their users logged out."
+        "Connect the member, or remove it if it is gone for good. Or enlarge the disk."
     ExpiryWaits "expiry-waits" Warning
-        "The node removes expired values only after CAUSEWAY_EXPIRY_MAX_WAIT_MS, so they keep their disk space. A renewal that has not arrived by then is lost."
-        "If a backlog is arriving, wait. Otherwise let the peer reach the node, and give the node room on its disk."
+        "Expired values keep their disk space. If the disk gets low, the node removes the oldest, and renewals at that member may be lost."
+        "Let the node and the member reach each other in both directions, or remove the member if it is gone for good."
     SessionsUnprotected "sessions-unprotected" Warning
         "A page view at another site can undo a log-out."
         "Give all nodes this release and the same CAUSEWAY_REDIS_SESSIONS, and let them reach each other once."
-    SessionsPileUp "sessions-pile-up" Warning
-        "Expired sessions keep their disk space without a limit. Clients are not affected until the disk is full."
-        "Connect the member, or remove it if it is gone for good."
     DeliveryBufferFull "delivery-buffer-full" Warning
         "Reads at the node are stale. Its peers send the writes again later."
         "Connect the node to a peer that has the missing writes."

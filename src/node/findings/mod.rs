@@ -20,7 +20,6 @@ mod verdict;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use causeway_protocol::format::report::{NodeReport, Symptom};
@@ -35,7 +34,7 @@ use self::history::FindingHistory;
 pub use self::history::{EndedFinding, PastEvents, PrimaryChange};
 pub use self::incidents::Incidents;
 pub use self::kind::{FindingKind, Severity};
-pub(crate) use self::sessions::look_for_overdue_sessions;
+pub(crate) use self::own::{peer_name, peers_that_delay_removals};
 use super::{Inspector, NodeOptions, wall_now};
 
 /// The verdict ignores a peer's report that is older than this. A node asks its peers for reports every 15 s.
@@ -106,7 +105,6 @@ pub(super) struct FindingSources {
     checked: Mutex<Vec<Symptom>>,
     conflicts: Mutex<ConflictCounter>,
     last_conflicts: Mutex<Vec<Finding>>,
-    has_overdue_sessions: AtomicBool,
     last_kinds: Mutex<Vec<FindingKind>>,
     history: Mutex<FindingHistory>,
 }
@@ -119,7 +117,6 @@ impl FindingSources {
             checked: Mutex::default(),
             conflicts: Mutex::default(),
             last_conflicts: Mutex::default(),
-            has_overdue_sessions: AtomicBool::new(false),
             last_kinds: Mutex::default(),
             history: Mutex::default(),
         }
@@ -191,8 +188,11 @@ impl Inspector {
 
     /// Whether clients could write at a peer, by its last report. Unlike [`Roles`](crate::Roles), this needs no Sentinel settings.
     pub fn reaches_serving_peer(&self) -> bool {
-        use FindingKind::{CatchUpStalled, CatchingUp, DiskFull, DiskStalled, Draining, NoMajority, ReadOnly, Removed};
-        let obstacles = [Removed, ReadOnly, DiskStalled, DiskFull, NoMajority, Draining, CatchUpStalled, CatchingUp];
+        use FindingKind::{
+            CatchUpStalled, CatchingUp, DiskFull, DiskStalled, Draining, Loading, NoMajority, ReadOnly, Removed,
+        };
+        let obstacles =
+            [Removed, ReadOnly, DiskStalled, DiskFull, NoMajority, Draining, Loading, CatchUpStalled, CatchingUp];
         let is_obstacle = |symptom: &Symptom| obstacles.iter().any(|kind| kind.name() == symptom.kind);
         let serves = |report: &Arc<NodeReport>| {
             !report.is_catching_up

@@ -3,12 +3,12 @@
 use std::time::Instant;
 
 use causeway_protocol::format::report::Symptom;
-use causeway_protocol::replica::{CLOCK_AGREEMENT_MS, LinkId, PeerContact, PeerFlow, View};
+use causeway_protocol::replica::{CLOCK_AGREEMENT_MS, ClusterId, LinkId, LinkView, View};
 use causeway_storage::{DiskSpace, MAX_DISK_WAIT};
 
 use super::reported::DAMAGED_KEYS;
 use super::{FindingKind, add_key};
-use crate::{CatchUp, NodeHandle, wall_now};
+use crate::{CatchUp, Loading, NodeHandle, wall_now};
 
 const MAX_SKEW_MS: u64 = 1_000;
 
@@ -51,6 +51,8 @@ pub(super) fn symptoms(node: &NodeHandle, data_bytes: u64) -> Vec<Symptom> {
         let text = format!("writes are missing, because node {peer} answers but sends nothing");
         symptoms.push(FindingKind::CatchUpStalled.at(own, text));
     }
+    symptoms.extend(loading(node));
+    symptoms.extend(foreign_peers(node, &view));
     symptoms.extend(delayed_removals(node, &view));
     symptoms.extend(super::sessions::symptoms(node, &view));
     for (index, link) in view.links.iter().enumerate() {
@@ -63,27 +65,63 @@ pub(super) fn symptoms(node: &NodeHandle, data_bytes: u64) -> Vec<Symptom> {
     symptoms
 }
 
-/// Returns a symptom for each peer that is heard, but whose ops this node has awaited for as long as it would wait for a silent peer.
-fn delayed_removals(node: &NodeHandle, view: &View) -> Vec<Symptom> {
+/// Returns a symptom if expired values have waited for a member for as long as they would on a low disk.
+fn delayed_removals(node: &NodeHandle, view: &View) -> Option<Symptom> {
+    let peers = peers_that_delay_removals(node, view);
+    if peers.is_empty() {
+        return None;
+    }
+    let live: u64 = node.key_counter().recent()?.iter().map(|count| count.keys).sum();
+    let expired = view.totals.keys.checked_sub(live).filter(|expired| *expired > 0)?;
+    let mib = (node.disk().key_bytes() / view.totals.keys * expired).div_ceil(1 << 20);
+    let text = format!("expired keys of about {mib} MiB wait for {}", peers.join(" and "));
+    Some(Symptom { count: Some(expired), ..FindingKind::ExpiryWaits.at(node.members().own.0, text) })
+}
+
+pub(crate) fn peers_that_delay_removals(node: &NodeHandle, view: &View) -> Vec<String> {
     let now = node.views().mono_time();
-    let is_overdue = |contact: PeerContact| {
-        let is_heard = matches!(contact.flow(now), PeerFlow::Sending | PeerFlow::Stalled);
-        is_heard && contact.awaits_since.is_some_and(|since| now.since(since) >= view.silent_wait_ms)
+    let is_overdue = |link: &LinkView| {
+        now.since(link.contact.shared.unwrap_or_default()) >= view.expiry_wait_ms && node.versions().may_hold_expiries()
     };
-    let symptom = |peer| {
-        let text = format!("expired values are kept, because writes of node {peer} are missing");
-        FindingKind::ExpiryWaits.at(node.members().own.0, text)
+    let peers = view.links.iter().zip(node.members().addresses.iter()).filter(|(link, _)| is_overdue(link));
+    peers.map(|(link, address)| peer_name(link, address)).collect()
+}
+
+fn foreign_peers(node: &NodeHandle, view: &View) -> Vec<Symptom> {
+    let shown =
+        |id: Option<ClusterId>| id.map_or("a backup without a cluster id".to_owned(), |id| format!("the cluster {id}"));
+    let symptom = |(link, address): (&LinkView, &String)| {
+        let theirs = link.foreign?.id;
+        // If neither node has an id, only one of them was restored.
+        let text = match (view.cluster_id, theirs) {
+            (None, None) => format!("the data shares no write with that of {}", peer_name(link, address)),
+            (own, _) => format!(
+                "the data is from {}, but that of {} is from {}",
+                shown(own),
+                peer_name(link, address),
+                shown(theirs)
+            ),
+        };
+        Some(FindingKind::ClusterIdsDiffer.at(node.members().own.0, text))
     };
-    view.links.iter().filter(|link| is_overdue(link.contact)).filter_map(|link| link.node).map(symptom).collect()
+    view.links.iter().zip(node.members().addresses.iter()).filter_map(symptom).collect()
+}
+
+/// A node that is just catching up is no finding.
+fn loading(node: &NodeHandle) -> Option<Symptom> {
+    let Loading { awaited } = node.health().check_loaded().err()?;
+    let text = format!("the data directory is new, and the node waits for the data of {awaited}");
+    (node.health().catch_up() != CatchUp::UnderWay).then(|| FindingKind::Loading.at(node.members().own.0, text))
+}
+
+pub(crate) fn peer_name(link: &LinkView, address: &str) -> String {
+    link.node.map_or_else(|| format!("the peer at {address}"), |peer| format!("node {peer}"))
 }
 
 /// Returns a symptom if this node is removed. The text names only the peers that still refuse this node, because the other peers
 /// may have undone the removal already.
 fn removal(own: u32, view: &View, addresses: &[String]) -> Option<Symptom> {
-    let name = |link: &LinkId| match view.links[link.0].node {
-        Some(peer) => format!("node {peer}"),
-        None => format!("the peer at {}", addresses[link.0]),
-    };
+    let name = |link: &LinkId| peer_name(&view.links[link.0], &addresses[link.0]);
     let peers = Vec::from_iter(view.agreed_removals.refusing_peers.iter().map(name)).join(" and ");
     let text = format!("a process still runs after its removal, and waits for {peers} to accept it again");
     view.agreed_removals.has_this_node().then(|| FindingKind::Removed.at(own, text))

@@ -40,10 +40,13 @@ fn is_stalled(link: &LinkReport, current: &[&NodeReport]) -> bool {
 
 /// Returns the end of the sentence "Node 1 reaches no peer", which says which writes the node still takes.
 fn writes_of(report: &NodeReport) -> &'static str {
-    use FindingKind::{DiskFull, DiskStalled, ReadOnly};
+    use FindingKind::{DiskFull, DiskStalled, Loading, ReadOnly};
     let is_draining = report.members.as_ref().is_some_and(|members| members.draining);
     let is_cut_off = report.group.as_ref().is_some_and(|group| group.standing == Standing::CutOff);
-    if report.read_only || is_draining || [ReadOnly, DiskFull, DiskStalled].iter().any(|kind| kind.is_in(report)) {
+    if report.read_only
+        || is_draining
+        || [ReadOnly, DiskFull, DiskStalled, Loading].iter().any(|kind| kind.is_in(report))
+    {
         ""
     } else if is_cut_off || report.ordered.is_some_and(|ordered| ordered.needs_majority) {
         ", and still takes writes outside its ordered databases"

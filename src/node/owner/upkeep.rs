@@ -1,7 +1,9 @@
 //! The owner's work between commits: it trims the log, and reacts to damage and to a full disk.
 //!
-//! On a full disk, the owner first drops the ops that all peers have. It then drops more, until the log is no larger than the
+//! On a low disk, the owner first drops the ops that all peers have. It then drops more, until the log is no larger than the
 //! keys. A peer that lacks the dropped ops gets a state transfer.
+
+use std::time::{Duration, Instant};
 
 use causeway_protocol::causality::VersionVector;
 use causeway_protocol::replica::{DiskShortage, Input};
@@ -10,6 +12,9 @@ use causeway_storage::{Damage, StorageError};
 use super::Owner;
 use crate::committer::{IdentityChange, Work};
 use crate::wall_now;
+
+/// How long the disk is low before the replica hears of it, and forces removals. The trim of the log may free enough.
+const TRIM_FIRST: Duration = Duration::from_secs(3);
 
 impl Owner {
     pub(super) fn upkeep(&mut self) -> Option<Work> {
@@ -24,8 +29,8 @@ impl Owner {
         if let Some(removals) = self.removed_nodes.take_changed(&self.view.borrow().agreed_removals) {
             return Some(IdentityChange::AgreedRemovals(removals));
         }
-        if let Some(wait) = self.state.unstored_wait.take() {
-            return Some(IdentityChange::RemovalWait(wait));
+        if let Some(change) = self.membership.take_change(&self.view.borrow()) {
+            return Some(change);
         }
         if let Some(peers) = self.peer_versions.take_changed_caches(&self.view) {
             return Some(IdentityChange::PeerCaches(peers));
@@ -34,6 +39,14 @@ impl Owner {
             return Some(IdentityChange::PeerSessions(peers));
         }
         self.peer_versions.take_changed().map(IdentityChange::PeerVersions)
+    }
+
+    /// Passes a cluster id that this node has made to the replica, once it is stored.
+    pub(super) fn note_stored_identity(&mut self) {
+        let lacks_id = self.view.borrow().cluster_id.is_none();
+        if let Some(id) = self.storage.disk().cluster_id().filter(|_| lacks_id) {
+            self.feed(Input::ClusterId(id));
+        }
     }
 
     /// Reacts to newly found damage, and to its repair.
@@ -61,8 +74,15 @@ impl Owner {
     /// Tells the replica, the store and the trim policy whether the disk is short of space, so that they can free some.
     pub(super) fn note_shortage(&mut self) {
         let shortage = self.disk_reserve.shortage(self.transfer_receiver.is_receiving());
-        let is_low = shortage != DiskShortage::Nothing || self.caches.is_short_of_disk();
-        self.replica.set_disk_shortage(shortage);
+        let is_low = shortage != DiskShortage::Nothing
+            || self.disk_reserve.lacks_room_for_a_write()
+            || self.caches.is_short_of_disk();
+        self.replica.set_time(self.now());
+        self.state.low_since =
+            (shortage != DiskShortage::Nothing).then(|| self.state.low_since.unwrap_or_else(Instant::now));
+        let is_trimming =
+            shortage == DiskShortage::Low && self.state.low_since.is_some_and(|since| since.elapsed() < TRIM_FIRST);
+        self.replica.set_disk_shortage(if is_trimming { DiskShortage::Nothing } else { shortage });
         self.storage.disk().set_low_on_space(is_low);
         self.trimming.low_on_space = is_low.then(|| self.storage.disk().key_bytes());
     }
@@ -74,7 +94,6 @@ impl Owner {
         self.note_damage();
         self.note_shortage();
         // An idle node without peers gets no inputs, but the times in its view must advance.
-        self.replica.set_time(self.now());
         self.publish();
         let view = self.view.borrow().clone();
         self.peer_versions.warn_of_older(&view, self.storage.disk().versions().held);
@@ -85,7 +104,6 @@ impl Owner {
             return None;
         }
         self.state.is_directory_check_due = true;
-        self.state.unstored_wait = self.waits.take_due(self.now().mono, &view, self.replica.wait_progress());
         if self.state.damage.log {
             return Some(Work::DropDamagedLog);
         }

@@ -28,6 +28,10 @@ impl MessageSink for RecordingSink {
         }
     }
 
+    fn skip(&self, _: &[Message]) {
+        self.lose();
+    }
+
     fn lose(&self) {
         self.heard.lock().push(("lost".into(), false));
     }

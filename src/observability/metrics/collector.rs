@@ -182,7 +182,7 @@ impl NodeCollector {
         };
         let mut gauge = |name, help, value| scrape.gauge(name, help, &[], value);
         gauge("causeway_clock_offset_seconds", "This node's clock minus the median of the members' clocks.", offset);
-        gauge("causeway_horizon_lag_seconds", "Time since this node had all ops of a majority; delays removals.", lag);
+        gauge("causeway_horizon_lag_seconds", "Time since this node had all ops of a majority.", lag);
     }
 
     /// Without cache databases, all values are 0.

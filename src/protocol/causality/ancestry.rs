@@ -5,7 +5,7 @@
 //! entries without asking others. If a node was restored from an older copy, its old incarnation may have ops *above*
 //! the parents' counters. These are not implied: their entry stays until a later incarnation names it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::lineage::Lineage;
@@ -79,6 +79,12 @@ impl Ancestry {
             }
         }
         nearest
+    }
+
+    /// The first op of each incarnation without parents. Two copies of a cluster's data share one, and two clusters don't.
+    pub fn first_ops(&self, vector: &VersionVector) -> BTreeSet<Dot> {
+        let named = self.iter().flat_map(|(_, parents)| parents).copied().chain(vector.entries());
+        named.filter(|dot| self.parents(dot.origin).is_empty()).map(|dot| dot.origin.dot(1)).collect()
     }
 
     /// The number of incarnations of `node` that this ancestry or `vector` names.

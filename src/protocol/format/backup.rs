@@ -12,6 +12,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::state_transfer::{KeyDto, StateHead, read_keys, write_keys};
 use super::{FormatError, dto, siblings};
 use crate::causality::{NodeId, WallMs};
+use crate::replica::ClusterId;
 use crate::types::{Address, Siblings};
 
 /// The media type of backups.
@@ -54,6 +55,9 @@ pub struct BackupHead {
     pub taken: WallMs,
     #[n(3)]
     pub state: StateHead,
+    /// `None` in the backups of release 0.8.0 and older.
+    #[n(4)]
+    pub cluster_id: Option<ClusterId>,
 }
 
 /// Shows that a backup is complete.

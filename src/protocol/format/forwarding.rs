@@ -4,7 +4,7 @@
 pub use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
-use crate::causality::Dot;
+use crate::causality::{Dot, VersionVector};
 use crate::replica::TraceContext;
 use crate::types::{Expiry, KeyVersion};
 
@@ -36,6 +36,18 @@ pub struct ForwardedBatch {
     /// Whether the client has sent `SCRIPT DEBUG`.
     #[n(9)]
     pub wants_debugger: bool,
+    #[n(10)]
+    pub absent: Option<Vec<AbsentKeys>>,
+}
+
+/// The keys that had no value at one `WATCH`.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct AbsentKeys {
+    #[n(0)]
+    pub keys: Vec<String>,
+    /// The ops that the client's node had then.
+    #[n(1)]
+    pub seen: VersionVector,
 }
 
 impl ForwardedBatch {
@@ -48,7 +60,11 @@ impl ForwardedBatch {
             .iter()
             .map(|it| it.key.len() + size_of_val(&it.siblings[..]) + it.unpacked.as_deref().map_or(0, size_of_val));
         let prefixes = self.rights.iter().flat_map(|rights| rights.prefixes.iter().flatten()).map(String::len);
-        size_of::<Self>() + commands.chain(watched).chain(prefixes).map(|bytes| BYTES_PER_ITEM + bytes).sum::<usize>()
+        let absent = self.absent.iter().flatten().map(|AbsentKeys { keys, seen }| {
+            keys.iter().map(|key| BYTES_PER_ITEM + key.len()).sum::<usize>() + size_of::<Dot>() * seen.entries().count()
+        });
+        size_of::<Self>()
+            + commands.chain(watched).chain(absent).chain(prefixes).map(|bytes| BYTES_PER_ITEM + bytes).sum::<usize>()
     }
 }
 

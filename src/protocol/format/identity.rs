@@ -7,7 +7,7 @@ use minicbor::{Decode, Encode};
 
 use super::{FormatError, dto};
 use crate::causality::NodeId;
-use crate::replica::MajorityTime;
+use crate::replica::ClusterId;
 
 const WHAT: &str = "identity";
 const VERSION: u8 = 1;
@@ -47,25 +47,25 @@ pub struct StoredIdentity {
     /// For the address of each peer that has reported a limit for its caches, that limit in bytes.
     #[cbor(n(10), skip_if = "BTreeMap::is_empty")]
     pub peer_cache_bytes: BTreeMap<String, u64>,
-    /// Releases before 0.8.0 drop this field, and the waits then begin anew.
-    #[n(11)]
-    pub removal_wait: Option<StoredWait>,
+    // Release 0.8.0 uses the number 11.
     /// For the address of each peer that has named session databases, a bit for each. Releases before 0.8.0 drop this field.
     #[cbor(n(12), skip_if = "BTreeMap::is_empty")]
     pub peer_sessions: BTreeMap<String, u16>,
     /// Whether the directory was restored from a backup, and no node has started with it. Releases before 0.8.0 drop this field.
     #[cbor(n(13), default, skip_if = "std::ops::Not::not")]
     pub awaits_first_start: bool,
-}
-
-/// The [progress](crate::replica::WaitProgress) of a removal's wait for the peers.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
-pub struct StoredWait {
-    #[n(0)]
-    pub majority_time: MajorityTime,
-    /// For the address of each peer, the majority time since it was last heard.
-    #[n(1)]
-    pub silent_ms: BTreeMap<String, u64>,
+    /// Whether the node has created the directory, and has not loaded its cluster's data yet. Release 0.8.0 drops this field, and
+    /// the following ones.
+    #[cbor(n(14), default, skip_if = "std::ops::Not::not")]
+    pub is_loading: bool,
+    #[n(15)]
+    pub cluster_id: Option<ClusterId>,
+    /// Whether the directory was restored from a backup without a cluster id, and has not got one since.
+    #[cbor(n(16), default, skip_if = "std::ops::Not::not")]
+    pub is_restored: bool,
+    /// A bit for each session database in the node's last setting.
+    #[n(17)]
+    pub sessions: Option<u16>,
 }
 
 /// The [agreed removals](crate::replica::AgreedRemovals) of nodes.

@@ -9,7 +9,10 @@ use minicbor::{Decode, Encode};
 use super::dto::List;
 use super::{FormatError, dto, op};
 use crate::causality::{Dot, Incarnation, NodeId, WallMs};
-use crate::replica::{CacheRoom, CacheSettings, DatabaseSet, Echo, Protocol, Push, PushAnswer, Rejection, Statement};
+use crate::replica::{
+    CacheRoom, CacheSettings, ClusterId, DatabaseSet, Echo, ForeignCluster, Protocol, Push, PushAnswer, Rejection,
+    Statement, WithoutClusterId,
+};
 
 /// The media type of messages between nodes.
 pub const CONTENT_TYPE: &str = "application/vnd.causeway.replication";
@@ -83,6 +86,12 @@ struct StatementDto {
     /// A bit for each database.
     #[n(21)]
     sessions: Option<u16>,
+    #[cbor(n(22), skip_if = "std::ops::Not::not")]
+    is_loading: bool,
+    #[n(23)]
+    cluster_id: Option<ClusterId>,
+    #[n(24)]
+    without_cluster_id: Option<WithoutClusterId>,
 }
 
 /// The oldest and the newest version.
@@ -119,6 +128,8 @@ enum RejectionDto<'a> {
     /// The refusing node, and `Some(true)` if the removal is agreed.
     #[n(5)]
     Removed(#[n(0)] NodeId, #[n(1)] Option<bool>),
+    #[n(6)]
+    OtherCluster(#[n(0)] Option<ClusterId>),
 }
 
 /// Encodes a push that carries `ops`, as stored in the log (see [`op::encode`]). Ignores `push.ops`.
@@ -148,6 +159,7 @@ pub fn encode_rejection(rejection: &Rejection) -> Vec<u8> {
     let dto = match rejection {
         Rejection::Misdirected { actual } => RejectionDto::Misdirected(*actual),
         Rejection::WrongCluster { actual } => RejectionDto::WrongCluster(actual),
+        Rejection::OtherCluster(foreign) => RejectionDto::OtherCluster(foreign.id),
         Rejection::ReadOnly => RejectionDto::ReadOnly,
         Rejection::Malformed { dot, problem } => RejectionDto::Malformed(*dot, problem),
         Rejection::Unreadable(why) => RejectionDto::Unreadable(why),
@@ -160,6 +172,7 @@ pub fn decode_rejection(bytes: &[u8]) -> Result<Rejection, FormatError> {
     Ok(match dto::open(REJECTION, VERSION, bytes)? {
         RejectionDto::Misdirected(actual) => Rejection::Misdirected { actual },
         RejectionDto::WrongCluster(actual) => Rejection::WrongCluster { actual: actual.into() },
+        RejectionDto::OtherCluster(id) => Rejection::OtherCluster(ForeignCluster { id }),
         RejectionDto::ReadOnly => Rejection::ReadOnly,
         // An invalid dot can be the reason for the rejection, so the counter is not checked.
         RejectionDto::Malformed(dot, problem) => Rejection::Malformed { dot, problem: problem.to_owned().into() },
@@ -229,6 +242,9 @@ fn write_statement(statement: &Statement) -> StatementDto {
         removed: statement.removed.clone(),
         incarnation: statement.incarnation.map(|incarnation| incarnation.0),
         sessions: Some(statement.sessions.0).filter(|bits| *bits != 0),
+        is_loading: statement.is_loading,
+        cluster_id: statement.cluster_id,
+        without_cluster_id: statement.without_cluster_id.clone(),
     }
 }
 
@@ -265,5 +281,8 @@ fn read_statement(what: &'static str, dto: StatementDto) -> Result<Statement, Fo
         removed: dto.removed,
         incarnation: dto.incarnation.map(Incarnation),
         sessions: DatabaseSet(dto.sessions.unwrap_or(0)),
+        is_loading: dto.is_loading,
+        cluster_id: dto.cluster_id,
+        without_cluster_id: dto.without_cluster_id,
     })
 }

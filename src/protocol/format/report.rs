@@ -10,6 +10,7 @@ use super::group::reports::{ApartWrites, GroupStatus};
 use super::role::OrderedSettings;
 use super::{FormatError, dto};
 use crate::causality::Dot;
+use crate::replica::ClusterId;
 use crate::replica::TwoPrimaries;
 
 const REQUEST: &str = "report request";
@@ -32,6 +33,9 @@ pub struct ReportRequest {
     /// The sender's id; older versions leave it out.
     #[n(3)]
     pub from: Option<u32>,
+    /// The sender's cluster id. A node with another id refuses the request.
+    #[n(4)]
+    pub cluster_id: Option<ClusterId>,
 }
 
 /// A node's report about itself.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::Unreadable;
 use super::caches::{CacheAgreement, CacheRoom, CacheSettings, SyncedOps};
 use super::cluster_clock::ClusterTime;
+use super::cluster_id::{ClusterId, ForeignCluster};
 use super::horizon::{Horizon, PeerContact};
 use super::idempotency::KeyedOps;
 use super::invalidation::Suspects;
@@ -112,6 +113,10 @@ pub enum Input {
     Relaying,
     /// A push or a chunk of some peer is under way, and has been for a while. So no peer is [stalled](super::PeerFlow::Stalled).
     SlowPush,
+    /// An operator has ended the [loading](super::loading).
+    EndLoading,
+    /// The shell has [made](View::makes_cluster_id) this id, and has stored it.
+    ClusterId(ClusterId),
     /// Time passed. Needed when something is [due](super::Replica::due).
     Tick,
     /// Do the next round of the [deferred work](super::Replica::has_deferred_work). Like a write or a push, this may stage ops.
@@ -563,8 +568,14 @@ pub struct View {
     pub horizon: Option<Horizon>,
     /// `None` if this node must not [remove](super::removal) anything.
     pub removal_horizon: Option<RemovalHorizon>,
-    /// See [`RemovalWaits::silent_ms`](super::RemovalWaits::silent_ms).
-    pub silent_wait_ms: u64,
+    /// See [`ReplicaOptions::expiry_wait_ms`](super::ReplicaOptions::expiry_wait_ms).
+    pub expiry_wait_ms: u64,
+    /// Whether the node is [loading](super::loading). The shell stores the end of that.
+    pub is_loading: bool,
+    /// The shell stores an id that the node has adopted.
+    pub cluster_id: Option<ClusterId>,
+    /// Whether the shell must draw the cluster's id, store it, and then feed [`Input::ClusterId`].
+    pub makes_cluster_id: bool,
     /// The ops that all peers have, according to their statements; `None` if that is unknown.
     pub stable_ops: Option<StableOps>,
     /// From how many keys this node has removed expired values since the start.
@@ -614,6 +625,8 @@ pub struct LinkView {
     /// When the peer last answered or pushed.
     pub heard: Option<WallMs>,
     pub contact: PeerContact,
+    /// Set if a node of another cluster has the peer's address.
+    pub foreign: Option<ForeignCluster>,
     /// Whether the peer's present process has answered a push of this process.
     pub has_answered: bool,
     /// The ops that the peer has on its disk, by its newest statement.

@@ -10,20 +10,19 @@
 //! | 40 | the last of them arrives | 10 |
 //! | 41 | it sends a push, and has all ops that the answer names | 41 |
 //!
-//! The horizon of a healthy peer is less than a second old. An older one means that this node waits for the peer, but no node waits
-//! for ever. How long it waits depends on the harm of a mistake:
+//! The horizon of a healthy peer is less than a second old. An older one means that this node waits for the peer. How long
+//! it waits depends on the harm of a mistake:
 //!
 //! - What must be done in time, such as an eviction, waits only while the peer may still send ([`PeerFlow`], [`View::present`]).
 //!   If the backlog after a start breaks off, the node knows that its state is old, and waits some minutes more.
-//! - What can lose acknowledged writes waits for minutes or a day ([`removal`](super::removal)).
+//! - What can lose acknowledged writes waits for all members ([`removal`](super::removal)).
 
 use super::Replica;
-use super::effect::{MonoMs, View};
+use super::effect::{MonoMs, OpRange, View};
 use super::log::LogState;
 use super::members::majority;
 use super::message::{Echo, Statement};
-use super::removal::DiskShortage;
-use crate::causality::WallMs;
+use crate::causality::{Dot, WallMs};
 
 /// How much older than the interval of digests the horizon of a healthy peer may be. A peer aborts a stalled push after 2 s.
 const LAG_MS: u64 = 2_000;
@@ -31,35 +30,12 @@ const LAG_MS: u64 = 2_000;
 /// A peer that pushes nothing for this long can't reach this node.
 pub const SILENCE_MS: u64 = 5_000;
 
-/// How far [`Horizon::all`] is behind [`Horizon::majority`] at most. With its grace period of a minute, a collection waits for a day.
-const MAX_LEAD_MS: u64 = (24 * 60 - 1) * 60_000;
-
 /// The cluster times up to which a node has all ops of other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Horizon {
     pub majority: WallMs,
-    /// Never more than a day behind `majority`, and equal to it while the disk is low.
+    /// 0 until the node has caught up with each member.
     pub all: WallMs,
-}
-
-impl Horizon {
-    /// Combines the horizons for all peers. Returns `None` if too few are known for a majority.
-    pub(super) fn of_members(
-        now: WallMs,
-        peers: impl Iterator<Item = Option<WallMs>>,
-        shortage: DiskShortage,
-    ) -> Option<Self> {
-        let mut members = Vec::from_iter(peers.chain([Some(now)]));
-        let majority = of_majority(&mut members)?;
-        let least = WallMs(majority.0.saturating_sub(MAX_LEAD_MS));
-        let all = members.into_iter().min().flatten().map_or(least, |all| all.max(least));
-        Some(Self { majority, all: if shortage == DiskShortage::Nothing { all } else { majority } })
-    }
-}
-
-/// Returns the latest moment that a majority of the members has reached.
-pub(super) fn of_majority<T: Copy + Ord>(members: &mut [Option<T>]) -> Option<T> {
-    *members.select_nth_unstable(members.len() - majority(members.len())).1
 }
 
 /// Whether a peer has ops for this node, as far as this node can tell.
@@ -83,6 +59,8 @@ pub struct PeerContact {
     pub has_caught_up: bool,
     /// `None` also if cluster time has leapt since, as after a suspension of the host.
     pub horizon: Option<MonoMs>,
+    /// The last moment up to which this node has the peer's ops, and the peer has this node's own. Removals wait for it.
+    pub shared: Option<MonoMs>,
     /// Since when this node knows of ops of the peer that it still awaits.
     pub awaits_since: Option<MonoMs>,
     /// When the peer last pushed, or answered for the first time after a pause.
@@ -129,7 +107,7 @@ impl View {
 
     fn awaited_peers(&self, now: MonoMs) -> impl Iterator<Item = &PeerContact> {
         self.links.iter().map(|link| &link.contact).filter(move |peer| {
-            let is_in_wait = |since: MonoMs| now.since(since) < self.silent_wait_ms;
+            let is_in_wait = |since: MonoMs| now.since(since) < self.expiry_wait_ms;
             let owes_backlog = !peer.has_caught_up && peer.awaits_since.is_some_and(is_in_wait);
             owes_backlog || matches!(peer.flow(now), PeerFlow::Sending | PeerFlow::Unknown)
         })
@@ -141,7 +119,10 @@ impl Replica {
     pub(super) fn horizon(&self) -> Option<Horizon> {
         let time = self.cluster_clock.time();
         let peers = self.links.horizons().map(|peer| Some(time.at(peer.reached?)));
-        Horizon::of_members(self.cluster_time(), peers, self.statements.disk_shortage).filter(|_| time.is_agreed)
+        let mut members = Vec::from_iter(peers.chain([Some(self.cluster_time())]));
+        members.sort_unstable();
+        let majority = members[members.len() - majority(members.len())].filter(|_| time.is_agreed)?;
+        Some(Horizon { majority, all: members[0].unwrap_or_default() })
     }
 }
 
@@ -162,12 +143,14 @@ pub(super) struct PeerHorizon {
     pub(super) received: Option<Statement>,
     /// Newer statements don't replace it: under load, the newest is always ahead of this node.
     awaited: Option<AwaitedStatement>,
-    /// When this node asked for the last statement, if that statement said that the peer's disk is full.
-    pub(super) was_full: Option<MonoMs>,
+    /// The last moment of which this node knows that the peer has received the ops that this node had written by then.
+    delivered: Option<MonoMs>,
+    /// The next value of `delivered`, and this node's last op at that moment.
+    delivering: Option<(MonoMs, Dot)>,
     /// The name of this node's first statement after a push of the peer, and when that push arrived. A push that echoes it was sent later.
     next_echo: Option<(Echo, MonoMs)>,
     pushed: Option<MonoMs>,
-    pub(super) answered: Option<MonoMs>,
+    answered: Option<MonoMs>,
     failed: Option<MonoMs>,
 }
 
@@ -176,6 +159,7 @@ impl PeerHorizon {
         PeerContact {
             has_caught_up: self.reached.is_some(),
             horizon: self.reached.filter(|reached| *reached >= steady_since),
+            shared: self.shared().filter(|shared| *shared >= steady_since),
             awaits_since: self.awaited.as_ref().map(|awaited| awaited.arrived),
             pushed: self.pushed,
             answered: self.answered,
@@ -191,6 +175,28 @@ impl PeerHorizon {
             self.pushed = Some(now);
         }
         self.answered = self.answered.max(Some(sent));
+    }
+
+    /// Returns the last moment up to which this node has the peer's ops, and the peer has this node's own.
+    pub(super) fn shared(&self) -> Option<MonoMs> {
+        self.reached.min(self.delivered)
+    }
+
+    /// Notes which of this node's own ops the peer lacks, by its answer to a push that was sent at `sent`.
+    pub(super) fn note_delivery(&mut self, sent: MonoMs, lacks: &[OpRange]) {
+        let Some(newest) = lacks.last() else {
+            (self.delivered, self.delivering) = (self.delivered.max(Some(sent)), None);
+            return;
+        };
+        let has_arrived = |(_, last): &mut (MonoMs, Dot)| {
+            lacks.iter().all(|ops| ops.origin == last.origin && ops.first > last.counter)
+        };
+        if let Some((moment, _)) = self.delivering.take_if(has_arrived) {
+            self.delivered = self.delivered.max(Some(moment));
+        }
+        // After a restart of either node, the peer can lack the ops of several incarnations. A moment counts only when one is left.
+        self.delivering.take_if(|(_, last)| last.origin != newest.origin);
+        self.delivering.get_or_insert((sent, newest.origin.dot(newest.last)));
     }
 
     /// Notes that a push that was sent at `sent` has failed, and that the peer is away.
@@ -222,7 +228,6 @@ impl PeerHorizon {
 
     /// Takes a statement that the peer made at the moment `asked`, or later.
     pub(super) fn note_statement(&mut self, asked: MonoMs, now: MonoMs, statement: &Statement, log: &LogState) {
-        self.was_full = statement.is_full.then_some(asked);
         if has_all(log, statement) {
             self.awaited = None;
             return self.reach(asked, statement.clone());
@@ -234,10 +239,10 @@ impl PeerHorizon {
         }
     }
 
-    /// Notes that ops have become visible. This can only give the peer its first horizon, for which the node's readiness waits.
+    /// Notes that ops have become visible. The node's readiness waits for the first horizon, and for the first of a peer that has loaded.
     /// Later horizons advance with the next statement, which is soon enough.
     pub(super) fn note_ops(&mut self, log: &LogState) {
-        if self.reached.is_none() {
+        if self.received.as_ref().is_none_or(|received| received.is_loading) {
             self.check_awaited(log);
         }
     }

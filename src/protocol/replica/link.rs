@@ -13,8 +13,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::caches::CacheSettings;
+use super::cluster_id::ForeignCluster;
 use super::effect::{Effect, LinkId, LinkView, MonoMs, Now, OpRange, SendOrder};
-use super::horizon::{PeerContact, PeerHorizon};
+use super::horizon::{PeerContact, PeerFlow, PeerHorizon};
 use super::log::LogState;
 use super::message::{Echo, Push, Statement};
 use super::peer_progress::{self, PeerProgress};
@@ -92,6 +93,8 @@ struct Link {
     /// Since when the peer is away. A single quick failure does not count.
     away: Option<Now>,
     heard: Option<WallMs>,
+    /// Set if the last attempt has found a node of another cluster at the peer's address.
+    foreign: Option<ForeignCluster>,
     /// Names the last statement that came in an answer from the peer's address.
     echo: Option<Echo>,
     /// For each origin of which the peer lacks ops: the last op that it has, and since when.
@@ -136,6 +139,7 @@ impl Link {
             node: self.node,
             away_since: self.away.map(|since| since.wall),
             heard: self.heard,
+            foreign: self.foreign,
             contact,
             has_answered: progress.is_some_and(|progress| progress.answered),
             vector: statement.map(|statement| statement.synced.as_ref().unwrap_or(&statement.vector).clone()),
@@ -309,6 +313,20 @@ impl Links {
         self.links.iter().filter_map(|link| Some(&link.progress.as_ref()?.statement))
     }
 
+    /// Like [`statements`](Self::statements), without the peers that are away.
+    pub(super) fn answering_statements(&self) -> impl Iterator<Item = &Statement> {
+        self.links.iter().filter(|link| link.away.is_none()).filter_map(|link| Some(&link.progress.as_ref()?.statement))
+    }
+
+    /// Iterates over the peers. For each one that is [current](PeerFlow::Current), yields the newest statement whose ops this node has.
+    pub(super) fn current_statements(&self, now: MonoMs) -> impl Iterator<Item = Option<&Statement>> {
+        let period_ms = self.digest_period_ms();
+        self.links.iter().map(move |link| {
+            let is_current = link.horizon.contact(period_ms, MonoMs(0)).flow(now) == PeerFlow::Current;
+            link.horizon.received.as_ref().filter(|_| is_current && link.away.is_none())
+        })
+    }
+
     pub(super) fn views(&self, steady_since: MonoMs) -> Vec<LinkView> {
         let period_ms = self.digest_period_ms();
         self.links.iter().map(|link| link.view(link.horizon.contact(period_ms, steady_since))).collect()
@@ -320,10 +338,6 @@ impl Links {
 
     pub(super) fn horizons(&self) -> impl ExactSizeIterator<Item = &PeerHorizon> {
         self.links.iter().map(|link| &link.horizon)
-    }
-
-    pub(super) fn are_full_or_away(&self) -> bool {
-        self.links.iter().all(|link| link.horizon.was_full.is_some() || link.away.is_some())
     }
 
     pub(super) fn note_slow_push(&mut self, now: MonoMs) {

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::caches::{CacheRoom, CacheSettings};
+use super::cluster_id::{ClusterId, ForeignCluster, WithoutClusterId};
 use super::op::Op;
 use super::protocol::Protocol;
 use crate::causality::{Dot, Incarnation, NodeId, Origin, VersionVector, WallMs};
@@ -45,6 +46,11 @@ pub struct Statement {
     pub sessions: DatabaseSet,
     /// In a push: whether the answer must wait until the receiver has synced.
     pub wants_sync: bool,
+    /// Whether the node is [loading](super::loading).
+    pub is_loading: bool,
+    pub cluster_id: Option<ClusterId>,
+    /// `None` if the node has a cluster id, or its release has none.
+    pub without_cluster_id: Option<WithoutClusterId>,
 }
 
 impl Statement {
@@ -67,6 +73,9 @@ impl Statement {
             cache_room: CacheRoom::Free,
             sessions: DatabaseSet::default(),
             wants_sync: false,
+            is_loading: false,
+            cluster_id: None,
+            without_cluster_id: None,
         }
     }
 
@@ -124,6 +133,8 @@ pub enum Rejection {
     Misdirected { actual: NodeId },
     #[error("this node belongs to cluster '{actual}'")]
     WrongCluster { actual: Arc<str> },
+    #[error("it belongs to another cluster of the same name")]
+    OtherCluster(ForeignCluster),
     /// The receiver's configuration names the sender as removed. The sender leaves the service if that [is agreed](super::members).
     #[error("node {by} names this node as removed")]
     Removed { by: NodeId, is_agreed: bool },

@@ -83,6 +83,10 @@
 //!
 //! In a session database, a delete wins by the record alone, without further ops ([`sessions`]).
 //!
+//! # New and foreign nodes
+//!
+//! A node with a new store says that it is [`loading`] until it has the cluster's data. A [`cluster_id`] keeps the data of other clusters out.
+//!
 //! # Versions
 //!
 //! A node works beside the release before it. A statement names the versions of the protocol that its node speaks, and a node
@@ -103,6 +107,7 @@
 mod apply;
 mod caches;
 mod cluster_clock;
+mod cluster_id;
 mod deferred;
 mod delivery;
 mod dot_cache;
@@ -113,8 +118,8 @@ mod horizon;
 mod idempotency;
 mod invalidation;
 mod link;
+mod loading;
 mod log;
-mod majority_time;
 mod members;
 mod message;
 mod mixtures;
@@ -145,6 +150,7 @@ pub use apply::{ApplyError, KeptBytes, KeyBefore};
 pub use caches::{CacheAgreement, CacheRoom, CacheSettings, SyncedOps};
 pub use cluster_clock::{CLOCK_AGREEMENT_MS, ClusterTime};
 use cluster_clock::{ClusterClock, PeerTimes};
+pub use cluster_id::{ClusterId, ForeignCluster, WithoutClusterId};
 use deferred::{DeferredWork, Scans};
 use delivery::DeliveryBuffer;
 use duplicate_ids::DuplicateIds;
@@ -160,7 +166,6 @@ pub use idempotency::{IDEMPOTENCY_TTL_MS, KeyedOps, MAX_IDEMPOTENCY_KEY_BYTES};
 pub use invalidation::{SuspectSearch, Suspects};
 use link::Links;
 use log::LogState;
-pub use majority_time::MajorityTime;
 use members::UnknownMembers;
 pub use members::{AgreedRemovals, majority};
 pub use message::{Echo, Push, PushAnswer, Rejection, Statement};
@@ -169,8 +174,8 @@ pub use overlay::{StagedRecords, StagedState};
 use own_ops::OwnOps;
 pub use protocol::{COMMON_OP_BYTES, Protocol};
 use receive::PendingAnswer;
+pub use removal::DiskShortage;
 use removal::RemovalState;
-pub use removal::{DiskShortage, RemovalWaits, WaitProgress};
 pub use sessions::KeyEnding;
 use staged_keys::StagedKeys;
 pub use state_transfer::{IncomingState, InvalidState, LEAP, PeerState, StateMerge};
@@ -241,9 +246,13 @@ pub struct ReplicaOptions {
     pub sessions: DatabaseSet,
     /// For each peer, its [`LinkView::sessions`] before this start. Items may be missing at the end.
     pub sessions_of_peers: Vec<DatabaseSet>,
-    pub removal_waits: RemovalWaits,
-    /// A [`Replica::wait_progress`] from before this start.
-    pub wait_progress: WaitProgress,
+    /// How long expired values wait for a member on a low disk. See [`removal`].
+    pub expiry_wait_ms: u64,
+    /// Whether the node was [`loading`] when it stopped, or has just created its store.
+    pub is_loading: bool,
+    pub cluster_id: Option<ClusterId>,
+    /// Whether the store was restored from a backup without a cluster id.
+    pub is_restored: bool,
 }
 
 impl ReplicaOptions {
@@ -275,8 +284,10 @@ impl ReplicaOptions {
             caches_of_peers: Vec::new(),
             sessions: DatabaseSet::default(),
             sessions_of_peers: Vec::new(),
-            removal_waits: RemovalWaits::default(),
-            wait_progress: WaitProgress::default(),
+            expiry_wait_ms: 10 * 60_000,
+            is_loading: false,
+            cluster_id: None,
+            is_restored: false,
         }
     }
 }
@@ -322,12 +333,15 @@ impl Replica {
     pub fn new(options: ReplicaOptions, seed: Seed, recovered: Recovered) -> Self {
         let Recovered { checkpoint, ancestry, keyed, floor } = recovered;
         let position = checkpoint.position;
+        let own = OwnOps::new(options.node, options.max_incarnations, checkpoint.hlc);
+        let log = LogState::new(checkpoint, ancestry, floor);
         Self {
             now: Now::default(),
             cluster_clock: ClusterClock::new(options.peers.len()),
             random: SplitMix64(seed.random),
-            own: OwnOps::new(options.node, options.max_incarnations, checkpoint.hlc),
-            log: LogState::new(checkpoint, ancestry, floor),
+            statements: OwnStatements::new(&options, seed.boot, &log),
+            own,
+            log,
             keys: StagedKeys::new(options.dot_cache_bytes, seed),
             writable: Protocol::OWN.newest,
             idempotency: IdempotencyCache::new(keyed),
@@ -335,7 +349,6 @@ impl Replica {
             deferred: DeferredWork::default(),
             stale_keys: BTreeSet::new(),
             answers: VecDeque::new(),
-            statements: OwnStatements::new(&options, seed.boot),
             links: Links::new(options.clone()),
             removal: RemovalState::new(&options, position),
             unknown_members: UnknownMembers::default(),
@@ -398,11 +411,14 @@ impl Replica {
             Input::Hurry => self.links.hurry(now.mono),
             Input::Relaying => self.links.begin_relaying(now.mono),
             Input::SlowPush => self.links.note_slow_push(now.mono),
+            Input::EndLoading => self.end_loading(),
+            Input::ClusterId(id) => self.adopt_cluster_id(Some(id)),
             Input::Tick => {}
             Input::Resume => self.resume(states, &mut effects),
         }
         self.clean_up(states, &mut effects);
         if may_offer {
+            self.check_loading();
             self.offer(&mut effects);
         }
         effects
@@ -417,16 +433,22 @@ impl Replica {
     }
 
     fn answered(&mut self, link: LinkId, carried: &[Dot], answer: PushAnswer, effects: &mut Vec<Effect>) {
+        if !self.is_of_own_cluster(&answer.receiver) {
+            let rejection = Rejection::OtherCluster(ForeignCluster { id: answer.receiver.cluster_id });
+            return self.links.send_failed(self.now, link, Some(rejection), self.random.next(), effects);
+        }
         if !self.links.identify(link, &answer.receiver) {
             self.duplicate_ids.note_unexpected_answer(self.now, &answer.receiver, effects);
             let rejection = Rejection::Misdirected { actual: answer.receiver.node };
             return self.links.send_failed(self.now, link, Some(rejection), self.random.next(), effects);
         }
+        self.adopt_cluster_id(answer.receiver.cluster_id);
+        self.statements.without_cluster_id.members.insert(answer.receiver.node);
         let times = PeerTimes::of(&answer.receiver);
         let duplicate_ms = answer.duplicate_ms;
         let sent = self.links.answered(self.now, link, carried, answer, &self.log, effects);
         self.cluster_clock.read_answer(link, times, sent, self.now.mono);
-        self.count_answer(link);
+        self.advance_removals();
         self.agreed_removals.refusing_peers.remove(&link);
         self.agreed_removals.count_peers(&self.options, &self.links);
         if let Some(age_ms) = duplicate_ms {
@@ -443,15 +465,6 @@ impl Replica {
     /// Sets the newest protocol that all peers speak. Writes and [transactions](Self::staged_state) use nothing of a later version.
     pub fn set_writable(&mut self, version: u32) {
         self.writable = version;
-    }
-
-    /// Sets what the disk has no room for. Call about once a second. Peers learn of [`DiskShortage::PeerOps`] from the next
-    /// statement.
-    pub fn set_disk_shortage(&mut self, shortage: DiskShortage) {
-        self.statements.disk_shortage = shortage;
-        if shortage == DiskShortage::PeerOps {
-            self.pass_full_peers();
-        }
     }
 
     fn cluster_time(&self) -> WallMs {
@@ -510,7 +523,10 @@ impl Replica {
             time: self.cluster_clock.time(),
             horizon: self.horizon(),
             removal_horizon: self.removal_horizon(),
-            silent_wait_ms: self.options.removal_waits.silent_ms,
+            expiry_wait_ms: self.options.expiry_wait_ms,
+            is_loading: self.statements.is_loading,
+            cluster_id: self.statements.cluster_id,
+            makes_cluster_id: self.makes_cluster_id(),
             stable_ops: self.stable_ops(),
             expired_keys: self.statistics.expired_keys,
             stale_keys: self.statistics.stale_keys,

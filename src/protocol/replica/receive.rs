@@ -41,7 +41,7 @@ impl Replica {
         states: &dyn KeyStates,
         effects: &mut Vec<Effect>,
     ) {
-        if let Err(rejection) = self.check_address(&push) {
+        if let Err(rejection) = self.check_address(&push).and_then(|()| self.check_cluster_of_push(&push.sender)) {
             effects.push(Effect::Pushed { request, outcome: Err(rejection) });
             return;
         }
@@ -61,7 +61,6 @@ impl Replica {
         }
         self.links.note_push_of_peer(self.now.mono, &push, self.statements.next_echo(), &self.log);
         self.links.heard_from(self.now, push.sender, &self.log, &mut self.cluster_clock, effects);
-        self.count_push(sender);
         self.agreed_removals.count_peers(&self.options, &self.links);
         // Usually one effect for each op. Without this, the growing vector would be copied repeatedly.
         effects.reserve(push.ops.len());

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::ReplicaOptions;
 use super::caches::{CacheRoom, CacheSettings};
 use super::cluster_clock::ClusterTime;
+use super::cluster_id::{ClusterId, WithoutClusterId};
 use super::deferred::DeferredWork;
 use super::effect::Now;
 use super::log::LogState;
@@ -26,10 +27,16 @@ pub(super) struct OwnStatements {
     sessions: DatabaseSet,
     removed: BTreeSet<NodeId>,
     pub(super) cache_room: CacheRoom,
+    pub(super) is_loading: bool,
+    pub(super) cluster_id: Option<ClusterId>,
+    pub(super) without_cluster_id: WithoutClusterId,
 }
 
 impl OwnStatements {
-    pub(super) fn new(options: &ReplicaOptions, boot: u64) -> Self {
+    pub(super) fn new(options: &ReplicaOptions, boot: u64, log: &LogState) -> Self {
+        let members = options.peers.iter().flatten().copied().chain([options.node]).collect();
+        let first_ops = || log.ancestry().first_ops(&log.applied().vector);
+        let restored_ops = options.is_restored.then(first_ops).unwrap_or_default();
         Self {
             node: options.node,
             boot,
@@ -40,6 +47,9 @@ impl OwnStatements {
             sessions: options.sessions,
             removed: options.removed.clone(),
             cache_room: CacheRoom::Free,
+            is_loading: options.is_loading && !options.peers.is_empty(),
+            cluster_id: options.cluster_id,
+            without_cluster_id: WithoutClusterId { members, restored_ops },
         }
     }
 
@@ -69,6 +79,9 @@ impl OwnStatements {
             caches: self.caches,
             sessions: self.sessions,
             cache_room: self.cache_room,
+            is_loading: self.is_loading,
+            cluster_id: self.cluster_id,
+            without_cluster_id: self.cluster_id.is_none().then(|| self.without_cluster_id.clone()),
             ..Statement::new(self.node, self.boot, self.count, log.applied().vector.clone())
         }
     }

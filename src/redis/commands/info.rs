@@ -164,7 +164,7 @@ fn memory(call @ Call { server, .. }: &Call, text: &mut InfoText) {
 }
 
 fn persistence(Call { server, .. }: &Call, text: &mut InfoText) {
-    text.field("loading", 0);
+    text.field("loading", u8::from(server.node.health().is_loading()));
     text.field("async_loading", 0);
     text.field("rdb_bgsave_in_progress", 0);
     text.field("aof_enabled", 1);

@@ -19,6 +19,7 @@ mod inspection;
 mod key_positions;
 mod keys;
 mod lists;
+pub(super) mod loading;
 mod pubsub;
 mod random;
 mod ranked;

@@ -1,5 +1,6 @@
 //! Commands that walk over many keys. A pattern that begins with plain text reads only the keys with that prefix.
 
+use std::collections::BTreeSet;
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 
@@ -19,8 +20,10 @@ use crate::reply::{OK, Reply};
 const DEFAULT_COUNT: usize = 10;
 /// `SCAN` counts this many expired keys as one key towards `COUNT`, so that a client needs few requests to get past them.
 const EXPIRED_PER_KEY: usize = 1_000;
-/// `RANDOMKEY` chooses among this many keys from the start of the database, because the store can't find the n-th key.
+/// `RANDOMKEY` chooses among this many keys after a random one, because the store can't find the n-th key.
 const RANDOM_CHOICES: usize = 1_000;
+/// The most characters that `RANDOMKEY` tries after one prefix.
+const MAX_BRANCHES: usize = 1 << 16;
 
 pub(super) const UNKNOWN_CURSOR: CommandError =
     error("invalid cursor: it is too old or from another node; begin again with 0");
@@ -232,9 +235,45 @@ pub(super) fn dbsize(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn randomkey(call: &mut Call) -> Result<Reply> {
-    let mut walk = KeyWalk::of_session(call, Glob::ALL)?;
-    let first = std::iter::from_fn(|| walk.next_live(call).transpose()).take(RANDOM_CHOICES);
-    Ok(fastrand::choice(first.collect::<Result<Vec<_>>>()?).as_deref().map(name_of).as_deref().into())
+    let database = call.session.database;
+    let start = descend_at_random(call, DATABASES[database])?;
+    let mut choices = BTreeSet::new();
+    // The second walk begins at the first key, if the first one has reached the end.
+    for after in [start.as_deref(), None] {
+        let mut walk = KeyWalk::new(call, Some(database), Glob::ALL, after)?;
+        while choices.len() < RANDOM_CHOICES && walk.next_live(call)?.is_some_and(|key| choices.insert(key)) {}
+    }
+    Ok(fastrand::choice(choices).as_deref().map(name_of).as_deref().into())
+}
+
+/// Follows random branches of the stored keys with a prefix, and returns the key at their end. That is likelier to be a key that
+/// shares its prefix with few others.
+fn descend_at_random(call: &Call, prefix: &str) -> Result<Option<Key>> {
+    let first_after = |prefix: &str, after: Option<&str>| -> Result<Option<Key>> {
+        call.keys.count_read(0)?;
+        Ok(call.reader.snapshot.walk(prefix, after).next().transpose()?.map(|(key, _)| key))
+    };
+    let Some(mut key) = first_after(prefix, None)? else { return Ok(None) };
+    let mut length = prefix.len();
+    // `key` is the first key that begins with its first `length` bytes.
+    while first_after(&key[..length], Some(&key))?.is_some() {
+        let shared = key.clone();
+        let mut branch = Some(key.clone());
+        for branches in 1..=MAX_BRANCHES {
+            let Some(first) = branch else { break };
+            let end = first.ceil_char_boundary(length + 1);
+            let last = if end > length { format!("{}{}", &first[..end], char::MAX) } else { String::new() };
+            branch = first_after(&shared[..length], Some(last.as_str().max(&first)))?;
+            if fastrand::usize(..branches) == 0 {
+                key = first;
+            }
+        }
+        if key.len() == length {
+            break;
+        }
+        length = key.ceil_char_boundary(length + 1);
+    }
+    Ok(Some(key))
 }
 
 /// Refuses a client that may not empty a database, or all of them. The node that runs the flush applies its own

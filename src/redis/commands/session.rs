@@ -7,13 +7,15 @@ use tracing::warn;
 use super::client::take_name;
 use super::replication::role_in_hello;
 use crate::call::{Call, ClientSession, ReplyMode};
-use crate::error::{Result, SYNTAX, coded, error, shown, wrong_arity};
+use crate::error::{CommandError, Result, SYNTAX, coded, error, shown, wrong_arity};
 use crate::numbers::integer;
 use crate::reply::{OK, Reply, Resp};
 
 /// `HELLO` reports a newer version than `INFO`, because redis-py refuses client-side caching with an older server, and asks only
 /// `HELLO`. Libraries that choose their commands by the version ask `INFO`.
 const VERSION_IN_HELLO: &str = "7.4.0";
+
+const WRONG_PASSWORD: CommandError = coded("WRONGPASS", "invalid username-password pair or user is disabled.");
 
 /// A `HELLO` that fails leaves the session unchanged.
 pub(super) fn hello(call: &mut Call) -> Result<Reply> {
@@ -75,12 +77,18 @@ pub(super) fn auth(call: &mut Call) -> Result<Reply> {
     authenticate(call, password).map(|()| OK)
 }
 
+/// As in Redis, a node without tokens has only the user `default`. With `CAUSEWAY_ALLOW_ANONYMOUS`, it accepts any user, so that an
+/// operator can give tokens to the clients first, and to the nodes later.
 fn password_after_user<'a>(call: &mut Call<'a, '_>) -> Result<&'a [u8]> {
-    let _user = call.bytes()?;
+    let options = &call.server.options;
+    let accepts_any_user = options.clients.tokens().is_some() || options.allows_anonymous;
+    if call.bytes()? != b"default" && !accepts_any_user {
+        warn_of_unchecked_password();
+        return Err(WRONG_PASSWORD);
+    }
     call.bytes()
 }
 
-/// A node without tokens accepts any password, so that an operator can give tokens to the clients first, and to the nodes later.
 fn authenticate(call: &mut Call, password: &[u8]) -> Result<()> {
     let password = String::from_utf8_lossy(password);
     let Some(tokens) = call.server.options.clients.tokens() else {
@@ -89,7 +97,7 @@ fn authenticate(call: &mut Call, password: &[u8]) -> Result<()> {
     };
     // A password that was read from a file may have a byte order mark and a line break.
     let grant = tokens.find(password.trim_start_matches('\u{feff}').trim());
-    call.session.grant = Some(grant.ok_or(coded("WRONGPASS", "invalid username-password pair or user is disabled."))?);
+    call.session.grant = Some(grant.ok_or(WRONG_PASSWORD)?);
     call.session.is_authenticated = true;
     call.session.is_monitor = call.session.is_monitor && call.session.may_monitor();
     Ok(())

@@ -358,6 +358,9 @@ impl CommandSpec {
             return Err(coded("NOAUTH", "Authentication required."));
         }
         self.access.scopes().iter().try_for_each(|scope| call.require(*scope))?;
+        if call.turn.is_loading {
+            super::loading::check(call)?;
+        }
         call.keys.count_read(0)?;
         call.keys.set_cause(self.cause);
         let args = call.args.clone();

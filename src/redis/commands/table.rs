@@ -147,7 +147,7 @@ const OF_NODE: &[CommandSpec] = &[
     command(Scans, "keys", 2, Read, NoKeys, scans::keys).help("pattern", "Returns all matching keys").with(&[Walks]),
     command(Scans, "dbsize", 1, Read, NoKeys, scans::dbsize).help("", "Returns the number of keys")
         .with(&[CountsKeys, Walks]),
-    command(Scans, "randomkey", 1, Read, NoKeys, scans::randomkey).help("", "Returns one of the first 1,000 keys")
+    command(Scans, "randomkey", 1, Read, NoKeys, scans::randomkey).help("", "Returns a random key")
         .with(&[Walks]),
     command(Scans, "flushdb", -1, Write, NoKeys, |call| scans::flush(call, Some(call.session.database)))
         .help("[ASYNC|SYNC]", "Deletes the keys of the database").causing(KeyCause::Flush).with(&[AddsNothing]),
@@ -161,7 +161,7 @@ const OF_NODE: &[CommandSpec] = &[
     command(Transactions, "discard", 1, Keyless, NoKeys, transactions::unwatch)
         .help("", "Drops the queued commands").with(&[Discards, OnlyInMulti, NotInScripts]),
     command(Transactions, "watch", -2, Read, AllKeys, transactions::watch)
-        .help("key [key ...]", "Cancels the next EXEC if these keys differ then")
+        .help("key [key ...]", "Cancels the next EXEC if these keys change before it")
         .with(&[Alone, NotInMulti, NotInScripts, Untracked]),
     command(Transactions, "unwatch", 1, Keyless, NoKeys, transactions::unwatch)
         .help("", "Forgets the watched keys").with(&[NotInScripts]),

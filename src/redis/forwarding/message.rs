@@ -64,7 +64,8 @@ pub(super) async fn encode(
         });
     }
     let has_transaction = steps.iter().any(|step| matches!(step, Step::Exec(_)));
-    let watched = session.watched.iter().filter(|_| has_transaction).flat_map(|watched| &watched.keys);
+    let watchlist = session.watched.iter().filter(|_| has_transaction);
+    let watched = watchlist.clone().flat_map(|watched| &watched.keys);
     let scripts = lacking.iter().filter_map(|sha| server.scripts.cache.find(sha)?.source.clone());
     ForwardedBatch {
         steps: encoded,
@@ -72,6 +73,7 @@ pub(super) async fn encode(
         speaks_resp3: session.resp == Resp::Three,
         rights: session.grant.as_deref().map(rights_of),
         watched: watched.map(|(key, version)| WatchedKey::new(key, version)).collect(),
+        absent: Some(Vec::from_iter(watchlist.flat_map(|watched| watched.absent.clone()))).filter(|it| !it.is_empty()),
         scripts: scripts.map(|source| source.into_vec().into()).collect(),
         wants_debugger: session.wants_debugger,
         reply_bytes: 0,
@@ -128,7 +130,7 @@ pub(super) fn decode(batch: ForwardedBatch) -> Option<(Vec<Step>, ClientSession)
         is_authenticated: true,
         grant: batch.rights.map(|rights| Grant::of_peer(rights.name, &rights.scopes, rights.prefixes).into()),
         // Even an empty list shows afterwards whether a step has ended the watch.
-        watched: Some(Arc::new(Watchlist { keys, ..Watchlist::default() })),
+        watched: Some(Arc::new(Watchlist { keys, absent: batch.absent.unwrap_or_default(), ..Watchlist::default() })),
         wants_debugger: batch.wants_debugger,
         ..ClientSession::default()
     };

@@ -73,7 +73,10 @@ pub(super) fn split(
     batch: Range<usize>,
     session: &ClientSession,
 ) -> (Range<usize>, bool) {
-    if !server.forwarding.settings.has(session.database) || !session.is_authenticated {
+    if !server.forwarding.settings.has(session.database)
+        || !session.is_authenticated
+        || server.node.health().is_loading()
+    {
         return (batch, false);
     }
     let writes = |index: &usize| steps[*index].has(CommandSpec::writes_keys);

@@ -5,6 +5,7 @@ use std::sync::{Arc, mpsc};
 
 use causeway_protocol::types::Message;
 use causeway_util::budget::{Budget, Lease};
+use itertools::Itertools;
 use prometheus::IntCounterVec;
 use tokio::sync::oneshot;
 
@@ -19,6 +20,8 @@ const RUN_BYTES: usize = 64 << 10;
 pub(super) enum Job {
     /// With their lease in the broker's queue.
     Deliver(Vec<Message>, Lease),
+    /// Disconnects the subscribers of messages that can't be delivered.
+    Skip(Vec<Message>, Lease),
     Change(SubscriptionChange, oneshot::Sender<Result<ChangeOutcome, SubscriptionLimit>>),
     /// Is dropped when all earlier jobs are done.
     Mark(oneshot::Sender<()>),
@@ -67,6 +70,7 @@ impl Dispatcher {
                     let same = |a: &Message, b: &Message| (a.is_sharded, &a.channel) == (b.is_sharded, &b.channel);
                     messages.chunk_by(same).for_each(|run| self.deliver(run));
                 }
+                Job::Skip(messages, _queued) => messages.iter().for_each(|message| self.skip(message)),
                 Job::Change(change, reply) => drop(reply.send(self.change(change))),
                 Job::Mark(reply) => drop(reply),
                 Job::Leave(id) => self.change_registry(|registry| registry.remove_all(id)),
@@ -101,6 +105,15 @@ impl Dispatcher {
         }
         drop((run, registry));
         self.drop_slow_subscribers();
+    }
+
+    fn skip(&self, message: &Message) {
+        let registry = self.shared.registry.read();
+        let audiences = registry.audiences_of(message).flat_map(|(_, audience)| audience.values());
+        let missing = Vec::from_iter(audiences.unique_by(|mailbox| mailbox.id).cloned());
+        drop(registry);
+        missing.iter().for_each(|mailbox| mailbox.close());
+        self.forget(&missing, "gap");
     }
 
     /// Disconnects the subscribers that are furthest behind, until the limit holds.

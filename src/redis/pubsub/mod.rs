@@ -109,6 +109,16 @@ impl MessageSink for Broker {
         }
     }
 
+    fn skip(&self, messages: &[Message]) {
+        if !self.shared.has_subscribers.load(Ordering::Acquire) {
+            return;
+        }
+        match self.queue.try_lease(messages.iter().map(memory_bytes).sum()) {
+            Some(lease) => self.send(Job::Skip(messages.to_vec(), lease)),
+            None => self.send(Job::DropAll("gap")),
+        }
+    }
+
     fn lose(&self) {
         self.send(Job::DropAll("gap"));
         self.tracking.invalidate(KeyChanges::All);

@@ -19,9 +19,8 @@ use causeway_protocol::causality::{Dot, VersionVector, WallMs};
 use causeway_protocol::format::FormatError;
 pub use causeway_protocol::format::backup::CONTENT_TYPE;
 use causeway_protocol::format::backup::{BackupFrame, BackupHead, BackupReader};
-use causeway_protocol::format::state_transfer::StateHead;
 pub use file::BackupFile;
-pub use restore::{RestoreTarget, RestoredState, TemporaryState, restore};
+pub use restore::{RestoreTarget, RestoredCluster, RestoredState, TemporaryState, restore};
 pub use stream::BackupStream;
 
 use crate::{OpenError, has_redis_header};
@@ -68,6 +67,11 @@ pub enum BackupError {
     /// The file is one of Redis, such as `dump.rdb`.
     #[error("{path} {}", REDIS_FILE_REMEDY)]
     OfRedis { path: PathBuf },
+    #[error(
+        "the backup is of the cluster '{found}', but CAUSEWAY_CLUSTER is '{expected}'. To begin a new cluster of that name with this \
+         data, add --cluster {expected}"
+    )]
+    OtherCluster { found: String, expected: String },
     #[error("{path} is there already")]
     Exists { path: PathBuf },
     /// While the backup was written, another one was started at the same path.
@@ -202,7 +206,7 @@ impl BackupCheck {
 
     /// Checks that the backup is complete, and returns its summary.
     fn summary(&self) -> Result<BackupSummary, BackupError> {
-        let BackupHead { cluster, node, taken, state } = self.whole_head()?;
+        let BackupHead { cluster, node, taken, state, .. } = self.whole_head()?;
         Ok(BackupSummary {
             cluster: cluster.clone(),
             node: node.0,
@@ -236,7 +240,5 @@ pub fn has_op(head: &BackupHead, dot: Dot) -> bool {
 /// Returns the first ops in the history of a backup. They identify its cluster better than the name does, because many clusters
 /// have the default name.
 pub fn first_ops(head: &BackupHead) -> BTreeSet<Dot> {
-    let StateHead { vector, ancestry, .. } = &head.state;
-    let named = ancestry.iter().flat_map(|(_, parents)| parents).copied().chain(vector.entries());
-    named.filter(|dot| ancestry.parents(dot.origin).is_empty()).map(|dot| dot.origin.dot(1)).collect()
+    head.state.ancestry.first_ops(&head.state.vector)
 }

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use causeway_protocol::causality::{NodeId, WallMs};
-use causeway_protocol::format::backup::BackupFrame;
-use causeway_protocol::replica::Op;
+use causeway_protocol::format::backup::{BackupFrame, BackupHead};
+use causeway_protocol::replica::{ClusterId, Op};
 
 use super::{BackupCheck, BackupError, BackupSummary, by_origin, check, each_block, system_time};
 use crate::{DirectoryBuilder, DiskOptions, DiskStorage, PeerState, Snapshot, Storage, StorageError, StoreIdentity};
@@ -15,8 +15,31 @@ use crate::{DirectoryBuilder, DiskOptions, DiskStorage, PeerState, Snapshot, Sto
 pub struct RestoreTarget<'a> {
     pub directory: &'a Path,
     pub node: u32,
-    /// Replaces the cluster of the backup.
-    pub cluster: Option<&'a str>,
+    pub cluster: RestoredCluster<'a>,
+}
+
+/// The cluster of a restored directory.
+#[derive(Clone, Copy)]
+pub enum RestoredCluster<'a> {
+    OfBackup,
+    /// The backup must be of the cluster with this name.
+    Expected(&'a str),
+    /// If the backup has another name, the directory begins a new cluster, with another id.
+    Renamed(&'a str),
+}
+
+impl RestoredCluster<'_> {
+    fn name_and_id(self, head: &BackupHead) -> Result<(String, Option<ClusterId>), BackupError> {
+        match self {
+            Self::Expected(name) if name != head.cluster => {
+                Err(BackupError::OtherCluster { found: head.cluster.clone(), expected: name.to_owned() })
+            }
+            Self::Renamed(name) if name != head.cluster => {
+                Ok((name.to_owned(), head.cluster_id.map(|id| id.renamed(name))))
+            }
+            _ => Ok((head.cluster.clone(), head.cluster_id)),
+        }
+    }
 }
 
 pub struct RestoredState {
@@ -40,6 +63,7 @@ pub fn restore(file: &Path, target: RestoreTarget<'_>, now: WallMs) -> Result<Re
 pub(super) struct Restoration {
     builder: DirectoryBuilder,
     summary: BackupSummary,
+    cluster_id: Option<ClusterId>,
     /// The ops that the store has so far.
     state: PeerState,
     /// The cluster time of `state`.
@@ -60,7 +84,7 @@ impl Restoration {
         let mut add = |frame| {
             match (frame, &mut begun) {
                 (BackupFrame::Head(head), _) => {
-                    let cluster = target.cluster.unwrap_or(&head.cluster).to_owned();
+                    let (cluster, _) = target.cluster.name_and_id(&head)?;
                     let identity = StoreIdentity { cluster, node: NodeId(target.node) };
                     let state = PeerState { vector: head.state.vector, ancestry: head.state.ancestry };
                     begun =
@@ -76,8 +100,9 @@ impl Restoration {
         };
         each_block(file, |block| checked.add(block, &mut add))?;
         let time = checked.whole_head()?.taken;
+        let (_, cluster_id) = target.cluster.name_and_id(checked.whole_head()?)?;
         let (builder, state) = begun.expect("a whole backup has a head");
-        Ok(Self { builder, summary: checked.summary()?, state, time, ops: 0 })
+        Ok(Self { builder, summary: checked.summary()?, cluster_id, state, time, ops: 0 })
     }
 
     /// Applies those of the next ops that the backup lacks.
@@ -93,7 +118,7 @@ impl Restoration {
     }
 
     pub(super) fn finish(self, now: WallMs) -> Result<RestoredState, BackupError> {
-        let [then, keys] = self.builder.finish([self.time, self.time.max(now)])?;
+        let [then, keys] = self.builder.finish(self.cluster_id, [self.time, self.time.max(now)])?;
         let summary = BackupSummary {
             taken: system_time(self.time),
             vector: by_origin(&self.state.vector),

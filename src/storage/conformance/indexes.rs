@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use causeway_protocol::causality::{Dot, Hlc, NodeId, WallMs};
 use causeway_protocol::replica::{Append, Checkpoint, KeyStates, Op};
-use causeway_protocol::types::{Entry, Expiry, Key, LegacyValue, Removal, RemovalWait, Siblings, Ttl, Value};
+use causeway_protocol::types::{Entry, Expiry, Key, LegacyValue, Removal, RemovalKind, Siblings, Ttl, Value};
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 
@@ -130,7 +130,7 @@ fn check_listings(options: DiskOptions, cases: u32) {
                 prop_assert_eq!(found, model.conflicts(prefix, after, limit));
             }
             for (writer, at) in [(0, 0), (0, 60_050), (0, u64::MAX), (1, u64::MAX)] {
-                let through = Removal { wait: RemovalWait::Values, writer: NodeId(writer), at: WallMs(at) };
+                let through = Removal { kind: RemovalKind::Values, writer: NodeId(writer), at: WallMs(at) };
                 let mut found = snapshot.removals(through, 9, &|_| true).unwrap();
                 if let [first, second, ..] = &found[..] {
                     let after_first = snapshot.removals(through, 1, &|key| key != &**first).unwrap();

@@ -38,12 +38,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use arc_swap::ArcSwap;
 use causeway_protocol::causality::{Dot, VersionVector};
-use causeway_protocol::format::identity::{StoredRemovals, StoredWait};
-use causeway_protocol::replica::{Checkpoint, InstalledState, KeyStates, OpRange, Recovered, Unreadable};
+use causeway_protocol::format::identity::StoredRemovals;
+use causeway_protocol::replica::{
+    Checkpoint, ClusterId, DatabaseSet, InstalledState, KeyStates, OpRange, Recovered, Unreadable,
+};
 use causeway_protocol::types::{
     BlockCounts, CollectionType, ElementRecords, Name, NameRange, RecordCursor, ResetNeed, Siblings, StringChunk,
     StringDigest,
 };
+pub use directory::{reset_cluster_id, stored_sessions};
 pub use indexes::census::CountedKeys;
 pub use journal::JournalFile;
 pub use migration::StoredVersions;
@@ -338,14 +341,38 @@ impl DiskStorage {
         Ok(self.generations.directory.update(|identity| identity.removals = removals)?)
     }
 
-    /// Returns the stored progress of the wait for peers that precedes the removal of expired values.
-    pub fn removal_wait(&self) -> StoredWait {
-        self.generations.directory.identity.lock().removal_wait.clone().unwrap_or_default()
+    /// Whether this store began empty, and its node has not loaded the cluster's data yet.
+    pub fn is_loading(&self) -> bool {
+        self.generations.directory.identity.lock().is_loading
     }
 
-    /// Replaces the [`removal_wait`](Self::removal_wait), durably.
-    pub fn store_removal_wait(&self, wait: StoredWait) -> Result<(), StorageError> {
-        Ok(self.generations.directory.update(|identity| identity.removal_wait = Some(wait))?)
+    /// Records durably that the node is no longer [loading](Self::is_loading).
+    pub fn note_loaded(&self) -> Result<(), StorageError> {
+        Ok(self.generations.directory.update(|identity| identity.is_loading = false)?)
+    }
+
+    pub fn cluster_id(&self) -> Option<ClusterId> {
+        self.generations.directory.identity.lock().cluster_id
+    }
+
+    /// Whether this store was restored from a backup without a cluster id, and has not got one since.
+    pub fn is_restored(&self) -> bool {
+        self.generations.directory.identity.lock().is_restored
+    }
+
+    pub fn store_cluster_id(&self, id: ClusterId) -> Result<(), StorageError> {
+        Ok(self
+            .generations
+            .directory
+            .update(|identity| (identity.cluster_id, identity.is_restored) = (Some(id), false))?)
+    }
+
+    /// Records the session databases of this start, for [`stored_sessions`].
+    pub fn store_sessions(&self, sessions: DatabaseSet) -> Result<(), StorageError> {
+        let directory = &self.generations.directory;
+        let bits = Some(sessions.0).filter(|bits| *bits != 0);
+        let is_stored = directory.identity.lock().sessions == bits;
+        if is_stored { Ok(()) } else { Ok(directory.update(|identity| identity.sessions = bits)?) }
     }
 
     pub fn log_id(&self) -> LogId {

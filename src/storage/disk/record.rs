@@ -7,7 +7,7 @@ use std::ops::Range;
 use causeway_protocol::causality::{Dot, Incarnation, NodeId, Origin, WallMs};
 use causeway_protocol::format;
 use causeway_protocol::format::op::MAX_KEY_BYTES;
-use causeway_protocol::types::{CollectionType, Removal, RemovalWait};
+use causeway_protocol::types::{CollectionType, Removal, RemovalKind};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::StorageError;
@@ -66,9 +66,9 @@ impl<'a> RecordKey<'a> {
             Self::Ancestry(_) => ANCESTRY_TAG,
             Self::Checkpoint => b"\xffcheckpoint",
             Self::FileUsage => b"\xfffiles",
-            Self::Removal(Removal { wait: RemovalWait::Values, .. }, _) => REMOVAL_TAG,
-            Self::Removal(Removal { wait: RemovalWait::Collections, .. }, _) => b"\xffremoval-all/",
-            Self::Removal(Removal { wait: RemovalWait::Sessions, .. }, _) => b"\xffremoval-session/",
+            Self::Removal(Removal { kind: RemovalKind::Values, .. }, _) => REMOVAL_TAG,
+            Self::Removal(Removal { kind: RemovalKind::Collections, .. }, _) => b"\xffremoval-all/",
+            Self::Removal(Removal { kind: RemovalKind::Sessions, .. }, _) => b"\xffremoval-session/",
             Self::Layout => b"\xfflayout",
             Self::CountsPosition => b"\xffranks",
             Self::Counts(..) => COUNTS_TAG,
@@ -215,7 +215,7 @@ mod tests {
     fn record_keys_have_their_released_bytes() {
         let origin = Origin::new(NodeId(1), Incarnation(2));
         let removal = [&b"\xffremoval/\0\0\0\x01\0\0\0\0\0\0\0\x02"[..], &xxh3_128(b"k").to_be_bytes()].concat();
-        let due = |wait| Removal { wait, writer: NodeId(1), at: WallMs(2) };
+        let due = |kind| Removal { kind, writer: NodeId(1), at: WallMs(2) };
         let for_all = [b"\xffremoval-all", &removal[b"\xffremoval".len()..]].concat();
         let of_session = [b"\xffremoval-session", &removal[b"\xffremoval".len()..]].concat();
         let long = "k".repeat(257);
@@ -226,10 +226,10 @@ mod tests {
             (RecordKey::Ancestry(origin), b"\xffancestry/\0\0\0\x01\0\0\0\0\0\0\0\x02"),
             (RecordKey::Checkpoint, b"\xffcheckpoint"),
             (RecordKey::FileUsage, b"\xfffiles"),
-            (RecordKey::Removal(due(RemovalWait::Values), "k"), &removal),
+            (RecordKey::Removal(due(RemovalKind::Values), "k"), &removal),
             (RecordKey::Value(origin.dot(3), "k"), b"\xffvalue/\0\0\0\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03k"),
-            (RecordKey::Removal(due(RemovalWait::Collections), "k"), &for_all),
-            (RecordKey::Removal(due(RemovalWait::Sessions), "k"), &of_session),
+            (RecordKey::Removal(due(RemovalKind::Collections), "k"), &for_all),
+            (RecordKey::Removal(due(RemovalKind::Sessions), "k"), &of_session),
             (RecordKey::Element("k", b"\x02f"), b"\xfdk\xff\x02f"),
             (RecordKey::Element(&long, b"\x02f"), &hashed),
             (RecordKey::CountsPosition, b"\xffranks"),

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use causeway_protocol::causality::{Dot, VersionVector};
+use causeway_protocol::causality::{Dot, VersionVector, WallMs};
 use causeway_protocol::format;
 use causeway_protocol::replica::Checkpoint;
 use causeway_protocol::types::{
@@ -281,7 +281,12 @@ impl KeyStates for DiskSnapshot {
     }
 
     fn block_counts(&self, key: &str, kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable> {
-        let Some(counts) = self.version.block_counts(key, kind) else { return Ok(None) };
+        let Some(counts) = self.version.block_counts(key, kind) else {
+            if !kind.is_ranked() {
+                self.engine().counts.request(key, kind, WallMs(0));
+            }
+            return Ok(None);
+        };
         if let Some(since) = counts.needed_life(&self.uncached_in_line(key)?) {
             self.engine().counts.request(key, kind, since);
         }

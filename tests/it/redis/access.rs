@@ -183,3 +183,12 @@ async fn prefix_of_a_token_covers_only_the_database_that_it_names() {
         assert!(shown.contains("db_host") && shown.contains("db2/cart") && !shown.contains("secret"), "{shown}");
     }
 }
+
+#[tokio::test]
+async fn node_without_tokens_knows_only_the_default_user() {
+    for (allows_anonymous, reply) in [("0", "WRONGPASS"), ("1", "+OK")] {
+        let node = RedisNode::start(&[("CAUSEWAY_ALLOW_ANONYMOUS", allows_anonymous)]).await;
+        let replies = node.client().pipeline("AUTH alice wrong; AUTH default any");
+        assert!(replies[0].to_string().contains(reply) && replies[1] == "+OK", "{replies:?}");
+    }
+}

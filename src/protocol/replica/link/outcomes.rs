@@ -77,8 +77,14 @@ impl Links {
                 link.retry_at = MonoMs(now.mono.0 + FIRST_RETRY_MS);
             }
         }
+        let is_full = answer.receiver.is_full;
         self.learn(now, id, answer.receiver, Some(answer.implied), log, effects);
         let link = &mut self.links[id.0];
+        // A full peer takes no writes of clients. It may need a state without the expired values, so removals don't wait for it to get ops.
+        let is_undelivered = |ops: &OpRange| ops.origin.node == self.options.node && !is_full;
+        let undelivered = Vec::from_iter(link.lacks(log).iter().copied().filter(is_undelivered));
+        link.horizon.note_delivery(message.sent, &undelivered);
+        link.foreign = None;
         link.forward.extend(answer.missing.iter().map(|dot| dot.origin));
         if let Some(since) = link.away.take() {
             let lacks = link.lacks(log).iter().map(OpRange::count).sum();
@@ -106,6 +112,7 @@ impl Links {
         }
         link.sent.clear();
         link.back_off(now.mono, random);
+        link.foreign = if let Some(Rejection::OtherCluster(foreign)) = rejection { Some(foreign) } else { None };
         if matches!(rejection, Some(Rejection::Misdirected { .. })) && !link.configured {
             // Another node has that address now. Its next answer tells which.
             link.node = None;

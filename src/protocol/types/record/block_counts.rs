@@ -1,4 +1,4 @@
-//! Block counts: *fences* cut a list or a score index into blocks of a few hundred elements, and each block has a count. So the
+//! Block counts: *fences* cut a collection or a score index into blocks of a few hundred elements, and each block has a count. So the
 //! rank of an element is a sum of counts, plus a walk inside one block. Like the tally, they are local.
 //!
 //! ```text
@@ -80,7 +80,7 @@ impl BlockCounts {
 
     /// Returns one block, whose count is unknown.
     pub fn new(kind: CollectionType, min_capacity: u64) -> Self {
-        debug_assert!(kind.is_ranked() && min_capacity >= 2);
+        debug_assert!(min_capacity >= 2);
         Self {
             kind,
             fences: Arc::default(),

@@ -34,44 +34,33 @@ pub struct Expiry {
 /// When the first sibling of a key may be removed, and which node wrote it. Stores keep an index in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Removal {
-    pub wait: RemovalWait,
+    pub kind: RemovalKind,
     pub writer: NodeId,
     pub at: WallMs,
 }
 
-/// The time of the [`RemovalHorizon`] by which a removal is due. Each waits longer for silent members than the one before.
+/// What a removal takes. Each kind has its own range in the index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum RemovalWait {
+pub enum RemovalKind {
+    /// Strings, counters, tombstones and resets.
     Values,
     Collections,
     Sessions,
 }
 
-impl RemovalWait {
+impl RemovalKind {
     pub(crate) const ALL: [Self; 3] = [Self::Values, Self::Collections, Self::Sessions];
 }
 
-/// The cluster times up to which a node may remove garbage, because it waits for no renewal from before them.
+/// How far a node may remove garbage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RemovalHorizon {
-    /// For strings, counters, tombstones and resets.
-    pub values: WallMs,
-    /// Never after `values`.
-    pub collections: WallMs,
-    /// The node has the writes of all members up to this time. Never after `collections`.
-    pub sessions: WallMs,
+    /// The node waits for no renewal from before this cluster time.
+    pub at: WallMs,
     /// The node has the writes that all members made until a grace period after its log had this position.
     pub settled_position: u64,
-}
-
-impl RemovalHorizon {
-    pub(crate) fn of(self, wait: RemovalWait) -> WallMs {
-        match wait {
-            RemovalWait::Values => self.values,
-            RemovalWait::Collections => self.collections,
-            RemovalWait::Sessions => self.sessions,
-        }
-    }
+    /// Whether a low disk has ended the wait for a member, so that renewals may be lost.
+    pub is_forced: bool,
 }
 
 impl Expiry {

@@ -37,7 +37,7 @@ pub use data_type::{CollectionType, DataType};
 pub use database_set::DatabaseSet;
 pub use entry::{BulkRemoval, Cause, ElementEntry, Entry, Invalidation, KeyCause};
 pub(crate) use expiry::MIN_GRACE_MS;
-pub use expiry::{Expiry, MAX_TTL_MS, Removal, RemovalHorizon, RemovalWait, Ttl};
+pub use expiry::{Expiry, MAX_TTL_MS, Removal, RemovalHorizon, RemovalKind, Ttl};
 pub use hyperloglog::{HyperLogLog, HyperLogLogError, Registers};
 pub(crate) use legacy::Field;
 pub use legacy::{LegacyValue, Map};

@@ -111,7 +111,7 @@ pub trait KeyStates {
     /// Returns how many bulk removals of a key the store still applies to each record that it reads.
     fn mask_count(&self, key: &str) -> usize;
 
-    /// Returns the counts of a list or a sorted set, if the store has them. Without them, a read by rank walks from an end.
+    /// Returns the counts of a collection, if the store has them. Without them, a read by rank walks from an end.
     fn block_counts(&self, key: &str, kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable>;
 
     /// Iterates over at least the records to which `need` applies: in any order, and some more than once. A store with an index

@@ -137,6 +137,11 @@ impl<'a> Keyspace<'a> {
         Ok(self.get_blanked(key)?.as_ref().map(Item::outline))
     }
 
+    /// Whether a key has a string, and no counter.
+    pub fn holds_string(&self, key: &str) -> Result<bool> {
+        Ok(self.get_blanked(key)?.is_some_and(|item| matches!(item.value, ShownValue::String(_))))
+    }
+
     /// Returns the outline of a key that has these siblings, and is not changed.
     pub fn outline_of(&self, key: &str, stored: Siblings) -> Result<Option<Outline>> {
         Ok(self.item_of(key, &stored.blanked())?.as_ref().map(Item::outline))
@@ -190,7 +195,7 @@ impl<'a> Keyspace<'a> {
         })
     }
 
-    /// Returns the key's version; `None` if this transaction has written the key. All keys without a value have the same version.
+    /// Returns the key's version; `None` if this transaction has written the key. All keys without a value have the default version.
     pub fn version(&self, key: &str) -> Result<Option<KeyVersion>> {
         if self.outline(key)?.is_none() {
             return Ok(Some(KeyVersion::default()));

@@ -102,7 +102,8 @@ impl Keyspace<'_> {
         Ok(counts.hold_for(&collection, &self.stored(key)?.tally).then_some((collection, counts)))
     }
 
-    pub(super) fn element_at(&self, key: &str, kind: CollectionType, wanted: u64) -> Result<Option<Element>> {
+    /// Returns the element with a rank. Sets and hashes have the order of their addresses, and so do members with long names and equal scores.
+    pub fn element_at(&self, key: &str, kind: CollectionType, wanted: u64) -> Result<Option<Element>> {
         self.with_counts(key, kind, |counts| {
             let Some(block) = counts.block_at(wanted) else { return Ok(None) };
             let ranks = counts.ranks(block);

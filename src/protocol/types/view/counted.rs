@@ -47,7 +47,7 @@ impl CountedAs {
 impl BlockCounts {
     /// Returns the type whose counts a record belongs to.
     pub fn kind_of(address: &Name) -> Option<CollectionType> {
-        address.element_type().filter(|kind| address.is_by_score() || kind.has_positions())
+        address.element_type().filter(|kind| address.is_by_score() || *kind != CollectionType::SortedSet)
     }
 
     /// Notes the change of any record of the key.

@@ -12,7 +12,7 @@ use super::shown::{KeyValue, Port};
 use super::{counter, heads, values};
 use crate::causality::{Dot, WallMs};
 use crate::types::record::{
-    CollectionType, MIN_GRACE_MS, Name, RecordClass, RecordGroup, Removal, RemovalHorizon, RemovalWait, Sibling,
+    CollectionType, MIN_GRACE_MS, Name, RecordClass, RecordGroup, Removal, RemovalHorizon, RemovalKind, Sibling,
     Siblings, Tally,
 };
 
@@ -31,12 +31,11 @@ enum Garbage {
 }
 
 impl Garbage {
-    fn wait(self) -> RemovalWait {
+    fn kind(self) -> RemovalKind {
         match self {
-            Self::Sibling(_) | Self::Tombstones(..) | Self::Cleared(_) => RemovalWait::Values,
-            // A node that is cut off may have renewed the collection. It would lose the elements that it did not write since.
-            Self::Lives { .. } => RemovalWait::Collections,
-            Self::Session => RemovalWait::Sessions,
+            Self::Sibling(_) | Self::Tombstones(..) | Self::Cleared(_) => RemovalKind::Values,
+            Self::Lives { .. } => RemovalKind::Collections,
+            Self::Session => RemovalKind::Sessions,
         }
     }
 
@@ -67,16 +66,16 @@ impl Garbage {
 
 /// Returns the first removal that a key needs.
 pub(super) fn first_removal(key: &Siblings) -> Option<Removal> {
-    let unless_session = |wait| if key.births.is_empty() { wait } else { RemovalWait::Sessions };
+    let unless_session = |kind| if key.births.is_empty() { kind } else { RemovalKind::Sessions };
     let first = if let Some(only) = key.only_value() {
         Removal {
-            wait: unless_session(RemovalWait::Values),
+            kind: unless_session(RemovalKind::Values),
             writer: only.dot.origin.node,
             at: only.expiry.removable_at(),
         }
     } else if let Some(head) = heads::only_head(key) {
         Removal {
-            wait: unless_session(RemovalWait::Collections),
+            kind: unless_session(RemovalKind::Collections),
             writer: head.dot.origin.node,
             at: head.expiry.at.plus(MIN_GRACE_MS),
         }
@@ -84,9 +83,9 @@ pub(super) fn first_removal(key: &Siblings) -> Option<Removal> {
         let newest = key.newest()?.dot;
         let removals = GarbageSchedule::of(key).items.into_iter().map(|(at, garbage)| {
             let dot = if let Garbage::Sibling(dot) = garbage { dot } else { newest };
-            Removal { wait: garbage.wait(), writer: dot.origin.node, at }
+            Removal { kind: garbage.kind(), writer: dot.origin.node, at }
         });
-        removals.min_by_key(|removal| (removal.at, removal.writer, removal.wait))?
+        removals.min_by_key(|removal| (removal.at, removal.writer, removal.kind))?
     };
     (first.at < WallMs::NEVER).then_some(first)
 }
@@ -101,7 +100,7 @@ impl DueGarbage {
         // when this node has found it ended, however old its writes are.
         let is_settled = key.ended_at().is_none_or(|position| position <= horizon.settled_position);
         for (at, garbage) in GarbageSchedule::of(key).items {
-            if at <= horizon.of(garbage.wait()) && (is_settled || garbage != Garbage::Session) {
+            if at <= horizon.at && (is_settled || garbage != Garbage::Session) {
                 due.push(garbage);
             }
         }

@@ -52,7 +52,7 @@ pub(super) fn remove(
     let is_garbage = |sibling: &Sibling| garbage.takes_from_key(key, sibling, &tally) && !waits(sibling);
     let mut replacement = entry.next.discard(key, |sibling| is_spent(sibling) || is_garbage(sibling));
     // Resets expire by the horizon, as their tombstone did, and not by cluster time.
-    replacement.resets.retain(|reset| reset.kept_until() > horizon.values || key.has_part_of(reset));
+    replacement.resets.retain(|reset| reset.kept_until() > horizon.at || key.has_part_of(reset));
     if replacement.dots.is_empty() && !takes_elements {
         return Ok(None);
     }

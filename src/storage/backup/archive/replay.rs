@@ -9,7 +9,9 @@ use super::timeline::{ArchiveTimeline, DatedWalk};
 use super::{Archive, ArchiveEvent, ArchivePlace, BACKUP, ChainCut};
 use crate::DiskOptions;
 use crate::backup::restore::Restoration;
-use crate::backup::{BackupError, RestoreTarget, RestoredState, TemporaryState, check, has_op, system_time};
+use crate::backup::{
+    BackupError, RestoreTarget, RestoredCluster, RestoredState, TemporaryState, check, has_op, system_time,
+};
 
 /// The memory for the caches and for one write buffer of a [`TemporaryState`]. Both are small, because `causeway undo` needs most
 /// of its memory for its list of keys.
@@ -178,7 +180,8 @@ impl Archive {
         mut wanted: BTreeSet<Dot>,
         mut filter: impl FnMut(&mut Op),
     ) -> Result<TemporaryState, BackupError> {
-        let target = RestoreTarget { directory: &self.directory.join(TEMPORARY), node: 0, cluster: None };
+        let target =
+            RestoreTarget { directory: &self.directory.join(TEMPORARY), node: 0, cluster: RestoredCluster::OfBackup };
         let options = DiskOptions::with_caches(TEMPORARY_CACHE_BYTES).with_write_buffer(TEMPORARY_BUFFER_BYTES);
         let mut state = Restoration::begin(&self.path(chain.number, BACKUP), target, options, has_key)?;
         let mut walk = self.walk(ArchivePlace::start_of(chain.number));

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use super::writer::MIN_CHAIN_BYTES;
 use super::*;
-use crate::backup::RestoreTarget;
+use crate::backup::{RestoreTarget, RestoredCluster};
 
 const LAST: RestorePoint = RestorePoint::Until(WallMs::NEVER);
 
@@ -43,8 +43,13 @@ fn answer(counter: u64, value: &str) -> FetchedOps {
 
 fn begin_chain(writer: &mut ArchiveWriter, counter: u64) -> BegunChain {
     let state = StateHead { vector: answer(counter, "").vector, ancestry: Ancestry::new(), keys: 0 };
-    let (backup, first) =
-        BackupWriter::begin(&BackupHead { cluster: "c".into(), node: NodeId(0), taken: WallMs(counter), state });
+    let (backup, first) = BackupWriter::begin(&BackupHead {
+        cluster: "c".into(),
+        node: NodeId(0),
+        taken: WallMs(counter),
+        state,
+        cluster_id: None,
+    });
     let mut chain = writer.begin_chain().unwrap();
     chain.backup.write(&[first, backup.end()].concat()).unwrap();
     chain
@@ -72,8 +77,13 @@ fn restored(directory: &TempDir, point: RestorePoint) -> Result<u64, String> {
     let archive = open(directory);
     let chain = archive.chain_to(point).map_err(|error| error.to_string())?;
     let data = TempDir::new().unwrap();
-    let state =
-        archive.restore(&chain, RestoreTarget { directory: data.path(), node: 0, cluster: None }, WallMs(9)).unwrap();
+    let state = archive
+        .restore(
+            &chain,
+            RestoreTarget { directory: data.path(), node: 0, cluster: RestoredCluster::OfBackup },
+            WallMs(9),
+        )
+        .unwrap();
     Ok(state.summary.vector.into_values().sum())
 }
 

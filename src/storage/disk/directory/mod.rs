@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use causeway_protocol::format::identity::{self, StoredIdentity, StoredRemovals};
+use causeway_protocol::replica::{ClusterId, DatabaseSet};
 use parking_lot::Mutex;
 
 use super::{STORE, migration};
@@ -85,6 +86,25 @@ pub(super) fn reserve(path: &Path) -> Result<File, OpenError> {
     let lock = lock(path)?;
     check()?;
     Ok(lock)
+}
+
+/// Drops the cluster id of a stopped node's directory, and keeps its data. Returns the dropped id.
+pub fn reset_cluster_id(path: &Path) -> Result<Option<ClusterId>, OpenError> {
+    let file = path.join(IDENTITY);
+    let read = || migration::read_identity(path, &fs::read(&file).map_err(|error| io_error(&file, error))?);
+    // Reads before the lock is created, so that a directory of something else stays as it was.
+    read()?;
+    let _lock = lock(path)?;
+    let stored = read()?;
+    let changed = StoredIdentity { cluster_id: None, is_restored: false, ..stored.clone() };
+    write_identity(path, &changed).map_err(|error| io_error(path, error))?;
+    Ok(stored.cluster_id)
+}
+
+/// Returns the session databases with which a node has last run on a directory. Opening the directory reports any fault.
+pub fn stored_sessions(path: &Path) -> DatabaseSet {
+    let stored = fs::read(path.join(IDENTITY)).ok().and_then(|bytes| identity::decode(&bytes).ok());
+    DatabaseSet(stored.and_then(|stored| stored.sessions).unwrap_or(0))
 }
 
 /// Removes the subdirectory in which a backup was restored.
@@ -209,8 +229,11 @@ fn begin(path: &Path, identity: &StoreIdentity) -> io::Result<StoredIdentity> {
         peer_sessions: BTreeMap::new(),
         peer_cache_bytes: BTreeMap::new(),
         removals: StoredRemovals::default(),
-        removal_wait: None,
         awaits_first_start: false,
+        is_loading: true,
+        cluster_id: None,
+        is_restored: false,
+        sessions: None,
     };
     write_identity(path, &stored)?;
     Ok(stored)

@@ -6,9 +6,12 @@
 //!
 //! The counts include hidden elements until a reader needs those of the last life. These are not saved, because their format has no place
 //! for a life.
+//!
+//! Only random choices need the counts of a set or a hash. So these begin when a reader asks for them, and are not saved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::format;
@@ -42,11 +45,19 @@ pub(crate) struct CountsUpkeep {
     unfinished: Mutex<BTreeSet<CountsId>>,
     /// The counts that readers need for another life, with its beginning.
     requested: Mutex<BTreeMap<CountsId, WallMs>>,
+    /// Whether a reader has asked for the counts of a set or a hash. Until then, their writes look for none.
+    counts_unranked: AtomicBool,
 }
 
 impl CountsUpkeep {
     pub(crate) fn new(min_capacity: u64) -> Self {
-        Self { min_capacity, unsaved: Mutex::default(), unfinished: Mutex::default(), requested: Mutex::default() }
+        Self {
+            min_capacity,
+            unsaved: Mutex::default(),
+            unfinished: Mutex::default(),
+            requested: Mutex::default(),
+            counts_unranked: AtomicBool::new(false),
+        }
     }
 
     pub(crate) fn unfinished(&self) -> usize {
@@ -54,13 +65,14 @@ impl CountsUpkeep {
         requested + self.unfinished.lock().len()
     }
 
-    /// Lets the task that sweeps count a collection again, without the lives that began before `since`.
+    /// Lets the task that sweeps count a collection, without the lives that began before `since`.
     pub(crate) fn request(&self, key: &str, kind: CollectionType, since: WallMs) {
+        self.counts_unranked.fetch_or(!kind.is_ranked(), Relaxed);
         self.requested.lock().insert((ElementPrefix::new(key), kind), since);
     }
 }
 
-/// What one write did to a list or a sorted set.
+/// What one write did to a collection.
 #[derive(Default)]
 struct OrderChanges<'a> {
     removals: Vec<&'a AppliedRemoval>,
@@ -96,9 +108,12 @@ impl Engine {
         for (key, removal) in removals {
             changed.entry((*key, removal.mask.removal.kind)).or_default().removals.push(removal);
         }
+        let counts_unranked = self.counts.counts_unranked.load(Relaxed);
         for (key, changes) in elements {
             for change in *changes {
-                if let Some(kind) = BlockCounts::kind_of(&change.name) {
+                if let Some(kind) =
+                    BlockCounts::kind_of(&change.name).filter(|kind| counts_unranked || kind.is_ranked())
+                {
                     changed.entry((*key, kind)).or_default().records.push(change);
                 }
             }
@@ -110,7 +125,9 @@ impl Engine {
             let is_filled = || records.len() as u64 >= large && records.iter().all(|change| change.before.is_empty());
             let mut counts = match before.counts.get(&id) {
                 Some(counts) => BlockCounts::clone(counts),
-                None if is_large || is_filled() => BlockCounts::new(kind, self.counts.min_capacity),
+                None if is_large || (kind.is_ranked() && is_filled()) => {
+                    BlockCounts::new(kind, self.counts.min_capacity)
+                }
                 None => continue,
             };
             // The removals come first, because a change in their extents may not show what it replaces.
@@ -133,7 +150,7 @@ impl Engine {
     pub(super) fn begin_counts_of(&self, stored: &[u8]) {
         if let Some(prefix) = ElementPrefix::of_stored(stored)
             && let Some(ElementPlace::Value(name)) = prefix.place(stored)
-            && let Some(kind) = BlockCounts::kind_of(&name)
+            && let Some(kind) = BlockCounts::kind_of(&name).filter(|kind| kind.is_ranked())
             && !self.versions.elements().counts.contains_key(&(prefix.clone(), kind))
         {
             self.walk_and_store((prefix, kind), BlockCounts::new(kind, self.counts.min_capacity), 0);
@@ -144,7 +161,7 @@ impl Engine {
     pub(crate) fn continue_counts(&self) -> bool {
         let requested = self.counts.requested.lock().pop_first();
         if let Some((id, since)) = requested {
-            if self.versions.elements().counts.get(&id).is_some_and(|counts| counts.since != since) {
+            if self.versions.elements().counts.get(&id).map_or(!id.1.is_ranked(), |counts| counts.since != since) {
                 let mut counts = BlockCounts::new(id.1, self.counts.min_capacity);
                 counts.since = since;
                 self.walk_and_store(id, counts, 0);
@@ -184,7 +201,9 @@ impl Engine {
                 state.counts.insert_mut(id.clone(), counts.into());
             }
         });
-        self.counts.unsaved.lock().insert(id);
+        if id.1.is_ranked() {
+            self.counts.unsaved.lock().insert(id);
+        }
     }
 
     /// Cuts half-full blocks off a block, until the rest is known and fits, or the budget of records is spent.

@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use causeway_protocol::causality::WallMs;
-use causeway_protocol::replica::{Checkpoint, LEAP, Op};
+use causeway_protocol::replica::{Checkpoint, ClusterId, LEAP, Op};
 use causeway_protocol::types::{Address, Siblings};
 
 use crate::disk::directory::{self, IDENTITY, RESTORING};
@@ -90,14 +90,23 @@ impl DirectoryBuilder {
     }
 
     /// Completes the directory. Once this returns, the directory survives a power cut. Returns the number of live keys at each of `times`.
-    pub(crate) fn finish<const N: usize>(mut self, times: [WallMs; N]) -> Result<[u64; N], OpenError> {
+    pub(crate) fn finish<const N: usize>(
+        mut self,
+        cluster_id: Option<ClusterId>,
+        times: [WallMs; N],
+    ) -> Result<[u64; N], OpenError> {
         let store = self.open()?;
         let mut counts = [0; N];
         for (count, time) in counts.iter_mut().zip(times) {
             let counted = store.count_keys(time).map_err(|error| directory::unusable(&self.path, error))?;
             *count = counted.databases.iter().map(|database| database.keys).sum();
         }
-        let marked = store.generations.directory.update(|identity| identity.awaits_first_start = true);
+        let marked = store.generations.directory.update(|identity| {
+            identity.awaits_first_start = true;
+            identity.is_loading = false;
+            identity.cluster_id = cluster_id;
+            identity.is_restored = cluster_id.is_none();
+        });
         drop(store);
         marked.and_then(|()| self.put_in_place()).map_err(|error| directory::io_error(&self.path, error))?;
         Ok(counts)

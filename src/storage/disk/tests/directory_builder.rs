@@ -41,7 +41,7 @@ fn begin(directory: &OnDisk) -> DirectoryBuilder {
 fn restore(directory: &OnDisk) {
     let mut restoring = begin(directory);
     restoring.put(keys()[1..].to_vec()).unwrap();
-    restoring.finish([]).unwrap();
+    restoring.finish(None, []).unwrap();
 }
 
 /// Checks what a start finds, and that the node can go on.
@@ -65,7 +65,7 @@ fn check(directory: OnDisk) {
 fn empty_state_is_restored_into_an_empty_directory() {
     let directory = OnDisk::new();
     fs::create_dir_all(path(&directory).join("lost+found")).unwrap();
-    try_begin(&directory).unwrap().finish([]).unwrap();
+    try_begin(&directory).unwrap().finish(None, []).unwrap();
     let (store, recovered) = directory.open();
     assert_eq!((recovered.checkpoint.totals.keys, &recovered.checkpoint.vector), (0, &state().vector));
     assert!(store.all_keys().is_empty());

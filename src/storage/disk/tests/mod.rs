@@ -82,7 +82,10 @@ fn identity_of_format(format: u32) -> StoredIdentity {
         peer_sessions: Default::default(),
         peer_cache_bytes: Default::default(),
         removals: Default::default(),
-        removal_wait: None,
+        is_loading: false,
+        cluster_id: None,
+        is_restored: false,
+        sessions: None,
         awaits_first_start: false,
     }
 }

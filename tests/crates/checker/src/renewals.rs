@@ -1,11 +1,8 @@
-//! Judges whether renewals survive an outage. The oracle knows only the requests, and which node could call which.
+//! Judges whether renewals survive an outage. The oracle knows only the requests, when the nodes ran, and which disks were low.
 //!
 //! | property | what must hold |
 //! |---|---|
-//! | `renewal-stays` | A key that was renewed in time is lost only if another node has waited for the renewing node in vain. |
-//!
-//! A node *waits* after the key's old end and its grace period, while it can call a majority. It has waited in vain after
-//! [`RenewalOracle::silent_ms`] without a call in either direction, or after [`RenewalOracle::stalled_ms`] in all.
+//! | `renewal-stays` | A key that was renewed in time is lost only if another node has a low disk, and has run for the whole wait after the key's grace period. |
 
 use std::collections::BTreeSet;
 
@@ -15,13 +12,13 @@ use crate::data_types::Millis;
 /// The shortest grace period.
 const GRACE_MS: Millis = 60_000;
 
-/// A time in which the same calls succeed. Between two periods, none does.
+/// A time in which all nodes run. Between two periods, none does.
 #[derive(Clone, Debug)]
-pub struct CallPeriod {
+pub struct RunningPeriod {
     pub begin: Millis,
     pub end: Millis,
-    /// Each caller, with a node that answers it.
-    pub calls: BTreeSet<(usize, usize)>,
+    /// The nodes with a low disk.
+    pub low: BTreeSet<usize>,
 }
 
 /// A request that gave a live key an end beyond that of the run.
@@ -32,37 +29,23 @@ pub struct TimelyRenewal {
 }
 
 pub struct RenewalOracle {
-    pub nodes: usize,
-    pub silent_ms: Millis,
-    pub stalled_ms: Millis,
-    pub periods: Vec<CallPeriod>,
+    /// How long expired values wait on a low disk.
+    pub wait_ms: Millis,
+    pub periods: Vec<RunningPeriod>,
 }
 
 impl RenewalOracle {
     /// Judges a renewed key after all nodes have exchanged their ops.
     pub fn judge(&self, key: &str, renewal: TimelyRenewal, is_whole: bool) -> Result<(), Violation> {
-        let mut others = (0..self.nodes).filter(|node| *node != renewal.node);
-        if is_whole || others.any(|node| self.has_waited_in_vain(node, renewal)) {
+        let may_remove = |RunningPeriod { begin, end, low }: &RunningPeriod| {
+            let has_waited = *end >= (renewal.old_end + GRACE_MS).max(*begin) + self.wait_ms;
+            has_waited && low.iter().any(|node| *node != renewal.node)
+        };
+        if is_whole || self.periods.iter().any(may_remove) {
             return Ok(());
         }
-        let message = format!("{key} is lost after {renewal:?}, although no node has waited long enough");
+        let message =
+            format!("{key} is lost after {renewal:?}, although no node with a low disk has waited long enough");
         Err(Violation { property: "renewal-stays", events: Vec::new(), message })
-    }
-
-    fn has_waited_in_vain(&self, node: usize, renewal: TimelyRenewal) -> bool {
-        let mut waited_ms = 0;
-        let mut silent_ms = 0;
-        for CallPeriod { begin, end, calls } in &self.periods {
-            let reached = 1 + calls.iter().filter(|(caller, _)| *caller == node).count();
-            let has_majority = 2 * reached > self.nodes;
-            let length_ms = if has_majority { end.saturating_sub((renewal.old_end + GRACE_MS).max(*begin)) } else { 0 };
-            let is_heard = calls.contains(&(node, renewal.node)) || calls.contains(&(renewal.node, node));
-            waited_ms += length_ms;
-            silent_ms = if is_heard { 0 } else { silent_ms + length_ms };
-            if silent_ms >= self.silent_ms || waited_ms >= self.stalled_ms {
-                return true;
-            }
-        }
-        false
     }
 }

@@ -55,6 +55,7 @@ pub(crate) fn batch(request: &Request) -> ForwardedBatch {
         may_wait: true,
         trace: None,
         wants_debugger: false,
+        absent: None,
     }
 }
 

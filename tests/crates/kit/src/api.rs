@@ -238,6 +238,17 @@ impl Api {
     }
 
     /// Returns whether the node is ready for requests.
+    /// Waits until the node is not loading. Needs no token.
+    pub async fn until_loaded(&self) {
+        let refusal = async || self.get("/readyz/strict").await.body;
+        until(async || (!refusal().await.contains("causeway bootstrap")).then_some(()), refusal).await;
+    }
+
+    /// Ends the loading of a new node that lacks a peer.
+    pub async fn bootstrap(&self) {
+        send_ok(self.request(Method::POST, "/bootstrap")).await;
+    }
+
     pub async fn is_ready(&self) -> bool {
         self.probe("/readyz").await.is_some_and(|answer| answer.status == 200)
     }

@@ -82,11 +82,14 @@ impl Cluster {
         Self::start(directory, launches, links).await
     }
 
-    /// Starts the nodes and waits until all are ready.
+    /// Starts the nodes and waits until all are ready, and none is loading.
     pub async fn start(directory: TempDir, launches: Vec<Launch>, links: BTreeMap<(usize, usize), Link>) -> Self {
         let mut nodes: Vec<Process> = launches.iter().map(Launch::start).collect();
         for node in &mut nodes {
             node.until_ready().await;
+        }
+        for node in &nodes {
+            node.api.until_loaded().await;
         }
         Self { nodes, launches, links, directory }
     }

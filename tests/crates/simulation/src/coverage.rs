@@ -221,6 +221,7 @@ impl Coverage {
                 mixed::CACHE_SITUATIONS,
                 mixed::SITUATIONS,
                 mixed::SESSION_SITUATIONS,
+                crate::membership::SITUATIONS,
                 EXPECTED,
                 EXTENDED,
                 MESSAGES,
@@ -263,6 +264,7 @@ impl Coverage {
             Suite::HyperLogLogs => &[&["states with conflicts merged", "staged ops lost", "volume replaced"]],
             Suite::Invalidations => &[mixed::CACHE_SITUATIONS],
             Suite::Mixed => &[mixed::CACHE_SITUATIONS, mixed::SITUATIONS, mixed::SESSION_SITUATIONS],
+            Suite::Membership => &[crate::membership::SITUATIONS],
             Suite::Streams => &[streams::SITUATIONS],
         };
         lists.concat().into_iter().map(|what| (what, self.0.get(what).copied().unwrap_or(0)))

@@ -7,6 +7,7 @@
 //! - [`world`]: carries out a schedule, event by event; [`machine`], [`volume`], [`network`] and [`session`] are its
 //!   parts.
 //! - [`data_types`]: a second, smaller simulation for counters, collections and caches, with its own schedules.
+//! - [`membership`]: a third one, for new, wiped and foreign nodes.
 //! - [`recorder`]: the history for the checker, the trace for people, and which faults and rare situations occurred.
 //! - [`shrink`]: finds a small part of a schedule that still fails.
 //!
@@ -16,6 +17,7 @@
 pub mod coverage;
 pub mod data_types;
 pub mod machine;
+pub mod membership;
 pub mod network;
 pub mod recorder;
 pub mod records;
@@ -48,6 +50,7 @@ pub enum Suite {
     Streams,
     Invalidations,
     Mixed,
+    Membership,
 }
 
 impl Suite {
@@ -61,6 +64,7 @@ impl Suite {
             Self::HyperLogLogs => hyperloglogs::generate(seed).moves.len(),
             Self::Invalidations => mixed::generate_invalidations(seed).steps(),
             Self::Mixed => mixed::generate(seed).steps(),
+            Self::Membership => membership::generate(seed).moves.len(),
             Self::Types => data_types::scenario::generate(seed).moves.len(),
             Self::Streams => data_types::streams::generate(seed).moves.len(),
         }
@@ -77,6 +81,7 @@ impl Suite {
             Self::HyperLogLogs => return hyperloglogs::play(&hyperloglogs::generate(seed), only, traced),
             Self::Invalidations => return mixed::play(&mixed::generate_invalidations(seed), only, traced),
             Self::Mixed => return mixed::play(&mixed::generate(seed), only, traced),
+            Self::Membership => return membership::play(&membership::generate(seed), only, traced),
             Self::Types => {
                 let mut scenario = data_types::scenario::generate(seed);
                 only.inspect(|places| scenario.keep_only(places));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use causeway_protocol::causality::{Dot, NodeId, WallMs};
-use causeway_protocol::replica::{Append, MonoMs, Now, RemovalWaits, Replica, ReplicaOptions, RequestId, Seed};
+use causeway_protocol::replica::{Append, MonoMs, Now, Replica, ReplicaOptions, RequestId, Seed};
 use fastrand::Rng;
 
 use crate::Micros;
@@ -143,9 +143,6 @@ impl Machine {
         if seed.random.is_multiple_of(3) {
             options.max_in_flight = 3;
         }
-        if seed.random.is_multiple_of(5) {
-            options.removal_waits = RemovalWaits { silent_ms: 2_000, stalled_ms: 10_000 };
-        }
         let mut replica = Replica::new(options, seed, self.volume.recover());
         replica.set_time(Now { mono: MonoMs(0), ..self.now(now) });
         self.process = Some(Process {
@@ -205,11 +202,8 @@ impl Process {
 /// Returns the options for one node in a cluster of `nodes`. The replica packs the parts of counters as early as it can.
 pub fn replica_options(node: NodeId, nodes: usize) -> ReplicaOptions {
     let peers = peers(node, nodes).map(|peer| Some(NodeId(peer as u32))).collect();
-    ReplicaOptions { min_packed_parts: 2, removal_waits: NO_WAITS, ..ReplicaOptions::new("simulated", node, peers) }
+    ReplicaOptions { min_packed_parts: 2, ..ReplicaOptions::new("simulated", node, peers) }
 }
-
-/// Lets removals meet renewals as often as a schedule allows.
-pub const NO_WAITS: RemovalWaits = RemovalWaits { silent_ms: 0, stalled_ms: 0 };
 
 /// The addresses that a node pushes to, in the order of its links.
 pub fn peers(node: NodeId, nodes: usize) -> impl Iterator<Item = usize> {

@@ -40,6 +40,9 @@ struct Arguments {
     /// Play short schedules that mix data types, a cache, sessions, power cuts, differing settings and replaced disks.
     #[arg(long, global = true, conflicts_with_all = ["extended", "types", "messages", "hyperloglogs", "streams", "caches", "invalidations"])]
     mixed: bool,
+    /// Play short schedules with new, wiped and restored nodes, and with the data of another cluster.
+    #[arg(long, global = true, conflicts_with_all = ["extended", "types", "messages", "hyperloglogs", "streams", "caches", "invalidations", "mixed"])]
+    membership: bool,
 }
 
 #[derive(Subcommand)]
@@ -73,8 +76,18 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let Arguments { command, extended, types, messages, hyperloglogs, streams, caches, invalidations, mixed } =
-        Arguments::parse();
+    let Arguments {
+        command,
+        extended,
+        types,
+        messages,
+        hyperloglogs,
+        streams,
+        caches,
+        invalidations,
+        mixed,
+        membership,
+    } = Arguments::parse();
     let suite = match (extended, types, messages) {
         (true, ..) => Suite::Extended,
         (_, true, _) => Suite::Types,
@@ -82,6 +95,7 @@ fn main() -> ExitCode {
         _ if caches => Suite::Caches,
         _ if invalidations => Suite::Invalidations,
         _ if mixed => Suite::Mixed,
+        _ if membership => Suite::Membership,
         _ if streams => Suite::Streams,
         _ if hyperloglogs => Suite::HyperLogLogs,
         _ => Suite::Plain,

@@ -144,7 +144,7 @@ impl Volume {
         let Some(horizon) = view.removal_horizon else { return Vec::new() };
         let due = view.due_removals(node);
         let is_due =
-            |it: Removal| due.iter().any(|last| (last.wait, last.writer) == (it.wait, it.writer) && it.at <= last.at);
+            |it: Removal| due.iter().any(|last| (last.kind, last.writer) == (it.kind, it.writer) && it.at <= last.at);
         let removal = |(key, siblings): (&Key, &Siblings)| {
             let garbage = siblings.garbage(horizon);
             let elements = self.elements(key, &NameRange::all()).flatten();

@@ -100,6 +100,7 @@ async fn member_that_never_starts_stops_no_write() {
     let mut nodes = Vec::from_iter(launches[..2].iter().map(Launch::start));
     for node in &mut nodes {
         node.until_ready().await;
+        node.api.bootstrap().await;
         until_strictly_ready(&node.api).await;
     }
     assert_eq!(Client::connect(ports[0]).call("INCR id"), 1);

@@ -57,7 +57,7 @@ fn ranks_are_cheap_after_a_restart_a_transfer_and_a_restore() {
         let (state, records) = node.state();
         let mut builder = DirectoryBuilder::begin(&path(&directory), &identity(), state, Default::default()).unwrap();
         builder.put(records).unwrap();
-        builder.finish([]).unwrap();
+        builder.finish(None, []).unwrap();
         let restored = ranking_node_on(directory, 1, 3);
         let counts = restored.store.block_counts(KEY, kind).unwrap().unwrap();
         assert!(counts.blocks().all(|block| counts.count(block).unwrap() < 2 * BlockCounts::DEFAULT_CAPACITY));

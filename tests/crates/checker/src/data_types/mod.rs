@@ -25,7 +25,7 @@
 //! | `expired-stays-away` | Nothing is shown that had expired before another node began the key anew. |
 //! | `time-alone` | A value stays the same until its end, and then nothing takes its place. |
 //! | `invisible-removal` | The removal of expired values changes nothing that clients see, and keeps a grace period. |
-//! | `removal-waits-for-all` | For a day, only a node that has all ops from before a collection's end removes it. |
+//! | `removal-waits-for-all` | Unless its disk is low, only a node that has all ops from before a collection's end removes it. |
 //! | `same-ops-same-values` | Nodes with the same ops of a key show the same. |
 //! | `one-order` | The elements of a list have one order, on all nodes and at all times. |
 //! | `pushes-by-time` | Of two pushes at one side, the later lies further out, unless a wrong clock had a part in the earlier. |
@@ -96,7 +96,6 @@ pub use request::{
 use crate::Violation;
 
 const MINUTE: Millis = 60_000;
-const DAY: Millis = 24 * 60 * MINUTE;
 
 /// Reads what a node shows of the key at a cluster time.
 pub type KeyProbe<'a> = &'a dyn Fn(Millis) -> PortReadings;
@@ -113,6 +112,8 @@ pub struct KeyOracle {
     /// How many states were judged by all five rules, and how many only by those that hold for release 0.2.0.
     pub exact_states: u64,
     pub inexact_states: u64,
+    /// Whether the node that makes the next removal has a low disk.
+    pub has_low_disk: bool,
 }
 
 /// The meaning of a request, the values that it worked on, and the values that it leaves of them.
@@ -218,7 +219,7 @@ impl KeyOracle {
         compare("invisible-removal", &later.at(*now).redis, &earlier.at(*now).redis)?;
         compare("invisible-removal", &later.at(now - MINUTE).http, &earlier.at(now - MINUTE).http)?;
         let removed = earlier.http.iter().filter(|it| it.datum.kind().is_collection() && !later.http.contains(it));
-        for ValueReading { end, .. } in removed.filter(|it| *now < it.end.saturating_add(DAY)) {
+        for ValueReading { end, .. } in removed.filter(|_| !self.has_low_disk) {
             let awaited = durable.iter().rfind(|(moment, _)| moment < end).map_or(0, |(_, ops)| *ops);
             let missed = self.events.iter().find(|event| event.is_in(awaited & !past));
             // Exception `old-forms`.

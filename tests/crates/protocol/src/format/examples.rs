@@ -7,7 +7,7 @@ use causeway_protocol::causality::{
 };
 use causeway_protocol::format::backup::BackupHead;
 use causeway_protocol::format::base::Base;
-use causeway_protocol::format::identity::{StoredIdentity, StoredWait};
+use causeway_protocol::format::identity::StoredIdentity;
 use causeway_protocol::format::report::{
     CacheReport, DamageReport, LatencyReport, LinkReport, MembersReport, NodeReport, ReportRequest, TransferReport,
     TwoPrimariesReport, UnknownMember, WriteReceipt,
@@ -127,7 +127,10 @@ pub(super) fn identity() -> StoredIdentity {
         peer_sessions: Default::default(),
         peer_cache_bytes: Default::default(),
         removals: Default::default(),
-        removal_wait: None,
+        is_loading: false,
+        cluster_id: None,
+        is_restored: false,
+        sessions: None,
         awaits_first_start: false,
     }
 }
@@ -182,7 +185,16 @@ pub(super) fn chunk() -> TransferChunk {
 pub(super) fn backup() -> (BackupHead, Vec<(Address, Siblings)>) {
     let TransferChunk { head, keys, .. } = chunk();
     let state = head.expect("it is the first chunk");
-    (BackupHead { cluster: "causeway".to_owned(), node: NodeId(1), taken: WallMs(1_764_000_000_000), state }, keys)
+    (
+        BackupHead {
+            cluster_id: None,
+            cluster: "causeway".to_owned(),
+            node: NodeId(1),
+            taken: WallMs(1_764_000_000_000),
+            state,
+        },
+        keys,
+    )
 }
 
 pub(super) fn state_answers() -> [ChunkAnswer; 4] {
@@ -213,6 +225,7 @@ pub(super) fn rejections() -> [Rejection; 6] {
 
 pub(super) fn report_request() -> ReportRequest {
     ReportRequest {
+        cluster_id: None,
         cluster: "causeway".to_owned(),
         to: Some(1),
         about: Some(dot(0, 0xc0ff_ee00_c0ff_ee00, 1)),
@@ -371,14 +384,6 @@ pub(super) fn report_with_caches() -> NodeReport {
 
 pub(super) fn identity_with_caches() -> StoredIdentity {
     StoredIdentity { format: 10, peer_caches: [("http://a".to_owned(), 6)].into(), ..identity() }
-}
-
-pub(super) fn identity_with_wait() -> StoredIdentity {
-    let mut wait = StoredWait { silent_ms: [("http://a".to_owned(), 9)].into(), ..StoredWait::default() };
-    for moment in [100, 105, 200, 204] {
-        wait.majority_time.advance(WallMs(moment), 5);
-    }
-    StoredIdentity { format: 11, removal_wait: Some(wait), ..identity() }
 }
 
 pub(super) fn eviction() -> Op {

@@ -73,6 +73,7 @@ fn batch() -> ForwardedBatch {
         reply_bytes: 32_768,
         may_wait: false,
         trace: examples::op().trace,
+        absent: None,
         wants_debugger: false,
     }
 }

@@ -4,9 +4,12 @@ use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::group::VoterId;
 use causeway_protocol::format::group::calls::{GroupAnswer, GroupCall, GroupRequest, RelayCall};
 use causeway_protocol::format::group::reports::{RelayedReport, VoterReport};
+use causeway_protocol::format::identity::StoredIdentity;
 use causeway_protocol::format::report::NodeReport;
 use causeway_protocol::format::role::RoleReport;
+use causeway_protocol::replica::{ClusterId, ForeignCluster, PushAnswer, Rejection, WithoutClusterId};
 
+use super::examples;
 use super::examples_of_protocol_5::role_report_with_peers;
 
 pub(super) const RELAY_ANSWERS: [GroupAnswer; 2] = [GroupAnswer::RelayNotDelivered, GroupAnswer::RelayUnanswered];
@@ -34,4 +37,31 @@ pub(super) fn role_report_without_a_port() -> RoleReport {
 
 pub(super) fn report_without_a_port() -> NodeReport {
     NodeReport { is_http_only: true, ..NodeReport::default() }
+}
+
+pub(super) const ID: ClusterId = ClusterId(0x1234_5678_9abc_def0);
+pub(super) const OTHER_CLUSTER: Rejection = Rejection::OtherCluster(ForeignCluster { id: Some(ID) });
+
+pub(super) fn identity_with_cluster_id() -> StoredIdentity {
+    StoredIdentity {
+        is_loading: true,
+        cluster_id: Some(ID),
+        is_restored: true,
+        sessions: Some(8),
+        ..examples::identity()
+    }
+}
+
+pub(super) fn answer_with_cluster_id() -> PushAnswer {
+    let mut answer = examples::answer();
+    answer.receiver.is_loading = true;
+    answer.receiver.cluster_id = Some(ID);
+    answer
+}
+
+pub(super) fn answer_without_cluster_id() -> PushAnswer {
+    let mut answer = examples::answer();
+    let members = [0, 1].map(NodeId).into();
+    answer.receiver.without_cluster_id = Some(WithoutClusterId { members, restored_ops: [examples::op().dot].into() });
+    answer
 }

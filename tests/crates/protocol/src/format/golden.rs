@@ -125,7 +125,6 @@ golden!(
     checkpoint::encode,
     checkpoint::decode
 );
-golden!(identity_with_wait, "directory11", examples::identity_with_wait(), identity::encode, identity::decode);
 golden!(invalidations, "protocol7", added::invalidations(), op::encode, op::decode);
 golden!(counter_with_archive, "directory11", added::counter_with_archive(), siblings::encode, siblings::decode);
 golden!(journal_record, "directory10", sixth::journal_record(), journal::encode, journal::decode);
@@ -162,6 +161,10 @@ golden!(answer_with_sessions, "protocol8", eighth::answer_with_sessions(), encod
 golden!(identity_after_a_restore, "protocol8", eighth::identity_after_a_restore(), identity::encode, identity::decode);
 golden!(identity_with_sessions, "protocol8", eighth::identity_with_sessions(), identity::encode, identity::decode);
 golden!(report_with_sessions, "protocol8", eighth::report_with_sessions(), encode_report, decode_report);
+golden!(identity_with_cluster_id, "protocol8", ninth::identity_with_cluster_id(), identity::encode, identity::decode);
+golden!(answer_with_cluster_id, "protocol8", ninth::answer_with_cluster_id(), encode_answer, decode_answer);
+golden!(answer_without_cluster_id, "protocol8", ninth::answer_without_cluster_id(), encode_answer, decode_answer);
+golden!(other_cluster, "protocol8", ninth::OTHER_CLUSTER, message::encode_rejection, message::decode_rejection);
 golden!(relay_request, "protocol8", ninth::relay_request(), calls::encode_request, calls::decode_request);
 golden!(role_report_of_a_relay, "protocol8", ninth::role_report_of_a_relay(), role::encode, role::decode);
 golden!(role_report_without_a_port, "protocol8", ninth::role_report_without_a_port(), role::encode, role::decode);
@@ -234,6 +237,17 @@ fn group_requests_match_golden_bytes() {
 fn group_answers_match_golden_bytes() {
     let stored = fixture!("protocol6/group_answers.hex");
     check_lines(stored, &sixth::group_answers(), calls::encode_answer, calls::decode_answer);
+}
+
+#[test]
+fn identity_with_the_wait_of_release_8_opens() {
+    let stored = unhex(fixture!("directory11/identity_with_wait.hex").trim());
+    assert_eq!(identity::decode(&stored).unwrap(), identity::StoredIdentity { format: 11, ..examples::identity() });
+}
+
+#[test]
+fn renamed_cluster_gets_the_same_id_in_all_releases() {
+    assert_eq!(ninth::ID.renamed("copy").to_string(), "RENAMED");
 }
 
 #[test]

@@ -311,6 +311,7 @@ pub(super) fn any_chunk() -> impl Strategy<Value = TransferChunk> {
 pub(super) fn any_backup_head() -> impl Strategy<Value = BackupHead> {
     (any::<String>(), any_node(), any_time(), any_state_head()).prop_map(|(cluster, node, taken, state)| BackupHead {
         cluster,
+        cluster_id: None,
         node,
         taken,
         state,

@@ -2,29 +2,32 @@
 
 use causeway_protocol::causality::{Dot, NodeId, WallMs};
 use causeway_protocol::replica::{
-    Echo, Effect, Input, LinkId, PeerFlow, Push, RemovalWaits, ReplicaOptions, SILENCE_MS, Statement,
+    DiskShortage, Echo, Effect, Input, LinkId, PeerFlow, Push, ReplicaOptions, SILENCE_MS, Statement,
 };
 
 use super::single::pushed;
 use crate::builders::{answer, op, options, origin, push, statement};
 use crate::node::TestNode;
 
-const WAITS: RemovalWaits = RemovalWaits { silent_ms: 20_000, stalled_ms: 100_000 };
+const WAIT_MS: u64 = 20_000;
 const WEEK_MS: u64 = 7 * 86_400_000;
 
-/// What node 2 does. Node 1 always answers, and has no ops.
+/// What node 2 does. Node 1 always answers, and has the same ops as node 0.
 #[derive(Clone, Copy, PartialEq)]
 enum ThirdNode {
     Healthy,
     Silent,
     /// It answers, and names an op that does not arrive.
     Stalled,
+    /// It answers, but its disk has no room for ops.
+    Full,
 }
 
 /// Node 0 of three.
 struct WaitingNode {
     node: TestNode,
     statements: u64,
+    disk: DiskShortage,
 }
 
 fn lacked() -> Dot {
@@ -33,7 +36,11 @@ fn lacked() -> Dot {
 
 impl WaitingNode {
     fn start() -> Self {
-        Self { node: TestNode::started(ReplicaOptions { removal_waits: WAITS, ..options(0, 3) }), statements: 0 }
+        Self {
+            node: TestNode::started(ReplicaOptions { expiry_wait_ms: WAIT_MS, ..options(0, 3) }),
+            statements: 0,
+            disk: DiskShortage::Nothing,
+        }
     }
 
     fn statement(&mut self, peer: u32, ops: &[Dot]) -> Statement {
@@ -47,17 +54,24 @@ impl WaitingNode {
             for peer in [1, 2] {
                 let link = LinkId(peer as usize - 1);
                 self.node.feed(Input::Ask { link });
-                let ops = if peer == 2 && third == ThirdNode::Stalled { vec![lacked()] } else { Vec::new() };
+                let ops = match (peer, third) {
+                    (1, _) => Vec::from_iter(self.node.replica.view().vector.entries()),
+                    (_, ThirdNode::Stalled) => vec![lacked()],
+                    _ => Vec::new(),
+                };
                 let input = if peer == 2 && third == ThirdNode::Silent {
                     Input::SendFailed { link, rejection: None }
                 } else {
-                    Input::Answered { link, carried: Vec::new(), answer: answer(self.statement(peer, &ops)) }
+                    let is_full = peer == 2 && third == ThirdNode::Full;
+                    let answer = answer(Statement { is_full, ..self.statement(peer, &ops) });
+                    Input::Answered { link, carried: Vec::new(), answer }
                 };
                 if self.is_awaited(link) {
                     self.node.feed(input);
                 }
             }
         }
+        self.node.replica.set_disk_shortage(self.disk);
     }
 
     /// A link pauses after failures, so it has a digest under way only if its peer answers, or time has passed.
@@ -74,13 +88,12 @@ impl WaitingNode {
     }
 
     fn restart(&mut self) {
-        self.node.options.wait_progress = self.node.replica.wait_progress().clone();
         self.node.restart();
         self.node.feed(Input::Tick);
     }
 
     fn removes_up_to(&self) -> Option<WallMs> {
-        self.node.replica.view().removal_horizon.map(|horizon| horizon.values)
+        self.node.replica.view().removal_horizon.map(|horizon| horizon.at)
     }
 
     fn flow(&self) -> PeerFlow {
@@ -102,44 +115,51 @@ fn healthy_members_delay_no_removal() {
 }
 
 #[test]
-fn removal_waits_as_long_as_stated_after_an_outage() {
-    for (third, wait_ms) in [(ThirdNode::Silent, WAITS.silent_ms), (ThirdNode::Stalled, WAITS.stalled_ms)] {
+fn removal_waits_for_a_member_however_long_that_takes() {
+    for third in [ThirdNode::Silent, ThirdNode::Stalled] {
         let mut waiting = WaitingNode::start();
-        waiting.run(2 * WAITS.stalled_ms, third);
-        let returned = waiting.node.after(WEEK_MS).now.wall;
-        waiting.run(wait_ms - 1_000, third);
-        assert!(waiting.removes_up_to() < Some(WallMs(returned.0 - WEEK_MS)));
-        waiting.run(1_000, third);
-        assert_eq!(waiting.removes_up_to(), Some(returned));
-    }
-}
-
-#[test]
-fn one_push_ends_the_silence_of_a_member() {
-    let mut waiting = WaitingNode::start();
-    waiting.run(2 * WAITS.silent_ms, ThirdNode::Silent);
-    assert!(waiting.removes_up_to().is_some());
-    waiting.hear_third(None, &[lacked()]);
-    assert_eq!(waiting.removes_up_to(), None);
-}
-
-#[test]
-fn restarts_do_not_begin_the_wait_anew() {
-    let mut waiting = WaitingNode::start();
-    let began = waiting.node.now.wall;
-    for _ in 0..3 {
-        assert_eq!(waiting.removes_up_to(), None);
+        waiting.run(0, ThirdNode::Healthy);
+        let last_heard = waiting.node.now.wall;
         waiting.node.after(WEEK_MS);
-        waiting.restart();
-        waiting.run(WAITS.silent_ms / 2, ThirdNode::Silent);
+        waiting.run(10 * WAIT_MS, third);
+        assert_eq!(waiting.removes_up_to(), Some(last_heard));
     }
-    assert_eq!(waiting.removes_up_to(), Some(began.plus(2 * WEEK_MS + WAITS.silent_ms / 2)), "the second start");
+}
+
+#[test]
+fn low_disk_ends_the_wait_but_an_outage_does_not_count() {
+    for restarts in [false, true] {
+        let mut waiting = WaitingNode { disk: DiskShortage::Low, ..WaitingNode::start() };
+        waiting.run(2 * WAIT_MS, ThirdNode::Silent);
+        let returned = waiting.node.after(WEEK_MS).now.wall;
+        if restarts {
+            waiting.restart();
+        }
+        waiting.run(WAIT_MS - 1_000, ThirdNode::Silent);
+        assert_eq!(waiting.removes_up_to(), None);
+        waiting.run(1_000, ThirdNode::Silent);
+        assert_eq!(waiting.removes_up_to(), Some(returned));
+        waiting.node.replica.set_disk_shortage(DiskShortage::Nothing);
+        assert_eq!(waiting.removes_up_to(), None);
+    }
+}
+
+#[test]
+fn removal_waits_until_each_member_that_has_room_has_the_own_writes() {
+    let mut waiting = WaitingNode::start();
+    waiting.run(0, ThirdNode::Healthy);
+    let written = waiting.node.now.wall;
+    waiting.node.write_value();
+    waiting.run(5_000, ThirdNode::Healthy);
+    assert_eq!(waiting.removes_up_to(), Some(written));
+    waiting.run(5_000, ThirdNode::Full);
+    assert!(waiting.removes_up_to() > Some(written.plus(5_000)));
 }
 
 #[test]
 fn suspension_of_the_hosts_does_not_move_the_horizon() {
     let mut waiting = WaitingNode::start();
-    waiting.run(2 * WAITS.stalled_ms, ThirdNode::Healthy);
+    waiting.run(2 * WAIT_MS, ThirdNode::Healthy);
     waiting.hear_third(None, &[]);
     let suspended = waiting.node.after(1_000).now.wall;
     waiting.node.now.wall = suspended.plus(WEEK_MS);
@@ -186,9 +206,10 @@ fn push_advances_the_horizon_only_to_the_answer_that_it_echoes() {
     waiting.node.after(1_000);
     waiting.run(0, ThirdNode::Silent);
     waiting.hear_third(Some(Echo { boot, number: number - 1 }), &[]);
-    assert_eq!(waiting.removes_up_to(), None);
+    assert_eq!(waiting.node.replica.view().horizon.unwrap().all, WallMs(0));
     waiting.hear_third(Some(Echo { boot, number }), &[]);
-    assert_eq!(waiting.removes_up_to(), Some(answered));
+    assert_eq!(waiting.node.replica.view().horizon.unwrap().all, answered);
+    assert_eq!(waiting.removes_up_to(), None, "the member may not get this node's removals");
 }
 
 #[test]
@@ -196,7 +217,7 @@ fn node_stays_behind_for_the_stated_wait_if_its_first_backlog_breaks_off() {
     for third in [ThirdNode::Silent, ThirdNode::Stalled] {
         let mut waiting = WaitingNode::start();
         waiting.run(0, ThirdNode::Stalled);
-        let behind = [WAITS.silent_ms - 1_000, 1_000].map(|ms| {
+        let behind = [WAIT_MS - 1_000, 1_000].map(|ms| {
             waiting.run(ms, third);
             waiting.node.replica.view().may_be_behind(waiting.node.now.mono)
         });

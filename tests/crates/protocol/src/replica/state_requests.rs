@@ -1,9 +1,9 @@
 //! Nodes that want the state of a peer: their stored keys are damaged, or their disk has no room for its ops.
 
-use causeway_protocol::replica::{DiskShortage, Effect, Input, RequestId, Statement, TICK_MS, Write};
+use causeway_protocol::replica::{Effect, Input, RequestId, Statement, TICK_MS, Write};
 
 use super::single::{LINK, PEER, sent};
-use crate::builders::{answer, origin, statement};
+use crate::builders::{answer, statement};
 use crate::node::TestNode;
 
 fn wants(number: u64) -> Statement {
@@ -66,25 +66,6 @@ fn failed_state_transfer_is_retried_after_a_pause() {
     assert!(!sends_chunk(&effects), "{effects:?}");
     let effects = single.after(1_000 + TICK_MS).feed(Input::Tick);
     assert!(sends_chunk(&effects), "{effects:?}");
-}
-
-/// Returns whether a node may remove anything while it lacks an op of its only peer.
-fn may_remove(shortage: DiskShortage, peer_is_full: bool) -> bool {
-    let mut single = TestNode::with_peer(Some(PEER));
-    let lacked = origin(PEER.0, 7).dot(1);
-    let clock = Some(single.now.wall);
-    let answer = Statement { wants_state: true, is_full: peer_is_full, clock, ..statement(PEER, 7, 1, &[lacked]) };
-    single.answered(answer);
-    single.replica.set_disk_shortage(shortage);
-    single.feed(Input::Tick);
-    single.replica.view().removal_horizon.is_some()
-}
-
-#[test]
-fn only_a_deadlock_allows_removals_without_the_ops_of_a_peer() {
-    assert!(may_remove(DiskShortage::PeerOps, true));
-    assert!(!may_remove(DiskShortage::PeerOps, false), "a peer with damaged keys still renews values");
-    assert!(!may_remove(DiskShortage::ClientWrites, true), "this node can get the ops");
 }
 
 #[test]

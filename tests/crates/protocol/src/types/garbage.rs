@@ -28,7 +28,7 @@ fn removal_among(node: &TestNode, found: Vec<Name>) -> Option<Entry> {
 fn removal_at(time: WallMs, node: &TestNode, found: Vec<Name>) -> Option<Entry> {
     let mut copy = TestNode { now: at(time.0), ..TestNode::on(node.image(), options(2, 0), 0) };
     copy.feed(Input::Tick);
-    let horizon = RemovalHorizon { values: time, collections: time, sessions: time, settled_position: u64::MAX };
+    let horizon = RemovalHorizon { at: time, settled_position: u64::MAX, is_forced: false };
     assert_eq!(copy.replica.view().removal_horizon, Some(horizon));
     let write = Write::new(vec![(KEY.into(), Change::RemoveExpired(found))]);
     copy.feed(Input::Write { request: RequestId(0), write });

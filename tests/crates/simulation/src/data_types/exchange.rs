@@ -4,7 +4,9 @@ use causeway_checker::data_types::{KeyRequest, OpArrival, OpMask};
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format;
 use causeway_protocol::format::state_transfer::StateHead;
-use causeway_protocol::replica::{Effect, Input, PeerState, Push, Replaces, RequestId, SendOrder, Statement};
+use causeway_protocol::replica::{
+    DiskShortage, Effect, Input, PeerState, Push, Replaces, RequestId, SendOrder, Statement,
+};
 use causeway_protocol::types::Change;
 
 use super::clients::Submission;
@@ -156,14 +158,30 @@ impl SmallCluster {
             if gets_ops {
                 self.deliver(peer, node, None)?;
             }
+            // Without a low disk, a removal also waits until the peers have the node's own ops.
+            if gets_ops && away.is_none() {
+                self.commit(node)?;
+                self.deliver(node, peer, None)?;
+            }
             self.hear(node, peer);
         }
         Ok(())
     }
 
     pub(super) fn remove_due(&mut self, node: usize, away: Option<usize>) -> Judgement {
+        let is_low = away.is_some() && self.layout.has_low_disks;
+        let before = self.ops.len();
+        self.remove_with_disk(node, if is_low { DiskShortage::Low } else { DiskShortage::Nothing })?;
+        self.record.coverage.count_if(self.ops.len() > before && away.is_some(), "removal while a member is away");
+        Ok(())
+    }
+
+    /// Removes what is due at a node whose disk is short of space only meanwhile.
+    pub(super) fn remove_with_disk(&mut self, node: usize, shortage: DiskShortage) -> Judgement {
+        self.oracles.iter_mut().for_each(|oracle| oracle.has_low_disk = shortage != DiskShortage::Nothing);
         let member = &mut self.nodes[node];
         member.replica.set_time(member.now(self.time));
+        member.replica.set_disk_shortage(shortage);
         let mut entries = member.volume.due_removals(&member.replica.view(), NodeId(node as u32));
         entries.retain(|(key, _)| !self.spared_keys.contains(&&**key));
         // The garbage of a large collection takes several ops.
@@ -178,9 +196,8 @@ impl SmallCluster {
         entries.extend(spent);
         let is_due = |key: &usize| entries.iter().any(|(due, _)| *due == self.keys[*key]);
         let requests = (0..self.keys.len()).filter(is_due).map(|key| (key, KeyRequest::Removal)).collect();
-        let before = self.ops.len();
         self.submit(node, Submission { entries, replaces: Replaces::Held, requests })?;
-        self.record.coverage.count_if(self.ops.len() > before && away.is_some(), "removal while a member is away");
+        self.nodes[node].replica.set_disk_shortage(DiskShortage::Nothing);
         self.commit(node)
     }
 

@@ -85,7 +85,6 @@ impl SimulatedMember {
         if !std::mem::take(&mut self.is_replaced) {
             options.caches_of_peers = self.replica.view().links.iter().map(|link| link.caches).collect();
             options.sessions_of_peers = self.replica.view().links.iter().map(|link| link.sessions).collect();
-            options.wait_progress = self.replica.wait_progress().clone();
         }
         self.replica = Replica::new(options, seed, self.volume.recover());
         self.synced = None;
@@ -167,7 +166,7 @@ fn options(id: NodeId, layout: Layout, seed: Seed) -> ReplicaOptions {
     // The scenario decides when a peer answers, so a digest must always be under way.
     options.digest_interval_ms = 0;
     options.dot_cache_bytes = (seed.random % 2) << 18;
-    options.removal_waits = layout.removal_waits;
+    options.expiry_wait_ms = layout.expiry_wait_ms;
     options.caches = layout.caches.settings_of(id);
     options.sessions = DatabaseSet(u16::from(layout.has_sessions) << 3);
     options

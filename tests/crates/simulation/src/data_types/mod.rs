@@ -73,7 +73,7 @@ pub fn play(scenario: &TypesScenario, traced: bool) -> (Record, Report) {
 }
 
 /// Returns the violation that ends a run. A panic counts as one.
-fn violation_of(run: impl FnOnce() -> Judgement) -> Option<Violation> {
+pub(crate) fn violation_of(run: impl FnOnce() -> Judgement) -> Option<Violation> {
     let outcome = catch_unwind(AssertUnwindSafe(run));
     outcome.map_or_else(|panic| Some(crate::no_panic(&crate::message_of(&*panic))), Result::err)
 }

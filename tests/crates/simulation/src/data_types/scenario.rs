@@ -8,12 +8,10 @@ mod moves;
 mod ranked;
 
 use causeway_checker::data_types::{FOREVER, Millis, NAMES, RedisCommand, Release, Scalar, ValueKind};
-use causeway_protocol::replica::RemovalWaits;
 use fastrand::Rng;
 pub use moves::{KeyCall, KeyCommand, Move};
 use ranked::RankedClients;
 
-use crate::machine::NO_WAITS;
 use crate::schedule::{CacheNodes, other_than, pick};
 
 const MINUTE: Millis = 60_000;
@@ -50,7 +48,9 @@ pub struct Layout {
     pub has_sessions: bool,
     /// Whether each node has other limits: they grow with its id.
     pub has_uneven_limits: bool,
-    pub removal_waits: RemovalWaits,
+    /// Whether disks get low, so that nodes remove expired values while a member is away.
+    pub has_low_disks: bool,
+    pub expiry_wait_ms: Millis,
 }
 
 impl Default for Layout {
@@ -63,7 +63,9 @@ impl Default for Layout {
             caches: CacheNodes::None,
             has_sessions: false,
             has_uneven_limits: false,
-            removal_waits: NO_WAITS,
+            has_low_disks: true,
+            // Lets removals meet renewals as often as a schedule allows.
+            expiry_wait_ms: 0,
         }
     }
 }

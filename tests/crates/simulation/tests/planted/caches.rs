@@ -11,7 +11,6 @@ const INVALIDATION: &str = "src/protocol/replica/invalidation.rs";
 const LINK: &str = "src/protocol/replica/link.rs";
 const LINK_CACHES: &str = "src/protocol/replica/link/caches.rs";
 const LOG: &str = "src/protocol/replica/log.rs";
-const MAJORITY_TIME: &str = "src/protocol/replica/majority_time.rs";
 const STABLE: &str = "src/protocol/types/view/stable.rs";
 
 pub(crate) const CACHE_BUGS: &[Bug] = &[
@@ -52,10 +51,9 @@ pub(crate) const MIXED_BUGS: &[Bug] = &[
     bug("unheard-member-disputes-a-cache", LINK_CACHES)
         .replace("«of_heard_peers.unwrap_or(named)»", "if self.links.iter().all(|link| link.progress.is_some()) { of_heard_peers.unwrap_or(named) } else { self.common_caches() }"),
     bug("postponed-clean-up-is-dropped", INVALIDATION).replace("«self.postponed.union(caches)»", "self.postponed"),
-    bug("majority-knows-the-present", REMOVAL)
-        .replace("«horizon.max(progress.majority_time.before(wait_ms))?»", "known.majority"),
-    bug("outage-counts-as-a-wait", MAJORITY_TIME).replace("«moment <= last.end().plus(max_pause_ms)»", "true"),
-    bug("slow-backlog-counts-as-silence", REMOVAL).replace("«*silent_ms >= least_silence_ms»", "true"),
-    bug("push-does-not-end-a-silence", REMOVAL).replace("«node == id_of_link»", "false"),
+    bug("removal-skips-an-unheard-member", REMOVAL).replace("«Some(least.min(peer?))»", "Some(peer.map_or(least, |peer| least.min(peer)))"),
+    bug("outage-counts-as-a-wait", REMOVAL).replace("is_low && «has_waited» &&", "true"),
+    bug("freeze-counts-as-a-wait", REMOVAL).replace("> «FREEZE_MS» {", "u64::MAX"),
+    bug("removal-is-forced-on-any-disk", REMOVAL).replace("= «is_low» &&", "true"),
     bug("new-disk-speaks-for-the-old-one", STABLE).replace("«self.writers.contains(&reset.part.origin)»", "true"),
 ];

@@ -134,8 +134,6 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     ),
     // Removal.
     bug("newest-value-removed-first", GARBAGE).replace("if «is_newest» ||", "false"),
-    bug("collection-removed-by-a-majority", GARBAGE)
-        .replace("Self::Lives { .. } => «RemovalWait::Collections»", "RemovalWait::Values"),
     bug("collection-removed-at-once", GARBAGE).replace("value.life.expiry.at.plus(«MIN_GRACE_MS»)", "0"),
     bug("tombstones-of-elements-stay", GARBAGE).replace("&& «!legacy::needs_tombstones(key)»", "false"),
     // Writing bulk removals.

@@ -16,15 +16,12 @@ pub(crate) const EXTENDED_BUGS: &[Bug] = &[
     bug("time-by-the-median-of-two", CLUSTER_CLOCK).replace("«largest_agreeing_group(&clocks)»", "&clocks[..]"),
     bug("time-by-the-median-of-two", CLUSTER_CLOCK).replace("«agreeing[(agreeing.len() - 1) / 2]»", "median"),
     bug("end-by-the-own-clock", OWN_OPS).replace("now: «cluster_time»", "wall"),
-    bug("removal-by-the-own-clock", REMOVAL).replace(
-        "then_some(«RemovalHorizon { values, collections, sessions, settled_position }»)",
-        "{ let values = WallMs((self.now.wall.0 + values.0).saturating_sub(self.cluster_time().0)); RemovalHorizon { values, collections: known.all.min(values), sessions, settled_position } }",
-    ),
-    bug("removal-before-clocks-agree", REMOVAL).replace("«time.is_agreed».then_some", "true"),
-    bug("removal-before-clocks-agree", REMOVAL).replace("filter(|_| «time.is_agreed»)", "true"),
+    bug("removal-by-the-own-clock", REMOVAL)
+        .replace("at: «shared?»,", "WallMs((self.now.wall.0 + shared?.0).saturating_sub(self.cluster_time().0))"),
     // Removal.
     bug("removal-at-once", EXPIRY).replace("«self.ttl_ms.clamp(MIN_GRACE_MS, MAX_GRACE_MS)»", "0"),
-    bug("removal-by-a-node-that-is-cut-off", REMOVAL).replace("«time.of_past(peer.reached.max(*passed)?)»", "peer.reached.max(*passed).map(|_| self.cluster_time())"),
+    bug("removal-by-a-node-that-is-cut-off", REMOVAL)
+        .replace("«time.of_past(peer.shared()?)»", "peer.shared().map(|_| self.cluster_time())"),
     bug("removal-by-a-restored-node", HORIZON)
         .replace("if «has_all(log, statement)» {", "self.reached.is_none() || has_all(log, statement)"),
     bug("removal-before-awaited-ops-came", HORIZON).replace("«has_all(log, &awaited.statement)»", "true"),

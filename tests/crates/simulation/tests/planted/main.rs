@@ -12,6 +12,7 @@ mod caches;
 mod consensus;
 mod data_types;
 mod extended;
+mod membership;
 mod messages;
 mod plant;
 mod sessions;
@@ -32,7 +33,7 @@ const SEEDS: &str = "tests/crates/simulation/tests/planted/seeds.txt";
 const CONSENSUS_SEEDS: &str = "tests/crates/simulation/tests/planted/consensus-seeds.txt";
 
 /// The bugs, and the options of the simulator that find them.
-const SUITES: [(&[Bug], &[&str]); 10] = [
+const SUITES: [(&[Bug], &[&str]); 11] = [
     (BUGS, &[]),
     (extended::EXTENDED_BUGS, &["--extended"]),
     (data_types::TYPES_BUGS, &["--types"]),
@@ -43,6 +44,7 @@ const SUITES: [(&[Bug], &[&str]); 10] = [
     (caches::INVALIDATION_BUGS, &["--invalidations"]),
     (caches::MIXED_BUGS, &["--mixed"]),
     (sessions::SESSION_BUGS, &["--mixed"]),
+    (membership::MEMBERSHIP_BUGS, &["--membership"]),
 ];
 
 /// The directory of the two simulators that have all bugs.

@@ -28,7 +28,8 @@ pub(crate) const SESSION_BUGS: &[Bug] = &[
     ),
     bug("write-to-an-ended-key-ends-births", SESSION)
         .replace("= if «follows_delete» {", "follows_delete || key.is_ended()"),
-    bug("session-is-removed-without-all", REMOVAL).replace("«self.horizon_of_all().min(collections)»", "values"),
+    bug("session-is-removed-without-all", REMOVAL)
+        .replace("«time.of_past(peer.shared()?)»", "Some(self.cluster_time())"),
     bug("merge-unites-births", MERGE).replace(
         "«self.merge_births(&own.births, &theirs.births)»",
         "own.births.iter().chain(theirs.births.iter()).collect()",

@@ -17,7 +17,7 @@ use causeway_checker::invalidations::{CacheOracle, CacheRequest, Token};
 use causeway_checker::renewals::RenewalOracle;
 use causeway_checker::{Report, Violation};
 use causeway_protocol::causality::NodeId;
-use causeway_protocol::replica::{Input, RemovalWaits, RequestId, Suspects, Write};
+use causeway_protocol::replica::{Input, RequestId, Suspects, Write};
 use causeway_protocol::types::key_name::database_of;
 use causeway_protocol::types::{Change, Key, KeyCause};
 use outage::RenewedKey;
@@ -53,7 +53,7 @@ pub const SITUATIONS: &[&str] = &[
     "states with conflicts merged",
     "double pop",
     "renewal outlives an outage",
-    "renewal lost after the wait",
+    "renewal lost on a low disk",
 ];
 
 /// Plays a scenario until its first violation. `only` has the indices of the moves to play; without it, all are played.
@@ -95,8 +95,7 @@ impl MixedRun {
         cluster.spared_keys = &sessions::TWINS;
         let disputing_node = (layout.caches == CacheNodes::AllButFirst).then_some(0);
         let oracle = CacheOracle { disputing_node, ..CacheOracle::default() };
-        let RemovalWaits { silent_ms, stalled_ms } = layout.removal_waits;
-        let renewals = RenewalOracle { nodes: layout.nodes, silent_ms, stalled_ms, periods: Vec::new() };
+        let renewals = RenewalOracle { wait_ms: layout.expiry_wait_ms, periods: Vec::new() };
         Self {
             cluster,
             oracle,

@@ -1,18 +1,18 @@
 //! An outage of all nodes but one, the *survivor*. The survivor renews three keys, and the others return with their old state.
 //!
-//! Here time passes in small steps, in which nodes call each other and remove what is due. So the waits of a removal run as in a
+//! Here time passes in small steps, in which nodes call each other and remove what is due. So the wait on a low disk runs as in a
 //! real cluster.
 
 use std::collections::BTreeSet;
 
 use causeway_checker::data_types::{Datum, Millis, RedisCommand, Scalar, ValueKind};
-use causeway_checker::renewals::{CallPeriod, TimelyRenewal};
-use causeway_protocol::replica::RemovalWaits;
+use causeway_checker::renewals::{RunningPeriod, TimelyRenewal};
+use causeway_protocol::replica::DiskShortage;
 use fastrand::Rng;
 
 use super::MixedRun;
 use super::scenario::MixedMove;
-use crate::data_types::scenario::Move;
+use crate::data_types::scenario::{Layout, Move};
 use crate::data_types::{Judgement, MONTH_MS, ports};
 use crate::schedule::pick;
 
@@ -27,8 +27,8 @@ const WRITES: [RedisCommand; 3] = [
 const STEP_MS: Millis = 2_000;
 const MINUTE: Millis = 60_000;
 const DAY: Millis = 24 * 60 * MINUTE;
-/// Most outages use these, because the default waits take many steps.
-const SHORT_WAITS: RemovalWaits = RemovalWaits { silent_ms: 20_000, stalled_ms: 2 * MINUTE };
+/// Most outages use this, because the default wait takes many steps.
+const SHORT_WAIT_MS: Millis = 20_000;
 
 #[derive(Clone, Debug)]
 pub(super) enum OutageMove {
@@ -36,11 +36,12 @@ pub(super) enum OutageMove {
     Write(usize, Millis),
     /// A node gives each key that it shows an end beyond that of the run.
     Renew(usize),
-    /// Each of the `calls` succeeds at each step. The ops of the `slow` node arrive one by one, and seldom.
+    /// Each of the `calls` succeeds at each step. The ops of the `slow` node arrive one by one, and seldom. The `low` nodes have a low disk.
     Pass {
         steps: u64,
         calls: BTreeSet<(usize, usize)>,
         slow: Option<usize>,
+        low: BTreeSet<usize>,
     },
     Judge,
 }
@@ -52,14 +53,20 @@ pub(super) struct RenewedKey {
     renewal: TimelyRenewal,
 }
 
-/// Returns the waits of the nodes, and the moves of an outage, each with the pause before it.
-pub(super) fn generate(rng: &mut Rng, nodes: usize) -> (RemovalWaits, Vec<(Millis, MixedMove)>) {
-    let waits = if rng.u8(0..16) == 0 { RemovalWaits::default() } else { SHORT_WAITS };
+/// Returns how long expired values wait on a low disk, and the moves of an outage, each with the pause before it.
+pub(super) fn generate(
+    rng: &mut Rng,
+    Layout { nodes, has_low_disks, .. }: Layout,
+) -> (Millis, Vec<(Millis, MixedMove)>) {
+    let wait_ms = if rng.u8(0..16) == 0 { 10 * MINUTE } else { SHORT_WAIT_MS };
     let survivor = rng.usize(0..nodes);
     let mut moves = vec![
         (0, MixedMove::Outage(OutageMove::Write(rng.usize(0..nodes), *pick(rng, &[10_000, MINUTE])))),
         (0, MixedMove::Cluster(Move::DeliverEverywhere)),
-        (0, MixedMove::Outage(OutageMove::Pass { steps: 1, calls: all_calls(nodes), slow: None })),
+        (
+            0,
+            MixedMove::Outage(OutageMove::Pass { steps: 1, calls: all_calls(nodes), slow: None, low: BTreeSet::new() }),
+        ),
         (1_000, MixedMove::Outage(OutageMove::Renew(survivor))),
     ];
     for round in 0..rng.usize(1..5) {
@@ -71,16 +78,17 @@ pub(super) fn generate(rng: &mut Rng, nodes: usize) -> (RemovalWaits, Vec<(Milli
                 _ => {}
             }
         }
-        let outage_ms = if round == 0 { *pick(rng, &[3 * MINUTE, 60 * MINUTE, 8 * DAY]) } else { rng.u64(10_000..DAY) };
-        let longest_ms = if waits == SHORT_WAITS && rng.u8(0..4) == 0 { waits.stalled_ms } else { waits.silent_ms };
+        let outage_ms =
+            if round == 0 { *pick(rng, &[3 * MINUTE, 60 * MINUTE, 8 * DAY]) } else { rng.u64(2 * MINUTE..DAY) };
+        let low = (0..nodes).filter(|_| has_low_disks && rng.u8(0..3) == 0).collect();
         let mut calls = all_calls(nodes);
         let [can_call, can_be_called] = [rng.bool(), rng.bool()];
         calls.retain(|(from, to)| (*from != survivor || can_call) && (*to != survivor || can_be_called));
-        let steps = rng.u64(1..longest_ms * 3 / 2 / STEP_MS);
-        moves.push((outage_ms, MixedMove::Outage(OutageMove::Pass { steps, calls, slow: Some(survivor) })));
+        let steps = rng.u64(1..wait_ms * 3 / 2 / STEP_MS);
+        moves.push((outage_ms, MixedMove::Outage(OutageMove::Pass { steps, calls, slow: Some(survivor), low })));
     }
     moves.push((0, MixedMove::Outage(OutageMove::Judge)));
-    (waits, moves)
+    (wait_ms, moves)
 }
 
 pub(super) fn all_calls(nodes: usize) -> BTreeSet<(usize, usize)> {
@@ -95,7 +103,7 @@ impl MixedRun {
                 writes.try_for_each(|(key, write)| self.run_commands(node, key, &[write, RedisCommand::Expire(ttl)]))
             }
             OutageMove::Renew(node) => KEYS.into_iter().try_for_each(|key| self.renew(node, key)),
-            OutageMove::Pass { steps, ref calls, slow } => self.pass(steps, calls, slow),
+            OutageMove::Pass { steps, ref calls, slow, ref low } => self.pass(steps, calls, slow, low),
             OutageMove::Judge => self.judge_renewals(),
         }
     }
@@ -117,7 +125,13 @@ impl MixedRun {
         self.run_commands(node, name, &[RedisCommand::Expire(MONTH_MS)])
     }
 
-    fn pass(&mut self, steps: u64, calls: &BTreeSet<(usize, usize)>, slow: Option<usize>) -> Judgement {
+    fn pass(
+        &mut self,
+        steps: u64,
+        calls: &BTreeSet<(usize, usize)>,
+        slow: Option<usize>,
+        low: &BTreeSet<usize>,
+    ) -> Judgement {
         let cluster = &mut self.cluster;
         let begin = cluster.time;
         for step in 0..=steps {
@@ -130,9 +144,14 @@ impl MixedRun {
                 }
                 cluster.hear(from, to);
             }
-            (0..cluster.nodes.len()).try_for_each(|node| cluster.remove_due(node, None))?;
+            for node in 0..cluster.nodes.len() {
+                cluster.remove_with_disk(
+                    node,
+                    if low.contains(&node) { DiskShortage::Low } else { DiskShortage::Nothing },
+                )?;
+            }
         }
-        self.renewals.periods.push(CallPeriod { begin, end: cluster.time, calls: calls.clone() });
+        self.renewals.periods.push(RunningPeriod { begin, end: cluster.time, low: low.clone() });
         Ok(())
     }
 
@@ -145,7 +164,7 @@ impl MixedRun {
             self.cluster.record.coverage.count(if is_whole {
                 "renewal outlives an outage"
             } else {
-                "renewal lost after the wait"
+                "renewal lost on a low disk"
             });
         }
         Ok(())

@@ -79,12 +79,14 @@ pub fn generate(seed: u64) -> MixedScenario {
     let mut scenario = Mixer::new(features, rng).mix(seed);
     if seed % 4 >= 2 {
         sessions::mix_in(&mut scenario, &mut Rng::with_seed(seed ^ 0x7365_7373));
+        // The oracle of sessions allows no log-out by a removal.
+        scenario.layout.has_low_disks = false;
     }
     // With a wrong clock, the oracle could not tell whether a renewal was made in time.
     let sets_clock = |(_, next): &(Millis, MixedMove)| matches!(next, MixedMove::Cluster(Move::Clock(..)));
     if seed % 2 == 1 && !scenario.moves.iter().any(sets_clock) {
-        let (waits, moves) = outage::generate(&mut Rng::with_seed(seed), scenario.layout.nodes);
-        scenario.layout.removal_waits = waits;
+        let (wait_ms, moves) = outage::generate(&mut Rng::with_seed(seed), scenario.layout);
+        scenario.layout.expiry_wait_ms = wait_ms;
         scenario.moves.extend(moves);
     }
     scenario

@@ -51,7 +51,7 @@ fn new_hashes_after_a_log_out(first: usize, stale: usize, other: usize) -> Vec<M
 /// Only the `survivor` renews the session. The others return after its old end and its grace period, and hear only each other for a while.
 fn return_of_a_majority(survivor: usize, nodes: usize, ttl: Millis) -> Vec<(Millis, MixedMove)> {
     let write = request(survivor, None, Some(SessionWrite::Set), Some(ttl));
-    let pass = |steps, calls| MixedMove::Outage(OutageMove::Pass { steps, calls, slow: None });
+    let pass = |steps, calls| MixedMove::Outage(OutageMove::Pass { steps, calls, slow: None, low: Default::default() });
     let mut without_survivor = all_calls(nodes);
     without_survivor.retain(|(from, to)| ![*from, *to].contains(&survivor));
     vec![

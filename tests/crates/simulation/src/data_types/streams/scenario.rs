@@ -14,7 +14,7 @@ use crate::data_types::scenario::{Forms, Layout, Move};
 use crate::schedule::{other_than, pick};
 
 pub(super) const CONSUMERS: u8 = 2;
-/// After this pause, a node removes an expired stream even if a member is away.
+/// After this pause, each stream with an end has expired.
 const LONG_PAUSE_MS: Millis = 2 * 86_400_000;
 
 pub struct StreamScenario {

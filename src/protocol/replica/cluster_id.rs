@@ -1,0 +1,94 @@
+//! The *cluster id*: random bits that tell clusters of the same name apart. Nodes with different ids exchange nothing.
+//!
+//! A node without an id works with any peer, and adopts the first id that it hears. Only the member with the lowest node id makes
+//! one, and only when all members answer with the same list of members, and have no id. So two wiped nodes can't lock the third out.
+//! The shell stores a new id before the replica uses it: after a crash, the node could otherwise make a second one.
+//!
+//! A backup of release 0.8.0 or older has no id. A node that was restored from one names its first ops instead. A peer that has data,
+//! but none of these ops, refuses that node. So the node adopts an id only from an answer, which shows that the peer has accepted it.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use minicbor::{Decode, Encode};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::Replica;
+use super::message::{Rejection, Statement};
+use crate::causality::{Dot, NodeId};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(transparent)]
+pub struct ClusterId(#[n(0)] pub u64);
+
+impl ClusterId {
+    /// Returns the id of a copy of this cluster with another name. All nodes of the copy get the same id, in all releases.
+    pub fn renamed(self, name: &str) -> Self {
+        Self(xxh3_64_with_seed(name.as_bytes(), self.0))
+    }
+}
+
+impl fmt::Display for ClusterId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+/// What a node without a cluster id states instead.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub struct WithoutClusterId {
+    /// The node and its peers, as far as it knows their node ids.
+    #[n(0)]
+    pub members: BTreeSet<NodeId>,
+    /// The first ops of its history, if it was restored from a backup.
+    #[n(1)]
+    pub restored_ops: BTreeSet<Dot>,
+}
+
+/// The cluster of a node with which this node exchanges nothing. `id` is `None` if that node has no id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ForeignCluster {
+    pub id: Option<ClusterId>,
+}
+
+impl Replica {
+    /// Checks that a statement comes from this node's cluster.
+    pub(super) fn is_of_own_cluster(&self, peer: &Statement) -> bool {
+        if let (Some(own), Some(theirs)) = (self.statements.cluster_id, peer.cluster_id) {
+            return own == theirs;
+        }
+        let Some(WithoutClusterId { restored_ops, .. }) = &peer.without_cluster_id else { return true };
+        // A loading node may have only the writes of its own clients. The peer is then its best source, unless another one has the data.
+        let is_source = |other: &Statement| other.node != peer.node && !other.is_loading && other.cluster_id.is_some();
+        let has_history = match self.statements.is_loading {
+            true => self.links.answering_statements().any(is_source),
+            false => !self.log.staged().vector.is_empty(),
+        };
+        !has_history || restored_ops.is_empty() || restored_ops.iter().any(|dot| self.log.has_staged(*dot))
+    }
+
+    pub(super) fn check_cluster_of_push(&mut self, sender: &Statement) -> Result<(), Rejection> {
+        if !self.is_of_own_cluster(sender) {
+            return Err(Rejection::OtherCluster(ForeignCluster { id: self.statements.cluster_id }));
+        }
+        if !self.options.is_restored {
+            self.adopt_cluster_id(sender.cluster_id);
+        }
+        Ok(())
+    }
+
+    pub(super) fn adopt_cluster_id(&mut self, id: Option<ClusterId>) {
+        self.statements.cluster_id = self.statements.cluster_id.or(id);
+    }
+
+    /// Whether it is this node's turn to make the cluster's id.
+    pub(super) fn makes_cluster_id(&self) -> bool {
+        if self.statements.cluster_id.is_some() {
+            return false;
+        }
+        let members = &self.statements.without_cluster_id.members;
+        let agrees = |peer: &Statement| peer.without_cluster_id.as_ref().is_some_and(|peer| peer.members == *members);
+        members.first() == Some(&self.options.node)
+            && self.links.current_statements(self.now.mono).all(|peer| peer.is_some_and(agrees))
+    }
+}

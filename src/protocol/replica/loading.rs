@@ -1,0 +1,30 @@
+//! A node that has created its data directory is *loading*: it may lack all data, so the shell refuses most requests.
+//!
+//! | the node has all ops of | loading |
+//! |---|---|
+//! | a peer that is not loading | ends |
+//! | all its peers, which answer and are all loading | ends: it is the cluster's first start |
+//! | some peers, which are all loading | goes on: two wiped nodes must not stand in for the third |
+//!
+//! A node without peers never loads, and [`Input::EndLoading`](super::Input) ends the loading of any node.
+
+use super::Replica;
+
+impl Replica {
+    /// Call this when a peer has made a statement, or ops have become visible.
+    pub(super) fn check_loading(&mut self) {
+        if !self.statements.is_loading {
+            return;
+        }
+        let has_data = self.links.horizons().any(|peer| peer.received.as_ref().is_some_and(|peer| !peer.is_loading));
+        let has_all_peers = self.links.current_statements(self.now.mono).all(|peer| peer.is_some());
+        let is_first_start = has_all_peers && self.links.statements().all(|peer| peer.is_loading);
+        if has_data || is_first_start {
+            self.end_loading();
+        }
+    }
+
+    pub(super) fn end_loading(&mut self) {
+        self.statements.is_loading = false;
+    }
+}

@@ -1,0 +1,47 @@
+//! What a loading node serves: its caches, messages, and reads of the strings that it has. Any other reply could be wrong.
+
+use causeway_protocol::types::key_name::DATABASES;
+
+use super::Access;
+use super::spec::Group;
+use crate::call::Call;
+use crate::error::{Result, refusal};
+
+/// Refuses a command that needs data which the node may lack.
+pub(super) fn check(call: &Call) -> Result<()> {
+    let spec = call.spec;
+    if matches!(spec.access, Access::Open | Access::Keyless)
+        || spec.group == Group::Messages
+        || reads_held_strings(call)?
+    {
+        return Ok(());
+    }
+    if spec.name == "flushall" {
+        return (0..DATABASES.len()).try_for_each(|database| check_database(call, database));
+    }
+    check_database(call, call.session.database)
+}
+
+pub(crate) fn check_database(call: &Call, database: usize) -> Result<()> {
+    let node = &call.server.node;
+    if !call.turn.is_loading || node.caches().configured().has(database) {
+        return Ok(());
+    }
+    // If the loading has just ended, the batch still has the state from before.
+    let message = node.health().check_loaded().map_or_else(|loading| loading.to_string(), |()| "try again".to_owned());
+    Err(refusal("LOADING", message))
+}
+
+fn reads_held_strings(call: &Call) -> Result<bool> {
+    let is_plain_read = matches!(call.spec.group, Group::Strings | Group::Bits | Group::Expiry)
+        || matches!(call.spec.name, "exists" | "type");
+    if call.spec.access != Access::Read || !is_plain_read {
+        return Ok(false);
+    }
+    for name in call.spec.keys(call.args.clone()) {
+        if !call.keys.holds_string(&call.key_in(call.session.database, name)?)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
