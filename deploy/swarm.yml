@@ -21,6 +21,11 @@ x-node: &node
       uid: "65532"
       gid: "65532"
       mode: 0400
+    - source: tokens
+      target: causeway-tokens
+      uid: "65532"
+      gid: "65532"
+      mode: 0400
   logging:
     driver: json-file
     options: {max-size: 10m, max-file: "3"}
@@ -43,6 +48,7 @@ x-environment: &environment
   # Services on the client network may also use names such as node0.edge.
   CAUSEWAY_HOSTS: .${CAUSEWAY_EDGE_NETWORK:-edge},${CAUSEWAY_HOSTS:-}
   CAUSEWAY_SECRET_FILE: /run/secrets/causeway-secret
+  CAUSEWAY_TOKENS_FILE: ${CAUSEWAY_TOKENS_FILE:-/run/secrets/causeway-tokens}
   OTEL_EXPORTER_OTLP_ENDPOINT: ${CAUSEWAY_OTLP_ENDPOINT:-}
   # The nodes get each of these that is set in your shell. See docs/operating/configuration.md.
   CAUSEWAY_REMOVED:
@@ -55,7 +61,6 @@ x-environment: &environment
   CAUSEWAY_SENTINEL_NAMES:
   CAUSEWAY_SENTINEL_LISTEN:
   CAUSEWAY_REDIS_NOTIFY_KEYSPACE_EVENTS:
-  CAUSEWAY_TOKENS_FILE:
   CAUSEWAY_FLUSH_NEEDS_ADMIN:
   CAUSEWAY_ALLOW_ANONYMOUS:
   CAUSEWAY_LOG:
@@ -91,7 +96,6 @@ x-environment: &environment
   CAUSEWAY_PEER_COMPRESSION:
   CAUSEWAY_MAX_MESSAGE_AGE_MS:
   CAUSEWAY_EXPIRY_WAIT_MS:
-  CAUSEWAY_EXPIRY_MAX_WAIT_MS:
   CAUSEWAY_FORWARD_AFTER_MS:
   CAUSEWAY_DIGEST_INTERVAL_MS:
   CAUSEWAY_MAX_DELIVERY_BUFFER_OPS:
@@ -187,3 +191,6 @@ secrets:
   secret:
     external: true
     name: ${CAUSEWAY_SECRET_NAME:-causeway-secret}
+  tokens:
+    external: true
+    name: ${CAUSEWAY_TOKENS_NAME:-causeway-tokens}

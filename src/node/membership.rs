@@ -9,8 +9,8 @@ use super::findings::peer_name;
 /// A request needs data that this node may still lack. Nothing changed.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error(
-    "this node has a new data directory, and waits for the data of {awaited}. If a new cluster must start without some of its \
-     hosts, run 'causeway bootstrap' at one node"
+    "this node has a new data directory, and waits for the data of {awaited}. If a new cluster must start \
+     without some of its hosts, run 'causeway bootstrap' at one node"
 )]
 pub struct Loading {
     /// Names the peers.
@@ -31,14 +31,14 @@ impl Loading {
 }
 
 /// What the identity file says, or will say when the committer has written it.
-pub(super) struct Membership {
+pub(super) struct StoredMembership {
     is_loading: bool,
     cluster_id: Option<ClusterId>,
     /// The id that this node gives its cluster, if that is up to this node.
     new_id: ClusterId,
 }
 
-impl Membership {
+impl StoredMembership {
     pub(super) fn at_start(disk: &DiskStorage, new_id: ClusterId) -> Self {
         Self { is_loading: disk.is_loading(), cluster_id: disk.cluster_id(), new_id }
     }

@@ -24,7 +24,7 @@ use super::disk_reserve::DiskReserve;
 use super::history::History;
 use super::key_warnings::{KeyWarnings, warn_of_resets};
 use super::keyspace_events::KeyspaceEvents;
-use super::membership::Membership;
+use super::membership::StoredMembership;
 use super::messages::MessageOutlet;
 use super::observer::Observer;
 use super::recent_deletes::RecentDeletes;
@@ -53,7 +53,7 @@ pub(super) struct Owner {
     pub(super) peer_versions: PeerVersions,
     pub(super) catch_up: CatchUpTracker,
     pub(super) removed_nodes: RemovedNodes,
-    pub(super) membership: Membership,
+    pub(super) membership: StoredMembership,
     pub(super) recent_deletes: Arc<RecentDeletes>,
     pub(super) orders: Vec<mpsc::Sender<SendOrder>>,
     pub(super) messages: Arc<MessageOutlet>,

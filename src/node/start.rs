@@ -23,7 +23,7 @@ use super::handle::{ConfiguredMembers, NodeComponents, NodeHandle};
 use super::history::History;
 use super::inbox::Inbox;
 use super::key_warnings::KeyWarnings;
-use super::membership::Membership;
+use super::membership::StoredMembership;
 use super::observer::Observer;
 use super::owner::{Owner, OwnerState};
 use super::peer_reports::{MAX_REPORT_REQUESTS, PeerReports, PendingReport};
@@ -115,7 +115,7 @@ pub fn start(
     let (order_senders, orders) = channel_per_peer(&options.replica, options.replica.max_in_flight);
     let addresses: Arc<[String]> = options.addresses.clone().into();
     let removed_nodes = RemovedNodes::at_start(addresses.clone(), storage.disk().agreed_removals());
-    let membership = Membership::at_start(storage.disk(), ClusterId(options.seed.random));
+    let membership = StoredMembership::at_start(storage.disk(), ClusterId(options.seed.random));
     let replica_options =
         ReplicaOptions { agreed_removals: removed_nodes.stored.clone(), ..with_stored_identity(&options, &*storage) };
     let (replica, epoch) = start_replica(replica_options, options.seed, recovered);

@@ -57,7 +57,7 @@ step_faults() {
     node_survives_a_disk_that_another_program_fills_completely full_nodes_do_not_block_each_other
     flush_goes_on_after_a_full_disk_or_quota hung_sync_of_a_commit_is_a_stall
     renewals_behind_a_backlog_survive_the_return_of_a_majority returning_node_evicts_no_hot_keys_by_its_old_state
-    restarted_node_announces_no_expiry_that_its_backlog_renews removal_and_eviction_go_on_beside_a_dead_member
+    restarted_node_announces_no_expiry_that_its_backlog_renews only_a_low_disk_ends_the_wait_for_a_dead_member
     sessions_survive_an_old_backup_that_meets_a_wiped_node
   )
   unset CAUSEWAY_TEST_FULL_SIZE

@@ -27,7 +27,7 @@ step_kubernetes() {
   command -v kubectl >/dev/null || PATH=$PATH:$(tests/tools/debian-next kubectl)/usr/bin
   need_helm
   deploy/helm/generate --check
-  helm lint --quiet --strict deploy/helm/causeway
+  helm lint --quiet --strict deploy/helm/causeway --set tokens.secretName=causeway-tokens
   check_python tests/suites/kubernetes
 }
 
@@ -312,6 +312,9 @@ step_swarm() {
   done
   export CAUSEWAY_EDGE_NETWORK=$stack-edge CAUSEWAY_REPLICATION_NETWORK=$stack-replication CAUSEWAY_SECRET_NAME=$stack
   python3 -c 'import secrets; print(secrets.token_hex(32))' | docker secret create "$stack" - >/dev/null
+  export CAUSEWAY_TOKENS_NAME=$stack-tokens CAUSEWAY_TEST_TOKEN
+  CAUSEWAY_TEST_TOKEN=$("$binary" token admin --scope read,write,status,admin --add-to "$scratch/tokens")
+  docker secret create "$stack-tokens" "$scratch/tokens" >/dev/null
   CAUSEWAY_TEST_SWARM=$stack run_ignored "${tests_of[swarm]}"
 }
 
@@ -327,7 +330,7 @@ end_swarm() { # end_swarm STATUS: removes what the step made, and keeps a Swarm 
     [ -n "$(docker ps --all --quiet --filter "label=com.docker.stack.namespace=$stack")" ] || break
     sleep 1
   done
-  docker secret rm "$stack" >/dev/null 2>&1
+  docker secret rm "$stack" "$stack-tokens" >/dev/null 2>&1
   if $is_new_swarm; then docker swarm leave --force >/dev/null; fi
   docker volume rm "$stack"_node{0,1,2}-data >/dev/null 2>&1
   # An engine's first Swarm creates this network.

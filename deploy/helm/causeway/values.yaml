@@ -74,7 +74,8 @@ redis:
   # The limit for their keys and values together, such as 256Mi. Empty: 1Gi.
   cacheMaxBytes: ""
   # The session databases (docs/redis/sessions.md): a list such as [3]. The same at all sites. They are not ordered.
-  sessions: none
+  # Empty: the nodes keep their last list, until you set `none`.
+  sessions: ""
   # The map of a set of shards (docs/redis/sharding.md), as a list of CLUSTER=HOST:PORT/FIRST-LAST, or as text with commas. It is the same
   # for all shards and sites, and has `cluster` in it. A map adds the Service NAME-shard, which is this shard's address. Empty: no shard.
   shards: ""
@@ -89,9 +90,12 @@ redis:
 tls:
   # An existing secret with `tls.crt`, `tls.key` and `ca.crt`. If it is set, all ports use TLS.
   secretName: ""
+  # With true, `service.type` and `site.expose` may expose ports outside Kubernetes without TLS.
+  allowPlaintext: false
 
 tokens:
-  # An existing secret with `tokens`, `admin` and, for the ServiceMonitor, `metrics`. If it is set, clients need a token.
+  # An existing secret with `tokens`, `admin` and, for the ServiceMonitor, `metrics`. It is required, unless `settings` has
+  # CAUSEWAY_ALLOW_ANONYMOUS: 1, which admits clients without a token.
   secretName: ""
 
 backup:
@@ -117,6 +121,7 @@ follower:
 # Only deploy/kubernetes/restore-backup sets these, to render the job that restores a file or the follower's archive.
 restoreFile: ""
 restoreArchive: {}
+restoreRenames: false
 
 monitoring:
   # These two need the Prometheus operator.
@@ -165,5 +170,5 @@ networkPolicy:
   egress: []
 
 # Further variables for all nodes (docs/operating/configuration.md), such as `CAUSEWAY_CACHE_BYTES: 256Mi`.
-# OTEL_SERVICE_NAME is always the pod's name.
+# OTEL_SERVICE_NAME is always the pod's name. A new cluster has CAUSEWAY_RESOLVE: newest.
 settings: {}

@@ -124,6 +124,9 @@ spec:
             - name: secret
               mountPath: /etc/causeway
               readOnly: true
+            - name: tokens
+              mountPath: /etc/causeway-tokens
+              readOnly: true
       volumes:
         - name: secret
           secret:
@@ -132,6 +135,15 @@ spec:
             items:
               - key: secret
                 path: secret
+        - name: tokens
+          secret:
+            secretName: "causeway-tokens"
+            defaultMode: 288 # 0440
+            items:
+              - key: tokens
+                path: tokens
+              - key: admin
+                path: admin
   volumeClaimTemplates:
     - metadata:
         name: data

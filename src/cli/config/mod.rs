@@ -274,13 +274,15 @@ fn port_for_peers(peer_listen: &PeerListen, listen: Option<SocketAddr>) -> Optio
     }
 }
 
+fn take_data_dir(values: &mut MergedValues, node: Option<NodeId>) -> Option<PathBuf> {
+    values.optional_text("data_dir", parse::path)?.or(node.map(|node| default_data_dir(node.0)))
+}
+
 fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Config> {
     let node = values.number("node_id", 0..=u32::MAX.into()).map(|id| NodeId(id as u32));
     let cluster = values.text("cluster", parse::name);
     let listen = take_listen(values);
-    let data_dir = values
-        .optional_text("data_dir", parse::path)
-        .and_then(|path| path.or(node.map(|node| default_data_dir(node.0))));
+    let data_dir = take_data_dir(values, node);
     let kinds = redis::take_kinds(values, data_dir.as_deref());
     let (redis_listen, redis_advertise) = redis::take_addresses(values);
     let (sentinel_listen, sentinel_advertise) =
@@ -408,8 +410,8 @@ fn take_telemetry(values: &mut MergedValues, input: &ConfigSources) -> Telemetry
 }
 
 /// Returns whether spans name their first key. The setting is a switch, or a collector's URL, which means "only if spans go to
-/// this collector, and the node has no tokens". docker-compose.yml uses the URL form: its users can send the spans elsewhere, and Compose 1.29 has no
-/// conditional expression that could then turn a switch off.
+/// this collector, and the node has no tokens". docker-compose.yml uses the URL form: its users can send the spans elsewhere, and
+/// Compose 1.29 has no conditional expression that could then turn a switch off.
 fn take_trace_keys(values: &mut MergedValues, input: &ConfigSources) -> bool {
     let Some(url) = values.peek_text("trace_keys").filter(|text| text.contains("://")) else {
         return values.switch("trace_keys").unwrap_or_default();

@@ -102,8 +102,10 @@ impl MemberSettings {
             redis_cache: Value::from(init.cache.as_str()),
             redis_sessions: Value::from(init.sessions.as_str()),
             redis_cache_max_bytes: Some(Value::from(init.cache_max_bytes)),
-            // `flush_needs_admin` counts as added by the user, so a host that joins later gets it only if all others still have it.
-            added: BTreeMap::from([("flush_needs_admin".to_owned(), "1".to_owned())]),
+            // These count as added by the user, so a host that joins later gets one only if all others still have it.
+            added: [("flush_needs_admin", "1"), ("resolve", "newest")]
+                .map(|(key, value)| (key.into(), value.into()))
+                .into(),
             ..Self::default()
         }
     }

@@ -17,6 +17,7 @@ async fn expect_loading(api: &Api, port: u16, awaited: &str) {
     answer.assert_unavailable("catching-up");
     assert!(answer.body.contains(awaited) && answer.body.contains("causeway bootstrap"), "{}", answer.body);
     assert_eq!([api.get("/readyz").await.status, api.get("/readyz/strict").await.status], [200, 503]);
+    assert!(Client::connect(port).call("INFO").as_str().unwrap().contains("\nloading:1\r"));
     for command in ["GET id", "INCR id", "SET lock mine NX", "DBSIZE", "MULTI; DEL id; EXEC", "BLPOP jobs 0"] {
         Client::connect(port).expect_error(command, "-LOADING");
     }
@@ -83,7 +84,7 @@ async fn loading_node_sets_values_and_serves_its_strings_and_caches() {
         cache.expect_error(command, "-LOADING");
     }
     assert!(cache.script("redis.call('SELECT', 0) return redis.call('GET', 'id')").to_string().contains("LOADING"));
-    for body in [json!({"add": {"id": 1}}), json!({"delete": ["lock"]})] {
+    for body in [json!({"add": {"id": 1}}), json!({"values": {"lock": null}})] {
         send(api.patch_body("", &body)).await.unwrap().assert_unavailable("catching-up");
     }
     for path in ["/keys", "/conflicts", "/watch", "/backup"] {

@@ -257,7 +257,8 @@ async fn unlisted_node_is_accepted_and_reported() {
     // node3 pushes repeatedly, but node0 logs that only once.
     group.api(3).until_metric("causeway_pushes_total{outcome=\"ok\",peer=\"node0\"}", |count| count >= 5.0).await;
     assert_eq!(group.log(0).matches("node 3 pushes to this node and is not in its CAUSEWAY_PEERS").count(), 1);
-    assert_eq!(group.api(3).read("old").await, None, "nobody has it in his list yet");
+    // No node sends it anything yet.
+    group.api(3).get("/read?key=old").await.assert_unavailable("catching-up");
 
     // If one node lists node3, node3 receives everything.
     group.run(1, &Config::of(&[0, 1, 2, 3])).await;

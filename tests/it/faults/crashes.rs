@@ -29,6 +29,7 @@ async fn kills_lose_nothing_acknowledged() {
     let ports = free_ports::<3>();
     let launch = Launch::by_arguments(directory.path(), 0, ports[0], &ports);
     let mut node = launch.start_ready().await;
+    node.api.bootstrap().await;
     let recorder = Recorder::new();
     recorder.node(0, What::Up(Volume::Empty));
     let nodes = vec![(0, node.api.clone())];

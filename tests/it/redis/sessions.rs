@@ -3,7 +3,7 @@
 use causeway_protocol::format::identity;
 use causeway_testkit::redis::events::Listener;
 use causeway_testkit::redis::{
-    Client, RedisNode, SESSIONS, SHORT_LOG, cluster, cluster_with, encode, expect_everywhere, fill,
+    Client, RedisNode, SESSIONS, SHORT_LOG, cluster, cluster_with, default_cluster, encode, expect_everywhere, fill,
     heal_by_state_transfer, until_sessions_are_protected, with_all,
 };
 use causeway_testkit::{Cluster, Events, back_up, restore, send_ok};
@@ -225,6 +225,29 @@ async fn setting_changes_no_directory_until_all_members_have_it() {
     here.call("DEL old");
     there.call("SET old stale");
     expect_everywhere(&cluster, ports, "DBSIZE", json!([0])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stored_list_holds_until_the_setting_says_none() {
+    let (mut cluster, ports) = default_cluster(&[SESSIONS]).await;
+    until_sessions_are_protected(&cluster).await;
+    let restart_with = async |cluster: &mut Cluster, setting: &str| {
+        for node in 0..3 {
+            cluster.launches[node] = cluster.launches[node].clone().with(SESSIONS.0, setting);
+            cluster.restart(node).await;
+        }
+    };
+    restart_with(&mut cluster, "").await;
+    until_sessions_are_protected(&cluster).await;
+    let [mut here, _, mut there] = log_in_and_cut(&cluster, ports, "SET k ann").await;
+    here.call("DEL k");
+    there.call("SET k stale");
+    expect_everywhere(&cluster, ports, "DBSIZE", json!([0])).await;
+    assert!(!cluster.api(0).status().await["ordered"]["databases"].as_array().unwrap().contains(&json!(0)));
+
+    restart_with(&mut cluster, "none").await;
+    restart_with(&mut cluster, "").await;
+    cluster.api(0).until_status(|status| status["ordered"]["databases"][0] == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -69,6 +69,8 @@ impl MixedCluster {
         };
         let node = RedisNode::launched(launch(0, to_node_1.port)).await;
         let other = RedisNode::launched(launch(2, to_node_1.port)).await;
+        node.process.api.bootstrap().await;
+        other.process.api.until_loaded().await;
         let upgraded = launch(1, ports[1]);
         let has_answered = async || (role_requests.load(Ordering::Relaxed) > 8).then_some(());
         until(has_answered, async || "the nodes ask for no role reports".into()).await;

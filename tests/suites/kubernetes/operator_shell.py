@@ -92,11 +92,12 @@ class Shell:
         return {claim["metadata"]["name"]: claim["spec"].get("volumeName") for claim in self.get("pvc")["items"]}
 
     def prepare(self) -> None:
-        """Makes the namespace, which admits only pods of the restricted profile, and the secret."""
+        """Makes the namespace, which admits only pods of the restricted profile, and the secrets of the README."""
+        commands = readme.BLOCKS["Install", 0].partition("helm install")[0]
         self.run(f"""
             kubectl create namespace {self.namespace}
             kubectl label namespace {self.namespace} pod-security.kubernetes.io/enforce=restricted
-            kubectl create secret generic causeway-secret --from-literal secret={"s" * 32}""")
+            {commands[commands.index("umask") :]}""")
 
     def install(self, options: str = "") -> None:
         self.prepare()

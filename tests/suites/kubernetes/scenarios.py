@@ -22,7 +22,8 @@ from load import Clients
 from operator_shell import REQUESTS, Shell, blocks_run, until
 
 UPGRADE = "helm upgrade causeway deploy/helm/causeway --reuse-values"
-# A node that gets too little CPU takes its peers for away, and is then ready without their data.
+ANONYMOUS = "settings.CAUSEWAY_ALLOW_ANONYMOUS=1"
+# A node that gets too little CPU takes its peers for away.
 AT_ONCE = 3
 NewShell = Callable[[str], Shell]
 
@@ -56,6 +57,8 @@ def evictions(new_shell: NewShell) -> None:
         shell.follow("Upgrade")
     history = shell.run("kubectl get controllerrevisions --output yaml")
     assert f"{shell.repository}:next" in history
+    shell.run(UPGRADE)
+    assert "value: newest" in shell.run("kubectl get statefulset/causeway --output yaml")
 
 
 def container_status(shell: Shell, pod: str) -> Any:
@@ -112,15 +115,16 @@ def invalid_settings(new_shell: NewShell) -> None:
 def released_chart(new_shell: NewShell) -> None:
     shell = new_shell("released")
     shell.prepare()
-    shell.run("helm install causeway ../0.3.0 --values values.yaml --wait")
+    shell.run("helm install causeway ../0.3.0 --values values.yaml --set tokens.secretName= --wait")
     clients = Clients(shell).seeded()
+    shell.refused(UPGRADE, "set tokens.secretName")
     shell.refused(f"{UPGRADE} --set replicas=4", "set `joining` first")
     shell.refused("deploy/kubernetes/restore-backup mistyped.backup", "No such file")
-    set_invalid_size(shell)
+    set_invalid_size(shell, f"--set {ANONYMOUS}")
     crash(shell, "causeway-1")
     roll_back(shell, clients)
 
-    set_invalid_size(shell, "--set canary=true")
+    set_invalid_size(shell, f"--set canary=true,{ANONYMOUS}")
     # This upgrade finds a StatefulSet that no longer names the ConfigMap of the old pods.
     shell.run(UPGRADE)
     recreate_old_pods(shell)
@@ -131,6 +135,7 @@ def released_chart(new_shell: NewShell) -> None:
         assert "value: 256Mi" in shell.run(f"kubectl get pod/causeway-{node} --output yaml")
     shell.run(UPGRADE)
     shell.refused("kubectl get configmap/causeway", "not found")
+    assert "CAUSEWAY_RESOLVE" not in shell.run("kubectl get statefulset/causeway --output yaml")
 
 
 def grow_and_shrink(shell: Shell, clients: Clients) -> None:
@@ -196,7 +201,7 @@ def make_certificate(shell: Shell) -> None:
           -addext 'subjectAltName=DNS:*.{shell.namespace}.svc'""")
 
 
-def add_tls_and_tokens(shell: Shell) -> None:
+def add_tls(shell: Shell) -> None:
     make_certificate(shell)
     shell.follow("TLS and tokens")
 
@@ -204,7 +209,7 @@ def add_tls_and_tokens(shell: Shell) -> None:
 def backups_with_tls_and_tokens(new_shell: NewShell) -> None:
     shell = new_shell("secure")
     shell.install("--set redis.sentinel.enabled=true")
-    add_tls_and_tokens(shell)
+    add_tls(shell)
     for token, status in [(None, 401), ((shell.directory / "metrics").read_text().strip(), 200)]:
         prometheus = Clients(shell)
         prometheus.token = token
@@ -230,7 +235,7 @@ def backups_with_tls_and_tokens(new_shell: NewShell) -> None:
 def undo(new_shell: NewShell) -> None:
     shell = new_shell("undo")
     shell.install("--set replicas=2,backup.keep=1s")
-    add_tls_and_tokens(shell)
+    add_tls(shell)
     shell.follow("Undo", 0)
     causeway = "kubectl exec causeway-1 -- /causeway"
     shell.run(f"{causeway} set greeting hello --acks all --wait 30")
@@ -281,6 +286,9 @@ def restore_without_release(new_shell: NewShell) -> None:
         kubectl wait job/first --for condition=Complete --timeout 5m
         {causeway} set greeting later""")
     shell.refused("deploy/kubernetes/restore-backup first.backup", "check the name of the release")
+    shell.run("kubectl set env statefulset/shop-causeway CAUSEWAY_CLUSTER=other")
+    shell.refused("deploy/kubernetes/restore-backup first.backup shop", "not of the cluster 'other'")
+    shell.run("kubectl set env statefulset/shop-causeway CAUSEWAY_CLUSTER=shop")
     metadata = {"name": "data-shop-causeway-old-10", "labels": {"app.kubernetes.io/name": "shop-causeway"}}
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     shell.write("other.yaml", {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec})
@@ -348,11 +356,15 @@ def kustomize(new_shell: NewShell) -> None:
 def sites(new_shell: NewShell) -> None:
     east, west = new_shell("east"), new_shell("west")
     east.install()
-    west.prepare()
+    west.run(f"""
+        kubectl create namespace west
+        cd {east.directory}
+        kubectl create secret generic causeway-secret --from-file secret
+        kubectl create secret generic causeway-tokens --from-file tokens --from-file admin""")
     for name in ["east.yaml", "west.yaml"]:
         # The cluster has no load balancers, so the names lead to the exposed Services themselves.
         text = re.sub(r"(\d)\.(east|west)\.example\.org", r"\1-peer.\2.svc", json.dumps(readme.FILES[name]))
-        east.write(name, json.loads(text))
+        east.write(name, json.loads(text) | {"tls": {"allowPlaintext": True}})
     clients = Clients(east, west).seeded()
     with clients.watching(clients.write_to_service, clients.write_by_sentinel):
         east.follow("Sites")

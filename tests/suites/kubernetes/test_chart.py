@@ -51,6 +51,7 @@ Documents = dict[tuple[str, str], Any]
 
 def template(values: Any, *options: str) -> subprocess.CompletedProcess[str]:
     command = ["helm", "template", "shop", str(CHART), "--kube-version", OLDEST, "--values", "-", *options]
+    values = {"tokens": {"secretName": "tokens"}} | values
     return subprocess.run(command, input=json.dumps(values), capture_output=True, text=True)
 
 
@@ -184,11 +185,43 @@ def test_caches_reach_the_nodes(size: str | int, setting: str | None) -> None:
 
 
 @pytest.mark.parametrize(
-    ("sessions", "setting"), [(0, "0"), ([3, 4], "3,4"), ("all", "all"), ("none", None), (None, None)]
+    ("sessions", "setting"), [(0, "0"), ([3, 4], "3,4"), ("all", "all"), ("none", "none"), ([], "none"), (None, None)]
 )
 def test_session_databases_reach_the_nodes(sessions: object, setting: str | None) -> None:
     settings = variables(documents(template({"redis": {"ordered": "all", "sessions": sessions}})))
     assert settings.get("CAUSEWAY_REDIS_SESSIONS") == setting
+
+
+def test_nodes_keep_their_session_databases_by_default() -> None:
+    assert "CAUSEWAY_REDIS_SESSIONS" not in variables(documents(template({})))
+
+
+def test_only_a_new_cluster_reads_the_newest_value_by_default() -> None:
+    assert variables(documents(template({})))["CAUSEWAY_RESOLVE"] == "newest"
+    chosen = {"CAUSEWAY_RESOLVE": "arrival"}
+    assert chosen.items() <= variables(documents(template({"settings": chosen}))).items()
+    assert "CAUSEWAY_RESOLVE" not in variables(documents(template({}, "--is-upgrade")))
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        {"tokens": {"secretName": ""}, "settings": {"CAUSEWAY_ALLOW_ANONYMOUS": 1}},
+        {"service": {"type": "LoadBalancer"}, "tls": {"secretName": "tls"}},
+        {"service": {"type": "NodePort"}, "site": {"expose": {"enabled": True}}, "tls": {"allowPlaintext": True}},
+        {"site": {"expose": {"enabled": True, "type": "ClusterIP"}}},
+    ],
+)
+def test_ports_are_opened_on_request(values: Any) -> None:
+    assert_valid(documents(template(values)))
+
+
+@pytest.mark.parametrize("renames", [True, False])
+def test_restore_renames_a_cluster_only_on_request(renames: bool) -> None:
+    job = documents(template({"restoreFile": "a.backup", "restoreRenames": renames}))["Job", "shop-causeway-restore"]
+    (restore,) = job["spec"]["template"]["spec"]["containers"]
+    assert restore["env"] == [{"name": "CAUSEWAY_CLUSTER", "value": "causeway"}]
+    assert ("--cluster=causeway" in restore["args"]) == renames
 
 
 def test_ordered_majority_counts_the_nodes_of_all_sites() -> None:
@@ -258,6 +291,10 @@ def test_alerts_and_dashboard_arrive_unchanged(everything: Documents) -> None:
 @pytest.mark.parametrize(
     ("values", "reason"),
     [
+        ({"tokens": {"secretName": ""}}, "set tokens.secretName"),
+        ({"tokens": {"secretName": ""}, "settings": {"CAUSEWAY_ALLOW_ANONYMOUS": 0}}, "set tokens.secretName"),
+        ({"service": {"type": "LoadBalancer"}}, "service.type exposes a port"),
+        ({"site": {"expose": {"enabled": True}}}, "site.expose exposes a port"),
         ({"replicaCount": 5}, "replicaCount"),
         ({"replicas": "three"}, "replicas"),
         ({"replicas": 0}, "has no node"),

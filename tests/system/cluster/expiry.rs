@@ -10,8 +10,7 @@ const HOUR: i64 = 3_600;
 const REMOVED: &str = "causeway_expired_keys_total";
 
 async fn start(clocks: &Clocks) -> Cluster {
-    let cluster =
-        Cluster::linked_with(|node, launch| clocks.attach(node, launch).with("CAUSEWAY_EXPIRY_WAIT_MS", "1000")).await;
+    let cluster = Cluster::linked_with(|node, launch| clocks.attach(node, launch)).await;
     cluster.until_acknowledged().await;
     cluster
 }
@@ -107,17 +106,15 @@ async fn expired_value_is_hidden_then_removed_by_restarted_writer() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
-async fn the_next_node_removes_while_the_writer_is_down() {
+async fn the_next_node_removes_while_the_writer_drains() {
     let clocks = Clocks::install();
-    let mut cluster = start(&clocks).await;
+    let cluster = start(&clocks).await;
     cluster.api(0).write(json!({"values": {"session": "ann"}, "add": {"rate": 1}, "ttl": HOUR})).await;
     cluster.until_converged().await;
-    cluster.nodes[0].crash();
+    cluster.api(0).set_draining(true).await;
     clocks.set_all(2 * HOUR + 60);
-    until_stored(&cluster.nodes[1..], 0).await;
-    assert_eq!(cluster.api(1).metric(REMOVED).await, Some(2.0));
-    cluster.restart(0).await;
     until_stored(&cluster.nodes, 0).await;
+    assert_eq!(cluster.api(1).metric(REMOVED).await, Some(2.0));
     assert_eq!(cluster.api(0).metric(REMOVED).await, Some(0.0));
 }
 
@@ -160,8 +157,6 @@ async fn isolated_start_does_not_remove_renewed_values() {
     cluster.nodes[0].crash();
     clocks.set_all(3 * HOUR);
     cluster.restart(0).await;
-    until_stored(&cluster.nodes[1..], 1).await;
-
     until_removal_ran(cluster.api(0)).await;
     assert_eq!(cluster.api(0).read("renewed").await, None);
     assert_eq!(cluster.api(0).status().await["clocks_agreed"], false);
@@ -172,4 +167,5 @@ async fn isolated_start_does_not_remove_renewed_values() {
     for node in &cluster.nodes {
         assert_eq!(node.api.read("renewed").await.as_deref(), Some("ann"));
     }
+    until_stored(&cluster.nodes, 1).await;
 }

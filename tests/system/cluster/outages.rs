@@ -1,12 +1,12 @@
 //! Nodes that return with an old state. Node 2 stays up, and renews what the others believe to have expired.
 
+mod events;
 mod sessions;
 mod waits;
 
 use std::time::{Duration, SystemTime};
 
 use causeway_testkit::redis::caches::{self, CACHE};
-use causeway_testkit::redis::events::Listener;
 use causeway_testkit::redis::ordered::{MAJORITY, ORDERED, split, until_primary_among};
 use causeway_testkit::redis::{
     Client, cluster_with, expect_catching_up, expect_everywhere, expect_role, start_with_full_disk, with_all,
@@ -24,7 +24,8 @@ const RETURNING: [usize; 2] = [0, 1];
 const LOG_IN: &str = "SET string ann EX 60; INCRBY counter 5; EXPIRE counter 60; HSET hash name ann; EXPIRE hash 60; \
                       SET abandoned bob EX 60";
 const RENEW: &str = "EXPIRE string 3000000; EXPIRE counter 3000000; EXPIRE hash 3000000";
-const EVENTS: (&str, &str) = ("CAUSEWAY_REDIS_NOTIFY_KEYSPACE_EVENTS", "Ex");
+/// On a low disk, expired values wait for a member for only so long. After the same time, a finding names that member.
+const SHORT_WAIT: (&str, &str) = ("CAUSEWAY_EXPIRY_WAIT_MS", "3000");
 
 struct Outage {
     cluster: Cluster,
@@ -66,6 +67,12 @@ impl Outage {
         for node in RETURNING {
             self.cluster.restart(node).await;
         }
+    }
+
+    /// Restarts a node, which then finds its disk full.
+    async fn fill_disk(&mut self, node: usize) {
+        self.cluster.nodes[node].crash();
+        self.cluster.nodes[node] = start_with_full_disk(&self.cluster.launches[node]).await;
     }
 
     /// Writes 8 MB that can't be compressed, and narrows all links so that they would take minutes.
@@ -215,7 +222,9 @@ async fn confirmed_renewals_survive_two_empty_nodes_that_are_halfway() {
     outage.restart_majority().await;
     outage.cluster.api(0).until_metric("causeway_keys", |keys| keys >= 4.0).await;
     outage.links_from(2).for_each(Link::cut);
-    assert!(outage.client(0).call("TTL string").as_i64() <= Some(60), "node 0 has the renewal already");
+    let expires =
+        outage.cluster.api(0).get("/read?key=string").await.header("causeway-expires").map(humantime::parse_rfc3339);
+    assert!(expires.unwrap().unwrap() < SystemTime::now() + Duration::from_secs(61), "node 0 has the renewal already");
     outage.clocks.set_all(2 * DAY);
     outage.restart_majority().await;
     outage.until_majority_has_acted().await;
@@ -231,7 +240,7 @@ async fn renewals_of_a_healthy_node_survive_two_full_disks() {
     outage.client(2).call(RENEW);
     outage.clocks.set_all(2 * DAY);
     for node in RETURNING {
-        outage.cluster.nodes[node] = start_with_full_disk(&outage.cluster.launches[node]).await;
+        outage.fill_disk(node).await;
     }
     outage.until_majority_has_acted().await;
     outage.restart_majority().await;
@@ -306,68 +315,6 @@ async fn returning_node_evicts_no_hot_keys_by_its_old_state() {
         caches::until_size(port, |bytes| bytes <= LIMIT).await;
         assert_eq!(caches::connect(port).call(&format!("EXISTS {}", hot_keys().join(" "))), 1_000);
     }
-}
-
-/// Lets the backlog arrive slowly for a while, and returns the events of a subscriber of node 0 until `expired abandoned`.
-async fn events_during_a_backlog(outage: &Outage, mut listener: Listener) -> Vec<String> {
-    for _ in 0..3 {
-        until_removal_ran(outage.cluster.api(0)).await;
-    }
-    outage.heal();
-    outage.cluster.until_converged().await;
-    let events = std::iter::from_fn(|| listener.next_event()).take_while(|event| event != "expired abandoned");
-    events.chain(["expired abandoned".to_owned()]).collect()
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs libfaketime"]
-async fn restarted_node_announces_no_expiry_that_its_backlog_renews() {
-    let mut outage = Outage::start(&[EVENTS]).await;
-    outage.cluster.nodes[0].crash();
-    outage.write_backlog(2);
-    for command in ["SET renewed 1 EX 60", "SET renewed 2 EX 60", "SET abandoned 1 EX 600", "EXPIRE renewed 3000000"] {
-        outage.client(2).call(command);
-    }
-    outage.clocks.set_all(3_600);
-    outage.cluster.restart(0).await;
-    let listener = Listener::connect(outage.ports[0]);
-    assert_eq!(events_during_a_backlog(&outage, listener).await, ["expired abandoned"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs libfaketime"]
-async fn restarted_node_announces_no_expiry_while_its_backlog_pauses() {
-    let mut outage = Outage::start(&[EVENTS]).await;
-    outage.client(2).call("SET renewed 1 EX 60; SET abandoned 1 EX 600; WAIT 2 0");
-    outage.crash_majority();
-    outage.write_backlog(2);
-    outage.client(2).call("EXPIRE renewed 3000000");
-    outage.restart_majority().await;
-    let listener = Listener::connect(outage.ports[0]);
-    outage.cluster.api(0).until_peer(2, |peer| peer["up_to_date"] == true).await;
-    outage.cluster.cut_off(2);
-    until_removal_ran(outage.cluster.api(0)).await;
-    outage.clocks.set_all(3_600);
-    until_cluster_time(outage.cluster.api(0), SystemTime::now() + Duration::from_secs(3_602)).await;
-    assert_eq!(events_during_a_backlog(&outage, listener).await, ["expired abandoned"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs libfaketime"]
-async fn thawed_node_announces_no_expiry_that_its_backlog_renews() {
-    let outage = Outage::start(&[EVENTS]).await;
-    let listener = Listener::connect(outage.ports[0]);
-    let mut tracker = outage.client(0);
-    outage.client(2).call("SET renewed 1 EX 60; SET overwritten 1 EX 60; SET abandoned 1 EX 600");
-    outage.cluster.until_converged().await;
-    tracker.call("HELLO 3; CLIENT TRACKING ON; GET abandoned");
-    outage.cluster.nodes[0].freeze().await;
-    outage.write_backlog(2);
-    outage.client(2).call("EXPIRE renewed 3000000; SET overwritten 2");
-    outage.clocks.set_all(3_600);
-    outage.cluster.nodes[0].signal(Signal::CONT);
-    assert_eq!(tracker.reply()[">"][0], "invalidate", "a client must not cache a key that the node hides");
-    assert_eq!(events_during_a_backlog(&outage, listener).await, ["expired abandoned"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

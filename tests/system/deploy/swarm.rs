@@ -10,8 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use causeway_testkit::redis::Client;
-use causeway_testkit::{Api, docker, send, setting, until, until_equal};
+use causeway_testkit::{Api, client, docker, send, setting, until, until_equal};
 use parking_lot::{Mutex, MutexGuard};
+use reqwest::header::{AUTHORIZATION, HeaderMap};
 use serde_json::json;
 use tokio::task::JoinHandle;
 
@@ -22,6 +23,10 @@ const NODES: usize = 3;
 const CLIENTS: usize = 6;
 
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+
+fn port_of(node: usize) -> u16 {
+    setting(&format!("CAUSEWAY_PORT_{node}")).parse().unwrap()
+}
 
 /// The running stack. Every node is healthy and connected when a test starts.
 struct Stack {
@@ -35,7 +40,11 @@ impl Stack {
     fn up() -> Self {
         let name = setting("CAUSEWAY_TEST_SWARM");
         let alone = ONE_AT_A_TIME.lock();
-        let nodes = (0..NODES).map(|node| Api::new(setting(&format!("CAUSEWAY_PORT_{node}")).parse().unwrap()));
+        let token = format!("Bearer {}", setting("CAUSEWAY_TEST_TOKEN")).parse().unwrap();
+        let headers = HeaderMap::from_iter([(AUTHORIZATION, token)]);
+        let with_token =
+            |port| Api::at(format!("http://127.0.0.1:{port}"), client(&[]).default_headers(headers.clone()));
+        let nodes = (0..NODES).map(port_of).map(with_token);
         let stack = Self { name, nodes: nodes.collect(), _alone: alone };
         stack.deploy_well(&[]);
         stack
@@ -218,11 +227,29 @@ async fn data_survives_stack_redeployment() {
 #[ignore = "needs Docker Swarm"]
 async fn redis_ports_are_published_and_name_one_primary() {
     let (stack, value) = (Stack::up(), unique("redis"));
-    let client = |node: usize| Client::connect(setting(&format!("CAUSEWAY_REDIS_PORT_{node}")).parse().unwrap());
+    let client = |node: usize| {
+        let mut client = Client::connect(setting(&format!("CAUSEWAY_REDIS_PORT_{node}")).parse().unwrap());
+        client.expect_error("FLUSHALL", "NOAUTH");
+        client.call(&format!("AUTH {}", setting("CAUSEWAY_TEST_TOKEN")));
+        client
+    };
     client(0).call(&format!("SET redis {value}"));
     stack.nodes[2].until_reads("redis", &value).await;
     assert_eq!(client(1).call("SENTINEL get-master-addr-by-name nearest"), json!(["node1", "6379"]));
     let named = || [0, 1, 2].map(|node| client(node).pipeline("SENTINEL get-master-addr-by-name primary").remove(0));
     let agreed = async || Some(named()).filter(|all| all[0].is_array() && all.iter().all(|one| *one == all[0]));
     until(agreed, async || format!("the nodes name {:?}", named())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker Swarm"]
+async fn new_cluster_needs_tokens_and_reads_the_newest_value() {
+    let stack = Stack::up();
+    assert_eq!(Api::new(port_of(0)).get("/backup").await.status, 401);
+    assert!(docker(&["service", "inspect", &stack.service(0)]).contains("CAUSEWAY_RESOLVE=newest"));
+    let before = stack.containers();
+    let output = stack.deploy(&[("CAUSEWAY_TOKENS_NAME", "that-there-is-not")]);
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && said.contains("CAUSEWAY_ALLOW_ANONYMOUS=1"), "{said}");
+    assert_eq!(stack.containers(), before);
 }

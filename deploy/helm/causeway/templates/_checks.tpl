@@ -59,6 +59,23 @@
 {{- end }}
 {{- end }}
 
+{{/* Refuses values that would let strangers read and write. Values that are reused from chart 0.8.0 have no `allowPlaintext`. */}}
+{{- define "causeway.checkAccess" -}}
+{{- $allowsAnonymous := has (toString .Values.settings.CAUSEWAY_ALLOW_ANONYMOUS | lower) (list "1" "true" "on" "yes") }}
+{{- if not (or .Values.tokens.secretName $allowsAnonymous) }}
+{{- fail "without tokens, anybody who reaches a node can read and write all keys: set tokens.secretName, as under Install in deploy/kubernetes/README.md. To admit clients without a token, as during an upgrade, set settings.CAUSEWAY_ALLOW_ANONYMOUS=1" }}
+{{- end }}
+{{- if not (or .Values.tls.secretName .Values.tls.allowPlaintext) }}
+{{- $remedy := "exposes a port outside Kubernetes without TLS: set tls.secretName, or tls.allowPlaintext=true if that network is private" }}
+{{- if ne .Values.service.type "ClusterIP" }}
+{{- fail (print "service.type " $remedy) }}
+{{- end }}
+{{- if and .Values.site.expose.enabled (ne .Values.site.expose.type "ClusterIP") }}
+{{- fail (print "site.expose " $remedy) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{/* Refuses a map with which the nodes would not start, or which would lead clients to the wrong shard. */}}
 {{- define "causeway.checkShards" -}}
 {{- $entries := include "causeway.shards" . | splitList "," }}

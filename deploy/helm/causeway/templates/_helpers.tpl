@@ -98,6 +98,15 @@ refuses it, and the update would wait for it.
 {{- end }}
 {{- end }}
 
+{{/* Not empty for a new cluster, and for one whose nodes have CAUSEWAY_RESOLVE=newest. So an upgrade changes no read. */}}
+{{- define "causeway.resolvesByNewest" -}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "causeway.name" .) }}
+{{- if and .Release.IsInstall (not $set) }}true{{ end }}
+{{- range dig "spec" "template" "spec" "containers" list $set }}
+{{- range .env }}{{ if and (eq .name "CAUSEWAY_RESOLVE") (eq (toString .value) "newest") }}true{{ end }}{{ end }}
+{{- end }}
+{{- end }}
+
 {{/* The values of the follower, as YAML. Values that are reused from chart 0.6.0 lack these defaults. */}}
 {{- define "causeway.follower" -}}
 {{ mergeOverwrite (dict "keep" "7d" "maxAge" "5m" "storage" (dict "size" "10Gi")) .Values.follower | toYaml }}
@@ -141,7 +150,8 @@ CAUSEWAY_REDIS_CACHE: {{ quote . }}
 {{- with .Values.redis.cacheMaxBytes }}
 CAUSEWAY_REDIS_CACHE_MAX_BYTES: {{ kindIs "string" . | ternary . (int64 .) | quote }}
 {{- end }}
-{{- with include "causeway.sessions" . }}
+{{- /* Without the variable, a node keeps its last list. */}}
+{{- with join "," .Values.redis.sessions | nospace | default (kindIs "slice" .Values.redis.sessions | ternary "none" "") }}
 CAUSEWAY_REDIS_SESSIONS: {{ quote . }}
 {{- end }}
 {{- with include "causeway.shards" . }}
@@ -165,6 +175,9 @@ CAUSEWAY_TOKENS_FILE: "/etc/causeway-tokens/tokens"
 CAUSEWAY_TOKEN_FILE: "/etc/causeway-tokens/admin"
 {{- end }}
 {{- $defaults := dict "CAUSEWAY_LOG_FORMAT" "json" }}
+{{- if include "causeway.resolvesByNewest" . }}
+{{- $_ := set $defaults "CAUSEWAY_RESOLVE" "newest" }}
+{{- end }}
 {{- if (.Values.follower).enabled }}
 {{- $_ := set $defaults "CAUSEWAY_BACKUP_MAX_AGE_MS" (include "causeway.backupMaxAgeMs" .) }}
 {{- end }}

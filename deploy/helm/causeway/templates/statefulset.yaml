@@ -1,5 +1,6 @@
 {{- include "causeway.checkValues" . }}
 {{- include "causeway.checkScaling" . }}
+{{- include "causeway.checkAccess" . }}
 {{- $name := include "causeway.name" . }}
 {{- $stopDelay := include "causeway.stopDelaySeconds" . }}
 {{- $scheme := include "causeway.scheme" . | upper -}}

@@ -45,6 +45,8 @@ spec:
                   valueFrom:
                     fieldRef:
                       fieldPath: metadata.labels['batch.kubernetes.io/job-name']
+                - name: CAUSEWAY_TOKEN_FILE
+                  value: /etc/causeway-tokens/admin
               resources:
                 requests:
                   cpu: 100m
@@ -54,7 +56,17 @@ spec:
               volumeMounts:
                 - name: backups
                   mountPath: /backups
+                - name: tokens
+                  mountPath: /etc/causeway-tokens
+                  readOnly: true
           volumes:
             - name: backups
               persistentVolumeClaim:
                 claimName: causeway-backups
+            - name: tokens
+              secret:
+                secretName: "causeway-tokens"
+                defaultMode: 288 # 0440
+                items:
+                  - key: admin
+                    path: admin

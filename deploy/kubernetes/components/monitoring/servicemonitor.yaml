@@ -19,3 +19,7 @@ spec:
       relabelings:
         - targetLabel: job
           replacement: causeway
+      authorization:
+        credentials:
+          name: "causeway-tokens"
+          key: metrics

@@ -25,6 +25,7 @@ configMapGenerator:
     behavior: merge
     literals:
       - CAUSEWAY_CACHE_BYTES=1Gi
+      - CAUSEWAY_RESOLVE=newest
       - OTEL_EXPORTER_OTLP_ENDPOINT=http://collector.tracing:4317
 
 patches:

@@ -29,8 +29,10 @@ fn only_loopback_is_allowed_without_a_secret() {
         assert!(listed[0].contains("CAUSEWAY_SECRET_FILE") && listed[0].contains("CAUSEWAY_INSECURE=1"), "{listed:?}");
         let warnings = load(&node0(&[(key, address), ("CAUSEWAY_INSECURE", "1")])).unwrap().warnings;
         assert!(warnings[0].contains(address) && warnings.len() == 1, "{warnings:?}");
-        let config = load(&node0(&[(key, address), ("CAUSEWAY_SECRET_FILE", &path)])).unwrap();
-        assert!(config.secrets.is_some() && config.warnings.len() == usize::from(key == "CAUSEWAY_LISTEN"));
+        let secret = [(key, address), ("CAUSEWAY_SECRET_FILE", &path), ("CAUSEWAY_ALLOW_ANONYMOUS", "1")];
+        let config = load(&node0(&secret)).unwrap();
+        assert!(config.secrets.is_some() && config.warnings.is_empty(), "{:?}", config.warnings);
+        assert_eq!(load(&node0(&secret[..2])).is_ok(), key != "CAUSEWAY_LISTEN");
     }
     let both = node0(&[("CAUSEWAY_LISTEN", "0.0.0.0:8000"), ("CAUSEWAY_PEER_LISTEN", "0.0.0.0:7000")]);
     assert_eq!(problems(&both).len(), 2);
@@ -84,4 +86,18 @@ fn tokens_protect_only_the_client_port() {
     let listed = problems(&node0(&[("CAUSEWAY_TOKENS_FILE", &bad)]));
     assert!(listed.len() == 1 && listed[0].contains("it has a hash that is not 64"), "{listed:?}");
     assert!(!listed[0].contains("causeway_secret"));
+}
+
+#[test]
+fn tokens_keep_key_names_from_a_collector_that_is_named_by_its_url() {
+    const JAEGER: &str = "http://jaeger:4317";
+    let (_file, path) = temporary_file(&format!("shop read * {}\n", "5f".repeat(32)));
+    for (choice, tokens, has_keys) in [(JAEGER, "", true), (JAEGER, &*path, false), ("1", &*path, true)] {
+        let variables = [
+            ("OTEL_EXPORTER_OTLP_ENDPOINT", JAEGER),
+            ("CAUSEWAY_TRACE_KEYS", choice),
+            ("CAUSEWAY_TOKENS_FILE", tokens),
+        ];
+        assert_eq!(load(&node0(&variables)).unwrap().telemetry.traces_keys, has_keys, "{choice} {tokens}");
+    }
 }

@@ -80,26 +80,26 @@ fn an_unprotected_port_is_only_for_this_machine() {
     let found = problems(&node0(&[OPEN]));
     assert!(matches!(&found[..], [problem] if problem.contains(OPEN.0) && problem.contains("loopback")), "{found:?}");
     assert!(load(&node0(&[OPEN, ("CAUSEWAY_INSECURE", "1")])).unwrap().warnings[0].contains(OPEN.1));
-    let (_file, path) = temporary_file("Zk3vQ8xN1bT7mW5cR9pL2yH6dJ4sG0aE");
-    assert!(load(&node0(&[OPEN, ("CAUSEWAY_SECRET_FILE", &path)])).is_ok());
 }
 
 #[test]
-fn each_open_port_without_tokens_gets_one_warning() {
+fn secret_does_not_open_a_client_port() {
     let (_secret, secret) = temporary_file("Zk3vQ8xN1bT7mW5cR9pL2yH6dJ4sG0aE");
     let (_tokens, tokens) = temporary_file(&format!("shop read * {}\n", "5f".repeat(32)));
-    let warnings = |http, redis, tokens| {
-        let ports = [("CAUSEWAY_LISTEN", http), ("CAUSEWAY_REDIS_LISTEN", redis)];
-        let files = [("CAUSEWAY_SECRET_FILE", &*secret), ("CAUSEWAY_TOKENS_FILE", tokens)];
-        let warnings = load(&node0(&[ports, files].concat())).unwrap().warnings;
-        assert!(warnings.iter().all(|warning| warning.contains("Set CAUSEWAY_TOKENS_FILE")), "{warnings:?}");
-        warnings.iter().map(|warning| warning.split(',').next().unwrap().to_owned()).collect::<Vec<_>>()
+    let node = |http, redis, access| {
+        node0(&[("CAUSEWAY_LISTEN", http), ("CAUSEWAY_REDIS_LISTEN", redis), ("CAUSEWAY_SECRET_FILE", &secret), access])
     };
-    let both = ["CAUSEWAY_LISTEN is 0.0.0.0:8000", "CAUSEWAY_REDIS_LISTEN is [::]:6379"];
-    assert_eq!(warnings("0.0.0.0:8000", "[::]:6379", ""), both);
-    assert_eq!(warnings("127.0.0.1:8000", "[::]:6379", ""), both[1..]);
-    assert_eq!(warnings("127.0.0.1:8000", "[::1]:6379", ""), both[..0]);
-    assert_eq!(warnings("0.0.0.0:8000", "[::]:6379", &tokens), both[..0]);
+    let refused = |http, redis| {
+        let found = problems(&node(http, redis, ("CAUSEWAY_TOKENS_FILE", "")));
+        assert!(found.iter().all(|problem| problem.contains("Set CAUSEWAY_TOKENS_FILE")), "{found:?}");
+        Vec::from_iter(found.iter().map(|problem| problem.split(' ').next().unwrap().to_owned()))
+    };
+    assert_eq!(refused("0.0.0.0:8000", "[::]:6379"), ["CAUSEWAY_LISTEN", "CAUSEWAY_REDIS_LISTEN"]);
+    assert_eq!(refused("127.0.0.1:8000", "[::]:6379"), ["CAUSEWAY_REDIS_LISTEN"]);
+    assert!(load(&node("127.0.0.1:8000", "[::1]:6379", ("CAUSEWAY_TOKENS_FILE", ""))).is_ok());
+    for access in [("CAUSEWAY_TOKENS_FILE", &*tokens), ("CAUSEWAY_ALLOW_ANONYMOUS", "1")] {
+        assert_eq!(load(&node("0.0.0.0:8000", "[::]:6379", access)).unwrap().warnings, [""; 0]);
+    }
 }
 
 #[test]

@@ -116,8 +116,10 @@ fn certificates_protect_a_separate_peer_port() {
     let open = [("CAUSEWAY_LISTEN", "0.0.0.0:8000")];
     let separate = [open[0], ("CAUSEWAY_PEER_LISTEN", "0.0.0.0:7000")];
     let list = ("CAUSEWAY_PEERS", "0=https://node0:7000,1=https://node1:7000");
-    let config = load(&files.node0("node.pem", "key.pem", "ca.pem", &[separate[0], separate[1], list])).unwrap();
-    assert!(matches!(&config.warnings[..], [only] if only.contains("CAUSEWAY_TOKENS_FILE")), "{:?}", config.warnings);
+    let protected = [separate[0], separate[1], list, ("CAUSEWAY_ALLOW_ANONYMOUS", "1")];
+    assert!(load(&files.node0("node.pem", "key.pem", "ca.pem", &protected)).is_ok());
+    let listed = problems(&files.node0("node.pem", "key.pem", "ca.pem", &protected[..3]));
+    assert!(matches!(&listed[..], [only] if only.contains("has no tokens")), "{listed:?}");
     for (ca, variables) in [("ca.pem", &open[..]), ("", &separate)] {
         let listed = problems(&files.node0("node.pem", "key.pem", ca, variables));
         assert_eq!(listed.len(), variables.len(), "{listed:?}");

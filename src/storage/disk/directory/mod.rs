@@ -1,6 +1,7 @@
 //! The data directory: its identity, its lock, and durable changes to its files.
 
 pub(super) mod generation;
+mod membership;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};

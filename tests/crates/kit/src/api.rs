@@ -254,8 +254,9 @@ impl Api {
     }
 
     pub async fn until_reads(&self, key: &str, value: &str) {
-        let reads = async || (self.read(key).await.as_deref() == Some(value)).then_some(());
-        let describe = async || format!("{key} on {} reads {:?}, not {value}", self.base, self.read(key).await);
+        let path = format!("/read?key={key}");
+        let reads = async || Some(self.get(&path).await).filter(|answer| answer.status == 200 && answer.body == value);
+        let describe = async || format!("{key} on {} reads {:?}, not {value}", self.base, self.get(&path).await.body);
         until(reads, describe).await;
     }
 }

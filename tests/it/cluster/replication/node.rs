@@ -13,7 +13,7 @@ use causeway_net::security::guard::PeerGuard;
 use causeway_node::{NodeHandle, NodeOptions, Observer, ObserverPair, PushAttempt, RunningNode};
 use causeway_observability::telemetry::{LogFormat, Telemetry, TraceOptions, subscriber};
 use causeway_protocol::causality::{NodeId, VersionVector};
-use causeway_protocol::replica::{COMMON_OP_BYTES, LinkView, OpRange, Recovered, ReplicaOptions};
+use causeway_protocol::replica::{COMMON_OP_BYTES, ClusterId, LinkView, OpRange, Recovered, ReplicaOptions};
 use causeway_replication::SenderOptions;
 use causeway_storage::{DiskOptions, DiskStorage, Storage, StoreIdentity};
 use causeway_testkit::{Api, HANG_TIMEOUT, Link, until};
@@ -90,6 +90,9 @@ impl Setup {
         let observer = Arc::new(ObserverPair(tries.clone(), telemetry.observer()));
         let identity = StoreIdentity { cluster: self.cluster.to_owned(), node: NodeId(self.id) };
         let (storage, recovered) = until_opened(|| DiskStorage::open_with(&self.directory, &identity, self.disk)).await;
+        // Some nodes list no peers, and would found clusters of their own.
+        storage.store_cluster_id(ClusterId(1)).unwrap();
+        storage.note_loaded().unwrap();
         let storage = Arc::new(storage);
         let mut running = self.start_on(storage.clone(), recovered, observer.clone());
         let handle = running.handle.clone();

@@ -137,7 +137,7 @@ async fn private_backup_is_restored_from_a_pipe_with_the_settings_of_a_file() {
     fs::write(&config, format!("node_id = 7\ncluster = 'shop'\ndata_dir = {data:?}\nsecret_file = 'none'")).unwrap();
     let restore = |input| {
         let mut command = causeway();
-        command.args(["restore", "-"]).env("CAUSEWAY_CONFIG", &config);
+        command.args(["restore", "-", "--cluster", "shop"]).env("CAUSEWAY_CONFIG", &config);
         Run::of(command, input)
     };
     assert!(restore(&bytes[..bytes.len() - 1]).failed(1).contains("cut short"));

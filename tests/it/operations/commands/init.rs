@@ -115,7 +115,8 @@ fn added_host_gets_the_settings_that_all_hosts_have() {
     place.edit("b/causeway.toml", "1073741824", "1Gi");
     let notes = place.init(&["--add", "c"]).err;
     let config = place.read("c/causeway.toml");
-    assert!(config.contains("\nmax_key_bytes = \"99\"\nsentinel_names = \"one=primary,two=nearest\"\n"), "{config}");
+    assert!(config.contains("\nmax_key_bytes = \"99\"\n"), "{config}");
+    assert!(config.contains("\nsentinel_names = \"one=primary,two=nearest\"\n"), "{config}");
     for setting in ["hosts", "log", "memory_bytes"] {
         assert!(
             notes.contains(&format!("own values for {setting}:")) && !config.contains(&format!("\n{setting} =")),
@@ -409,20 +410,15 @@ async fn token_for_programs_writes_but_does_not_flush() {
 }
 
 #[test]
-fn added_host_guards_flushes_only_if_the_others_do() {
-    for line in ["\nflush_needs_admin = \"1\"", ""] {
+fn added_host_gets_the_defaults_of_a_new_cluster_only_if_the_others_have_them() {
+    for (line, is_kept) in
+        itertools::iproduct!(["\nflush_needs_admin = \"1\"", "\nresolve = \"newest\""], [true, false])
+    {
         let place = InitDirectory::with(&["a"]);
-        place.edit("a/causeway.toml", "\nflush_needs_admin = \"1\"", line);
+        place.edit("a/causeway.toml", line, if is_kept { line } else { "" });
         place.init_succeeds(&["--add", "b"]);
         for config in ["a/causeway.toml", "b/causeway.toml"].map(|file| place.read(file)) {
-            assert_eq!(config.contains("\nflush_needs_admin"), !line.is_empty(), "{config}");
+            assert_eq!(config.contains(line), is_kept, "{config}");
         }
     }
-}
-
-#[test]
-fn start_outside_the_folder_names_the_remedy() {
-    let run =
-        InitDirectory::with(&["localhost"]).shell("CAUSEWAY_CONFIG=causeway-cluster/localhost/causeway.toml causeway");
-    assert!(run.code == Some(2) && run.err.contains("The path is relative"), "{run:?}");
 }

@@ -98,3 +98,14 @@ async fn siblings_show_what_redis_clients_read() {
         assert_eq!(page["keys"][0]["estimate"], client.call("PFCOUNT visitors"));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn count_of_many_conflicts_says_that_it_may_be_too_low() {
+    let (cluster, ports) = cluster(&[]).await;
+    cluster.cut_off(2);
+    for node in [0, 2] {
+        Client::connect(ports[node]).call_in_batches("MSET", (0..1_500).map(|key| format!("{key} {node}")));
+    }
+    cluster.heal();
+    cluster.api(1).until_finding_says("conflicts", "at least 1500 keys").await;
+}

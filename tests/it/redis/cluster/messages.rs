@@ -62,6 +62,8 @@ async fn a_late_message_is_dropped_counted_and_traced() {
     until_newer(&mut there, &mut here).await;
     cluster.heal();
     cluster.api(2).until_metric(LATE, |late| late == 3.0).await;
+    assert_eq!(far.next_reply(), None, "its subscribers learn of the gap");
+    let mut far = subscriber(ports[2]);
     assert_eq!(there.call("PUBLISH news own; GET row"), "7");
     expect_heard(&mut far, &["own"]);
 

@@ -20,10 +20,10 @@ fn back_up(port: u16, options: &[&str]) -> Run {
 #[tokio::test(flavor = "multi_thread")]
 async fn node_says_that_it_is_behind_until_it_has_caught_up_under_load() {
     let (mut cluster, ports) = cluster(&[NO_FORWARDING]).await;
+    cluster.nodes[2].crash();
     cluster.api(1).set("session", "ann").await;
-    cluster.until_converged().await;
+    cluster.api(0).until_reads("session", "ann").await;
     cluster.nodes[1].crash();
-    cluster.wipe(2);
     cluster.restart(2).await;
     let (api, port) = (cluster.api(2).clone(), cluster.launches[2].port);
     expect_catching_up(&api, port, true).await;
@@ -86,14 +86,14 @@ async fn empty_node_is_catching_up_before_and_during_a_state_transfer() {
     let (api, port) = (cluster.api(2).clone(), cluster.launches[2].port);
     // The transfer outlasts the time for which a node waits for a silent peer.
     let progress = async || {
-        assert_eq!(api.get("/read?key=0").await.header("causeway-catching-up"), Some("1"));
+        api.get("/read?key=0").await.assert_unavailable("catching-up");
         let status = api.status().await;
         assert_eq!(status["state"], "catching-up");
         status["catching_up"]["bytes"].as_u64().filter(|bytes| *bytes > 140_000)
     };
     until(progress, async || api.status().await.to_string()).await;
     cluster.api(0).until_finding_at("catching-up", &[2]).await;
-    expect_catching_up(&api, port, true).await;
+    assert!(back_up(port, &[]).failed(3).contains("new data directory"));
 
     cluster.nodes[1].crash();
     cluster.launches[0] = cluster.launches[0].clone().with("CAUSEWAY_STATE_MAX_BYTES_PER_SECOND", "0");
@@ -143,11 +143,12 @@ async fn without_peers(directory: &Path, data: &Path) -> RedisNode {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn empty_node_without_peers_is_ready_but_gives_no_backup() {
+async fn bootstrapped_node_without_peers_is_ready_but_gives_no_empty_backup() {
     let [directory, data] = [(); 2].map(|()| TempDir::new().unwrap());
     let node = without_peers(directory.path(), data.path()).await;
     let (api, port) = (&node.process.api, node.launch.port);
-    assert!(back_up(port, &[]).failed(3).contains("not caught up"));
+    assert!(back_up(port, &[]).failed(3).contains("new data directory"));
+    api.bootstrap().await;
     api.until_status(|status| status["state"] == "serving").await;
     expect_catching_up(api, port, false).await;
     expect_role(node.client(), "serving", None);
@@ -159,14 +160,17 @@ async fn empty_node_without_peers_is_ready_but_gives_no_backup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_or_restored_node_takes_all_writes_without_peers() {
+async fn bootstrapped_or_restored_node_takes_all_writes_without_peers() {
     let (source, directory) = (RedisNode::start(&[]).await, TempDir::new().unwrap());
     source.client().call("SET plain text");
     let [file, new, restored] = ["backup", "new", "restored"].map(|name| directory.path().join(name));
     ask(source.launch.port, &["backup", file.to_str().unwrap()]).printed();
     restore(&file, &restored, 0).printed();
-    for data in [new, restored] {
-        let node = without_peers(directory.path(), &data).await;
+    for data in [&new, &restored] {
+        let node = without_peers(directory.path(), data).await;
+        if *data == new {
+            node.process.api.bootstrap().await;
+        }
         node.process.api.write(json!({"values": {"lease": "v"}, "ttl": 60})).await;
         let replies = node.client().pipeline("SET session ann EX 60; INCR visits; HSET cart tea 1; SADD tags new");
         assert_eq!(json!(replies), json!(["+OK", 1, 1, 1]), "{data:?}");

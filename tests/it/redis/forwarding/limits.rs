@@ -105,6 +105,7 @@ async fn scripts_that_need_more_room_for_their_replies_are_no_overload() {
     let [launch, _absent] = Launch::pair();
     let [port] = free_ports();
     let node = with_all(with_port(launch, port), &[ALL]).start_ready().await;
+    node.api.bootstrap().await;
     let mut client = Client::connect(port);
     for _ in 0..20 {
         assert_eq!(client.call("EVAL return(string.rep(1,300000)) 0").as_str().map(str::len), Some(300_000));

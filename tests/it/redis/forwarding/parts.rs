@@ -52,7 +52,8 @@ async fn flush_is_whole_at_a_single_node() {
 async fn flush_is_whole_at_a_node_that_writes_apart() {
     let [launch, _absent] = Launch::pair();
     let [port] = free_ports();
-    let _node = with_all(with_port(launch, port), &[ORDERED, SMALL_OPS]).start_ready().await;
+    let node = with_all(with_port(launch, port), &[ORDERED, SMALL_OPS]).start_ready().await;
+    node.api.bootstrap().await;
     assert_flush_is_whole(Client::connect(port), Client::connect(port));
 }
 

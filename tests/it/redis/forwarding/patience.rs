@@ -49,6 +49,7 @@ async fn queued_write_is_dropped_only_if_its_client_gives_up() {
     let mut observer = nodes.follower();
     observer.call("RPUSH jobs a b");
     link.hold(GROUP_CALL);
+    nodes.cluster.links[&(nodes.followers[0], nodes.followers[1])].hold(GROUP_CALL);
     // A node has at most 48 bundles under way. Writes that arrive apart have one each.
     let mut earlier = Vec::new();
     for _ in 0..80 {
@@ -65,7 +66,7 @@ async fn queued_write_is_dropped_only_if_its_client_gives_up() {
     observer.until_after(timeout_ms).await;
     let mut under_way = half_closed(earlier.remove(0));
     assert_eq!(half_closed(worker).next_reply(), None);
-    link.heal();
+    nodes.cluster.heal();
     assert_eq!(forgetful.last_replies(), [3]);
     assert!(under_way.last_replies()[0].is_u64() && earlier.iter_mut().all(|client| client.reply().is_u64()));
     assert_eq!(observer.call("INCR n"), 81, "a bundle that is sent again runs once");

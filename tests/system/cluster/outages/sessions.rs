@@ -1,72 +1,61 @@
 //! The removal of an expired session is a delete, so it waits for all members. Node 2 renews the sessions, and nobody may be logged out.
 
-use causeway_testkit::redis::{SESSIONS, start_with_full_disk, until_sessions_are_protected};
+use causeway_testkit::redis::{SESSIONS, expect_everywhere, until_sessions_are_protected};
 use causeway_testkit::usage::memory;
 use causeway_testkit::{Link, WORK_TIMEOUT, back_up, restore, until_done, until_removal_ran, until_within};
 use itertools::Itertools;
 use serde_json::json;
 
-use super::{DAY, LOG_IN, Outage, RENEW, RETURNING};
+use super::{DAY, LOG_IN, Outage, RENEW, RETURNING, SHORT_WAIT};
 
 const MONTH: i64 = 30 * DAY;
-/// Other expired values wait for a member for only a second.
-const SHORT_WAITS: [(&str, &str); 2] = [("CAUSEWAY_EXPIRY_WAIT_MS", "1000"), ("CAUSEWAY_EXPIRY_MAX_WAIT_MS", "1000")];
 
 impl Outage {
-    async fn with_sessions() -> Self {
-        let outage = Self::start(&[SHORT_WAITS[0], SHORT_WAITS[1], SESSIONS]).await;
+    async fn with_sessions(settings: &[(&str, &str)]) -> Self {
+        let outage = Self::start(&[settings, &[SESSIONS]].concat()).await;
         until_sessions_are_protected(&outage.cluster).await;
-        outage.client(0).call(&format!("{LOG_IN}; SELECT 1; SET local 1 EX 60"));
+        outage.client(0).call(LOG_IN);
         outage.cluster.until_converged().await;
         outage
     }
 
-    /// Waits until the returned nodes have removed the expired local key, and checks that they keep the four sessions.
-    async fn expect_sessions_to_pile_up(&self) {
-        let api = self.cluster.api(1);
-        api.until_metric("causeway_keys", |keys| keys == 4.0).await;
-        api.until_finding_says("sessions-pile-up", "the writes of node 2").await;
-        until_removal_ran(api).await;
-        assert_eq!(api.metric("causeway_keys").await, Some(4.0));
-    }
-
-    async fn expect_renewed_sessions(&self) {
-        self.expect_renewed_keys().await;
-        self.cluster.api(1).until_no_finding("sessions-pile-up").await;
+    async fn expect_sessions_to_wait(&self) {
+        self.until_majority_has_acted().await;
+        assert_eq!(self.cluster.api(0).metric("causeway_keys").await, Some(4.0));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
 async fn sessions_survive_a_partition_of_a_month() {
-    let outage = Outage::with_sessions().await;
+    let outage = Outage::with_sessions(&[SHORT_WAIT]).await;
     outage.cluster.cut_off(2);
     outage.client(2).call(RENEW);
     outage.clocks.set_all(MONTH);
-    outage.expect_sessions_to_pile_up().await;
-    outage.expect_renewed_sessions().await;
+    outage.expect_sessions_to_wait().await;
+    outage.expect_renewed_keys().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
 async fn sessions_survive_a_majority_that_returns_after_a_month_with_a_full_disk() {
-    let mut outage = Outage::with_sessions().await;
+    let mut outage = Outage::with_sessions(&[]).await;
     outage.crash_majority();
     outage.cluster.cut_off(2);
     outage.client(2).call(RENEW);
     outage.clocks.set_all(MONTH);
-    outage.cluster.nodes[0] = start_with_full_disk(&outage.cluster.launches[0]).await;
-    outage.cluster.nodes[1] = start_with_full_disk(&outage.cluster.launches[1]).await;
-    outage.expect_sessions_to_pile_up().await;
+    outage.fill_disk(0).await;
+    outage.fill_disk(1).await;
+    outage.expect_sessions_to_wait().await;
     outage.restart_majority().await;
-    outage.expect_sessions_to_pile_up().await;
-    outage.expect_renewed_sessions().await;
+    outage.expect_sessions_to_wait().await;
+    outage.expect_renewed_keys().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
 async fn sessions_survive_an_old_backup_that_meets_a_wiped_node() {
-    let mut outage = Outage::with_sessions().await;
+    let mut outage = Outage::with_sessions(&[SHORT_WAIT]).await;
     let backup = outage.cluster.directory.path().join("backup");
     back_up(outage.cluster.launches[0].port, &backup);
     outage.client(2).expect(&format!("{RENEW}; WAIT 2 0"), json!([1, 1, 1, 2]));
@@ -75,17 +64,17 @@ async fn sessions_survive_an_old_backup_that_meets_a_wiped_node() {
     outage.links_from(2).chain(outage.links_to(2)).for_each(Link::cut);
     outage.clocks.set_all(MONTH);
     outage.restart_majority().await;
-    outage.expect_sessions_to_pile_up().await;
-    outage.expect_renewed_sessions().await;
+    outage.expect_sessions_to_wait().await;
+    outage.expect_renewed_keys().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
 async fn expired_sessions_go_when_the_absent_member_is_removed() {
-    let mut outage = Outage::with_sessions().await;
+    let mut outage = Outage::with_sessions(&[SHORT_WAIT]).await;
     outage.cluster.nodes[2].crash();
     outage.clocks.set_all(MONTH);
-    outage.expect_sessions_to_pile_up().await;
+    outage.expect_sessions_to_wait().await;
     let peers =
         RETURNING.map(|node| format!("{node}=http://127.0.0.1:{}", outage.cluster.launches[node].port)).join(",");
     for node in RETURNING {
@@ -93,6 +82,35 @@ async fn expired_sessions_go_when_the_absent_member_is_removed() {
         outage.cluster.launches[node] = launch.with("CAUSEWAY_PEERS", &peers).with("CAUSEWAY_REMOVED", "2");
     }
     outage.restart_majority().await;
+    outage.cluster.api(1).until_metric("causeway_keys", |keys| keys == 0.0).await;
+}
+
+/// A removal of node 0 would reach the others only after the repair, and end the sessions that have begun since.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libfaketime"]
+async fn node_that_cannot_call_logs_out_no_user_who_has_returned() {
+    let outage = Outage::with_sessions(&[SHORT_WAIT]).await;
+    outage.links_from(0).for_each(Link::cut);
+    outage.clocks.set_all(DAY);
+    outage.cluster.api(0).until_finding_says("expiry-waits", "wait for node 1 and node 2").await;
+    until_removal_ran(outage.cluster.api(0)).await;
+    outage.client(1).call("SET string bob EX 3600; HSET hash name bob; EXPIRE hash 3600");
+    expect_everywhere(&outage.cluster, outage.ports, "GET string; HGET hash name", json!(["bob", "bob"])).await;
+    outage.cluster.api(0).until_metric("causeway_keys", |keys| keys == 2.0).await;
+}
+
+/// The records of ended sessions stay for longer than other values, and are more than one batch of a removal has.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libfaketime"]
+async fn ended_sessions_hold_back_no_other_removal() {
+    let mut outage = Outage::with_sessions(&[SHORT_WAIT]).await;
+    let mut client = outage.client(0);
+    client.call_in_batches("MSET", (0..300).map(|user| format!("user{user} ann")));
+    client.call_in_batches("DEL", (0..300).map(|user| format!("user{user}")));
+    client.call("SELECT 1; SET other 1 EX 600; WAIT 2 0");
+    outage.cluster.nodes[2].crash();
+    outage.clocks.set_all(DAY);
+    outage.fill_disk(0).await;
     outage.cluster.api(1).until_metric("causeway_keys", |keys| keys == 0.0).await;
 }
 

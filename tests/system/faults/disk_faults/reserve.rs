@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use causeway_testkit::namespace::{SmallDisk, enter_mounts};
-use causeway_testkit::redis::{Client, SHORT_LOG_BYTES, cluster_with, encode, is_error};
+use causeway_testkit::redis::{
+    Client, SESSIONS, SHORT_LOG_BYTES, cluster_with, encode, is_error, until_sessions_are_protected, with_all,
+};
 use causeway_testkit::{Clocks, Cluster, Launch, Link, send, send_ok, until, until_removal_ran, until_within};
 use reqwest::Method;
 use serde_json::json;
@@ -295,29 +297,49 @@ async fn long_session_store_recovers_each_time_with_real_clocks() {
     }
 }
 
-/// Each node fills its disk during a partition. Afterwards, none has room for the writes of another.
+fn with_short_wait(launch: Launch) -> Launch {
+    launch.with("CAUSEWAY_EXPIRY_WAIT_MS", "1000")
+}
+
+/// All nodes write sessions during a partition, and the `full` ones then have no room for the writes of another.
+async fn sites_recover_after_their_sessions_expire(full: &[usize]) {
+    let clocks = Clocks::install();
+    let with_sessions = |node, launch| with_short_wait(clocks.attach(node, with_all(launch, &[SESSIONS])));
+    let mut small = SmallCluster::start([100; 3], 64, with_sessions).await;
+    until_sessions_are_protected(&small.cluster).await;
+    small.cluster.cut_all();
+    for node in 0..3 {
+        let mut client = small.client(node);
+        assert!((0..40).all(|_| small.write(&mut client, " EX 3600")));
+    }
+    // Only deletes fit, both after a flush and without the log.
+    for node in full {
+        small.leave(*node, 31).await;
+    }
+    clocks.set_all(3 * HOUR);
+    small.cluster.heal();
+    for node in 0..3 {
+        let api = small.cluster.api(node);
+        let is_empty = async || (api.metric("causeway_keys").await == Some(0.0)).then_some(());
+        until_within(Duration::from_secs(120), is_empty, async || small.cluster.nodes[node].log()).await;
+    }
+    small.cluster.until_converged().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a mount namespace and libfaketime"]
 async fn full_nodes_do_not_block_each_other() {
-    if !enter_mounts() {
-        return;
+    if enter_mounts() {
+        sites_recover_after_their_sessions_expire(&[0, 1, 2]).await;
     }
-    let clocks = Clocks::install();
-    let mut small = SmallCluster::start([12; 3], 64, |node, launch| clocks.attach(node, launch)).await;
-    (0..3).for_each(|node| small.cluster.cut_off(node));
-    for node in 0..3 {
-        small.fill(&[node], 10, " EX 3600").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a mount namespace and libfaketime"]
+async fn one_full_node_blocks_no_removal() {
+    if enter_mounts() {
+        sites_recover_after_their_sessions_expire(&[0]).await;
     }
-    // Only deletes fit, both after a flush and without the log.
-    for node in 0..3 {
-        small.leave(node, 31).await;
-    }
-    small.cluster.heal();
-    clocks.set_all(3 * HOUR);
-    for node in 0..3 {
-        small.cluster.api(node).until_metric("causeway_keys", |keys| keys == 0.0).await;
-    }
-    small.cluster.until_converged().await;
 }
 
 /// The delete comes after more writes than fit on the disk of one node.
@@ -344,21 +366,31 @@ async fn node_without_room_for_a_backlog_takes_the_state_after_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a mount namespace and libfaketime"]
-async fn expired_collection_waits_for_no_member_on_a_low_disk() {
+async fn wait_for_a_member_ends_below_twice_the_reserve() {
     if !enter_mounts() {
         return;
     }
     let clocks = Clocks::install();
-    let with_short_wait = |node, launch| clocks.attach(node, launch).with("CAUSEWAY_EXPIRY_WAIT_MS", "1000");
-    let small = SmallCluster::start([32; 3], 64, with_short_wait).await;
-    small.client(0).call("HSET hash a 1; EXPIRE hash 60; SET string v EX 60");
+    let mut small =
+        SmallCluster::start([160; 3], 32, |node, launch| with_short_wait(clocks.attach(node, launch))).await;
+    let mut client = small.client(0);
+    client.call("HSET hash a 1; EXPIRE hash 60");
+    while small.batches * BATCH * VALUE_BYTES < 40 * MIB {
+        assert!(small.write(&mut client, " EX 3600"));
+    }
     small.cluster.until_converged().await;
-    small.cluster.cut_off(2);
-    clocks.set_all(HOUR);
-    let api = small.cluster.api(0);
-    api.until_metric("causeway_keys", |keys| keys < 2.0).await;
+    small.cluster.cut_all();
+    clocks.set_all(24 * HOUR);
+    let (api, keys) = (small.cluster.api(0), (small.batches * BATCH + 1) as f64);
+    small.disks[0].leave(&small.ballast(0), 72 * MIB);
+    api.until_finding_says("expiry-waits", "wait for node 1 and node 2").await;
     until_removal_ran(api).await;
-    assert_eq!(api.metric("causeway_keys").await, Some(1.0), "node 2 may have renewed the hash");
-    small.leave(0, 56).await;
-    api.until_metric("causeway_keys", |keys| keys == 0.0).await;
+    assert_eq!(api.metric("causeway_keys").await, Some(keys));
+
+    // The log has less than the missing space.
+    small.disks[0].leave(&small.ballast(0), 20 * MIB);
+    api.until_finding("expiry-forced").await;
+    let has_room = async || (small.disks[0].free() >= 64 * MIB).then_some(());
+    until_within(Duration::from_secs(120), has_room, async || small.cluster.nodes[0].log()).await;
+    assert_eq!(client.call("SET after v"), "+OK");
 }

@@ -60,8 +60,7 @@ async fn only_the_primary_removes_expired_keys_and_persist_survives() {
     const HOUR: i64 = 3_600;
     const REMOVED: &str = "causeway_expired_keys_total";
     let clocks = Clocks::install();
-    let with_short_wait = |launch| with_all(launch, &EXACT).with("CAUSEWAY_EXPIRY_WAIT_MS", "1000");
-    let (cluster, ports) = cluster_with(|id, launch| clocks.attach(id, with_short_wait(launch))).await;
+    let (cluster, ports) = cluster_with(|id, launch| clocks.attach(id, with_all(launch, &EXACT))).await;
     let primary = until_primary_among(&cluster, &[0, 1, 2]).await;
     let [follower, unaware] = [(primary + 1) % 3, (primary + 2) % 3];
     let mut client = Client::connect(ports[follower]);
@@ -74,6 +73,7 @@ async fn only_the_primary_removes_expired_keys_and_persist_survives() {
     assert_eq!(client.call("PERSIST kept"), 1);
     assert!(Client::connect(ports[unaware]).call("TTL kept").as_i64() > Some(0));
     clocks.set_all(3 * HOUR);
+    cluster.heal();
     cluster.api(follower).until_metric("causeway_keys", |stored| stored == 1.0).await;
 
     expect_everywhere(&cluster, ports, "MGET gone kept by-http; TTL kept", json!([[null, "v", null], -1])).await;

@@ -41,7 +41,10 @@ spec:
             {{- end }}
             - --node-id
             - "{{ $id }}"
+            {{- if .Values.restoreRenames }}
             - {{ printf "--cluster=%s" .Values.cluster | quote }}
+            {{- end }}
+          env: [{name: CAUSEWAY_CLUSTER, value: {{ quote .Values.cluster }}}]
           resources:
             requests:
               cpu: 100m

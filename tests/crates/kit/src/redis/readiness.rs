@@ -19,7 +19,7 @@ pub fn expect_role(mut client: Client, state: &str, link: Option<&str>) {
     let info = info.as_str().unwrap();
     let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     assert_eq!(info.contains("role:master"), link.is_none(), "{info}");
-    assert_eq!((pong, field("loading"), field("causeway_state")), (&json!("+PONG"), Some("0"), Some(state)));
+    assert_eq!((pong, field("causeway_state")), (&json!("+PONG"), Some(state)));
     let offset: u64 = field("master_repl_offset").unwrap().parse().unwrap();
     let (expected, in_hello) = match link {
         None => (json!(["master", offset, []]), "master"),

@@ -247,7 +247,7 @@ fn identity_with_the_wait_of_release_8_opens() {
 
 #[test]
 fn renamed_cluster_gets_the_same_id_in_all_releases() {
-    assert_eq!(ninth::ID.renamed("copy").to_string(), "RENAMED");
+    assert_eq!(ninth::ID.renamed("copy").to_string(), "586d556786a1e3c9");
 }
 
 #[test]

@@ -20,7 +20,7 @@ struct Sites(MixedRun);
 
 impl Sites {
     fn logged_in() -> Self {
-        let layout = Layout { nodes: 3, keys: 0, has_sessions: true, ..Layout::default() };
+        let layout = Layout { nodes: 3, keys: 0, has_sessions: true, has_low_disks: false, ..Layout::default() };
         let session_use = Some(SessionUse::All);
         let scenario =
             MixedScenario { seed: 0, layout, has_types_in_disputed_cache: false, session_use, moves: Vec::new() };
