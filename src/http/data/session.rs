@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
-use causeway_node::{KeyPart, NodeHandle, WantedRecord};
+use causeway_node::{KeyPart, MAX_LOADED_RECORDS, NodeHandle, WantedRecord};
 use causeway_protocol::causality::{CausalContext, VersionVector};
 use causeway_protocol::format::context;
 use causeway_protocol::replica::DatabaseSet;
@@ -96,8 +96,8 @@ pub(super) async fn load_values(node: &NodeHandle, keys: &[Key]) -> Result<(), P
     if !node.disk_reads().are_slow() {
         return Ok(());
     }
-    let records = keys.iter().map(|key| WantedRecord { key: key.clone(), part: KeyPart::Value });
-    Ok(node.disk_reads().load(records).await?)
+    let wanted = |key: &Key| WantedRecord { key: key.clone(), part: KeyPart::Value };
+    Ok(node.disk_reads().load(keys.len(), || keys.iter().take(MAX_LOADED_RECORDS).map(wanted).collect()).await?)
 }
 
 /// The keys that a request may read.

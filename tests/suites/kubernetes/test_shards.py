@@ -56,7 +56,7 @@ def test_release_without_a_map_is_no_shard(unset: Any) -> None:
 
 def test_service_keeps_a_client_at_one_ready_pod() -> None:
     values = {"cluster": "one", "redis": {"shards": [ONE, TWO]}, "service": {"type": "LoadBalancer"}}
-    rendered = documents(template(values))
+    rendered = documents(template(values, "--set", "tls.secretName=tls"))
     assert rendered["Service", "shop-causeway-shard"]["spec"] == {
         "selector": rendered["StatefulSet", "shop-causeway"]["spec"]["selector"]["matchLabels"],
         "sessionAffinity": "ClientIP",

@@ -1,8 +1,12 @@
 //! The removal of an expired session is a delete, so it waits for all members. Node 2 renews the sessions, and nobody may be logged out.
 
+use std::time::{Duration, SystemTime};
+
 use causeway_testkit::redis::{SESSIONS, expect_everywhere, until_sessions_are_protected};
 use causeway_testkit::usage::memory;
-use causeway_testkit::{Link, WORK_TIMEOUT, back_up, restore, until_done, until_removal_ran, until_within};
+use causeway_testkit::{
+    Link, WORK_TIMEOUT, back_up, restore, until_cluster_time, until_done, until_removal_ran, until_within,
+};
 use itertools::Itertools;
 use serde_json::json;
 
@@ -90,13 +94,17 @@ async fn expired_sessions_go_when_the_absent_member_is_removed() {
 #[ignore = "needs libfaketime"]
 async fn node_that_cannot_call_logs_out_no_user_who_has_returned() {
     let outage = Outage::with_sessions(&[SHORT_WAIT]).await;
+    // The time of a node that reaches no peer can't jump. The sessions are due after 120 s, and node 0 has the first turn.
+    let (api, now) = (outage.cluster.api(0), SystemTime::now());
+    outage.clocks.set_all(105);
+    until_cluster_time(api, now + Duration::from_secs(105)).await;
     outage.links_from(0).for_each(Link::cut);
-    outage.clocks.set_all(DAY);
-    outage.cluster.api(0).until_finding_says("expiry-waits", "wait for node 1 and node 2").await;
-    until_removal_ran(outage.cluster.api(0)).await;
+    until_cluster_time(api, now + Duration::from_secs(125)).await;
+    api.until_finding_says("expiry-waits", "wait for node 1 and node 2").await;
+    until_removal_ran(api).await;
     outage.client(1).call("SET string bob EX 3600; HSET hash name bob; EXPIRE hash 3600");
     expect_everywhere(&outage.cluster, outage.ports, "GET string; HGET hash name", json!(["bob", "bob"])).await;
-    outage.cluster.api(0).until_metric("causeway_keys", |keys| keys == 2.0).await;
+    api.until_no_finding("expiry-waits").await;
 }
 
 /// The records of ended sessions stay for longer than other values, and are more than one batch of a removal has.

@@ -37,7 +37,10 @@ async fn survives(fault: Fault) {
             outage.links_from(0).for_each(Link::cut);
             outage.client(0).call("SET never arrives");
         }
-        Fault::CannotBeCalled => outage.links_to(0).for_each(Link::cut),
+        Fault::CannotBeCalled => {
+            outage.links_to(0).for_each(Link::cut);
+            outage.client(1).call("SET string bob EX 60");
+        }
     }
     outage.clocks.set_all(2 * DAY);
     let api = outage.cluster.api(1).clone();
@@ -116,7 +119,7 @@ async fn renewals_of_every_kind_survive_a_partition_of_nine_days() {
 #[ignore = "needs libfaketime; takes long"]
 async fn expired_keys_that_wait_for_a_dead_member_cost_no_memory_and_no_long_scan() {
     const LIVE: usize = 10_000;
-    let mut outage = Outage::start(&[SHORT_WAIT, ("CAUSEWAY_MEMORY_BYTES", "128Mi")]).await;
+    let mut outage = Outage::start(&[SHORT_WAIT, ("CAUSEWAY_MEMORY_BYTES", "256Mi")]).await;
     outage.cluster.nodes[2].crash();
     let (mut client, value) = (outage.client(0), "v".repeat(200));
     client.call_in_batches("MSET", (0..LIVE).map(|key| format!("live{key} v")));

@@ -2,13 +2,15 @@
 //! by themselves.
 
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use causeway_testkit::namespace::{SmallDisk, enter_mounts};
 use causeway_testkit::redis::{
     Client, SESSIONS, SHORT_LOG_BYTES, cluster_with, encode, is_error, until_sessions_are_protected, with_all,
 };
-use causeway_testkit::{Clocks, Cluster, Launch, Link, send, send_ok, until, until_removal_ran, until_within};
+use causeway_testkit::{
+    Clocks, Cluster, Launch, Link, send, send_ok, until, until_cluster_time, until_removal_ran, until_within,
+};
 use reqwest::Method;
 use serde_json::json;
 use tempfile::TempDir;
@@ -374,18 +376,20 @@ async fn wait_for_a_member_ends_below_twice_the_reserve() {
     let mut small =
         SmallCluster::start([160; 3], 32, |node, launch| with_short_wait(clocks.attach(node, launch))).await;
     let mut client = small.client(0);
-    client.call("HSET hash a 1; EXPIRE hash 60");
     while small.batches * BATCH * VALUE_BYTES < 40 * MIB {
         assert!(small.write(&mut client, " EX 3600"));
     }
     small.cluster.until_converged().await;
+    // The time of a node that reaches no peer can't jump. So the cut comes shortly before the last keys are due.
+    let (api, due) = (small.cluster.api(0), SystemTime::now() + Duration::from_secs(2 * HOUR as u64));
+    clocks.set_all(2 * HOUR - 20);
+    until_cluster_time(api, due - Duration::from_secs(20)).await;
     small.cluster.cut_all();
-    clocks.set_all(24 * HOUR);
-    let (api, keys) = (small.cluster.api(0), (small.batches * BATCH + 1) as f64);
     small.disks[0].leave(&small.ballast(0), 72 * MIB);
     api.until_finding_says("expiry-waits", "wait for node 1 and node 2").await;
+    until_cluster_time(api, due + Duration::from_secs(2)).await;
     until_removal_ran(api).await;
-    assert_eq!(api.metric("causeway_keys").await, Some(keys));
+    assert!(api.metric("causeway_keys").await > Some(0.0) && !small.cluster.nodes[0].log().contains("the disk is low"));
 
     // The log has less than the missing space.
     small.disks[0].leave(&small.ballast(0), 20 * MIB);

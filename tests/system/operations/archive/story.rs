@@ -83,8 +83,9 @@ async fn documented_commands_undo_a_flush_under_load() {
     let listing =
         until(async || Some(run(list).printed()).filter(|text| text.contains("FIRST DOT")), async || follower.notes())
             .await;
-    let printed =
-        run(&undo.replace(undo.rsplit(' ').next().unwrap(), listing.split_whitespace().last().unwrap())).printed();
+    let undone = run(&undo.replace(undo.rsplit(' ').next().unwrap(), listing.split_whitespace().last().unwrap()));
+    assert!(undone.code == Some(0) && undone.err.starts_with("causeway: check ids, locks and queues"), "{undone:?}");
+    let printed = undone.out;
     drop(running);
     let changes = BTreeMap::from_iter(clients.into_iter().flat_map(|client| client.join().unwrap()));
     println!("{}{}", run(list).printed(), printed.lines().last().unwrap());

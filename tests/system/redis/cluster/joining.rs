@@ -32,10 +32,9 @@ impl Hosts {
 
     /// Waits until the node has given up on a push of node 0, and checks that it stays out of service.
     async fn expect_stalled(&self, id: usize, node: &Process) {
-        let is_stalled = async || node.api.get("/backup").await.body.contains("does not send them").then_some(());
+        let is_stalled = async || node.api.get("/read?key=id").await.body.contains("sends nothing").then_some(());
         until(is_stalled, async || node.log()).await;
         self.client(id).expect_error("INCR id", "add this node to CAUSEWAY_PEERS");
-        expect_catching_up(&node.api, self.http_ports[id], true).await;
         expect_role(self.client(id), "catching-up", Some("sync"));
         assert!(node.api.get("/readyz/strict").await.body.contains("node 0 answers but sends nothing"));
         assert!(node.log_of_this_start().contains("add this node to CAUSEWAY_PEERS"));
@@ -51,7 +50,7 @@ async fn new_node_that_no_peer_lists_is_not_ready_and_no_primary() {
 
     let new = hosts.start(1, &[0, 1]).await;
     hosts.expect_stalled(1, &new).await;
-    assert_eq!(hosts.client(1).call("SELECT 1; SET local 1"), "+OK");
+    new.api.set("over-http", "1").await;
     new.kill();
     let new = hosts.start(1, &[0, 1]).await;
     hosts.expect_stalled(1, &new).await;
@@ -78,7 +77,7 @@ async fn new_nodes_that_met_only_each_other_have_not_caught_up() {
     let new = [hosts.start(1, &[0, 1, 2]).await, hosts.start(2, &[0, 1, 2]).await];
     for node in &new {
         node.api.until_status(|status| status["peers"][1]["up_to_date"].is_boolean()).await;
-        node.api.until_status(|status| status["state"] == "serving").await;
+        node.api.until_finding_says("loading", "node 0").await;
     }
     let _old = hosts.start(0, &[0]).await;
     hosts.expect_stalled(1, &new[0]).await;

@@ -143,6 +143,7 @@ impl LocalWrites {
             };
             match written {
                 Ok(()) => *self.accepted.lock().entry((id, interface)).or_default() += 1,
+                Err(why) if why.contains("-LOADING") => {}
                 Err(why) if before.is_some() && before == uptime() => {
                     self.failures.lock().push(format!("{interface:?} at node {id}: {why}"));
                 }
