@@ -227,6 +227,11 @@ impl DiskReserve {
         if self.free.load(Ordering::Relaxed) < 2 * self.min_free { DiskShortage::Low } else { DiskShortage::Nothing }
     }
 
+    /// Whether the log may exceed its limit for a peer that is catching up. That ends a whole reserve before the disk is low.
+    pub(super) fn has_room_for_backlogs(&self) -> bool {
+        self.free.load(Ordering::Relaxed) / 3 >= self.min_free
+    }
+
     /// Whether the largest refused write of a client still does not fit. It can be larger than the reserve.
     pub(super) fn lacks_room_for_a_write(&self) -> bool {
         let if_met = |needed| (needed <= self.free.load(Ordering::Relaxed)).then_some(0);

@@ -145,6 +145,9 @@ async fn remove_expired(node: &NodeHandle, databases: Databases<'_>) -> bool {
     let is_full = search.is_full;
     let mut has_removed = false;
     while !search.keys.is_empty() {
+        if node.disk_reads().load_for_removal(search.keys.iter().take(MAX_KEYS).cloned().collect()).await.is_err() {
+            return false;
+        }
         let found = spawn_blocking(move || search.next_changes().map(|changes| (search, changes))).await;
         let Ok(Ok((continued, entries))) = found else { return false };
         search = continued;

@@ -30,8 +30,8 @@ use super::tombstones::TombstoneQueue;
 use super::versions::VersionCheck;
 use super::{
     CacheFull, Caches, Contacts, DiskReads, DiskReserveReached, Draining, Inspector, KeyCounter, KeyWaiters,
-    KeyspaceEvents, MessageOutlet, NodeHealth, NodeRemoved, OlderPeer, OrderedWrites, Overloaded, Permit, ReadPoolFull,
-    Roles, Transfers, Views, WantedRecord,
+    KeyspaceEvents, MAX_LOADED_RECORDS, MessageOutlet, NodeHealth, NodeRemoved, OlderPeer, OrderedWrites, Overloaded,
+    Permit, ReadPoolFull, Roles, Transfers, Views, WantedRecord,
 };
 
 /// How long the newest commit may take to be published.
@@ -212,7 +212,8 @@ impl NodeHandle {
             Box::pin(self.caches().until_room()).await?;
         }
         if self.disk_reads().are_slow() {
-            Box::pin(self.disk_reads().load(WantedRecord::of_write(&write))).await?;
+            let list = || WantedRecord::of_write(&write).take(MAX_LOADED_RECORDS).collect();
+            Box::pin(self.disk_reads().load(write.entries.len(), list)).await?;
         }
         let bytes = write.size();
         let weight = OpSize { bytes, keys: write.entries.len(), elements: 0 }.weight();
@@ -275,6 +276,11 @@ impl NodeHandle {
     /// Reports that a [`SendOrder`](causeway_protocol::replica::SendOrder) failed.
     pub fn send_failed(&self, link: LinkId, rejection: Option<Rejection>) {
         self.shared.inbox.feed(Input::SendFailed { link, rejection });
+    }
+
+    /// Whether the disk has room for a log beyond its limit.
+    pub fn has_room_for_backlogs(&self) -> bool {
+        self.shared.disk_reserve.has_room_for_backlogs()
     }
 
     /// Reports that a push or a chunk has been under way for a while, so that its sender does not count as stalled.

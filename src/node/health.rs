@@ -172,7 +172,11 @@ impl NodeHealth {
     }
 
     pub fn check_loaded(&self) -> Result<(), Loading> {
-        if self.is_loading() { Err(Loading::of(&self.views.latest(), &self.addresses)) } else { Ok(()) }
+        if !self.is_loading() {
+            return Ok(());
+        }
+        let catch_up = self.catch_up();
+        Err(Loading::of(&self.views.latest(), &self.addresses, catch_up))
     }
 
     /// Like [`check_loaded`](Self::check_loaded), but waits briefly during the first 2 s. A new cluster then refuses no request.

@@ -40,6 +40,7 @@ mod messages;
 mod observer;
 mod ordering;
 mod owner;
+mod peer_backlogs;
 mod peer_reports;
 mod recent_deletes;
 mod removed_nodes;

@@ -21,6 +21,7 @@ use super::catch_up::CatchUpTracker;
 use super::command::{AdmittedRequest, Command, CommitEnd, OpenRequests, WorkOutcome, WriteReply};
 use super::committer::Work;
 use super::disk_reserve::DiskReserve;
+use super::findings::CatchUpRates;
 use super::history::History;
 use super::key_warnings::{KeyWarnings, warn_of_resets};
 use super::keyspace_events::KeyspaceEvents;
@@ -47,6 +48,7 @@ pub(super) struct Owner {
     pub(super) history: Arc<History>,
     pub(super) transfer_receiver: Arc<TransferReceiver>,
     pub(super) trimming: TrimPolicy,
+    pub(super) catch_up_rates: Arc<CatchUpRates>,
     pub(super) disk_reserve: Arc<DiskReserve>,
     pub(super) caches: Arc<Caches>,
     pub(super) sync_requests: Arc<Notify>,
@@ -190,6 +192,9 @@ impl Owner {
             }
             Command::Push(push, waiting) => {
                 self.update_writable();
+                let is_advancing =
+                    self.transfer_receiver.is_advancing() && self.storage.disk().waits().stall().is_none();
+                self.replica.set_receiving_state(is_advancing);
                 let request = self.state.pushes.insert(waiting);
                 self.feed(Input::Push { request, push });
             }

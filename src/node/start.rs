@@ -139,6 +139,7 @@ pub fn start(
         history: components.history.clone(),
         transfer_receiver: components.transfer_receiver.clone(),
         trimming: TrimPolicy::new(options.max_log_bytes),
+        catch_up_rates: components.findings.catch_up_rates.clone(),
         disk_reserve: components.disk_reserve.clone(),
         caches: components.caches.clone(),
         sync_requests: components.views.sync_requests.clone(),

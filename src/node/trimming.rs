@@ -1,5 +1,6 @@
 //! Trimming: decides when ops leave the log. They do when every configured node has them and no interrupted watch is
-//! likely to need them, or earlier if the log would exceed its size limit.
+//! likely to need them, or earlier if the log would exceed its size limit. The [backlog](super::peer_backlogs) of a
+//! peer that is catching up stays beyond that limit.
 //!
 //! On a disk that is low on space, nothing stays for watches, and the limit is the size of the keys. Beyond that, a state
 //! transfer brings a peer up to date with fewer bytes than the log.
@@ -9,6 +10,8 @@ use std::time::{Duration, Instant};
 use causeway_protocol::causality::{Hlc, WallMs};
 use causeway_protocol::replica::View;
 use causeway_storage::LogSection;
+
+use super::peer_backlogs::PeerBacklogs;
 
 /// Ops that every node has stay for this long, or until this many bytes follow them, so that interrupted watches can
 /// resume.
@@ -26,6 +29,9 @@ pub(super) struct TrimPolicy {
     pub(super) keeps_what_peers_lack: bool,
     /// The size of the keys, if the disk is low on space.
     pub(super) low_on_space: Option<u64>,
+    /// Whether the disk has room for a log beyond its size limit.
+    pub(super) has_room_for_backlogs: bool,
+    pub(super) backlogs: PeerBacklogs,
     /// Whether the last check closed a section. The next one must trim, even if as much has been written again.
     has_closed: bool,
     next_check: Instant,
@@ -40,6 +46,8 @@ impl TrimPolicy {
             max_bytes,
             keeps_what_peers_lack: false,
             low_on_space: None,
+            has_room_for_backlogs: true,
+            backlogs: PeerBacklogs::default(),
             has_closed: false,
             next_check: Instant::now(),
             failed: false,
@@ -72,6 +80,10 @@ impl TrimPolicy {
         failed && !failed_before
     }
 
+    pub(super) fn follow_peers(&mut self, sections: &[LogSection], view: &View, now: Instant) {
+        self.backlogs.update(view, sections, self.max_bytes / 2, now);
+    }
+
     /// The position up to which the log can be dropped, if any of it can. `sections` are its closed sections, oldest first.
     pub(super) fn through(&self, sections: &[LogSection], view: &View, now: WallMs) -> Option<u64> {
         let mut bytes: u64 = sections.iter().map(|section| section.bytes).sum();
@@ -79,7 +91,9 @@ impl TrimPolicy {
         let open_bytes = (self.max_bytes / 16).max(MIN_SECTION_BYTES);
         let max_bytes = self.max_bytes.saturating_sub(open_bytes).min(self.low_on_space.unwrap_or(u64::MAX));
         let gone = sections.iter().take_while(|section| {
-            let is_too_much = bytes > max_bytes && !self.keeps_what_peers_lack;
+            let keeps_backlogs = self.has_room_for_backlogs && self.low_on_space.is_none();
+            let is_needed = || self.keeps_what_peers_lack || (keeps_backlogs && self.backlogs.include(section, view));
+            let is_too_much = bytes > max_bytes && !is_needed();
             bytes -= section.bytes;
             let is_old = self.is_old(section.ended, now) || bytes >= KEEP_BYTES;
             is_too_much || (is_old && view.all_have(&section.vector))
@@ -152,6 +166,43 @@ mod tests {
         keeping.keeps_what_peers_lack = true;
         assert_eq!(keeping.through(&many, &none, NOW), None);
         assert_eq!(keeping.through(&sections(&[64 * MIB, 64 * MIB], 0), &peers(&[Some(10)]), NOW), Some(10));
+    }
+
+    /// Returns a policy with a limit of 32 MiB, whose peer has begun a state transfer at `start`.
+    fn during_a_transfer(log: &[LogSection], start: Instant) -> TrimPolicy {
+        let mut trimming = TrimPolicy::new(32 * MIB);
+        let mut view = peers(&[Some(0)]);
+        view.links[0].is_receiving_state = true;
+        trimming.follow_peers(log, &view, start);
+        assert_eq!(trimming.through(log, &view, NOW), None);
+        trimming
+    }
+
+    #[test]
+    fn backlog_stays_after_a_transfer_until_it_has_half_of_the_limit() {
+        let (log, start) = (sections(&[8 * MIB; 8], 0), Instant::now());
+        let mut trimming = during_a_transfer(&log, start);
+        for (second, has, through, backlogs) in [(19, 10, 10, 1), (38, 50, 50, 1), (39, 60, 50, 0)] {
+            let view = peers(&[Some(has)]);
+            trimming.follow_peers(&log, &view, start + Duration::from_secs(second));
+            assert_eq!(
+                (trimming.through(&log, &view, NOW), trimming.backlogs.links().count()),
+                (Some(through), backlogs)
+            );
+        }
+    }
+
+    #[test]
+    fn backlog_goes_after_twenty_seconds_without_progress_or_if_the_disk_lacks_room() {
+        let (log, start, view) = (sections(&[8 * MIB; 8], 0), Instant::now(), peers(&[Some(0)]));
+        let mut trimming = during_a_transfer(&log, start);
+        for (ms, through) in [(19_999, None), (20_000, Some(50))] {
+            trimming.follow_peers(&log, &view, start + Duration::from_millis(ms));
+            assert_eq!(trimming.through(&log, &view, NOW), through);
+        }
+        let mut trimming = during_a_transfer(&log, start);
+        trimming.has_room_for_backlogs = false;
+        assert_eq!(trimming.through(&log, &view, NOW), Some(50));
     }
 
     #[test]

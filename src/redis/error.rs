@@ -167,6 +167,9 @@ impl From<KeyspaceError> for CommandError {
             KeyspaceError::TooLargeForMember(most) => {
                 over_limit(most, "bytes in an ordered write, at the node with the least memory", MEMORY_SETTING)
             }
+            KeyspaceError::TooMuchWork(most) => {
+                over_limit(most, "units of work in a command that writes", RESULT_SETTING)
+            }
             KeyspaceError::OverLimit(limit, most) => match limit {
                 Limit::KeyBytes => over_limit(most, "bytes in a key", "CAUSEWAY_MAX_KEY_BYTES"),
                 Limit::ValueBytes => over_limit(most, "bytes in a value", "CAUSEWAY_MAX_VALUE_BYTES"),

@@ -208,25 +208,30 @@ impl<'a> Executor<'a> {
         if self.server.node.disk_reads().are_slow() { ReadSource::Memory } else { ReadSource::Unlimited }
     }
 
-    /// Lets the read pool load the records that the batch names. Skips that for a read of a single record, which gains nothing
-    /// from a separate load.
-    async fn load(&self, place: Place, session: &SharedSession) -> Result<()> {
-        let mut records = Vec::new();
-        for command in self.planned().iter().flat_map(Step::commands) {
-            let parts = command.spec.wanted_parts(command.args());
-            let keys = command.keys().map(|name| Key::from(stored_key(session.database, name)));
-            let wanted = keys
-                .flat_map(|key| parts.iter().map(move |part| WantedRecord { key: key.clone(), part: part.clone() }));
-            records.extend(wanted.take(MAX_LOADED_RECORDS - records.len()));
-        }
-        if records.len() > 1 || matches!(place, Place::Writer | Place::ScriptThread) {
-            self.server.node.disk_reads().load(records.into_iter()).await.map_err(SubmitError::from)?;
-        }
-        Ok(())
+    /// Lets the read pool load the records that the batch names, unless an earlier batch of these steps has done so. Skips that for a
+    /// read of a single record, which gains nothing from a separate load.
+    async fn load(&mut self, place: Place, database: usize) -> Result<()> {
+        let steps = self.plan.take_unloaded(&self.steps, database);
+        let commands = || self.steps[steps.clone()].iter().flat_map(Step::commands);
+        let list = || {
+            let mut records = Vec::new();
+            for command in commands() {
+                let parts = command.spec.wanted_parts(command.args());
+                let keys = command.keys().map(|name| Key::from(stored_key(database, name)));
+                let wanted = keys.flat_map(|key| {
+                    parts.iter().map(move |part| WantedRecord { key: key.clone(), part: part.clone() })
+                });
+                records.extend(wanted.take(MAX_LOADED_RECORDS - records.len()));
+            }
+            if records.len() > 1 || matches!(place, Place::Writer | Place::ScriptThread) { records } else { Vec::new() }
+        };
+        let arguments = commands().map(|command| command.args().len()).sum();
+        let loaded = self.server.node.disk_reads().load(arguments, list).await;
+        Ok(loaded.inspect_err(|_| self.plan.forget_loaded()).map_err(SubmitError::from)?)
     }
 
     /// Returns the batch when all that it has read or written is durable.
-    async fn wait_and_run(&self, mut batch: Box<CommandBatch>) -> Result<Box<CommandBatch>> {
+    async fn wait_and_run(&mut self, mut batch: Box<CommandBatch>) -> Result<Box<CommandBatch>> {
         let mut place = self.place(&batch.result.session);
         // A script may turn out to only read, which a node does even if it takes no writes.
         if place == Place::Writer
@@ -237,7 +242,7 @@ impl<'a> Executor<'a> {
             place = Place::ScriptThread;
         }
         if place != Place::Here && self.server.node.disk_reads().are_slow() {
-            Box::pin(self.load(place, &batch.result.session)).await?;
+            Box::pin(self.load(place, batch.result.session.database)).await?;
         }
         let counts_keys = place != Place::Here && self.has(|spec| spec.has(Flag::CountsKeys));
         let mut _shared_lock = None;

@@ -34,6 +34,7 @@ pub(super) const SETTINGS: [&str; 11] = [
 ];
 
 const MIN_TRANSACTION_TIME: Duration = Duration::from_secs(5);
+const MIN_WRITE_WORK: usize = 4_000_000;
 /// The least time between two log lines about one setting.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -61,6 +62,11 @@ impl RedisLimits {
     /// Returns how long `EXEC` may keep all other writes waiting.
     pub(super) fn transaction_time(&self) -> Duration {
         self.scripts.time.max(MIN_TRANSACTION_TIME)
+    }
+
+    /// Returns the most units of work of a command that writes. All other writes wait for it, for some seconds at this limit.
+    pub(super) fn write_work(&self) -> usize {
+        (self.result_bytes / 16).max(MIN_WRITE_WORK)
     }
 
     /// Returns the size at which a command splits its work: the bytes of one page of a scan, or of one op of a multi-op command.

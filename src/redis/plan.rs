@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use causeway_node::MAX_LOADED_RECORDS;
 use causeway_protocol::replica::TraceContext;
 
 use super::ServerState;
@@ -37,6 +38,8 @@ pub(super) struct Lessons {
     pub(super) overdue: Option<usize>,
     /// The most steps to forward at once. If replies are large, the primary runs only a few steps, and the others must be sent again.
     window: Option<usize>,
+    /// The read pool has loaded the records of the steps before this index, in this database.
+    loaded: Option<(usize, usize)>,
 }
 
 impl Plan {
@@ -61,6 +64,28 @@ impl Plan {
     /// Whether the attempt must first wait for something, wherever it runs.
     pub(super) fn waits(&self) -> bool {
         self.awaits_caches || self.awaits_multi_op || self.is_long || self.is_large
+    }
+
+    /// Returns the planned steps whose records the read pool should load next, and counts them as loaded. A batch may finish only
+    /// a few of its steps, and the next one must not load the rest again.
+    pub(super) fn take_unloaded(&mut self, steps: &[Step], database: usize) -> Range<usize> {
+        let loaded = self.lessons.loaded.filter(|(_, of_database)| *of_database == database);
+        if loaded.is_some_and(|(end, _)| end > self.range.start) {
+            return Range::default();
+        }
+        let mut keys = 0;
+        let has_room = |step: &&Step| {
+            let has_room = keys < MAX_LOADED_RECORDS;
+            keys += step.commands().iter().map(|command| command.keys().count()).sum::<usize>();
+            has_room
+        };
+        let end = self.range.start + steps[self.range.clone()].iter().take_while(has_room).count();
+        self.lessons.loaded = Some((end, database));
+        self.range.start..end
+    }
+
+    pub(super) fn forget_loaded(&mut self) {
+        self.lessons.loaded = None;
     }
 
     /// Notes how many of the steps the primary has finished.

@@ -83,11 +83,14 @@ impl StepRunner<'_, '_> {
     }
 
     fn step(&mut self, step: &Step) -> Result<()> {
-        // Limit only the work of reads. A write can't move to another thread, and a script has a time limit instead.
+        // Only a read can move to another thread when it has done much work. Scripts and transactions have a time limit.
         let only_reads = |command: &Invocation| !command.spec.access.writes() && !command.spec.is_about_scripts();
         if !self.turn.is_long() && step.commands().iter().all(only_reads) {
             self.turn.max_work.set(Some(self.keys.work() + SHORT_WORK));
         }
+        let is_single_write =
+            matches!(step, Step::Command(command) if !only_reads(command) && !command.spec.is_about_scripts());
+        self.turn.work_before_write.set(is_single_write.then(|| self.keys.work()));
         let is_barred = self.guards_order && step.has(CommandSpec::writes_keys);
         self.turn.barred.set(if is_barred { self.server.forwarding.settings } else { OrderedSettings::default() });
         match step {

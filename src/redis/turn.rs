@@ -150,6 +150,8 @@ pub(super) struct Turn<'a> {
     pub(super) write_refusal: Option<&'a CommandError>,
     /// Once the keyspace has counted more units of work than this, the running read needs a long turn.
     pub(super) max_work: Cell<Option<u64>>,
+    /// The units of work that the keyspace had counted when the running step began, if that step holds up the node's other writes.
+    pub(super) work_before_write: Cell<Option<u64>>,
     /// When the running script or transaction must end.
     pub(super) deadline: Cell<Option<Instant>>,
     /// Whether a script runs. The replies of its commands count as its memory.
@@ -175,6 +177,7 @@ impl<'a> Turn<'a> {
             largest_of_members: OnceCell::new(),
             write_refusal: None,
             max_work: Cell::default(),
+            work_before_write: Cell::default(),
             deadline: Cell::default(),
             runs_script: Cell::default(),
             growth: Cell::default(),
@@ -242,6 +245,8 @@ impl Supervisor for Turn<'_> {
     fn check_work(&self, work: u64) -> Result<(), KeyspaceError> {
         if self.max_work.get().is_some_and(|max| work > max) {
             Err(KeyspaceError::Interrupted(Interruption::Work))
+        } else if self.work_before_write.get().is_some_and(|before| work - before > self.limits.write_work() as u64) {
+            Err(KeyspaceError::TooMuchWork(self.limits.write_work()))
         } else if self.deadline.get().is_some_and(|deadline| Instant::now() > deadline) {
             Err(KeyspaceError::Interrupted(Interruption::Time))
         } else {

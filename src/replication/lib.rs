@@ -73,8 +73,8 @@ pub const GROUP_CALL: &str = "/replication/v1/group";
 pub struct SenderOptions {
     /// How long a push may make no progress: the transport takes no more of it, and no answer arrives.
     pub progress_timeout: Duration,
-    /// How long a state transfer may make no progress; longer than a peer may take to install it. An open transfer keeps
-    /// ops in the log. Without this limit, a peer that answers but accepts no chunk would make the log grow for ever.
+    /// How long a state transfer may make no progress. A peer that says that it works on a chunk makes progress. An open
+    /// transfer keeps ops in the log. Without this limit, a peer that answers but accepts no chunk would make the log grow for ever.
     pub stuck_timeout: Duration,
     /// How long an unused connection is kept. The peer must keep it longer, or it could close the connection just as a request is sent.
     pub idle_timeout: Duration,

@@ -14,6 +14,7 @@ use causeway_protocol::format::message;
 use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome};
 use causeway_protocol::replica::{LinkId, OpRange, Push, PushAnswer, SendOrder};
 use causeway_storage::{BatchLimit, StoredOp};
+use causeway_util::budget::{Budget, Lease};
 use reqwest::StatusCode;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -22,7 +23,7 @@ use tracing::{Instrument, Span};
 
 use super::connection::CallBody;
 use super::failure::PushFailure;
-use super::state_transfer::{self, EncodedChunk, MAX_IDLE, TransferPace, TransferSender};
+use super::state_transfer::{self, EncodedChunk, MAX_IDLE, MAX_WAIT, TransferPace, TransferSender};
 use super::transport::Transport;
 
 /// The smallest batch limit, for connections that are too slow for larger batches.
@@ -45,6 +46,9 @@ pub(super) struct Sender {
     pace: TransferPace,
     /// An op that is too large for the peer's settings. The peer gets a state transfer instead.
     oversized: Option<Dot>,
+    /// Counts the bodies of large pushes, so that a large write waits for their memory. A push never waits for room: two nodes could
+    /// wait for each other.
+    bodies: Arc<Budget>,
 }
 
 /// A push, ready to be sent.
@@ -59,6 +63,7 @@ struct OpenPush {
     wanted: Vec<OpRange>,
     carried: Vec<OpRange>,
     bytes: usize,
+    _memory: Lease,
     span: Span,
     /// Has one task, which ends when the push is dropped.
     exchange: JoinSet<Result<PushAnswer, PushFailure>>,
@@ -72,6 +77,7 @@ impl Sender {
             pace: TransferPace::new(transport.options.state_bytes_per_second),
             transport: Arc::new(transport),
             under_way: VecDeque::new(),
+            bodies: handle.account().budget(handle.account().size()),
             handle,
             observer,
             transfer: None,
@@ -137,6 +143,12 @@ impl Sender {
         if let Some(Dot { origin, counter }) = self.oversized {
             order.state |= !order.probe && order.ops.iter().any(|ops| ops.origin == origin && ops.first <= counter);
         }
+        if let Some(transfer) = &mut self.transfer {
+            transfer.hold.take_if(|_| !self.handle.has_room_for_backlogs());
+            if transfer.progress.bytes > 0 && is_receiving_state(&self.handle, self.link) {
+                transfer.note_busy_peer();
+            }
+        }
         let transfer = self.transfer.as_ref();
         if transfer.is_some_and(|transfer| order.push.to.is_some_and(|to| to != transfer.progress.peer)) {
             self.give_up("another node has this address");
@@ -166,6 +178,11 @@ impl Sender {
 
     /// Waits until the next chunk may be sent, but not for long. Returns `false` if it still may not.
     async fn wait_for_turn(&self) -> bool {
+        if self.transfer.is_none() && is_receiving_state(&self.handle, self.link) {
+            // The peer would decline a second state, and its snapshot can make commits wait for a flush.
+            sleep(MAX_WAIT).await;
+            return false;
+        }
         let (until, is_turn) = self.pace.turn(Instant::now());
         sleep_until(until).await;
         is_turn
@@ -190,7 +207,9 @@ impl Sender {
         };
         let mut exchange = JoinSet::new();
         exchange.spawn(send.instrument(span.clone()));
-        self.under_way.push_back(OpenPush { expected, wanted, carried, bytes, span, exchange });
+        let mut memory = self.bodies.lease(MAX_COPIED_BYTES);
+        memory.resize(bytes);
+        self.under_way.push_back(OpenPush { expected, wanted, carried, bytes, _memory: memory, span, exchange });
     }
 
     /// Sends the next chunk of this node's state.
@@ -364,6 +383,11 @@ impl Sender {
             span,
         });
     }
+}
+
+/// Whether the peer answers, and says that it makes progress with a state transfer.
+fn is_receiving_state(node: &NodeHandle, link: LinkId) -> bool {
+    node.view().links.get(link.0).is_some_and(|link| link.is_receiving_state && link.away_since.is_none())
 }
 
 fn encode(push: &Push, ops: &[StoredOp]) -> CallBody {

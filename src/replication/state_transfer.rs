@@ -1,7 +1,7 @@
 //! State transfer, sending side: this node's state at one instant, and how much of it the peer has.
 //!
 //! Promises: while the transfer lives, the log keeps all ops since that instant, so that the peer can get them
-//! afterwards. Threads that serve requests don't read chunks. The transfer continues from where the peer last said it
+//! afterwards, unless the disk has no room for them. Threads that serve requests don't read chunks. The transfer continues from where the peer last said it
 //! is, so cuts and restarts leave nothing out. This module must not decide when to transfer a state: the replica does.
 //!
 //! The last chunk is empty. The peer can take minutes to answer it, and a snapshot would keep all values that are overwritten meanwhile.
@@ -33,7 +33,7 @@ const MAX_KEYS: usize = 1 << 16;
 
 /// How long an order may wait for its turn, and how long sending one chunk takes at the configured rate. Longer waits
 /// would leave the peer's last statement outdated.
-const MAX_WAIT: Duration = Duration::from_millis(250);
+pub(super) const MAX_WAIT: Duration = Duration::from_millis(250);
 
 pub(super) struct TransferSender {
     id: u64,
@@ -47,7 +47,8 @@ pub(super) struct TransferSender {
     /// Since when the transfer could have made progress, but has not.
     waits_since: Instant,
     pub(super) span: Span,
-    _hold: LogHold,
+    /// `None` if the disk has run short of room.
+    pub(super) hold: Option<LogHold>,
 }
 
 /// The span of a whole transfer. It has its own trace, because it may carry many writes.
@@ -95,7 +96,7 @@ impl TransferSender {
         let progress = TransferProgress { peer, began: wall_now(), keys: 0, bytes: 0, all_keys: head.keys };
         let now = Instant::now();
         let (id, snapshot, head) = (unique_number(), Some(snapshot), Arc::new(head));
-        Self { id, snapshot, head, after: None, progress, began: now, waits_since: now, span, _hold: hold }
+        Self { id, snapshot, head, after: None, progress, began: now, waits_since: now, span, hold: Some(hold) }
     }
 
     /// The version vector of the state.
@@ -109,6 +110,11 @@ impl TransferSender {
 
     pub(super) fn is_stuck(&self, timeout: Duration) -> bool {
         self.waits_since.elapsed() >= timeout
+    }
+
+    /// Notes that the peer is still at work on the last chunk.
+    pub(super) fn note_busy_peer(&mut self) {
+        self.waits_since = self.waits_since.max(Instant::now());
     }
 
     /// Reads the next chunk, of about `bytes`.

@@ -211,15 +211,24 @@ pub(super) fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path).and_then(|directory| directory.sync_all()).at(path)
 }
 
-/// Makes everything in a directory durable: names and contents.
+/// Makes a file durable, or a directory with all names and contents below it. Does nothing if there is neither.
 pub(super) fn sync_all(path: &Path) -> io::Result<()> {
-    for entry in entries(path)? {
-        let inside = entry.path();
-        if entry.file_type().at(&inside)?.is_dir() {
-            sync_all(&inside)?;
-        } else {
-            File::open(&inside).and_then(|file| file.sync_all()).at(&inside)?;
-        }
+    if path.is_dir() {
+        entries(path)?.iter().try_for_each(|entry| sync_all(&entry.path()))?;
+    } else if !path.is_file() {
+        return Ok(());
     }
-    sync_dir(path)
+    File::open(path).and_then(|file| file.sync_all()).at(path)
+}
+
+/// Makes the names in a directory durable, and the path to it: a killed process may have just created any part of that path.
+pub(super) fn sync_path(directory: &Path) -> io::Result<()> {
+    sync_dir(directory)?;
+    let device = fs::metadata(directory).at(directory)?.dev();
+    let path = directory.canonicalize().at(directory)?;
+    // This user has created nothing on another file system, or in a directory that it can't write.
+    let may_have_changed = |parent: &&Path| {
+        fs::metadata(parent).is_ok_and(|found| found.dev() == device) && check_writable(parent).is_ok()
+    };
+    path.ancestors().skip(1).take_while(may_have_changed).try_for_each(sync_dir)
 }

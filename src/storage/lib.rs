@@ -38,7 +38,7 @@ pub use disk::{
 pub use entry_notes::{EntryFact, EntryNote, EntrySum};
 pub use error::{OpenError, StorageError};
 pub use holds::Hold as LogHold;
-pub use read_speed::ReadSpeed;
+pub use read_speed::{PARALLEL_READS, ReadSpeed};
 pub use redis_files::{REDIS_FILE_REMEDY, has_redis_name};
 pub use stalls::{DiskWaits, MAX_DISK_WAIT};
 

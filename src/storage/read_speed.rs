@@ -6,7 +6,8 @@
 //! an idle node stays in it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -21,6 +22,9 @@ const MAX_ADDED_MICROS: u64 = 1_000;
 const TAKEN_OFF_MICROS: u64 = 25;
 const MAX_DELAY_MICROS: u64 = 8 * MAX_ADDED_MICROS;
 const SLOW_FOR: Duration = Duration::from_secs(10);
+
+/// How many slow reads the clients may have under way. Each kind of background work gets as many, so that it keeps up with them.
+pub const PARALLEL_READS: usize = 32;
 
 #[derive(Debug)]
 pub struct ReadSpeed {
@@ -68,6 +72,29 @@ impl ReadSpeed {
         let result = work();
         self.note(began, began.elapsed(), usual);
         result
+    }
+
+    /// Calls `read` for each item, and returns the results in order. While reads are slow, it uses several threads.
+    pub(crate) fn read_all<T: Sync, R: Send>(&self, items: &[T], read: impl Fn(&T) -> R + Sync) -> Vec<R> {
+        if !self.is_slow() {
+            return items.iter().map(read).collect();
+        }
+        let next = AtomicUsize::new(0);
+        let results = Vec::from_iter(items.iter().map(|_| Mutex::new(None)));
+        let work = || {
+            let indexes = std::iter::repeat_with(|| next.fetch_add(1, Relaxed));
+            indexes
+                .take_while(|index| *index < items.len())
+                .for_each(|index| *results[index].lock() = Some(read(&items[index])));
+        };
+        thread::scope(|scope| {
+            // If a thread can't start, the others do its part.
+            for _ in (1..PARALLEL_READS).take_while(|_| next.load(Relaxed) + 1 < items.len()) {
+                let _ = thread::Builder::new().name("read-ahead".to_owned()).spawn_scoped(scope, work);
+            }
+            work();
+        });
+        results.into_iter().filter_map(Mutex::into_inner).collect()
     }
 
     fn note(&self, began: Instant, took: Duration, usual: Duration) {

@@ -1,10 +1,11 @@
-//! Notices a disk that hangs. A thread in a system call can't report that itself, so it first registers the start time of its
+//! Notices a disk that hangs, or is very slow. A thread in a system call can't report that itself, so it first registers the start time of its
 //! wait here, for other threads to check.
 //!
 //! A wait covers the writes before a sync, too: a frozen file system already stops those. Reads are registered only
 //! while they are [slow](super::ReadSpeed), because that takes a lock. A wait must not cover long
 //! computations or locks, or a busy node would seem stalled.
 
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -12,8 +13,16 @@ use parking_lot::Mutex;
 /// A longer wait for the disk is a *stall*.
 pub const MAX_DISK_WAIT: Duration = Duration::from_secs(10);
 
+/// A longer wait is *long*. Peers give up a push after this time.
+const LONG_WAIT: Duration = Duration::from_secs(2);
+/// The disk is slow while two long waits, one after the other, have ended within this time. One proves little: the process may have
+/// been frozen.
+const SLOW_FOR: Duration = Duration::from_secs(20);
+
 #[derive(Debug, Default)]
 pub struct DiskWaits {
+    /// The last two long waits that did not overlap, the older one first.
+    long_waits: Mutex<[Option<Range<Instant>>; 2]>,
     /// The start of each wait that is under way.
     starts: Mutex<Vec<Instant>>,
 }
@@ -43,6 +52,26 @@ impl DiskWaits {
         self.stall_at(Instant::now())
     }
 
+    /// Returns how long the last long wait took, if the disk is slow.
+    pub fn slowness(&self) -> Option<Duration> {
+        self.slowness_at(Instant::now())
+    }
+
+    fn slowness_at(&self, now: Instant) -> Option<Duration> {
+        let [Some(older), Some(newer)] = &*self.long_waits.lock() else { return None };
+        (now.saturating_duration_since(older.end) <= SLOW_FOR).then(|| newer.end - newer.start)
+    }
+
+    fn note_ended(&self, wait: Range<Instant>) {
+        if wait.end - wait.start <= LONG_WAIT {
+            return;
+        }
+        let [older, newer] = &mut *self.long_waits.lock();
+        if newer.as_ref().is_none_or(|newer| newer.end <= wait.start) {
+            *older = newer.replace(wait);
+        }
+    }
+
     fn stall_at(&self, now: Instant) -> Option<Duration> {
         self.starts.lock().iter().map(|start| now - *start).max().filter(|waited| *waited > MAX_DISK_WAIT)
     }
@@ -63,6 +92,7 @@ impl Drop for DiskWait<'_> {
         drop(starts);
         // Logs the end of a stall here, because a short stall can fall between two checks for findings.
         let waited = self.start.elapsed();
+        self.waits.note_ended(self.start..self.start + waited);
         if waited > MAX_DISK_WAIT && self.waits.stall().is_none() {
             tracing::warn!("the disk has answered after {} s", waited.as_secs());
         }
@@ -88,9 +118,22 @@ mod tests {
     }
 
     #[test]
+    fn disk_is_slow_for_twenty_seconds_after_the_first_of_two_long_waits() {
+        let start = Instant::now();
+        let at = |ms| start + Duration::from_millis(ms);
+        let waits = DiskWaits::default();
+        for (began, ended) in [(0, 2_001), (1_000, 4_000), (4_000, 6_000)] {
+            waits.note_ended(at(began)..at(ended));
+            assert_eq!(waits.slowness_at(at(ended)), None);
+        }
+        waits.note_ended(at(6_000)..at(10_000));
+        assert_eq!([22_001, 22_002].map(|ms| waits.slowness_at(at(ms))), [Some(Duration::from_secs(4)), None]);
+    }
+
+    #[test]
     fn renewed_wait_forgets_its_first_start() {
         let start = Instant::now() - 2 * MAX_DISK_WAIT;
-        let waits = DiskWaits { starts: Mutex::new(vec![start]) };
+        let waits = DiskWaits { starts: Mutex::new(vec![start]), ..DiskWaits::default() };
         let mut wait = DiskWait { waits: &waits, start };
         assert!(waits.stall().is_some());
         wait.renew();

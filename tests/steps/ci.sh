@@ -58,7 +58,8 @@ step_faults() {
     flush_goes_on_after_a_full_disk_or_quota hung_sync_of_a_commit_is_a_stall
     renewals_behind_a_backlog_survive_the_return_of_a_majority returning_node_evicts_no_hot_keys_by_its_old_state
     restarted_node_announces_no_expiry_that_its_backlog_renews only_a_low_disk_ends_the_wait_for_a_dead_member
-    sessions_survive_an_old_backup_that_meets_a_wiped_node
+    sessions_survive_an_old_backup_that_meets_a_wiped_node kills_and_then_a_power_cut_lose_nothing
+    wiped_node_rejoins_in_one_transfer_under_load
   )
   unset CAUSEWAY_TEST_FULL_SIZE
   for name in "${names[@]}"; do

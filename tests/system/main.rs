@@ -10,6 +10,7 @@ mod api {
 }
 
 mod cluster {
+    mod catching_up;
     mod counters;
     mod expiry;
     mod histories;
@@ -40,8 +41,10 @@ mod faults {
         mod bound;
         mod calls;
         mod full;
+        mod power_cuts;
         mod reserve;
         mod room;
+        mod slow_progress;
         mod slow_reads;
         mod stalls;
     }

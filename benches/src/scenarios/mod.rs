@@ -13,6 +13,7 @@ mod keys;
 mod links;
 mod reads;
 mod redis;
+mod rejoin;
 mod replicas;
 mod restarts;
 mod shards;
@@ -53,6 +54,8 @@ pub(crate) enum Scenario {
     Forwarding,
     /// A killed server and a partition, beside Valkey with Sentinel
     Failover,
+    /// A node rejoins by a state transfer under load: the longest write at each node
+    Rejoin,
     /// Ten thousand to ten million keys: reads, memory, disk, and the time for a start
     Keys,
     /// The same commands on one, two and four shards: the CPU time and the disk of a node
@@ -82,6 +85,7 @@ impl Scenario {
             Self::Caches => &[VALKEY, GENERATOR, "strace"],
             Self::CloudDisk => &[VALKEY, "strace"],
             Self::ColdReads => &[KVROCKS, "cc"],
+            Self::Rejoin => &["cc"],
             Self::Failover => &[VALKEY, "unshare", "ip"],
             Self::Commands => &[VALKEY, "docker"],
         }
@@ -102,6 +106,7 @@ impl Scenario {
             Self::Links => links::run(bench),
             Self::Forwarding => forwarding::run(bench),
             Self::Failover => failover::run(bench),
+            Self::Rejoin => rejoin::run(bench),
             Self::Keys => keys::run(bench),
             Self::Shards => shards::run(bench),
             Self::Restarts => restarts::run(bench),

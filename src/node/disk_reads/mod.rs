@@ -9,6 +9,7 @@
 //! | reads under way | [`POOL_THREADS`] |
 //! | bytes that one of them may read | [`POOL_READ_BYTES`]; each port has its own queue for larger reads |
 //! | records that are loaded for one request | [`MAX_LOADED_RECORDS`]; the request reads further ones itself |
+//! | requests that load more than [`FEW_RECORDS`] at once | [`LARGE_LOADS`]; the others wait before they list their records |
 //! | wait for a thread | until the disk would count as stalled; no wait if it already does |
 //!
 //! A request that waits still counts against the budget for bodies.
@@ -20,7 +21,8 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use causeway_protocol::replica::Op;
-use causeway_storage::{MAX_DISK_WAIT, ReadSpeed, Snapshot, Storage};
+use causeway_protocol::types::Key;
+use causeway_storage::{MAX_DISK_WAIT, PARALLEL_READS, ReadSpeed, Snapshot, Storage};
 use futures_util::{StreamExt, stream};
 use itertools::Itertools;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -29,10 +31,14 @@ use tokio::time::timeout;
 use self::pool::ReadPool;
 pub use self::wanted::{KeyPart, WantedRecord};
 
-const POOL_THREADS: usize = 32;
+const POOL_THREADS: usize = PARALLEL_READS;
 pub const POOL_READ_BYTES: usize = 256 << 10;
-/// Limits the loads for one request. No budget counts the list of its records, and more records might not fit into the caches.
+/// Limits the loads for one request. More records might not fit into the caches.
 pub const MAX_LOADED_RECORDS: usize = 4_096;
+
+/// No budget counts the list of a request's records, so only a few long lists may exist at once. Half as many would fill the pool.
+const LARGE_LOADS: usize = 8;
+const FEW_RECORDS: usize = 64;
 
 /// The threads that load for one request of a client. Other requests get the rest.
 const CLIENT_THREADS: usize = POOL_THREADS / 4;
@@ -53,6 +59,7 @@ pub struct DiskReads {
     pool: Arc<ReadPool>,
     /// One permit for each thread of the pool. Requests wait here, where they can give up.
     threads: Arc<Semaphore>,
+    large_loads: Arc<Semaphore>,
 }
 
 impl DiskReads {
@@ -62,6 +69,7 @@ impl DiskReads {
             storage,
             pool: ReadPool::new(POOL_THREADS).into(),
             threads: Semaphore::new(POOL_THREADS).into(),
+            large_loads: Semaphore::new(LARGE_LOADS).into(),
         }
     }
 
@@ -100,9 +108,20 @@ impl DiskReads {
         timeout(MAX_DISK_WAIT, self.threads.clone().acquire_owned()).await.ok().and_then(Result::ok).ok_or(ReadPoolFull)
     }
 
-    /// Brings the records of a client's request into the caches. Call it only while reads [are slow](Self::are_slow).
-    pub async fn load(&self, records: impl Iterator<Item = WantedRecord>) -> Result<(), ReadPoolFull> {
-        self.load_with(CLIENT_THREADS, records.take(MAX_LOADED_RECORDS)).await
+    /// Brings the records of a client's request into the caches. Call it only while reads [are slow](Self::are_slow). `list` returns
+    /// them, and `count` estimates their number.
+    pub async fn load(&self, count: usize, list: impl FnOnce() -> Vec<WantedRecord>) -> Result<(), ReadPoolFull> {
+        // This wait needs no timeout, because the loads ahead of it fail if the disk hangs.
+        let _permit = if count > FEW_RECORDS { self.large_loads.acquire().await.ok() } else { None };
+        self.load_with(CLIENT_THREADS, list().into_iter().take(MAX_LOADED_RECORDS)).await
+    }
+
+    /// Loads the keys that the node is about to remove or evict. Like the ops of peers, they may use all threads of the pool.
+    pub(super) async fn load_for_removal(&self, keys: Vec<Key>) -> Result<(), ReadPoolFull> {
+        if !self.are_slow() {
+            return Ok(());
+        }
+        self.load_with(POOL_THREADS, keys.into_iter().map(|key| WantedRecord { key, part: KeyPart::Ends })).await
     }
 
     /// Loads the records that the ops of other nodes change. These loads may use all threads of the pool. With fewer, this node could

@@ -121,9 +121,15 @@ kinds! {
     CatchUpStalled "catch-up-stalled" Warning
         "Reads at the node lack older writes. A new node does not become ready."
         "Add the node to CAUSEWAY_PEERS of the other nodes, or let them reach its port."
+    DiskSlow "disk-slow" Warning
+        "Writes at the node wait for seconds, and its reads get stale. Its peers may count it as away."
+        "Check the disk's load, its limits and the kernel's log. Or move the node to a faster disk."
+    CatchUpTooSlow "catch-up-too-slow" Warning
+        "The peer falls further behind, and state transfers may repeat."
+        "Write less until the peer has caught up. Or give it a faster link or disk, raise CAUSEWAY_STATE_MAX_BYTES_PER_SECOND, or enlarge the disk that the message names."
     CatchingUp "catching-up" Warning
         "Reads at the node lack older writes until the transfer ends."
-        "Wait."
+        "Wait. If the node can't catch up, the finding catch-up-too-slow says why."
     ReplicationLags "replication-lags" Warning
         "Reads at the node are stale, and writes that wait for it time out. Ordered writes can wait at both ends of the link."
         "Check the disk of the node that lacks the writes, and the network to it. Or write less."

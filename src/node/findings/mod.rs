@@ -8,6 +8,7 @@
 //! To add a finding, give it a row in [`kind`], and make a symptom in one of these places.
 
 mod backup_age;
+mod catch_up_rates;
 mod conflicts;
 mod history;
 mod incidents;
@@ -28,6 +29,7 @@ use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 
 use self::backup_age::BackupTracker;
+pub(super) use self::catch_up_rates::CatchUpRates;
 use self::conflicts::ConflictCounter;
 pub use self::conflicts::ConflictWalk;
 use self::history::FindingHistory;
@@ -92,6 +94,10 @@ impl FindingKind {
     }
 }
 
+fn waits_for_its_disk(report: &NodeReport) -> bool {
+    FindingKind::DiskStalled.is_in(report) || FindingKind::DiskSlow.is_in(report)
+}
+
 fn add_key(keys: &mut Vec<String>, key: &str) {
     if keys.len() < MAX_KEYS && key.len() <= MAX_KEY_BYTES && !keys.iter().any(|known| known == key) {
         keys.push(key.to_owned());
@@ -101,6 +107,7 @@ fn add_key(keys: &mut Vec<String>, key: &str) {
 /// What a node keeps for its findings, besides its incidents.
 pub(super) struct FindingSources {
     pub(super) shared_settings: BTreeMap<String, String>,
+    pub(super) catch_up_rates: Arc<CatchUpRates>,
     backup: BackupTracker,
     checked: Mutex<Vec<Symptom>>,
     conflicts: Mutex<ConflictCounter>,
@@ -113,6 +120,7 @@ impl FindingSources {
     pub(super) fn new(options: &NodeOptions) -> Self {
         Self {
             shared_settings: options.shared_settings.clone(),
+            catch_up_rates: CatchUpRates::new(options.max_log_bytes).into(),
             backup: BackupTracker::new(options.backup_max_age_ms),
             checked: Mutex::default(),
             conflicts: Mutex::default(),
@@ -174,9 +182,9 @@ impl Inspector {
     fn current_reports(&self) -> Vec<Arc<NodeReport>> {
         let mut current = Vec::new();
         for (link, report) in self.node.view().links.iter().zip(self.last_reports()) {
-            // A peer with a stalled disk answers no push, so it counts as away. Its report is kept, because nothing else tells the cause.
+            // A peer with a slow disk answers no push in time, so it counts as away. Its report is kept, because nothing else tells the cause.
             if let Some(report) = report
-                && (link.away_since.is_none() || FindingKind::DiskStalled.is_in(&report.content))
+                && (link.away_since.is_none() || waits_for_its_disk(&report.content))
                 && link.node.is_some_and(|node| node.0 == report.content.node)
                 && report.at.elapsed() < MAX_REPORT_AGE
             {

@@ -26,6 +26,10 @@ pub(super) fn symptoms(node: &NodeHandle, data_bytes: u64) -> Vec<Symptom> {
         let text = format!("the disk has not answered for over {} s", MAX_DISK_WAIT.as_secs());
         let since_ms = wall_now().0.checked_sub(waited.as_millis() as u64);
         symptoms.push(Symptom { since_ms, ..FindingKind::DiskStalled.at(own, text) });
+    } else if let Some(waited) = node.disk().waits().slowness() {
+        symptoms.push(
+            FindingKind::DiskSlow.at(own, format!("the disk takes {} s for a write or a read", waited.as_secs())),
+        );
     }
     if node.ordering().lacks_setting() {
         let text = "CAUSEWAY_REDIS_ORDERED is no longer set, so no write needs a majority";
@@ -51,6 +55,7 @@ pub(super) fn symptoms(node: &NodeHandle, data_bytes: u64) -> Vec<Symptom> {
         let text = format!("writes are missing, because node {peer} answers but sends nothing");
         symptoms.push(FindingKind::CatchUpStalled.at(own, text));
     }
+    symptoms.extend(node.shared.findings.catch_up_rates.symptoms(node, &view));
     symptoms.extend(loading(node));
     symptoms.extend(foreign_peers(node, &view));
     symptoms.extend(delayed_removals(node, &view));
@@ -109,7 +114,7 @@ fn foreign_peers(node: &NodeHandle, view: &View) -> Vec<Symptom> {
 
 /// A node that is just catching up is no finding.
 fn loading(node: &NodeHandle) -> Option<Symptom> {
-    let Loading { awaited } = node.health().check_loaded().err()?;
+    let Loading { awaited, .. } = node.health().check_loaded().err()?;
     let text = format!("the data directory is new, and the node waits for the data of {awaited}");
     (node.health().catch_up() != CatchUp::UnderWay).then(|| FindingKind::Loading.at(node.members().own.0, text))
 }

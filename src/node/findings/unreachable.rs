@@ -7,7 +7,7 @@ use causeway_protocol::format::report::{LinkReport, NodeReport};
 use causeway_protocol::members::nodes;
 
 use super::reported::is_removed;
-use super::{Finding, FindingKind};
+use super::{Finding, FindingKind, waits_for_its_disk};
 
 /// `current` has `own` and the reports of the peers that this node reaches.
 pub(super) fn findings(own: &NodeReport, current: &[&NodeReport]) -> Vec<Finding> {
@@ -33,9 +33,9 @@ pub(super) fn findings(own: &NodeReport, current: &[&NodeReport]) -> Vec<Finding
     findings
 }
 
-/// Whether the peer answers no push because its disk hangs, which is a finding itself.
+/// Whether the peer answers no push because its disk hangs or is slow, which is a finding itself.
 fn is_stalled(link: &LinkReport, current: &[&NodeReport]) -> bool {
-    current.iter().any(|report| Some(report.node) == link.to && FindingKind::DiskStalled.is_in(report))
+    current.iter().any(|report| Some(report.node) == link.to && waits_for_its_disk(report))
 }
 
 /// Returns the end of the sentence "Node 1 reaches no peer", which says which writes the node still takes.

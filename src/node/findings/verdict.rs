@@ -7,7 +7,7 @@ use causeway_protocol::format::group::reports::Standing;
 use causeway_protocol::format::report::{NodeReport, Symptom};
 use causeway_protocol::members::{MemberList, disagreements, nodes};
 
-use super::{Finding, FindingKind, MAX_REPORT_AGE, add_key, reported, unreachable};
+use super::{Finding, FindingKind, MAX_REPORT_AGE, add_key, reported, unreachable, waits_for_its_disk};
 
 const SHARDS_SETTING: &str = "CAUSEWAY_REDIS_SHARDS";
 
@@ -39,9 +39,12 @@ fn is_consequence(symptom: &Symptom, current: &[&NodeReport], of_links: &[Findin
     let is_unreachable =
         |finding: &Finding| finding.kind == FindingKind::Unreachable && finding.nodes.contains(&symptom.node);
     let must_lag = |report: &&NodeReport| {
-        report.incoming_transfer.is_some() || reported::is_removed(report) || FindingKind::DiskStalled.is_in(report)
+        report.incoming_transfer.is_some() || reported::is_removed(report) || waits_for_its_disk(report)
     };
+    // The writes of a node with a slow disk are old before it can send them, and so are its heartbeats.
+    let has_slow_disk = current.iter().any(|report| FindingKind::DiskSlow.is_in(report));
     match FindingKind::of(symptom) {
+        Some(FindingKind::ReplicationLags | FindingKind::VoterLags) if has_slow_disk => true,
         Some(FindingKind::ReplicationLags) => report.is_some_and(must_lag),
         Some(FindingKind::VoterLags) => report.is_some_and(must_lag) || of_links.iter().any(is_unreachable),
         // Writing apart is what a node should do in a partition.

@@ -84,6 +84,7 @@ impl Owner {
             shortage == DiskShortage::Low && self.state.low_since.is_some_and(|since| since.elapsed() < TRIM_FIRST);
         self.replica.set_disk_shortage(if is_trimming { DiskShortage::Nothing } else { shortage });
         self.storage.disk().set_low_on_space(is_low);
+        self.trimming.has_room_for_backlogs = self.disk_reserve.has_room_for_backlogs();
         self.trimming.low_on_space = is_low.then(|| self.storage.disk().key_bytes());
     }
 
@@ -99,6 +100,9 @@ impl Owner {
         self.peer_versions.warn_of_older(&view, self.storage.disk().versions().held);
         // An unfinished state transfer keeps ops in the log.
         self.transfer_receiver.end_if_over(&view);
+        let sections = self.storage.disk().log_sections();
+        self.trimming.follow_peers(&sections, &view, Instant::now());
+        self.catch_up_rates.follow(self.trimming.backlogs.links());
         // A store that failed accepts no more changes.
         if view.read_only {
             return None;
@@ -110,7 +114,7 @@ impl Owner {
         if self.trimming.closes(self.storage.disk().open_section_bytes(), self.replica.checkpoint().hlc, wall_now()) {
             return Some(Work::CloseLogSection);
         }
-        let through = self.trimming.through(&self.storage.disk().log_sections(), &view, wall_now());
+        let through = self.trimming.through(&sections, &view, wall_now());
         let is_worth_it = through.is_some() || self.storage.disk().has_garbage();
         is_worth_it.then(|| Work::Trim { through: through.unwrap_or_default() })
     }

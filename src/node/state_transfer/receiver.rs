@@ -36,7 +36,7 @@ const LOW_DISK_PAUSE: Duration = Duration::from_secs(10);
 
 /// After a round of adding at most so much, a new state is ready. The installation adds the ops that arrived during that round, while
 /// nothing else is committed.
-const FEW_OPS: ReplayedOps = ReplayedOps { count: 1_000, bytes: 16 << 20 };
+const FEW_OPS: ReplayedOps = ReplayedOps { count: 1_000, bytes: 4 << 20 };
 
 /// The most rounds of adding recent ops before that: new ops may arrive faster than a round adds them.
 const MAX_ROUNDS: usize = 32;
@@ -53,6 +53,8 @@ pub(crate) struct TransferReceiver {
     open: std::sync::Mutex<Option<OpenTransfer>>,
     /// A complete state is being installed. No other transfer can begin meanwhile.
     is_installing: AtomicBool,
+    /// When the node last ended its work on a chunk of the open transfer; `None` during that work, and during the installation.
+    idle_since: Mutex<Option<Instant>>,
     /// Peers already logged as unfit: their state can't replace this node's damaged keys.
     unfit: Mutex<BTreeSet<NodeId>>,
     /// When a chunk last used the disk reserve.
@@ -78,7 +80,6 @@ struct OpenTransfer {
     lacked: Option<VersionVector>,
     /// All records up to this one were received.
     through: Option<Address>,
-    heard: Instant,
     progress: TransferProgress,
 }
 
@@ -91,13 +92,22 @@ pub(crate) enum ReceiveAction {
 
 impl TransferReceiver {
     pub(crate) fn new(transfers: Arc<Transfers>, account: &Arc<Account>) -> Self {
-        let (open, is_installing, unfit, used_reserve) = Default::default();
+        let (open, is_installing, idle_since, unfit, used_reserve) = Default::default();
         let memory = account.budget(account.size() / PARTS_OF_ACCOUNT).lease(0).into();
-        Self { transfers, open, is_installing, unfit, used_reserve, memory }
+        Self { transfers, open, is_installing, idle_since, unfit, used_reserve, memory }
     }
 
     pub(crate) fn is_receiving(&self) -> bool {
         self.transfers.is_receiving_state()
+    }
+
+    /// Whether the node works on a transfer, or its sender has been silent only briefly.
+    pub(crate) fn is_advancing(&self) -> bool {
+        self.is_receiving() && self.idle_time() < SILENT
+    }
+
+    fn idle_time(&self) -> Duration {
+        self.idle_since.lock().map(|since| since.elapsed()).unwrap_or_default()
     }
 
     /// Whether a chunk is not to be taken, mostly for lack of disk space. A transfer that does not fit is dropped.
@@ -151,12 +161,14 @@ impl TransferReceiver {
             return Ok(ReceiveAction::Answer(outcome));
         }
         let Some(incoming) = open.as_mut() else { return Ok(ReceiveAction::Answer(ChunkOutcome::UpTo(None))) };
-        incoming.heard = Instant::now();
         if chunk.after != incoming.through {
+            *self.idle_since.lock() = Some(Instant::now());
             return Ok(ReceiveAction::Answer(ChunkOutcome::UpTo(incoming.through.clone())));
         }
         let keys = count_keys(&chunk.keys);
+        *self.idle_since.lock() = None;
         let is_last = incoming.put(chunk, bytes, node);
+        *self.idle_since.lock() = matches!(is_last, Ok(false)).then(Instant::now);
         if is_last.is_ok() {
             self.transfers.note_received(keys, bytes);
             self.transfers.set_incoming(Some(incoming.progress));
@@ -218,7 +230,7 @@ impl TransferReceiver {
         let boot = chunk.push.sender.boot;
         match open {
             Some(incoming) if incoming.transfer == chunk.transfer => return Ok(None),
-            Some(incoming) if incoming.boot != boot && incoming.heard.elapsed() < SILENT => {
+            Some(incoming) if incoming.boot != boot && self.idle_time() < SILENT => {
                 return Ok(Some(ChunkOutcome::Busy { with: incoming.progress.peer }));
             }
             _ => {}
@@ -255,8 +267,7 @@ impl TransferReceiver {
         self.count_memory();
         let lacked = (basis == MergeBase::State).then(|| vector.clone());
         let transfer = chunk.transfer;
-        let heard = Instant::now();
-        *open = Some(OpenTransfer { transfer, boot, builder, lacked, through: None, heard, progress });
+        *open = Some(OpenTransfer { transfer, boot, builder, lacked, through: None, progress });
         Ok(None)
     }
 
@@ -281,7 +292,7 @@ impl TransferReceiver {
         let keys = incoming.progress.keys;
         if incoming.lacked.as_ref().is_some_and(|lacked| view.ancestry.includes(&view.vector, lacked)) {
             tracing::info!(%peer, keys, "a state transfer is not needed any more: its ops arrived in another way");
-        } else if incoming.heard.elapsed() >= ABANDONED {
+        } else if self.idle_time() >= ABANDONED {
             tracing::warn!(%peer, keys, "a state transfer stalled and was dropped");
         } else {
             return;

@@ -92,6 +92,8 @@ struct StatementDto {
     cluster_id: Option<ClusterId>,
     #[n(24)]
     without_cluster_id: Option<WithoutClusterId>,
+    #[cbor(n(25), skip_if = "std::ops::Not::not")]
+    is_receiving_state: bool,
 }
 
 /// The oldest and the newest version.
@@ -243,6 +245,7 @@ fn write_statement(statement: &Statement) -> StatementDto {
         incarnation: statement.incarnation.map(|incarnation| incarnation.0),
         sessions: Some(statement.sessions.0).filter(|bits| *bits != 0),
         is_loading: statement.is_loading,
+        is_receiving_state: statement.is_receiving_state,
         cluster_id: statement.cluster_id,
         without_cluster_id: statement.without_cluster_id.clone(),
     }
@@ -282,6 +285,7 @@ fn read_statement(what: &'static str, dto: StatementDto) -> Result<Statement, Fo
         incarnation: dto.incarnation.map(Incarnation),
         sessions: DatabaseSet(dto.sessions.unwrap_or(0)),
         is_loading: dto.is_loading,
+        is_receiving_state: dto.is_receiving_state,
         cluster_id: dto.cluster_id,
         without_cluster_id: dto.without_cluster_id,
     })

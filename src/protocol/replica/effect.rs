@@ -638,6 +638,8 @@ pub struct LinkView {
     pub protocol: Option<Protocol>,
     /// Whether the peer's newest statement asks for a state.
     pub wants_state: bool,
+    /// See [`Statement::is_receiving_state`](super::Statement::is_receiving_state).
+    pub is_receiving_state: bool,
     /// The cache settings that the peer last reported; `None` if it has reported none, or may have got other settings since.
     pub caches: Option<CacheSettings>,
     /// The session databases that the peer last named, maybe before this node's start.

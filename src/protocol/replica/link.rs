@@ -146,6 +146,7 @@ impl Link {
             implied: implied.unwrap_or_default(),
             protocol: statement.map(|statement| statement.protocol),
             wants_state: self.wants_state(),
+            is_receiving_state: statement.is_some_and(|statement| statement.is_receiving_state),
             caches: self.caches,
             sessions: self.sessions,
             cache_room: statement.map(|statement| statement.cache_room).unwrap_or_default(),

@@ -48,6 +48,8 @@ pub struct Statement {
     pub wants_sync: bool,
     /// Whether the node is [loading](super::loading).
     pub is_loading: bool,
+    /// Whether the node makes progress with an incoming state transfer. Its peers then keep the ops that it will need afterwards.
+    pub is_receiving_state: bool,
     pub cluster_id: Option<ClusterId>,
     /// `None` if the node has a cluster id, or its release has none.
     pub without_cluster_id: Option<WithoutClusterId>,
@@ -74,6 +76,7 @@ impl Statement {
             sessions: DatabaseSet::default(),
             wants_sync: false,
             is_loading: false,
+            is_receiving_state: false,
             cluster_id: None,
             without_cluster_id: None,
         }

@@ -28,6 +28,7 @@ pub(super) struct OwnStatements {
     removed: BTreeSet<NodeId>,
     pub(super) cache_room: CacheRoom,
     pub(super) is_loading: bool,
+    pub(super) is_receiving_state: bool,
     pub(super) cluster_id: Option<ClusterId>,
     pub(super) without_cluster_id: WithoutClusterId,
 }
@@ -48,6 +49,7 @@ impl OwnStatements {
             removed: options.removed.clone(),
             cache_room: CacheRoom::Free,
             is_loading: options.is_loading && !options.peers.is_empty(),
+            is_receiving_state: false,
             cluster_id: options.cluster_id,
             without_cluster_id: WithoutClusterId { members, restored_ops },
         }
@@ -80,6 +82,7 @@ impl OwnStatements {
             sessions: self.sessions,
             cache_room: self.cache_room,
             is_loading: self.is_loading,
+            is_receiving_state: self.is_receiving_state,
             cluster_id: self.cluster_id,
             without_cluster_id: self.cluster_id.is_none().then(|| self.without_cluster_id.clone()),
             ..Statement::new(self.node, self.boot, self.count, log.applied().vector.clone())

@@ -9,7 +9,7 @@ use super::directory::LockedDirectory;
 use super::{DiskStorage, STORE};
 use crate::files::{self, FileResult};
 
-const JOURNAL: &str = "group";
+pub(super) const JOURNAL: &str = "group";
 const UNFINISHED_JOURNAL: &str = "group.new";
 /// An empty file, which says that the node once had a journal.
 const REMOVAL_MARK: &str = "group.removed";

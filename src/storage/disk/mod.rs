@@ -328,6 +328,11 @@ impl DiskStorage {
         self.shared.log.op_bytes(ranges)
     }
 
+    /// The bytes of all ops that were appended to the log since the store was opened.
+    pub fn appended_bytes(&self) -> u64 {
+        self.shared.log.appended_bytes()
+    }
+
     pub fn log_size(&self) -> Result<LogSize, StorageError> {
         Ok(self.shared.log.size())
     }

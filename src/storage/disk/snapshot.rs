@@ -216,18 +216,26 @@ impl Snapshot for DiskSnapshot {
         limit: usize,
         is_wanted: &dyn Fn(&str) -> bool,
     ) -> Result<Vec<Key>, StorageError> {
-        let mut records = self.listed(Some(record::removals_range(through)));
+        let mut records = self.listed(Some(record::removals_range(through))).fuse();
         let mut keys = Vec::new();
-        while keys.len() < limit
-            && let Some((record, key)) = records.next().transpose()?
-        {
-            let key = self.engine().track_damage(text(&key).map(Key::from))?;
-            if !is_wanted(&key) {
-                continue;
+        while keys.len() < limit {
+            let mut listed = Vec::new();
+            while keys.len() + listed.len() < limit
+                && let Some((record, key)) = records.next().transpose()?
+            {
+                let key = self.engine().track_damage(text(&key).map(Key::from))?;
+                listed.extend(is_wanted(&key).then_some((record, key)));
             }
-            match self.uncached_in_line(&key)?.summary().removal {
-                Some(due) if removal_key(due, &key) == *record => keys.push(key),
-                _ => self.keys.stale_removals.note(&record, key),
+            if listed.is_empty() {
+                break;
+            }
+            let due = |(_, key): &(_, Key)| self.uncached_in_line(key).map(|siblings| siblings.summary().removal);
+            let dues = self.engine().directory.read_speed.read_all(&listed, due);
+            for ((record, key), due) in listed.into_iter().zip(dues) {
+                match due? {
+                    Some(due) if removal_key(due, &key) == *record => keys.push(key),
+                    _ => self.keys.stale_removals.note(&record, key),
+                }
             }
         }
         Ok(keys)

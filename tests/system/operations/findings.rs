@@ -200,7 +200,10 @@ async fn peer_is_refused_until_it_has_the_secret() {
     let node = launch.with_path("CAUSEWAY_SECRET_FILE", &file).start_ready().await;
     let peer = other.start_ready().await;
     node.api.until_finding_at("peers-refused", &[0]).await;
-    let names_secret = |verdict: &Value| verdict["findings"][0]["detail"].to_string().contains("CAUSEWAY_SECRET_FILE");
+    let names_secret = |verdict: &Value| {
+        let mut findings = verdict["findings"].as_array().into_iter().flatten();
+        findings.any(|finding| finding["detail"].to_string().contains("CAUSEWAY_SECRET_FILE"))
+    };
     node.api.until_shows("/findings", names_secret).await;
     peer.kill();
     let _peer = other.with_path("CAUSEWAY_SECRET_FILE", &file).start_ready().await;

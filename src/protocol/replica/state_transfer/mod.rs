@@ -53,6 +53,13 @@ impl Replica {
     }
 }
 
+impl super::Replica {
+    /// Sets what the next statements say in [`is_receiving_state`](super::Statement::is_receiving_state).
+    pub fn set_receiving_state(&mut self, is_receiving: bool) {
+        self.statements.is_receiving_state = is_receiving;
+    }
+}
+
 impl View {
     /// Whether every configured peer is known to have all ops that `vector` includes.
     pub fn all_have(&self, vector: &VersionVector) -> bool {

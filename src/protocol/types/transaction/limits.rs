@@ -13,6 +13,8 @@ pub enum KeyspaceError {
     OverLimit(Limit, usize),
     /// An ordered write is too large for a member. Holds the weight of the largest write that all members have the memory for.
     TooLargeForMember(usize),
+    /// A command that writes exceeds this limit on its units of work.
+    TooMuchWork(usize),
     Unreadable(String),
     Interrupted(Interruption),
     /// No position is left between two elements of a list.

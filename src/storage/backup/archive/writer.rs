@@ -82,6 +82,8 @@ impl ArchiveWriter {
             Err(TryLockError::WouldBlock) => return Err(BackupError::InUse { path: directory.to_owned() }),
             Err(TryLockError::Error(error)) => return Err(BackupError::file(directory)(error)),
         }
+        // A killed follower may have left names that are not durable. It has synced each file before it named it.
+        files::sync_path(directory).map_err(BackupError::file(directory))?;
         for entry in files::all_entries(directory).map_err(BackupError::file(directory))? {
             if entry
                 .file_name()
@@ -275,7 +277,6 @@ impl GrowingFile {
 fn open_lock(directory: &Path) -> io::Result<File> {
     if !directory.exists() {
         DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-        files::sync_dir(&directory.join(".."))?;
     }
     File::options().create(true).truncate(false).write(true).mode(PRIVATE).open(directory.join(LOCK))
 }

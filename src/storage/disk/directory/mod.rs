@@ -14,6 +14,7 @@ use causeway_protocol::format::identity::{self, StoredIdentity, StoredRemovals};
 use causeway_protocol::replica::{ClusterId, DatabaseSet};
 use parking_lot::Mutex;
 
+use super::journal::JOURNAL;
 use super::{STORE, migration};
 use crate::files::{self, FileResult};
 use crate::oplog::LogSyncs;
@@ -50,7 +51,6 @@ pub(crate) struct LockedDirectory {
 pub(super) fn claim(path: &Path, identity: &StoreIdentity) -> Result<LockedDirectory, OpenError> {
     // Checked before the lock is created, so that a refused directory stays as it was.
     check(path, identity)?;
-    create_dir_durably(path).map_err(|error| io_error(path, error))?;
     let lock = lock(path)?;
     let stored = match check(path, identity)? {
         Some(found) => {
@@ -83,7 +83,6 @@ pub(super) fn reserve(path: &Path) -> Result<File, OpenError> {
         other => other,
     };
     check()?;
-    create_dir_durably(path).map_err(|error| io_error(path, error))?;
     let lock = lock(path)?;
     check()?;
     Ok(lock)
@@ -201,16 +200,21 @@ fn redis_file(directory: &Path) -> Option<PathBuf> {
     files::entries(directory).ok()?.iter().map(fs::DirEntry::path).find(|path| has_redis_name(path))
 }
 
+/// Creates the directory if it is missing, locks it, and makes all its data durable. A killed process may have left names and
+/// contents that only the kernel's cache has. A power cut would take them away, with all that was built on them.
 fn lock(path: &Path) -> Result<File, OpenError> {
-    files::check_writable(path).map_err(|error| io_error(path, error))?;
+    fs::create_dir_all(path).and_then(|()| files::check_writable(path)).map_err(|error| io_error(path, error))?;
     let lock = path.join(LOCK);
     let open = File::options().create(true).truncate(false).write(true).open(&lock);
     let file = open.map_err(|error| io_error(&lock, error))?;
     match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => Err(OpenError::InUse { path: path.to_owned() }),
-        Err(TryLockError::Error(error)) => Err(io_error(&lock, error)),
+        Ok(()) => {}
+        Err(TryLockError::WouldBlock) => return Err(OpenError::InUse { path: path.to_owned() }),
+        Err(TryLockError::Error(error)) => return Err(io_error(&lock, error)),
     }
+    let synced = [IDENTITY, JOURNAL, STORE].iter().try_for_each(|name| files::sync_all(&path.join(name)));
+    synced.and_then(|()| files::sync_path(path)).map_err(|error| io_error(path, error))?;
+    Ok(file)
 }
 
 /// Writes the identity, with a new id for the log.
@@ -243,19 +247,6 @@ fn begin(path: &Path, identity: &StoreIdentity) -> io::Result<StoredIdentity> {
 /// Writes the identity atomically.
 fn write_identity(path: &Path, stored: &StoredIdentity) -> io::Result<()> {
     files::create(path, UNFINISHED_IDENTITY, &path.join(IDENTITY), &identity::encode(stored)).map(drop)
-}
-
-/// Creates a directory and all missing ones above it, durably.
-fn create_dir_durably(path: &Path) -> io::Result<()> {
-    if path.is_dir() {
-        return Ok(());
-    }
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    create_dir_durably(parent)?;
-    match fs::create_dir(path) {
-        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error).at(path),
-        _ => files::sync_dir(parent),
-    }
 }
 
 /// How often the test of hard links writes and reads. A file system's stale cache may expire in time for one read, but not for all.

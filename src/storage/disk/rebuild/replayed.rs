@@ -1,9 +1,10 @@
 //! Replay: ops of the log are applied again to keys that do not have them yet.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use causeway_protocol::replica::{ApplyError, KeyUpdate, Op};
-use causeway_protocol::types::{ElementRecords, Entry, Key, KeyStates, Name, NameRange, Siblings, Unreadable};
+use causeway_protocol::types::{Address, ElementRecords, Entry, Key, KeyStates, Name, NameRange, Siblings, Unreadable};
 
 use crate::StorageError;
 use crate::disk::engine::read_versions::ReadVersion;
@@ -13,6 +14,8 @@ use crate::disk::record;
 /// How many ops and elements are replayed in one write, and how many bytes of values.
 const MAX_PER_WRITE: usize = 1_024;
 const MAX_BYTES_PER_WRITE: usize = 8 << 20;
+/// The most records that are read ahead at once. They may have the bytes of one write.
+const MAX_RECORDS_AHEAD: usize = 65_536;
 
 /// The changes of replayed ops since the last write, collected for the next.
 pub(super) struct ReplayedChanges<'a> {
@@ -24,6 +27,8 @@ pub(super) struct ReplayedChanges<'a> {
     states: BTreeMap<Key, Siblings>,
     elements: BTreeMap<Key, BTreeMap<Name, Siblings>>,
     records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    /// Records that were [read ahead](Self::read_ahead), and that no op has changed since.
+    ahead: BTreeMap<Address, Siblings>,
     /// Whether the next op could not read these changes here, and needs them in the engine.
     is_unreadable: bool,
     /// The number of ops and elements, and the bytes of their values, since the last call of [`write`](Self::write).
@@ -33,7 +38,7 @@ pub(super) struct ReplayedChanges<'a> {
 
 impl<'a> ReplayedChanges<'a> {
     pub(super) fn new(engine: &'a Engine) -> Self {
-        let (updates, states, elements, records) = Default::default();
+        let (updates, states, elements, records, ahead) = Default::default();
         Self {
             engine,
             version: engine.now(),
@@ -41,10 +46,43 @@ impl<'a> ReplayedChanges<'a> {
             states,
             elements,
             records,
+            ahead,
             is_unreadable: false,
             count: 0,
             bytes: 0,
         }
+    }
+
+    /// If reads are slow, reads the records that these ops name on several threads. Leaves errors to the replay.
+    pub(super) fn read_ahead<'o>(&mut self, ops: impl Iterator<Item = &'o Op>) {
+        let Self { engine, version, .. } = self;
+        let speed = &engine.directory.read_speed;
+        if !speed.is_slow() {
+            return;
+        }
+        let addresses = ops.flat_map(|op| &op.entries).flat_map(|entry| {
+            let names = entry.elements.iter().map(|element| Some(element.name.clone()));
+            names.chain([None]).map(|element| Address { key: entry.key.clone(), element })
+        });
+        let addresses = Vec::from_iter(BTreeSet::from_iter(addresses.take(MAX_RECORDS_AHEAD)));
+        let bytes = AtomicUsize::new(0);
+        let read = |Address { key, element }: &Address| {
+            let record = match element {
+                _ if bytes.load(Relaxed) >= MAX_BYTES_PER_WRITE => return None,
+                Some(name) => engine.element(version, key, name, true).ok()?,
+                None => engine.siblings_in_line(version, key).ok()?,
+            };
+            bytes.fetch_add(record.size(), Relaxed);
+            Some(record)
+        };
+        let records = speed.read_all(&addresses, read);
+        self.ahead =
+            addresses.into_iter().zip(records).filter_map(|(address, record)| Some((address, record?))).collect();
+    }
+
+    fn record_ahead(&self, key: &str, name: Option<&Name>) -> Option<Siblings> {
+        let address = (!self.ahead.is_empty()).then(|| Address { key: key.into(), element: name.cloned() })?;
+        self.ahead.get(&address).cloned()
     }
 
     /// Whether the changes should be written.
@@ -74,6 +112,9 @@ impl<'a> ReplayedChanges<'a> {
                 Err(error) => return Err(StorageError::Engine(error.to_string())),
             }
         }
+        if has_removals {
+            self.ahead.retain(|address, _| address.element.is_none());
+        }
         if !op.parents.is_empty() {
             self.records.push(record::ancestry(op.dot.origin, &op.parents));
         }
@@ -82,6 +123,11 @@ impl<'a> ReplayedChanges<'a> {
     }
 
     fn add(&mut self, update: KeyUpdate) {
+        if !self.ahead.is_empty() {
+            for element in update.elements.iter().map(|change| Some(change.name.clone())).chain([None]) {
+                self.ahead.remove(&Address { key: update.key.clone(), element });
+            }
+        }
         for change in &update.elements {
             self.count += 1;
             self.bytes += change.after.size();
@@ -110,22 +156,24 @@ impl<'a> ReplayedChanges<'a> {
             changes.note(update);
         }
         self.engine.write(changes)?;
-        *self = Self { count: self.count, bytes: self.bytes, ..Self::new(self.engine) };
+        let ahead = std::mem::take(&mut self.ahead);
+        *self = Self { count: self.count, bytes: self.bytes, ahead, ..Self::new(self.engine) };
         Ok(())
     }
 }
 
 impl causeway_protocol::types::PlainKeyStates for ReplayedChanges<'_> {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
-        match self.states.get(key) {
-            Some(siblings) => Ok(siblings.clone()),
+        match self.states.get(key).cloned().or_else(|| self.record_ahead(key, None)) {
+            Some(siblings) => Ok(siblings),
             None => Ok(self.engine.siblings_in_line(&self.version, key)?),
         }
     }
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
-        match self.elements.get(key).and_then(|elements| elements.get(name)) {
-            Some(record) => Ok(record.clone()),
+        let changed = self.elements.get(key).and_then(|elements| elements.get(name));
+        match changed.cloned().or_else(|| self.record_ahead(key, Some(name))) {
+            Some(record) => Ok(record),
             None => Ok(self.engine.element(&self.version, key, name, true)?),
         }
     }

@@ -25,8 +25,10 @@ use crate::disk::snapshot::DiskSnapshot;
 use crate::oplog::{self, OpLog};
 use crate::{BatchLimit, Holds, LogHold, MergeBase, PeerState, Snapshot, StorageError, StoredOp};
 
-/// Ops of the log that are read at once, and records that are written at once.
+/// Records that are written at once.
 const BATCH: BatchLimit = BatchLimit { ops: 1_024, bytes: 4 << 20 };
+/// Ops of the log that are replayed at once. A [pause](super::replay_pace) begins and ends only between two such batches, so they are short.
+const REPLAY_BATCH: BatchLimit = BatchLimit { ops: 1_024, bytes: 256 << 10 };
 
 /// How much of the log a replay has handled.
 #[derive(Default)]
@@ -124,7 +126,7 @@ impl StateBuilder {
                 Ok((position, format::op::decode(&bytes).map_err(|error| oplog::unreadable(position, error))?))
             };
             // If an op keeps too much of the peer's state, the transfer fails. The next one begins after the op.
-            self.redo(ops.into_iter().map(decode), KeptBytes::DEFAULT_LIMIT)?;
+            self.redo(ops.into_iter().map(decode).collect::<Result<_, StorageError>>()?, KeptBytes::DEFAULT_LIMIT)?;
             if has_long_op {
                 self.flush()?;
             }
@@ -139,7 +141,7 @@ impl StateBuilder {
     }
 
     fn next_ops(&self) -> Result<Vec<StoredOp>, StorageError> {
-        self.shared.log.retained_ops_after(self.incoming.position(), BATCH)
+        self.shared.log.retained_ops_after(self.incoming.position(), REPLAY_BATCH)
     }
 
     fn is_outrun(&self) -> bool {
@@ -153,7 +155,7 @@ impl StateBuilder {
             .engine()
             .directory
             .allow(ops.iter().map(|(_, op)| op.min_protocol()).max().unwrap_or_default())?;
-        self.redo(ops.into_iter().map(Ok), usize::MAX)?;
+        self.redo(ops, usize::MAX)?;
         // Finishes all sweeps now, because each remaining mask would slow all later ops on its key.
         let engine = self.generation.engine();
         while let Some(mut round) = SweepRound::begin(engine) {
@@ -165,16 +167,12 @@ impl StateBuilder {
         Ok(())
     }
 
-    fn redo(
-        &mut self,
-        ops: impl Iterator<Item = Result<(u64, Op), StorageError>>,
-        max_kept_bytes: usize,
-    ) -> Result<(), StorageError> {
+    fn redo(&mut self, ops: Vec<(u64, Op)>, max_kept_bytes: usize) -> Result<(), StorageError> {
         let Self { generation, incoming, .. } = self;
         let engine = generation.engine();
         let mut redo = ReplayedChanges::new(engine);
-        for op in ops {
-            let (position, op) = op?;
+        redo.read_ahead(ops.iter().map(|(_, op)| op));
+        for (position, op) in ops {
             incoming.check_follows(&op)?;
             let mut kept = KeptBytes::at_most(max_kept_bytes);
             redo.op(&op, |entry, records| incoming.apply(position, &op, entry, records, &mut kept))?;

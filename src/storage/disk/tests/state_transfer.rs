@@ -170,7 +170,7 @@ fn writes_pause_only_while_they_outrun_the_replay() {
     }
 
     let value = "v".repeat((1 << 20) - 1_000);
-    // Each op has nearly 1 MiB, and four make a batch. The old store has one op.
+    // Each op has nearly 1 MiB, and is a batch. The old store has one op.
     for (before_last_chunk, later, ends) in [(70, 64, vec![]), (0, 70, vec![1 + 12])] {
         let mut store = old_store();
         let mut builder = store.begin_state_transfer(peer(), MergeBase::State).unwrap();

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | nodes and commands of the real binary | [`Launch`], [`Process`], [`Cluster`], [`Group`], [`Run`], [`BackupFollower`], [`init`], [`usage`] |
 //! | clients | [`Api`], [`Events`], [`raw`], [`redis`] |
-//! | faults | [`Link`], [`Clocks`], [`Disk`], [`SlowDisk`], [`namespace`], [`network`] |
+//! | faults | [`Link`], [`Clocks`], [`Disk`], [`SlowDisk`], [`FragileDisk`], [`namespace`], [`network`] |
 //! | inputs | [`Random`], [`corpus`], [`pages`] |
 //! | credentials | [`Authority`], [`tokens`] |
 //! | judges of what nodes answer and export | [`Document`], [`load`], [`history`], [`redis::histories`], [`otlp`] |
@@ -23,6 +23,7 @@ mod disk;
 mod document;
 mod findings;
 mod follower;
+mod fragile_disk;
 mod group;
 pub mod history;
 pub mod init;
@@ -49,6 +50,7 @@ pub use self::command::*;
 pub use self::disk::*;
 pub use self::document::*;
 pub use self::follower::*;
+pub use self::fragile_disk::*;
 pub use self::group::*;
 pub use self::link::*;
 pub use self::process::*;

@@ -110,7 +110,9 @@ impl Launch {
     /// Loads a library into the node. A static binary would ignore it, so cargo's binary replaces `CAUSEWAY_TEST_BINARY`.
     pub fn preloading(mut self, library: &Path) -> Self {
         self.program.get_or_insert_with(built_binary);
-        self.with_path("LD_PRELOAD", library)
+        let earlier = self.environment.iter().rfind(|(name, _)| name == "LD_PRELOAD");
+        let libraries = format!("{} {}", earlier.map_or("", |(_, libraries)| libraries), library.display());
+        self.with("LD_PRELOAD", libraries.trim_start())
     }
 
     /// Adds an environment variable.

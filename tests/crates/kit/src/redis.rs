@@ -14,6 +14,7 @@ pub mod hyperloglogs;
 mod info;
 pub mod ordered;
 mod readiness;
+pub mod rejoin;
 mod server;
 pub mod shards;
 

@@ -3,7 +3,7 @@
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -23,17 +23,24 @@ pub struct SlowDisk {
     _directory: TempDir,
 }
 
+/// Compiles a library from C, and returns its path.
+pub(crate) fn build_library(directory: &Path, code: &str) -> PathBuf {
+    let [source, library] = ["source.c", "library.so"].map(|name| directory.join(name));
+    fs::write(&source, code).unwrap();
+    succeed(
+        Command::new("cc")
+            .args(["-shared", "-fPIC", "-O", "-Wall", "-Wextra", "-Werror", "-o"])
+            .args([&library, &source]),
+    );
+    library
+}
+
 impl SlowDisk {
     /// Returns a disk without a delay.
     pub fn install() -> Self {
         let directory = TempDir::new().unwrap();
-        let [source, library, control_path] = ["source.c", "library.so", "control"].map(|it| directory.path().join(it));
-        fs::write(&source, include_str!("slow_disk.c")).unwrap();
-        succeed(
-            Command::new("cc")
-                .args(["-shared", "-fPIC", "-O", "-Wall", "-Wextra", "-Werror", "-o"])
-                .args([&library, &source]),
-        );
+        let library = build_library(directory.path(), include_str!("slow_disk.c"));
+        let control_path = directory.path().join("control");
         let control = File::create_new(&control_path).unwrap();
         control.set_len(size_of::<u32>() as u64).unwrap();
         Self { library, control_path, control, _directory: directory }

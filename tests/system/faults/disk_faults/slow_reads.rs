@@ -9,20 +9,20 @@ use causeway_testkit::redis::{Client, RedisNode, assert_error, caches, cluster_w
 use causeway_testkit::{Api, Launch, Process, SlowDisk, send, until};
 use serde_json::{Value, json};
 
-const KEYS: usize = 4_000;
+pub(super) const KEYS: usize = 4_000;
 const POOL_THREADS: usize = 32;
 const DELAY: Duration = Duration::from_millis(1);
 /// The data is several times as large as the write buffer and the caches.
 const SMALL_NODE: [(&str, &str); 4] =
     [("CAUSEWAY_MEMORY_BYTES", "256Mi"), ("CAUSEWAY_CACHE_BYTES", "1Mi"), caches::CACHE, ORDERED];
 /// A database that is neither ordered nor a cache.
-const LOCAL: usize = 3;
+pub(super) const LOCAL: usize = 3;
 
-fn on_disk(disk: &SlowDisk, launch: Launch) -> Launch {
+pub(super) fn on_disk(disk: &SlowDisk, launch: Launch) -> Launch {
     disk.attach(with_all(launch, &SMALL_NODE))
 }
 
-fn connect(port: u16, database: usize) -> Client {
+pub(super) fn connect(port: u16, database: usize) -> Client {
     let mut client = Client::connect(port);
     client.call(&format!("SELECT {database}"));
     client
@@ -53,7 +53,7 @@ async fn make_reads_slow(disk: &SlowDisk, api: &Api, client: &mut Client) {
 }
 
 /// Starts a node whose data is only in its files. `commands` write more of it.
-async fn cold_node(disk: &SlowDisk, commands: &str) -> RedisNode {
+pub(super) async fn cold_node(disk: &SlowDisk, commands: &str) -> RedisNode {
     let mut node = RedisNode::launched(on_disk(disk, Launch::temporary())).await;
     let mut client = connect(node.port, LOCAL);
     client.call(commands);
@@ -68,7 +68,7 @@ async fn cold_node(disk: &SlowDisk, commands: &str) -> RedisNode {
     node
 }
 
-fn sent(port: u16, database: usize, command: &str) -> Client {
+pub(super) fn sent(port: u16, database: usize, command: &str) -> Client {
     let mut client = connect(port, database);
     client.send(&encode(command));
     client

@@ -221,6 +221,26 @@ async fn deposed_primary_with_a_hung_disk_is_no_second_primary() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs strace"]
+async fn slow_syncs_are_named_and_no_healthy_node_is_blamed() {
+    let (cluster, ports) = cluster(&[]).await;
+    let fault = CallFault::inject(&cluster.nodes[0], "", "fdatasync", "delay_enter=4s").await;
+    // Long enough for a write to count as lagging.
+    for round in 0..5 {
+        let mut writers = [0, 1].map(|node| sent(ports[node], &format!("SET at{node} {round}")));
+        assert!(writers.iter_mut().all(|writer| writer.reply() == "+OK"));
+    }
+    let _writer = sent(ports[0], "SET last 1");
+    for node in 0..2 {
+        assert_eq!(cluster.api(node).until_only_findings(&["disk-slow"]).await[0]["nodes"], json!([0]));
+    }
+    cluster.api(0).until_finding_says("disk-slow", "takes 4 s").await;
+    cluster.nodes[0].until_logged("the disk takes 4 s").await;
+    drop(fault);
+    cluster.api(1).until_no_finding("disk-slow").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs strace"]
 async fn stalled_node_leaves_a_balancer_only_while_a_peer_serves() {
     let (cluster, ports) = cluster(&[]).await;
     let probe = async |node| cluster.api(node).get("/readyz/strict?stand_in=1").await;

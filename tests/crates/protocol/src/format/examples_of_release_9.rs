@@ -55,6 +55,7 @@ pub(super) fn identity_with_cluster_id() -> StoredIdentity {
 pub(super) fn answer_with_cluster_id() -> PushAnswer {
     let mut answer = examples::answer();
     answer.receiver.is_loading = true;
+    answer.receiver.is_receiving_state = true;
     answer.receiver.cluster_id = Some(ID);
     answer
 }

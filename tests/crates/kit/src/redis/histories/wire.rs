@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::redis::client::{encode, encode_words, is_error, number};
 
 /// The errors by which a node says that a write has not run.
-const REFUSALS: [&str; 4] = ["NOREPLICAS", "READONLY", "OOM", "is new and can't catch up"];
+const REFUSALS: [&str; 5] = ["LOADING", "NOREPLICAS", "READONLY", "OOM", "is new and can't catch up"];
 
 /// The lines that a busy script logs in the middle of its loop, and after it.
 pub(super) const SCRIPT_IS_BUSY: &str = "the script is busy";
@@ -130,9 +130,9 @@ pub(super) fn reply(command: Command, replies: &[Value], entry_ids: &mut BTreeMa
     }
 }
 
-/// Takes the replies to [`KeyNames::watch`]. Returns `None` if the register has changed between the reads.
+/// Takes the replies to [`KeyNames::watch`]. Returns `None` if the register has changed between the reads, or the node is loading.
 pub(super) fn watched_value(replies: &[Value]) -> Option<Option<u64>> {
-    (replies[0] == replies[2]).then(|| optional_number(&replies[0]))
+    (replies[0] == replies[2] && !replies.iter().any(is_error)).then(|| optional_number(&replies[0]))
 }
 
 /// Takes the replies to [`KeyNames::read`].
