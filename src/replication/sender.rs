@@ -145,9 +145,6 @@ impl Sender {
         }
         if let Some(transfer) = &mut self.transfer {
             transfer.hold.take_if(|_| !self.handle.has_room_for_backlogs());
-            if transfer.progress.bytes > 0 && is_receiving_state(&self.handle, self.link) {
-                transfer.note_busy_peer();
-            }
         }
         let transfer = self.transfer.as_ref();
         if transfer.is_some_and(|transfer| order.push.to.is_some_and(|to| to != transfer.progress.peer)) {
@@ -268,6 +265,8 @@ impl Sender {
             // If `with` is this node, the peer may still be working on this chunk, whose answer got lost.
             if is_new || *with != self.handle.members().own {
                 self.end_transfer();
+            } else {
+                transfer.note_busy_peer();
             }
             return Ok(());
         }

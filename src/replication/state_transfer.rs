@@ -112,7 +112,7 @@ impl TransferSender {
         self.waits_since.elapsed() >= timeout
     }
 
-    /// Notes that the peer is still at work on the last chunk.
+    /// Notes that the peer is still at work on the chunk that was sent last.
     pub(super) fn note_busy_peer(&mut self) {
         self.waits_since = self.waits_since.max(Instant::now());
     }

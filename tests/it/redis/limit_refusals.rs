@@ -198,9 +198,10 @@ async fn large_values_have_fewer_siblings() {
 /// Each source costs 4,098 units of work, and the limit is 4,000,000.
 #[tokio::test]
 #[ignore = "takes long"]
-async fn write_with_too_much_work_is_refused_and_changes_nothing() {
+async fn long_write_with_too_much_work_is_refused_and_changes_nothing() {
     let node = RedisNode::start(&[("CAUSEWAY_MAX_RESULT_BYTES", "32Mi")]).await;
     let mut client = node.client();
+    client.stream.set_read_timeout(Some(causeway_testkit::WORK_TIMEOUT)).unwrap();
     client.call(&format!("SETRANGE large {} x; SET result old", (8 << 20) - 1));
     let bitop = |sources| format!("BITOP OR result{}", " large".repeat(sources));
     client.expect_error(&bitop(50_000), "4000000 units of work");

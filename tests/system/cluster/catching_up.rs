@@ -74,8 +74,12 @@ async fn chunk_that_takes_over_two_minutes_ends_no_transfer() {
     assert_eq!(cluster.api(2).status().await["catching_up"]["keys"], 0, "the first chunk is done already");
     disk.set_delay(Duration::ZERO);
     cluster.until_converged().await;
-    assert_eq!(cluster.nodes[2].times_logged("a state transfer begins"), 1);
-    assert!(cluster.nodes.iter().all(|node| node.times_logged("is given up") == 0));
+    let logs = String::from_iter(cluster.nodes.iter().map(|node| node.log()));
+    assert_eq!(
+        [logs.matches("a state transfer begins").count(), logs.matches("is given up").count()],
+        [1, 0],
+        "{logs}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -191,14 +191,16 @@ impl Engine {
             self.begin_migration();
         }
         let write = self.begin_write();
+        let mut out_of_line = Vec::new();
         for &(key, siblings) in &states {
             if indexes.may_be_out_of_line(key) {
-                self.put_out_of_line(&write, key, siblings, &pointers)?;
+                out_of_line.push((key, siblings));
             } else {
                 let record = (!siblings.is_empty()).then(|| format::siblings::encode(siblings));
                 write.put(&RecordKey::Siblings(key).encode(), record.as_deref());
             }
         }
+        self.put_out_of_line(&write, &out_of_line, &pointers)?;
         self.put_removals(&write, &removals);
         self.put_elements(&write, &elements);
         for (key, value) in indexes.records().into_iter().chain(records) {

@@ -16,6 +16,9 @@ use crate::disk::record::RecordKey;
 /// Smaller values of a conflict stay in the key's record: another lookup would cost more than rewriting them.
 const MIN_BYTES: usize = 512;
 
+/// Limits the memory of the old records that a write holds.
+const KEYS_READ_AT_ONCE: usize = 256;
+
 /// As large as a block of a table.
 const PADDING: [u8; 4 << 10] = [0; _];
 
@@ -41,21 +44,25 @@ fn with_own_records(key: &KeyRecord) -> impl Iterator<Item = Dot> {
 }
 
 impl Engine {
-    /// Writes a key that may have out-of-line values, before or after the write.
+    /// Writes keys that may have out-of-line values, before or after the write.
     pub(crate) fn put_out_of_line(
         &self,
         write: &EngineWrite,
-        key: &str,
-        siblings: &Siblings,
+        states: &[(&str, &Siblings)],
         new: &NewPointers,
     ) -> Result<(), StorageError> {
-        let before = match self.key_record(&write.before, key) {
-            // Its old values stay in the store, unused.
-            Err(StorageError::Damaged { .. }) => KeyRecord::default(),
-            other => other?,
-        };
-        let pointers = siblings.dots().filter_map(|dot| new.get(&(dot, key)).copied().or(before.pointer(dot)));
-        self.replace_record(write, key, &before, siblings, pointers.collect());
+        for states in states.chunks(KEYS_READ_AT_ONCE) {
+            let stored = self.directory.read_speed.read_all(states, |(key, _)| self.key_record(&write.before, key));
+            for (&(key, siblings), before) in states.iter().zip(stored) {
+                let before = match before {
+                    // Its old values stay in the store, unused.
+                    Err(StorageError::Damaged { .. }) => KeyRecord::default(),
+                    other => other?,
+                };
+                let pointers = siblings.dots().filter_map(|dot| new.get(&(dot, key)).copied().or(before.pointer(dot)));
+                self.replace_record(write, key, &before, siblings, pointers.collect());
+            }
+        }
         Ok(())
     }
 

@@ -1,9 +1,11 @@
 //! Expired values wait for every member, unless the disk is low. No fault of one member stops eviction.
 
+use std::time::{Duration, SystemTime};
+
 use causeway_testkit::redis::caches::{self, CACHE};
 use causeway_testkit::redis::expect_everywhere;
 use causeway_testkit::usage::memory;
-use causeway_testkit::{Link, until_removal_ran};
+use causeway_testkit::{Link, until_cluster_time, until_removal_ran};
 use itertools::Itertools;
 use serde_json::{Value, json};
 
@@ -129,6 +131,7 @@ async fn expired_keys_that_wait_for_a_dead_member_cost_no_memory_and_no_long_sca
             client.call(&batch.map(|key| format!("SET expired{round}:{key} {value} EX 3600")).join("; "));
         }
         outage.clocks.set_all(round * DAY);
+        until_cluster_time(outage.cluster.api(0), SystemTime::now() + Duration::from_secs((round * DAY) as u64)).await;
         let waiting = round as u64 * 10 * LIVE as u64;
         let counts_all = |body: &Value| {
             let mut findings = body["findings"].as_array().into_iter().flatten();

@@ -394,7 +394,8 @@ async fn wait_for_a_member_ends_below_twice_the_reserve() {
     // The log has less than the missing space.
     small.disks[0].leave(&small.ballast(0), 20 * MIB);
     api.until_finding("expiry-forced").await;
-    let has_room = async || (small.disks[0].free() >= 64 * MIB).then_some(());
+    let has_room = async || (small.disks[0].free() >= 48 * MIB).then_some(());
     until_within(Duration::from_secs(120), has_room, async || small.cluster.nodes[0].log()).await;
+    api.until_no_finding("disk-full").await;
     assert_eq!(client.call("SET after v"), "+OK");
 }

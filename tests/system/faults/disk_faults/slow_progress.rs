@@ -23,7 +23,9 @@ fn set_expiring_keys(client: &mut Client, hundreds: usize, seconds: u32) {
 async fn removal_keeps_up_with_a_client() {
     const STORED: usize = 20_000;
     let (disk, clocks) = (SlowDisk::install(), Clocks::install());
-    let node = RedisNode::launched(on_disk(&disk, clocks.attach(0, Launch::temporary()))).await;
+    // The caches must hold the keys of one batch.
+    let launch = on_disk(&disk, clocks.attach(0, Launch::temporary())).with("CAUSEWAY_CACHE_BYTES", "8Mi");
+    let node = RedisNode::launched(launch).await;
     let (api, mut client) = (&node.process.api, connect(node.port, LOCAL));
     set_expiring_keys(&mut client, STORED / 100, 3_600);
     client.call_in_batches("MSET", (0..STORED).map(|key| format!("lasting{key} {}", "v".repeat(1_000))));

@@ -170,7 +170,7 @@ async fn one_node_needs_no_group_and_grows_to_three() {
     (bed.list, bed.settings) = (THREE.to_vec(), EXACT.to_vec());
     bed.run(&[0, 2]).await;
     bed.until_reply(0, "DEL nothing", |reply| reply.to_string().contains("can't catch up")).await;
-    workload.until_progress(&[1]).await;
+    workload.until_progress_at_any(&[1]).await;
     bed.roll(&[1]).await;
     bed.until_all_vote().await;
     bed.settle().await;

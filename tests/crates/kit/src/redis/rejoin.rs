@@ -46,8 +46,7 @@ impl Rejoin {
             SHORT_LOG,
             ("CAUSEWAY_REDIS_ORDERED", ""),
             ("CAUSEWAY_STATE_MAX_BYTES_PER_SECOND", &rate),
-            ("CAUSEWAY_MEMORY_BYTES", "512Mi"),
-            ("CAUSEWAY_CACHE_BYTES", "16Mi"),
+            ("CAUSEWAY_MEMORY_BYTES", "256Mi"),
         ];
         let (mut cluster, ports) = cluster_with(|_, launch| disk.attach(with_all(change(launch), &settings))).await;
         let keys = data_bytes as usize / VALUE_BYTES;
@@ -66,7 +65,10 @@ impl Rejoin {
         }
         cluster.restart(2).await;
         disk.set_delay(self.read_delay);
-        self.catch_up(&cluster, ports, keys).await
+        let outcome = self.catch_up(&cluster, ports, keys).await;
+        disk.set_delay(Duration::ZERO);
+        cluster.until_converged().await;
+        outcome
     }
 
     async fn catch_up(self, cluster: &Cluster, ports: [u16; 3], keys: usize) -> RejoinOutcome {
@@ -99,7 +101,6 @@ impl Rejoin {
             written_bytes += (times.len() * KEYS_PER_WRITE * VALUE_BYTES) as u64;
             *longest = times.into_iter().max().unwrap();
         }
-        cluster.until_converged().await;
         RejoinOutcome { transfers: transfers(), duration, longest_writes, written_bytes }
     }
 }
