@@ -60,6 +60,11 @@ impl DeliveryBuffer {
         self.waiting.contains_key(&dot)
     }
 
+    /// Iterates over the buffered ops that follow `dot` at its origin, up to the first gap.
+    pub(super) fn following(&self, dot: Dot) -> impl Iterator<Item = &Op> {
+        (dot.counter + 1..).map_while(move |counter| Some(&*self.waiting.get(&dot.origin.dot(counter))?.0.op))
+    }
+
     pub(super) fn missing(&self) -> impl Iterator<Item = Dot> + '_ {
         self.blocked.keys().copied()
     }

@@ -40,8 +40,8 @@ use arc_swap::ArcSwap;
 use causeway_protocol::causality::{Dot, VersionVector};
 use causeway_protocol::replica::{Checkpoint, InstalledState, KeyStates, OpRange, Recovered, Unreadable};
 use causeway_protocol::types::{
-    BlockCounts, CollectionType, ElementRecords, Name, NameRange, RecordCursor, ResetNeed, Siblings, StringChunk,
-    StringDigest,
+    Address, BlockCounts, CollectionType, ElementRecords, Name, NameRange, RecordCursor, ResetNeed, Siblings,
+    StringChunk, StringDigest,
 };
 pub use directory::{reset_cluster_id, stored_sessions};
 pub use indexes::census::CountedKeys;
@@ -486,6 +486,10 @@ impl KeyStates for DiskStorage {
 
     fn read_ahead(&self, key: &str, range: &NameRange, records: usize) {
         self.shared.published.load().read_ahead(key, range, records);
+    }
+
+    fn preload(&self, records: &mut dyn Iterator<Item = Address>) {
+        self.shared.published.load().preload(records);
     }
 
     /// Offers no cursor: a cursor borrows a snapshot, and the store has none that it could keep for the caller.

@@ -23,6 +23,9 @@ use super::values::out_of_line;
 use super::values::pages::PagedValue;
 use crate::{BatchLimit, KeyChunk, KeyFilter, LimitedBatch, Snapshot, StorageError, StoredKeys};
 
+/// More records might not fit into the caches.
+const MAX_LOADED: usize = 1_024;
+
 #[derive(Clone)]
 pub(crate) struct DiskSnapshot {
     version: ReadVersion,
@@ -324,6 +327,19 @@ impl KeyStates for DiskSnapshot {
         if let Some(walk) = CachedWalk::new(self.engine(), &self.version, key, range) {
             walk.read_ahead(records);
         }
+    }
+
+    fn preload(&self, records: &mut dyn Iterator<Item = Address>) {
+        let speed = &self.engine().directory.read_speed;
+        if !speed.is_slow() {
+            return;
+        }
+        let read = |Address { key, element }: &Address| match element {
+            Some(name) => KeyStates::element(self, key, name),
+            None => KeyStates::siblings_in_line(self, key),
+        };
+        // The block cache soon evicts a block that was read only once. The caller meets any error again.
+        speed.read_all(&Vec::from_iter(records.take(MAX_LOADED)), |record| drop(read(record).and(read(record))));
     }
 
     fn elements_with(&self, need: ResetNeed, key: &str, kind: CollectionType) -> ElementRecords<'_> {

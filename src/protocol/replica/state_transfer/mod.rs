@@ -12,7 +12,6 @@ mod merge;
 pub use incoming::{IncomingState, InvalidState, PeerState};
 pub use merge::{LEAP, StateMerge};
 
-use super::delivery::ReceivedOp;
 use super::effect::{Effect, InstalledState, LinkView, View};
 use super::{KeyStates, Replica};
 use crate::causality::{Dot, VersionVector};
@@ -39,16 +38,20 @@ impl Replica {
 
     /// Examines all buffered ops again: the new state may include them or make them deliverable.
     fn retry_buffered_ops(&mut self, states: &dyn KeyStates, effects: &mut Vec<Effect>) {
+        let mut ready = Vec::new();
         for received in self.buffer.take_all() {
-            let ReceivedOp { op, .. } = &received;
-            if self.log.has_staged(op.dot) {
+            if self.log.has_staged(received.op.dot) {
                 continue;
             }
-            match self.log.first_missing(op) {
-                // If a key can't be read, the op is dropped. It was not acknowledged, so it comes again.
-                None => drop(self.deliver(received, states, effects)),
+            match self.log.first_missing(&received.op) {
+                None => ready.push(received),
                 Some(missing) => self.buffer.put_back(received, missing),
             }
+        }
+        // The others are back in the buffer by now, so a delivery stages only a slice of them.
+        for received in ready {
+            // If a key can't be read, the op is dropped. It was not acknowledged, so it comes again.
+            drop(self.deliver(received, states, effects));
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use super::address::{End, Key, Name};
+use super::address::{Address, End, Key, Name};
 use super::births::BirthChange;
 use super::data_type::CollectionType;
 use super::expiry::Expiry;
@@ -183,6 +183,12 @@ impl ElementEntry {
 }
 
 impl Entry {
+    /// Iterates over the records that the entry names: its key's, and those of its elements.
+    pub fn addresses(&self) -> impl Iterator<Item = Address> {
+        let names = self.elements.iter().map(|element| Some(element.name.clone()));
+        std::iter::once(None).chain(names).map(|element| Address { key: self.key.clone(), element })
+    }
+
     /// Returns a write without an expiry, or a delete.
     pub fn new(key: Key, value: Option<Value>, replaces: Vec<Dot>) -> Self {
         Self {

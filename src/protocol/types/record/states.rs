@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::address::{Name, NameRange};
+use super::address::{Address, Name, NameRange};
 use super::block_counts::BlockCounts;
 use super::data_type::CollectionType;
 use super::siblings::Siblings;
@@ -107,6 +107,9 @@ pub trait KeyStates {
 
     /// Lets a store cache the first records of a range, because later commands are likely to need them.
     fn read_ahead(&self, key: &str, range: &NameRange, records: usize);
+
+    /// Lets a store whose reads are slow cache these records, several at once. It may leave out all but the first ones.
+    fn preload(&self, _records: &mut dyn Iterator<Item = Address>) {}
 
     /// Returns how many bulk removals of a key the store still applies to each record that it reads.
     fn mask_count(&self, key: &str) -> usize;

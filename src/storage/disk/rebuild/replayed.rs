@@ -60,10 +60,7 @@ impl<'a> ReplayedChanges<'a> {
         if !speed.is_slow() {
             return;
         }
-        let addresses = ops.flat_map(|op| &op.entries).flat_map(|entry| {
-            let names = entry.elements.iter().map(|element| Some(element.name.clone()));
-            names.chain([None]).map(|element| Address { key: entry.key.clone(), element })
-        });
+        let addresses = ops.flat_map(|op| &op.entries).flat_map(Entry::addresses);
         let addresses = Vec::from_iter(BTreeSet::from_iter(addresses.take(MAX_RECORDS_AHEAD)));
         let bytes = AtomicUsize::new(0);
         let read = |Address { key, element }: &Address| {

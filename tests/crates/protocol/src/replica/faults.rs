@@ -1,6 +1,6 @@
 //! One replica, and a peer that the test plays: what must not happen, whatever the peer says or does.
 
-use causeway_protocol::causality::NodeId;
+use causeway_protocol::causality::{Ancestry, NodeId, VersionVector};
 use causeway_protocol::replica::*;
 use causeway_protocol::types::Entry;
 
@@ -205,6 +205,22 @@ fn ops_with_many_short_keys_are_buffered_and_released_by_their_memory() {
     assert!(single.replica.view().waiting_ops > buffered / 2);
     (0..4).for_each(|_| drop(single.feed(Input::Resume)));
     assert_eq!(single.replica.checkpoint().vector.get(other), 1 + buffered as u64);
+}
+
+#[test]
+fn installed_state_releases_the_buffered_ops_in_slices() {
+    let mut single = TestNode::started(options(0, 2));
+    let other = origin(PEER.0, 9);
+    let deletes = Vec::from_iter((0..100).map(|key| Entry::new(key.to_string().into(), None, Vec::new())));
+    let ops = (2..1_000).map(|counter| Op { entries: deletes.clone(), ..op(other.dot(counter), &[]) });
+    single.heard(statement(PEER, 7, 1, &[]), ops);
+
+    let vector = VersionVector::from_iter([other.dot(1)]);
+    let checkpoint = Checkpoint { vector: vector.clone(), ..single.replica.checkpoint() };
+    single.feed(Input::Installed(Box::new(InstalledState { checkpoint, ancestry: Ancestry::new(), floor: vector })));
+    assert!(single.replica.view().waiting_ops > 500);
+    (0..20).for_each(|_| drop(single.feed(Input::Resume)));
+    assert_eq!(single.replica.checkpoint().vector.get(other), 999);
 }
 
 /// The buffer is full, and more ops are missing than an answer may name.
