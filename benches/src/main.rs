@@ -58,7 +58,9 @@ fn main() -> ExitCode {
     let named = if arguments.scenarios.is_empty() { Scenario::value_variants() } else { &arguments.scenarios };
     let scenarios = Vec::from_iter(named.iter().copied().filter(|scenario| !arguments.skip.contains(scenario)));
     let mut problems = missing_programs(&scenarios, &arguments.options);
-    if problems.is_empty() && scenarios.contains(&Scenario::ColdReads) {
+    if problems.is_empty()
+        && scenarios.iter().any(|scenario| matches!(scenario, Scenario::ColdReads | Scenario::Rejoin))
+    {
         problems = static_binaries(&arguments.options);
     }
     if !problems.is_empty() {
@@ -95,9 +97,11 @@ fn static_binaries(options: &Options) -> Vec<String> {
         let libraries = Command::new("ldd").arg(binary).output().expect("ldd comes with the C library").stdout;
         !String::from_utf8_lossy(&libraries).contains("libc.so")
     };
-    let remedy = "measure a binary of 'cargo build', or add --skip cold-reads";
+    let remedy = "measure a binary of 'cargo build', or add --skip cold-reads --skip rejoin";
     binaries(options)
         .filter(is_static)
-        .map(|binary| format!("cold-reads can't delay the reads of the static {}: {remedy}", binary.display()))
+        .map(|binary| {
+            format!("cold-reads and rejoin can't delay the reads of the static {}: {remedy}", binary.display())
+        })
         .collect()
 }

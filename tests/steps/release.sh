@@ -201,8 +201,9 @@ step_benches() {
   need_package valgrind valgrind
   need_conda_package kvrocks 2.14.0
   PATH=$PATH:$(tests/tools/valkey)
-  timeout --verbose 1200 "$target/debug/bench" --smoke --binary "$binary" --baseline "$binary" --json "$scratch/measured.json" --skip cold-reads
-  timeout --verbose 600 "$target/debug/bench" --smoke cold-reads
+  timeout --verbose 1200 "$target/debug/bench" --smoke --binary "$binary" --baseline "$binary" --json "$scratch/measured.json" \
+    --skip cold-reads --skip rejoin
+  timeout --verbose 600 "$target/debug/bench" --smoke cold-reads rejoin
   { "$target/debug/bench" --smoke --binary "$binary" cold-reads 2>&1 || true; } | grep "can't delay the reads"
 }
 
