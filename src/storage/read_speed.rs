@@ -25,6 +25,8 @@ const SLOW_FOR: Duration = Duration::from_secs(10);
 
 /// How many slow reads the clients may have under way. Each kind of background work gets as many, so that it keeps up with them.
 pub const PARALLEL_READS: usize = 32;
+/// Limits the memory of the old records that a commit holds while it reads them in parallel.
+pub(crate) const KEYS_READ_AT_ONCE: usize = 256;
 
 #[derive(Debug)]
 pub struct ReadSpeed {

@@ -61,7 +61,7 @@ impl DeliveryBuffer {
     }
 
     /// Iterates over the buffered ops that follow `dot` at its origin, up to the first gap.
-    pub(super) fn following(&self, dot: Dot) -> impl Iterator<Item = &Op> {
+    pub(super) fn following(&self, dot: Dot) -> impl Iterator<Item = &Op> + Clone {
         (dot.counter + 1..).map_while(move |counter| Some(&*self.waiting.get(&dot.origin.dot(counter))?.0.op))
     }
 

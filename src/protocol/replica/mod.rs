@@ -127,6 +127,7 @@ mod op;
 mod overlay;
 mod own_ops;
 mod peer_progress;
+mod preload;
 mod preparation;
 mod protocol;
 mod receive;

@@ -6,6 +6,7 @@ use super::delivery::ReceivedOp;
 use super::effect::{Effect, RequestId};
 use super::message::{Push, PushAnswer, Rejection};
 use super::op::Op;
+use super::preload::preload_first;
 use super::{KeyStates, Replica, Unreadable};
 use crate::causality::{Dot, NodeId, Origin, VersionVector};
 
@@ -64,12 +65,9 @@ impl Replica {
         self.agreed_removals.count_peers(&self.options, &self.links);
         // Usually one effect for each op. Without this, the growing vector would be copied repeatedly.
         effects.reserve(push.ops.len());
-        for op in push.ops {
-            let received = ReceivedOp { op, from: sender, at: self.now };
-            if let Err(Unreadable(why)) = self.take_op(received, &mut outcome, states, effects) {
-                effects.push(Effect::Pushed { request, outcome: Err(Rejection::Unreadable(why)) });
-                return;
-            }
+        if let Err(Unreadable(why)) = self.take_ops(sender, push.ops, &mut outcome, states, effects) {
+            effects.push(Effect::Pushed { request, outcome: Err(Rejection::Unreadable(why)) });
+            return;
         }
         // An op that this node already had may not be durable yet. So the answer to a push with ops waits for
         // everything that is staged.
@@ -93,6 +91,25 @@ impl Replica {
         }
         if self.log.is_read_only() && !push.ops.is_empty() {
             return Err(Rejection::ReadOnly);
+        }
+        Ok(())
+    }
+
+    fn take_ops(
+        &mut self,
+        from: NodeId,
+        ops: Vec<Arc<Op>>,
+        outcome: &mut PushOutcome,
+        states: &dyn KeyStates,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), Unreadable> {
+        let (mut ops, mut preloaded) = (ops.into_iter(), 0_usize);
+        while let Some(op) = ops.next() {
+            if preloaded == 0 && !self.has_received(op.dot) {
+                preloaded = preload_first(std::iter::once(&op).chain(ops.as_slice()).map(|op| &**op), states);
+            }
+            preloaded = preloaded.saturating_sub(1);
+            self.take_op(ReceivedOp { op, from, at: self.now }, outcome, states, effects)?;
         }
         Ok(())
     }

@@ -13,15 +13,13 @@ use super::message::Rejection;
 use super::mixtures::is_mixture;
 use super::op::Op;
 use super::overlay::StagedState;
+use super::preload::preload_first;
 use super::{KeyStates, Replica, Unreadable};
 use crate::causality::{CausalContext, Dot};
-use crate::types::Entry;
 
 /// When an op unblocks buffered ops, the replica stages ops with about this much memory, and defers the rest. Staging a whole
 /// delivery buffer at once would hold up clients for seconds, and take several times the buffer's memory until the commit.
 const DELIVERED_BYTES: usize = 1 << 20;
-/// The records of buffered ops are loaded for about this many keys at once.
-const LOADED_KEYS: usize = 256;
 
 impl Replica {
     /// Returns the state for a write that depends on present values. That write must be the next input, with the same `now`.
@@ -134,7 +132,8 @@ impl Replica {
             let dot = received.op.dot;
             let has_room = most > 0 && bytes < DELIVERED_BYTES;
             if has_room && self.buffer.len() > 0 && loaded.get(&dot.origin) < Some(&dot.counter) {
-                loaded.insert(dot.origin, self.preload_buffered(&received.op, states));
+                let ops = std::iter::once(&*received.op).chain(self.buffer.following(dot));
+                loaded.insert(dot.origin, dot.counter + preload_first(ops, states) as u64 - 1);
             }
             let before = if has_room { self.before_op(&received.op, &mut scans, states) } else { Ok(None) };
             most = most.saturating_sub(1);
@@ -155,21 +154,6 @@ impl Replica {
             scans = scans_for(&next.op.entries, Scans::new(), self.log.ancestry());
             received = next;
         }
-    }
-
-    /// Loads the records of an op and of some buffered ops that follow it. The node has loaded them when the ops arrived, but the caches
-    /// may have changed since. Returns the counter of the last op.
-    fn preload_buffered(&self, first: &Op, states: &dyn KeyStates) -> u64 {
-        let (mut ops, mut keys) = (vec![first], first.entries.len());
-        for op in self.buffer.following(first.dot).take(LOADED_KEYS) {
-            if keys >= LOADED_KEYS {
-                break;
-            }
-            keys += op.entries.len();
-            ops.push(op);
-        }
-        states.preload(&mut ops.iter().flat_map(|op| &op.entries).flat_map(Entry::addresses));
-        first.dot.counter + ops.len() as u64 - 1
     }
 
     /// Moves the buffered ops to `ready` that waited only for the op `dot`.

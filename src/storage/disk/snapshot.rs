@@ -338,8 +338,10 @@ impl KeyStates for DiskSnapshot {
             Some(name) => KeyStates::element(self, key, name),
             None => KeyStates::siblings_in_line(self, key),
         };
-        // The block cache soon evicts a block that was read only once. The caller meets any error again.
-        speed.read_all(&Vec::from_iter(records.take(MAX_LOADED)), |record| drop(read(record).and(read(record))));
+        let may_miss = |it: &Address| it.element.is_some() || self.keys.hot.get(&it.key, self.position).is_none();
+        let records = Vec::from_iter(records.take(MAX_LOADED).filter(may_miss));
+        // The caches soon evict what was read only once. The caller meets any error again.
+        speed.read_all(&records, |record| drop(read(record).and(read(record))));
     }
 
     fn elements_with(&self, need: ResetNeed, key: &str, kind: CollectionType) -> ElementRecords<'_> {

@@ -23,13 +23,13 @@ async fn wiped_node_rejoins_in_one_transfer_under_load() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a C compiler; takes long"]
-async fn wiped_node_rejoins_in_one_transfer_with_slow_reads() {
+async fn long_rejoin_of_a_wiped_node_with_slow_reads() {
     expect_one_transfer(Rejoin { logs: 20, is_wiped: true, read_delay: SLOW }).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a C compiler; takes long"]
-async fn busy_node_replays_its_own_writes_with_slow_reads() {
+async fn long_rejoin_of_a_busy_node_with_slow_reads() {
     expect_one_transfer(Rejoin { logs: 20, is_wiped: false, read_delay: SLOW }).await;
 }
 

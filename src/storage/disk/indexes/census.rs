@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use super::timeline::Timeline;
 use crate::disk::DiskStorage;
 use crate::disk::snapshot::DiskSnapshot;
+use crate::read_speed::KEYS_READ_AT_ONCE;
 use crate::{CommitBatch, Snapshot, StorageError};
 
 /// How many keys a count adds to the timeline at once. Commits wait meanwhile.
@@ -63,9 +64,12 @@ impl CensusChanges {
                 changes.0.extend([(database, ShownSpan::until(old), -1), (database, ShownSpan::until(new), 1)]);
             }
         }
-        for (key, siblings) in intricate {
-            changes.note(key, &before.uncached_in_line(key)?, before, -1)?;
-            changes.note(key, siblings, after, 1)?;
+        for keys in Vec::from_iter(intricate).chunks(KEYS_READ_AT_ONCE) {
+            let stored = before.engine().directory.read_speed.read_all(keys, |(key, _)| before.uncached_in_line(key));
+            for ((key, siblings), stored) in keys.iter().zip(stored) {
+                changes.note(key, &stored?, before, -1)?;
+                changes.note(key, siblings, after, 1)?;
+            }
         }
         Ok(changes)
     }

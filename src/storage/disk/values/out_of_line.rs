@@ -12,12 +12,10 @@ use crate::StorageError;
 use crate::disk::engine::read_versions::ReadVersion;
 use crate::disk::engine::{Engine, EngineWrite, SeqNo};
 use crate::disk::record::RecordKey;
+use crate::read_speed::KEYS_READ_AT_ONCE;
 
 /// Smaller values of a conflict stay in the key's record: another lookup would cost more than rewriting them.
 const MIN_BYTES: usize = 512;
-
-/// Limits the memory of the old records that a write holds.
-const KEYS_READ_AT_ONCE: usize = 256;
 
 /// As large as a block of a table.
 const PADDING: [u8; 4 << 10] = [0; _];

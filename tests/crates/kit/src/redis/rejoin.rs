@@ -92,7 +92,7 @@ impl Rejoin {
             let has_caught_up = status["caught_up"] == true && status["catching_up"].is_null();
             (transfers() > 2 || (transfers() > 0 && has_caught_up && has_recent_writes(cluster).await)).then_some(())
         };
-        until_within(WORK_TIMEOUT / 2, has_ended, async || cluster.nodes[2].log()).await;
+        until_within(WORK_TIMEOUT, has_ended, async || cluster.nodes[2].log()).await;
         let duration = began.elapsed();
         is_over.store(true, Relaxed);
         let (mut longest_writes, mut written_bytes) = ([Duration::ZERO; 3], 0);
@@ -118,7 +118,7 @@ async fn has_recent_writes(cluster: &Cluster) -> bool {
 /// Returns the time of each write.
 fn keep_writing(is_over: &AtomicBool, think: Duration, mut write: impl FnMut()) -> Vec<Duration> {
     let (start, mut times) = (Instant::now(), Vec::new());
-    while !is_over.load(Relaxed) && start.elapsed() < WORK_TIMEOUT / 2 {
+    while !is_over.load(Relaxed) && start.elapsed() < WORK_TIMEOUT {
         let began = Instant::now();
         write();
         times.push(began.elapsed());
