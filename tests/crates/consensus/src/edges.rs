@@ -4,7 +4,7 @@
 //! | property | what holds |
 //! |---|---|
 //! | `removed` | A removed node that returns runs no ordered write. No other node leaves the service, or is cut off by one wrong setting. |
-//! | `side` | A node that writes apart has all ids that the peers in touch with it had given to clients until a moment before. |
+//! | `side` | A node that writes apart has all ids that the peers in touch with it had given to clients until a moment before, unless it is overdue. |
 //! | `time` | While each majority has a node that has run since a start without faults, one wrong clock does not move the primary's time. |
 
 use causeway_checker::linearizability::Reply;
@@ -24,6 +24,8 @@ const CALM_MS: Millis = 1_000;
 /// How long after a fault two nodes count as *in touch* again. A call can take two seconds to fail, and a node then avoids a
 /// primary that has lost its bundle for three more seconds.
 const IN_TOUCH_AFTER_MS: Millis = 5_500;
+/// A node that gets no ops for so long writes without them.
+const OVERDUE_MS: Millis = 10_000;
 /// The greatest age of a peer's report on a link without a fault.
 const REPORT_MS: Millis = 700;
 const TIME_ERROR_MS: u64 = 1_000;
@@ -38,6 +40,10 @@ pub(crate) struct Edges {
     pub(crate) removed_for_a_while: NodeSet,
     /// For each pair of nodes, the last time at which one of them could not call the other.
     last_parted: [[Millis; MACHINES]; MACHINES],
+    /// The last time at which no link was cut.
+    last_without_cuts: Millis,
+    /// The last time at which lost pushes may have made a node overdue.
+    last_overdue: Millis,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -75,16 +81,27 @@ impl Cluster {
             }
         }
         self.note_lost_group(&self.edges.last_parted);
+        self.note_lost_pushes();
         let mut history = self.history.lock();
-        history.in_touch = self
-            .edges
-            .last_parted
-            .map(|parted| (0..MACHINES).filter(|peer| now >= parted[*peer] + IN_TOUCH_AFTER_MS).collect());
+        let is_in_touch = |parted: Millis| now >= parted.max(self.edges.last_overdue) + IN_TOUCH_AFTER_MS;
+        history.in_touch =
+            self.edges.last_parted.map(|parted| (0..MACHINES).filter(|peer| is_in_touch(parted[*peer])).collect());
         history.owes_right_time = !self.settings.has_rough_clocks
             && !self.edges.has_early_fault
             && self.settings.first_list == self.settings.last_list
             && self.list.len() > 1
             && self.edges.restarted.len() <= self.list.len() / 2;
+    }
+
+    fn note_lost_pushes(&mut self) {
+        let cuts = self.network.cuts.lock();
+        if cuts.is_empty() {
+            self.edges.last_without_cuts = now();
+        } else if cuts.iter().any(|cut| cut.fault == LinkFault::Pushes)
+            && now() >= self.edges.last_without_cuts + OVERDUE_MS
+        {
+            self.edges.last_overdue = now();
+        }
     }
 
     /// Starts the removed nodes of a cluster that has recovered, with their old settings.

@@ -75,6 +75,10 @@ impl FragileNode {
 
     /// Lets the peer's log drop ops that the node lacks.
     async fn fall_behind(&self) {
+        // An open transfer keeps the log for a minute or two.
+        if !self.peer.api.until_peer(0, |_| true).await["state_transfer"].is_null() {
+            return;
+        }
         for _ in 0..6 {
             self.peer.api.set("of-peer", &"v".repeat(1 << 20)).await;
         }
