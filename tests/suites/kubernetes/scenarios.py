@@ -115,16 +115,17 @@ def invalid_settings(new_shell: NewShell) -> None:
 def released_chart(new_shell: NewShell) -> None:
     shell = new_shell("released")
     shell.prepare()
-    shell.run("helm install causeway ../0.3.0 --values values.yaml --set tokens.secretName= --wait")
+    # The old chart runs today's image, which needs the permission.
+    shell.run(f"helm install causeway ../0.3.0 --values values.yaml --set tokens.secretName=,{ANONYMOUS} --wait")
     clients = Clients(shell).seeded()
-    shell.refused(UPGRADE, "set tokens.secretName")
+    shell.refused(f"{UPGRADE} --set settings.CAUSEWAY_ALLOW_ANONYMOUS=0", "set tokens.secretName")
     shell.refused(f"{UPGRADE} --set replicas=4", "set `joining` first")
     shell.refused("deploy/kubernetes/restore-backup mistyped.backup", "No such file")
-    set_invalid_size(shell, f"--set {ANONYMOUS}")
+    set_invalid_size(shell)
     crash(shell, "causeway-1")
     roll_back(shell, clients)
 
-    set_invalid_size(shell, f"--set canary=true,{ANONYMOUS}")
+    set_invalid_size(shell, "--set canary=true")
     # This upgrade finds a StatefulSet that no longer names the ConfigMap of the old pods.
     shell.run(UPGRADE)
     recreate_old_pods(shell)
