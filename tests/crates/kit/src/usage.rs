@@ -28,17 +28,8 @@ pub fn thread_cpu_times(process: u32) -> io::Result<BTreeMap<OsString, Duration>
 
 /// Returns the bytes that a process has written so far, to files and sockets.
 pub fn written_bytes(process: u32) -> io::Result<u64> {
-    io_count(process, "wchar: ")
-}
-
-/// Returns the bytes that a process has read so far.
-pub fn read_bytes(process: u32) -> io::Result<u64> {
-    io_count(process, "rchar: ")
-}
-
-fn io_count(process: u32, label: &str) -> io::Result<u64> {
     let counts = fs::read_to_string(format!("/proc/{process}/io"))?;
-    Ok(counts.lines().find_map(|line| line.strip_prefix(label)).unwrap().parse().unwrap())
+    Ok(counts.lines().find_map(|line| line.strip_prefix("wchar: ")).unwrap().parse().unwrap())
 }
 
 /// The memory of a process, in bytes.

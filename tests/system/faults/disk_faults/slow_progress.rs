@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use causeway_testkit::redis::{Client, RedisNode};
-use causeway_testkit::usage::read_bytes;
+use causeway_testkit::usage::cpu_time;
 use causeway_testkit::{Clocks, Launch, SlowDisk, WORK_TIMEOUT, until_within};
 use itertools::Itertools;
 
@@ -44,18 +44,21 @@ async fn removal_keeps_up_with_a_client() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a C compiler"]
-async fn pipeline_of_long_values_reads_each_about_once() {
-    const VALUES: u64 = 500;
-    const BYTES: u64 = 16 << 10;
-    let disk = SlowDisk::install();
-    let value = "v".repeat(BYTES as usize);
-    let node = cold_node(&disk, &(0..VALUES).map(|key| format!("SET long{key} {value}")).join("; ")).await;
-    let before = read_bytes(node.process.id()).unwrap();
-    let replies = connect(node.port, LOCAL).pipeline(&(0..VALUES).map(|key| format!("GET long{key}")).join("; "));
-    assert!(replies.iter().all(|reply| *reply == value));
-    let read = read_bytes(node.process.id()).unwrap() - before;
-    assert!(read < 8 * VALUES * BYTES, "the node has read {read} bytes");
+#[ignore = "takes long"]
+async fn values_of_16_kib_cost_no_more_in_a_long_pipeline() {
+    const VALUES: usize = 500;
+    let node = RedisNode::start(&[("CAUSEWAY_SLOW_READS", "1"), ("CAUSEWAY_CACHE_BYTES", "1Mi")]).await;
+    let (mut client, value) = (node.client(), "v".repeat(16 << 10));
+    client.call(&(0..VALUES).map(|key| format!("SET long{key} {value}")).join("; "));
+    let [in_short, in_long] = [10, VALUES].map(|length| {
+        let before = cpu_time(node.process.id()).unwrap();
+        for keys in &(0..VALUES).cycle().take(20 * VALUES).chunks(length) {
+            let replies = client.pipeline(&keys.map(|key| format!("GET long{key}")).join("; "));
+            assert!(replies.iter().all(|reply| *reply == value));
+        }
+        cpu_time(node.process.id()).unwrap() - before
+    });
+    assert!(in_long < 4 * in_short, "{in_long:?} of CPU time in long pipelines, and {in_short:?} in short ones");
 }
 
 #[tokio::test(flavor = "multi_thread")]
