@@ -317,12 +317,14 @@ def kustomize(new_shell: NewShell) -> None:
         "/spec/template/spec/containers/0/resources/requests": REQUESTS,
     }
     patch = json.dumps([{"op": "replace", "path": path, "value": value} for path, value in changes.items()])
+    # The old manifests have no tokens, and run today's image.
+    settings = ["CAUSEWAY_RESOLVE=newest", "CAUSEWAY_ALLOW_ANONYMOUS=1"]
     overlay = {
         "namespace": shell.namespace,
         "resources": ["../../base"],
         "components": ["../../components/backup"],
         "images": images,
-        "configMapGenerator": [{"name": "causeway", "behavior": "merge", "literals": ["CAUSEWAY_RESOLVE=newest"]}],
+        "configMapGenerator": [{"name": "causeway", "behavior": "merge", "literals": settings}],
         "patches": [{"target": {"kind": "StatefulSet", "name": "causeway"}, "patch": patch}],
     }
     shell.write("deploy/kubernetes/overlays/mine/kustomization.yaml", overlay)

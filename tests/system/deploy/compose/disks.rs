@@ -108,7 +108,11 @@ impl Disks {
             Volume::Wiped => (None, None, None),
         };
         for (of, value) in [("before-0", before), ("before-2", before), ("since", since), ("only-there", only_there)] {
-            assert_eq!(node0.read(&key(of)).await.as_deref(), value, "{}", key(of));
+            if volume == Volume::Wiped {
+                assert_eq!(node0.get(&format!("/read?key={}", key(of))).await.status, 503, "the node is loading");
+            } else {
+                assert_eq!(node0.read(&key(of)).await.as_deref(), value, "{}", key(of));
+            }
         }
         match volume {
             Volume::Kept => self.written.set(node0, &key("seen"), "cut off").await,
