@@ -53,6 +53,7 @@ pub(crate) struct MemberTasks {
     /// When this node last began a handover while the other voters had a majority without it. The node then does not campaign for
     /// a while. Otherwise it would win the role back at once if the handover fails.
     stepped_down: Option<Instant>,
+    quorum: QuorumContact,
     follower: FollowerProgress,
     compaction: LogCompaction,
     began: Instant,
@@ -71,6 +72,7 @@ impl MemberTasks {
             member,
             led: None,
             stepped_down: None,
+            quorum: QuorumContact::default(),
             follower: FollowerProgress::default(),
             compaction: LogCompaction::new(),
             began: Instant::now(),
@@ -119,7 +121,7 @@ impl MemberTasks {
     async fn lead(&mut self, membership: &Membership<'_>, metrics: &RaftMetrics<RaftTypes>) -> bool {
         let state = &self.member.state;
         let is_leader = metrics.state == ServerState::Leader;
-        let has_majority = is_leader && has_majority(metrics);
+        let has_majority = is_leader && self.quorum.has_majority(metrics);
         let is_read_only = state.context.durable().read_only;
         let sickness =
             state.watchdog.check(&state.journal, is_read_only, has_majority, membership.has_other_majority());
@@ -194,9 +196,24 @@ impl MemberTasks {
     }
 }
 
-fn has_majority(metrics: &RaftMetrics<RaftTypes>) -> bool {
-    let is_only_voter = metrics.membership_config.voter_ids().eq([metrics.id]);
-    is_only_voter || metrics.last_quorum_acked.is_some_and(|acked| acked.elapsed() < FRESH)
+/// When the leader sent the last call that a majority has answered in time, and when it had those answers.
+#[derive(Default)]
+struct QuorumContact(Option<(SentAt, Instant)>);
+
+type SentAt = openraft::metrics::SerdeInstant<openraft::type_config::alias::InstantOf<RaftTypes>>;
+
+impl QuorumContact {
+    /// The contact ages from the answers on. If it aged from the call on, a primary with round trips of over half a second would
+    /// lose its majority between any two answers, and could decline every try of a bundle.
+    fn has_majority(&mut self, metrics: &RaftMetrics<RaftTypes>) -> bool {
+        if let Some(sent) = metrics.last_quorum_acked.filter(|sent| sent.elapsed() < FRESH)
+            && self.0.is_none_or(|(known, _)| known != sent)
+        {
+            self.0 = Some((sent, Instant::now()));
+        }
+        let is_only_voter = metrics.membership_config.voter_ids().eq([metrics.id]);
+        is_only_voter || self.0.is_some_and(|(_, answered)| answered.elapsed() < FRESH)
+    }
 }
 
 /// Returns the node ids in order, each once.

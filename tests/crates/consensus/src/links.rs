@@ -10,6 +10,9 @@
 //! | `linearizable`, `ordered` | for all writes that begin and end while the nodes are connected |
 //! | `available` | no write is refused, and none waits longer than [`MAX_WAIT_MS`] after the last change of the links |
 //! | `once` | no write takes effect twice, and each one that was answered takes effect |
+//!
+//! A link that is never down for a whole second keeps a node in contact with its primary, although it may be too slow for the node to
+//! catch up. Such a node must not write by itself. So while a link flaps like that, each flap counts as a change.
 
 use fastrand::Rng;
 
@@ -36,6 +39,7 @@ pub(crate) struct Reachability {
     /// When the nodes count as connected again, after too few of them have run.
     settled_from: Millis,
     is_connected: bool,
+    last_short_flap: Millis,
 }
 
 pub(crate) fn generate(seed: u64) -> Schedule {
@@ -137,8 +141,13 @@ impl Cluster {
             history.set_connected(is_connected);
         }
         count_if(self.machines.iter().any(Machine::has_only_one_voter), "only voter");
+        if self.network.cuts.lock().iter().any(|cut| matches!(cut.fault, LinkFault::Flapping { down_ms: ..1_000, .. }))
+        {
+            state.last_short_flap = now();
+        }
+        let changed = self.last_step_at.max(state.last_short_flap);
         let mut waiting = history.waiting_since.iter();
-        if let Some((number, _)) = waiting.find(|(_, (_, since))| now() > self.last_step_at.max(*since) + MAX_WAIT_MS) {
+        if let Some((number, _)) = waiting.find(|(_, (_, since))| now() > changed.max(*since) + MAX_WAIT_MS) {
             violate("available", format!("request {number} has waited for {MAX_WAIT_MS} ms"));
         }
         drop(history);

@@ -237,7 +237,6 @@ impl Api {
         until(async || self.is_ready().await.then_some(()), async || format!("{} is not ready", self.base)).await;
     }
 
-    /// Returns whether the node is ready for requests.
     /// Waits until the node is not loading. Needs no token.
     pub async fn until_loaded(&self) {
         let refusal = async || self.get("/readyz/strict").await.body;
@@ -249,6 +248,7 @@ impl Api {
         send_ok(self.request(Method::POST, "/bootstrap")).await;
     }
 
+    /// Returns whether the node is ready for requests.
     pub async fn is_ready(&self) -> bool {
         self.probe("/readyz").await.is_some_and(|answer| answer.status == 200)
     }

@@ -67,6 +67,7 @@ async fn soak_stays_consistent_with_bounded_resources() {
     let nodes: Vec<(NodeId, Api)> = ALL.map(|node| (node as NodeId, Api::new(8000 + node as u16))).into();
     for (node, api) in &nodes {
         api.until_ready().await;
+        api.until_loaded().await;
         recorder.node(*node, What::Up(Volume::Empty));
     }
     let think = Duration::from_millis(60);
@@ -144,6 +145,7 @@ impl Faults {
             }
         }
         self.cluster.apis[node].until_ready().await;
+        self.cluster.apis[node].until_loaded().await;
         recorder.node(id, What::Up(Volume::Kept));
     }
 
