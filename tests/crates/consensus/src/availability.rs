@@ -9,11 +9,13 @@
 //! A flaky link adds its longest delay, because a follower can't tell a late heartbeat from a new one.
 //!
 //! The rule rests while the members change, and while a replica is busy or stalled, because a busy primary is not replaced.
+//! It also rests while a link flaps or is too long. A primary that still commits over such links keeps its role, however slow it is.
 
 use std::sync::atomic::Ordering;
 
 use crate::cluster::Cluster;
 use crate::disk::DiskFault;
+use crate::links::MAX_ROUND_TRIP_MS;
 use crate::network::{FLAKY_MS, LinkFault};
 use crate::recorder::{Millis, count_if, now, say, violate};
 use crate::schedule::{MACHINES, NodeSet};
@@ -36,6 +38,8 @@ struct Conditions {
     /// Whether some link carries the group's calls, but not the ops that an entry needs.
     starves_entries: bool,
     has_flaky_link: bool,
+    /// Whether some link flaps or is too long.
+    has_poor_link: bool,
     /// For each node, those with which it has no fault on a link, and those with which it can exchange nothing.
     linked: [NodeSet; MACHINES],
     severed: [NodeSet; MACHINES],
@@ -81,6 +85,10 @@ impl Cluster {
         for cut in self.network.cuts.lock().iter() {
             conditions.starves_entries |= cut.fault == LinkFault::Pushes;
             conditions.has_flaky_link |= cut.fault == LinkFault::Flaky;
+            conditions.has_poor_link |= match cut.fault {
+                LinkFault::Delay(delay_ms) => delay_ms > MAX_ROUND_TRIP_MS / 2,
+                fault => matches!(fault, LinkFault::Flapping { .. }),
+            };
             conditions.has_vague_cut |= matches!(cut.fault, LinkFault::Flaky | LinkFault::Pushes);
             for (from, to) in (0..MACHINES).flat_map(|from| cut.links[from].iter().map(move |to| (from, to))) {
                 let is_total = matches!(cut.fault, LinkFault::Packets | LinkFault::Refused);
@@ -139,7 +147,7 @@ impl Cluster {
             let outside = conditions.awake.without(state.in_majority).len() as u64;
             let turns = if conditions.starves_entries { outside.max(1) } else { 1 };
             let delay = if conditions.has_flaky_link { FLAKY_MS } else { 0 };
-            if now() > since + turns * PRIMARY_WITHIN_MS + delay + WRITE_MS {
+            if now() > since + turns * PRIMARY_WITHIN_MS + delay + WRITE_MS && !conditions.has_poor_link {
                 violate("primary", format!("no write was answered since {since} ms, beside {:?}", state.in_majority));
             }
         }

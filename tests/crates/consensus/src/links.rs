@@ -11,8 +11,8 @@
 //! | `available` | no write is refused, and none waits longer than [`MAX_WAIT_MS`] after the last change of the links |
 //! | `once` | no write takes effect twice, and each one that was answered takes effect |
 //!
-//! A link that is never down for a whole second keeps a node in contact with its primary, although it may be too slow for the node to
-//! catch up. Such a node must not write by itself. So while a link flaps like that, each flap counts as a change.
+//! A link that is flaky, or flaps and is never down for a whole second, keeps a node in contact with its primary. It may be too slow
+//! for the node to catch up, but the node must not write by itself. So such a link counts as changing all the time.
 
 use fastrand::Rng;
 
@@ -24,7 +24,7 @@ use crate::schedule::{
     self, Action, CutShape, MACHINES, NodeSet, Schedule, ScheduleKind, Settings, Step, Target, pick,
 };
 
-const MAX_ROUND_TRIP_MS: Millis = 350;
+pub(crate) const MAX_ROUND_TRIP_MS: Millis = 350;
 /// The time in which the nodes must notice that a link works again, and exchange what they have written without it.
 const SETTLE_MS: Millis = 8_000;
 /// Ten seconds without a route, and the time that the node and its side need to notice a cut.
@@ -36,10 +36,10 @@ const FORMED_MS: Millis = 5_000;
 pub(crate) struct Reachability {
     /// For each pair of nodes, when their link is stable again.
     stable_from: [[Millis; MACHINES]; MACHINES],
-    /// When the nodes count as connected again, after too few of them have run.
+    /// When the nodes count as connected again, after too few of them have run, or a node's only link has led to a stopped one.
     settled_from: Millis,
     is_connected: bool,
-    last_short_flap: Millis,
+    last_erratic: Millis,
 }
 
 pub(crate) fn generate(seed: u64) -> Schedule {
@@ -130,10 +130,12 @@ impl Cluster {
         }
         let serving = self.serving_nodes();
         let needed = if self.list.len() == 2 { 1 } else { self.list.len() / 2 + 1 };
-        if serving.len() < needed && self.is_formed {
+        let has_hub = |at: Millis| self.has_hub(&state, serving, needed, at);
+        let is_connected = self.is_formed && has_hub(now());
+        if self.is_formed && !has_hub(now() + SETTLE_MS - 1) {
             state.settled_from = now() + SETTLE_MS;
         }
-        let is_connected = self.is_formed && now() >= state.settled_from && self.has_hub(&state, serving, needed);
+        let is_connected = is_connected && now() >= state.settled_from;
         let mut history = self.history.lock();
         if std::mem::replace(&mut state.is_connected, is_connected) != is_connected {
             say(|| format!("connected: {is_connected}"));
@@ -141,11 +143,11 @@ impl Cluster {
             history.set_connected(is_connected);
         }
         count_if(self.machines.iter().any(Machine::has_only_one_voter), "only voter");
-        if self.network.cuts.lock().iter().any(|cut| matches!(cut.fault, LinkFault::Flapping { down_ms: ..1_000, .. }))
-        {
-            state.last_short_flap = now();
+        let is_erratic = |fault| matches!(fault, LinkFault::Flaky | LinkFault::Flapping { down_ms: ..1_000, .. });
+        if self.network.cuts.lock().iter().any(|cut| is_erratic(cut.fault)) {
+            state.last_erratic = now();
         }
-        let changed = self.last_step_at.max(state.last_short_flap);
+        let changed = self.last_step_at.max(state.last_erratic);
         let mut waiting = history.waiting_since.iter();
         if let Some((number, _)) = waiting.find(|(_, (_, since))| now() > changed.max(*since) + MAX_WAIT_MS) {
             violate("available", format!("request {number} has waited for {MAX_WAIT_MS} ms"));
@@ -163,9 +165,10 @@ impl Cluster {
         self.list.iter().filter(serves).collect()
     }
 
-    /// Whether `needed` serving nodes have stable links among each other, and each other node has one to them.
-    fn has_hub(&self, state: &Reachability, serving: NodeSet, needed: usize) -> bool {
-        let is_stable = |one: usize, other: usize| now() >= state.stable_from[one][other];
+    /// Whether `needed` serving nodes have stable links among each other, and each other node has one to them. The links are
+    /// judged at the time `at`, as if no further fault came.
+    fn has_hub(&self, state: &Reachability, serving: NodeSet, needed: usize, at: Millis) -> bool {
+        let is_stable = |one: usize, other: usize| at >= state.stable_from[one][other];
         let is_hub = |hub: NodeSet| {
             let is_attached = |node: usize| hub.iter().any(|member| is_stable(node, member));
             hub.len() >= needed
