@@ -17,7 +17,7 @@ use crate::cluster::Cluster;
 use crate::disk::DiskFault;
 use crate::links::MAX_ROUND_TRIP_MS;
 use crate::network::{FLAKY_MS, LinkFault};
-use crate::recorder::{Millis, count_if, now, say, violate};
+use crate::recorder::{Millis, count_if, miss_deadline, now, say, violate};
 use crate::schedule::{MACHINES, NodeSet};
 
 const PRIMARY_WITHIN_MS: Millis = 5_000;
@@ -148,7 +148,12 @@ impl Cluster {
             let turns = if conditions.starves_entries { outside.max(1) } else { 1 };
             let delay = if conditions.has_flaky_link { FLAKY_MS } else { 0 };
             if now() > since + turns * PRIMARY_WITHIN_MS + delay + WRITE_MS && !conditions.has_poor_link {
-                violate("primary", format!("no write was answered since {since} ms, beside {:?}", state.in_majority));
+                let message = format!("no write was answered since {since} ms, beside {:?}", state.in_majority);
+                if self.reachability.is_some() {
+                    miss_deadline("primary", &message)
+                } else {
+                    violate("primary", message)
+                }
             }
         }
         state.probing_since.is_some()

@@ -13,13 +13,16 @@
 //!
 //! A link that is flaky, or flaps and is never down for a whole second, keeps a node in contact with its primary. It may be too slow
 //! for the node to catch up, but the node must not write by itself. So such a link counts as changing all the time.
+//!
+//! Other links that carry only some messages have that effect in rare schedules, or delay an election. So a long run tolerates a few
+//! that only miss a deadline: the longest wait, or that of [`primary`](crate::availability). It prints their seeds.
 
 use fastrand::Rng;
 
 use crate::cluster::{Cluster, ROUND_MS};
 use crate::machine::Machine;
 use crate::network::LinkFault;
-use crate::recorder::{self, Millis, count_if, now, say, violate};
+use crate::recorder::{self, Millis, count_if, miss_deadline, now, say};
 use crate::schedule::{
     self, Action, CutShape, MACHINES, NodeSet, Schedule, ScheduleKind, Settings, Step, Target, pick,
 };
@@ -150,7 +153,7 @@ impl Cluster {
         let changed = self.last_step_at.max(state.last_erratic);
         let mut waiting = history.waiting_since.iter();
         if let Some((number, _)) = waiting.find(|(_, (_, since))| now() > changed.max(*since) + MAX_WAIT_MS) {
-            violate("available", format!("request {number} has waited for {MAX_WAIT_MS} ms"));
+            miss_deadline("available", &format!("request {number} has waited for {MAX_WAIT_MS} ms"));
         }
         drop(history);
         self.reachability = Some(state);

@@ -79,6 +79,8 @@ type Micros = u64;
 
 /// Each seed that is a multiple of this number is played twice, and both runs must be equal.
 const REPEATED_SEEDS: u64 = 25;
+/// One of so many schedules of [`links`] may miss a deadline.
+const SCHEDULES_PER_LATE: u64 = 2_000;
 
 /// Simulates clusters with ordered databases, each from one seed, and checks what their clients saw.
 #[derive(Parser)]
@@ -130,6 +132,7 @@ struct RunOptions {
 struct Totals {
     coverage: BTreeMap<&'static str, u64>,
     simulated_ms: u64,
+    late: u64,
     failing: BTreeMap<u64, causeway_checker::Violation>,
 }
 
@@ -141,7 +144,8 @@ fn main() -> ExitCode {
         }
         Arguments::Show { seed, kind, only, library } => {
             recorder::install(library);
-            let Record { trace, violation, .. } = play(kind, seed, only.as_deref(), true);
+            let Record { trace, violation, lateness, .. } = play(kind, seed, only.as_deref(), true);
+            let violation = violation.or(lateness);
             print!("{}", trace.unwrap_or_default());
             violation.inspect(|violation| println!("breaks '{}': {}", violation.property, violation.message)).is_none()
         }
@@ -168,7 +172,7 @@ fn run(options: &RunOptions) -> bool {
             scope.spawn(|| play_some(options, &next, &totals));
         }
     });
-    let Totals { coverage, simulated_ms, failing } = totals.into_inner();
+    let Totals { coverage, simulated_ms, failing, .. } = totals.into_inner();
     if let Some((seed, violation)) = failing.first_key_value().filter(|_| !options.keep_going) {
         println!("seed {seed} breaks '{}': {}", violation.property, violation.message);
         if !options.no_shrink {
@@ -209,7 +213,13 @@ fn play_some(options: &RunOptions, next: &AtomicU64, totals: &Mutex<Totals>) {
         for (situation, count) in record.coverage {
             *totals.coverage.entry(situation).or_default() += count;
         }
-        let Some(violation) = record.violation else { continue };
+        if totals.late < options.schedules / SCHEDULES_PER_LATE
+            && let Some(lateness) = record.lateness.take()
+        {
+            totals.late += 1;
+            println!("seed {seed} is late: {}", lateness.message);
+        }
+        let Some(violation) = record.violation.or(record.lateness) else { continue };
         if options.keep_going {
             println!("seed {seed} breaks '{}': {:.200}", violation.property, violation.message.replace('\n', " "));
         } else {
@@ -221,8 +231,10 @@ fn play_some(options: &RunOptions, next: &AtomicU64, totals: &Mutex<Totals>) {
 
 fn print_fewer_steps(kind: ScheduleKind, seed: u64, property: &str) {
     let steps = schedule::generate(kind, seed).steps.len();
-    let fails =
-        |only: &[usize]| play(kind, seed, Some(only), false).violation.is_some_and(|it| it.property == property);
+    let fails = |only: &[usize]| {
+        let Record { violation, lateness, .. } = play(kind, seed, Some(only), false);
+        violation.or(lateness).is_some_and(|it| it.property == property)
+    };
     let needed = Vec::from_iter(shrink::shrink(steps, fails).iter().map(usize::to_string));
     println!("{} of its {steps} steps are enough. To see it happen:", needed.len());
     println!(

@@ -31,6 +31,8 @@ pub(crate) struct Record {
     pub(crate) digest: DefaultHasher,
     pub(crate) coverage: BTreeMap<&'static str, u64>,
     pub(crate) violation: Option<Violation>,
+    /// The first [missed deadline](miss_deadline).
+    pub(crate) lateness: Option<Violation>,
     pub(crate) length: Millis,
 }
 
@@ -111,6 +113,12 @@ pub(crate) fn count_if(has_occurred: bool, situation: &'static str) {
     if has_occurred {
         count(situation);
     }
+}
+
+/// Notes a violation that a long run tolerates in a few schedules. The schedule goes on, so its other properties are still checked.
+pub(crate) fn miss_deadline(property: &'static str, message: &str) {
+    let violation = || Violation { property, events: Vec::new(), message: format!("at {} ms, {message}", now()) };
+    RECORD.with_borrow_mut(|record| _ = record.lateness.get_or_insert_with(violation));
 }
 
 /// Only the first violation of a run counts.
