@@ -76,16 +76,18 @@ async fn requests_that_wait_for_the_read_pool_stay_within_the_memory() {
 }
 
 /// A key is due 61 s after its write. The test first measures the top rate, and then paces the client.
+///
+/// The write of a new key reads no file, but its removal does. So removal reaches only about a third of the top rate.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a C compiler; takes minutes"]
-async fn endurance_expiring_keys_level_off_at_half_of_the_top_rate() {
+async fn endurance_expiring_keys_level_off_at_a_fifth_of_the_top_rate() {
     let disk = SlowDisk::install();
     let node = RedisNode::launched(disk.attach(Launch::temporary().with("CAUSEWAY_CACHE_BYTES", "32Mi"))).await;
     let (api, mut client) = (&node.process.api, node.client());
     disk.set_delay(Duration::from_millis(1));
     let began = Instant::now();
     set_expiring_keys(&mut client, 3_000, 1);
-    let interval = 2 * began.elapsed() / 3_000;
+    let interval = 5 * began.elapsed() / 3_000;
     let (mut ticks, mut stored) = (tokio::time::interval(interval), Vec::new());
     for _ in 0..8 {
         for _ in 0..Duration::from_secs(30).div_duration_f64(interval) as usize {
