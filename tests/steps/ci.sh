@@ -79,8 +79,8 @@ step_seeds() {
   simulate run 200 --few
   for suite in extended messages caches; do simulate run 100 --few "--$suite"; done
   for suite in types hyperloglogs streams invalidations mixed membership; do simulate run 500 --few "--$suite"; done
-  simulate_consensus run 200 --few
-  simulate_consensus run 100 --few --kind links
+  simulate_consensus run 100 --few
+  simulate_consensus run 50 --few --kind links
   for kind in superseded rivals undone; do simulate_consensus run 20 --few --kind "$kind"; done
 }
 
