@@ -107,6 +107,7 @@ impl GroupDriver<'_> {
             has_primary: status.has_primary,
             is_joining: host.is_joining,
             is_removed,
+            refuses_ops: host.refuses_ops,
             side: self.side_state,
         };
         reports.own.standing = self.standing.update(counted, condition, &reports);

@@ -59,6 +59,8 @@ pub struct HostCondition {
     /// Whether the node has never caught up, and a peer that answers has ops that it lacks.
     pub is_joining: bool,
     pub is_receiving_state: bool,
+    /// Whether the disk is too full to take the ops of peers.
+    pub refuses_ops: bool,
 }
 
 /// How a batch writes.

@@ -8,6 +8,7 @@
 //! | knows of no group, and a peer is an outsider | `Unordered` | are local |
 //! | has been without a primary for less than five seconds | `Searching` | wait |
 //! | needs a majority | `CutOff` | are refused |
+//! | reaches a node that has a primary, and has no room for ops | `CutOff` | are refused |
 //! | reaches a node that has a primary, and is not overdue | `Searching` | wait |
 //! | has never caught up | `CutOff` | are refused |
 //! | has a writer on its [side](super::side) | `Apart` | run at that writer |
@@ -40,6 +41,8 @@ pub(crate) struct OwnCondition {
     /// Whether the node has never caught up, and a peer that answers has ops that it lacks.
     pub(crate) is_joining: bool,
     pub(crate) is_removed: bool,
+    /// Whether the disk is too full to take the ops of peers.
+    pub(crate) refuses_ops: bool,
     /// The state of the node's side at the last tick.
     pub(crate) side: SideState,
 }
@@ -58,8 +61,11 @@ impl StandingRule {
     pub(crate) fn update(&mut self, awake: Duration, condition: OwnCondition, reports: &VoterReports<'_>) -> Standing {
         let knows_group = reports.all().any(|report| report.was_member);
         let reaches_order = reports.peers().any(|peer| matches!(peer.standing, Standing::Led | Standing::Alone));
+        // Such a node lacks its primary through no fault of the network. A pop would fit on its disk, and hand out a job twice.
+        let is_full_follower = condition.refuses_ops && reaches_order;
         self.without_primary += awake;
         self.without_route = match condition.side {
+            _ if is_full_follower => Duration::ZERO,
             SideState::Backlog => Duration::ZERO,
             // Beside a node that has a primary, the writer is only a last resort. The node stays overdue, or it would wait again.
             SideState::Writer(_) if !reaches_order => Duration::ZERO,
@@ -75,7 +81,7 @@ impl StandingRule {
             Standing::Unordered
         } else if self.without_primary < CUT_OFF_AFTER {
             Standing::Searching
-        } else if reports.options.needs_majority {
+        } else if reports.options.needs_majority || is_full_follower {
             Standing::CutOff
         } else if reaches_order && !self.is_overdue() {
             Standing::Searching

@@ -78,6 +78,19 @@ fn node_writes_by_itself_after_ten_seconds_without_a_route() {
 }
 
 #[test]
+fn node_with_a_full_disk_writes_by_itself_only_in_a_partition() {
+    let full = OwnCondition { refuses_ops: true, ..OwnCondition::default() };
+    let cut_off = Scene::with(|s| s.away = vec![1, 2]);
+    assert_eq!(standings(&mut StandingRule::default(), &cut_off, full), [Searching, Apart]);
+
+    let mut rule = StandingRule::default();
+    assert_eq!(standings(&mut rule, &Scene::well(), full), [Searching, CutOff]);
+    assert_eq!(standings(&mut rule, &Scene::well(), full), [CutOff; 2]);
+    let with_room = routes(&mut rule, &Scene::well(), SideState::NoWriter, [9_999, 1]);
+    assert_eq!(with_room, [Wait, WriteRoute::Apart(voter(0))]);
+}
+
+#[test]
 fn node_waits_for_a_backlog_that_arrives_and_is_no_master_meanwhile() {
     let mut rule = StandingRule::default();
     let scene = Scene::with(|s| s.away = vec![1, 2]);

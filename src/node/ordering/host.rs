@@ -90,6 +90,7 @@ impl GroupHost for NodeHost {
             is_serving: self.health.serves_group(),
             is_joining: self.health.is_joining(),
             is_receiving_state: self.health.is_receiving_state(),
+            refuses_ops: self.health.check_takes_ops().is_err(),
         }
     }
 

@@ -357,7 +357,11 @@ impl GroupHost for SimulatedHost {
     fn condition(&self) -> HostCondition {
         let process = self.process();
         let catch_up = *process.catch_up.lock();
-        HostCondition { is_serving: catch_up.is_serving && process.takes_ops() && !process.is_draining(), ..catch_up }
+        HostCondition {
+            is_serving: catch_up.is_serving && process.takes_ops() && !process.is_draining(),
+            refuses_ops: process.disk.fault() == Some(DiskFault::Full),
+            ..catch_up
+        }
     }
 
     fn run(&self, batch: ForwardedBatch, mode: RunMode) -> BoxFuture<'static, BatchOutcome> {

@@ -5,7 +5,7 @@ use std::thread;
 use causeway_testkit::redis::ordered::{ALL, MAJORITY, ORDERED, OrderedNodes, first_reply, until_named};
 use causeway_testkit::redis::{Client, assert_error, encode, start_with_full_disk, with_all, with_port};
 use causeway_testkit::{Launch, free_ports};
-use serde_json::json;
+use serde_json::{Value, json};
 
 #[tokio::test]
 async fn commands_and_replies_of_any_size_run_once() {
@@ -49,6 +49,11 @@ async fn follower_with_a_full_disk_takes_no_job() {
     producer.call("RPUSH jobs a");
     // A write is in doubt until the node has refused an op of a peer.
     assert_error(&first_reply(&nodes, full, "DEL nothing").await, "-OOM");
+    nodes.follower().expect_error("LPOP jobs", "-OOM");
+    // The node falls behind, and so loses its primary. A pop frees space, but it must not run there.
+    let has_given_up =
+        |status: &Value| matches!(status["ordered"]["group"]["standing"].as_str(), Some("cut-off" | "apart"));
+    nodes.cluster.api(full).until_status(has_given_up).await;
     nodes.follower().expect_error("LPOP jobs", "-OOM");
     assert_eq!(producer.call("LPOP jobs"), "a");
 }
