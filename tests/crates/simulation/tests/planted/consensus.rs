@@ -79,7 +79,7 @@ const FAULTS_BUGS: &[Bug] = &[
     bug("group-founded-without-all-nodes", FORMING).replace("«!reports.is_complete()»", "false"),
     bug("group-founded-without-all-nodes", LIFECYCLE).replace("«reports.is_complete()»", "true"),
     bug("rest-of-a-doomed-log-dropped", LIFECYCLE).replace("if «applies_rest» {", "false"),
-    bug("majority-setting-ignored", STANDING).replace("if «reports.options.needs_majority» {", "false"),
+    bug("majority-setting-ignored", STANDING).replace("if «reports.options.needs_majority» ||", "false"),
     // Removed nodes.
     bug("removed-node-stays-in-its-group", DRIVER).replace("«durable.agreed_removals.has_this_node()»", "false"),
     bug("removal-agreed-by-one-node", REMOVALS).replace("«naming.len() >= needed»", "true"),
