@@ -59,6 +59,8 @@ impl Cluster {
             Action::ListAgain { removed } => self.configure(node, removed),
             Action::Retire => {
                 machine.starts_at = None;
+                // The operator does not drain the node, so writes that only its disk has are lost.
+                self.history.lock().is_uncovered |= machine.only_voter() == Some(node);
                 if fastrand::bool() {
                     machine.stop(0)
                 } else {
@@ -106,7 +108,7 @@ impl Cluster {
         let is_any_lost = self.machines.iter().any(|machine| machine.is_lost);
         let is_steady = self.is_formed && self.list == self.settings.last_list && !is_any_lost;
         // While one of two nodes is only a learner, the writes are on one disk.
-        let is_on_one_disk = self.machines.iter().any(|machine| machine.has_only_one_voter());
+        let is_on_one_disk = self.machines.iter().any(|machine| machine.only_voter().is_some());
         let is_covered =
             self.spare_disks() > 0 && !is_on_one_disk && !is_any_off && (loss != Loss::SettingOff || is_steady);
         let machine = &mut self.machines[node];

@@ -20,7 +20,6 @@
 use fastrand::Rng;
 
 use crate::cluster::{Cluster, ROUND_MS};
-use crate::machine::Machine;
 use crate::network::LinkFault;
 use crate::recorder::{self, Millis, count_if, miss_deadline, now, say};
 use crate::schedule::{
@@ -145,7 +144,7 @@ impl Cluster {
             count_if(is_connected && now() > SETTLE_MS, "connected again");
             history.set_connected(is_connected);
         }
-        count_if(self.machines.iter().any(Machine::has_only_one_voter), "only voter");
+        count_if(self.machines.iter().any(|machine| machine.only_voter().is_some()), "only voter");
         let is_erratic = |fault| matches!(fault, LinkFault::Flaky | LinkFault::Flapping { down_ms: ..1_000, .. });
         if self.network.cuts.lock().iter().any(|cut| is_erratic(cut.fault)) {
             state.last_erratic = now();

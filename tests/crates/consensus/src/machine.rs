@@ -100,9 +100,11 @@ impl Machine {
         files.voters = None;
     }
 
-    pub(crate) fn has_only_one_voter(&self) -> bool {
+    /// Returns the node that is a majority by itself, according to this machine's journal.
+    pub(crate) fn only_voter(&self) -> Option<usize> {
         let files = self.disk.files.lock();
-        files.voters.as_ref().is_some_and(|stored| stored.voters.iter().any(|voters| voters.len() == 1))
+        let voters = files.voters.as_ref()?.voters.iter().find(|voters| voters.len() == 1)?;
+        Some(voters[0].node.0 as usize)
     }
 
     pub(crate) fn is_frozen(&self) -> bool {
