@@ -87,7 +87,7 @@ impl GroupDriver<'_> {
         reports.own.is_suspended = self.awaits_answers(awake, &durable, &reports) || is_removed || rival.is_some();
         context.set_suspended(reports.own.is_suspended);
         reports.own.relays_to.retain(|peer| context.talks_to(*peer));
-        reports.own.is_stopping = self.group.is_stopping.load(Ordering::Relaxed);
+        reports.own.is_stopping = self.group.stopping_since.get().is_some();
         reports.own.has_confirmed_time = durable.time.is_confirmed;
         reports.own.is_fit = host.is_serving && !reports.own.is_stopping && !reports.lacks_confirmed_time();
 

@@ -1,7 +1,6 @@
 //! [`ConsensusGroup`]: how a node uses this crate.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use causeway_protocol::format::FormatError;
@@ -34,7 +33,7 @@ pub struct ConsensusGroup {
     /// Set when a member has called this node while it was in no group: the initial journal with which the driver should join.
     pub(crate) invitation: Mutex<Option<JournalRecord>>,
     pub(crate) direct: DirectWrites,
-    pub(crate) is_stopping: AtomicBool,
+    pub(crate) stopping_since: OnceLock<Instant>,
     /// The last tick at which this node was [serving](crate::HostCondition::is_serving).
     pub(crate) last_served: Mutex<Option<Instant>>,
     /// The content of the journal, until the driver takes it.
@@ -67,7 +66,7 @@ impl ConsensusGroup {
             member: watch::Sender::new(None),
             invitation: Mutex::default(),
             direct: DirectWrites::new(),
-            is_stopping: AtomicBool::new(false),
+            stopping_since: OnceLock::new(),
             last_served: Mutex::default(),
             stored: Mutex::new(stored),
         }
@@ -130,7 +129,7 @@ impl ConsensusGroup {
 
     /// Hands the role of the primary over, and never takes it again.
     pub fn resign(&self) {
-        self.is_stopping.store(true, Ordering::Relaxed);
+        self.stopping_since.get_or_init(Instant::now);
         self.context.wake.notify_one();
     }
 
@@ -156,11 +155,18 @@ impl ConsensusGroup {
         self.member().is_some_and(is_needed) || !self.direct.is_idle()
     }
 
-    /// Whether this node is one of two voters, and the other one [can go on alone](crate::rules::membership).
+    /// Whether this node is one of two voters, and the other one [can go on alone](crate::rules::membership). A learner counts for a
+    /// moment, too, because an only voter may still promote it by an older report.
     fn awaits_demotion(&self, member: &RaftMember) -> bool {
         let own = member.state.own;
         let voters = member.state.journal.log.lock().applied.members.voters.clone();
-        let Some(pair) = voters.iter().find(|voters| voters.len() == 2 && voters.contains(&own)) else { return false };
+        let may_be_promoted = self.stopping_since.get().is_some_and(|since| since.elapsed() < FRESH);
+        let is_pair = |voters: &&Vec<VoterId>| match voters[..] {
+            [only] => only != own && may_be_promoted,
+            [one, other] => one == own || other == own,
+            _ => false,
+        };
+        let Some(pair) = voters.iter().find(is_pair) else { return false };
         let goes_on = |peer: &VoterReport| {
             pair.contains(&peer.voter)
                 && !peer.is_stopping

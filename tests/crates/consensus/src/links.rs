@@ -73,6 +73,11 @@ fn episode(rng: &mut Rng, at: Millis, list: NodeSet) -> Vec<Step> {
     let lasts = pick(rng, &[1_000, 6_000, 6_000, 6_000, 12_000, 17_000]) + rng.u64(..2_000);
     let cut = |rng: &mut Rng, target, shape| Step { at, lasts, target, action: Action::Cut(link_fault(rng), shape) };
     match rng.u32(..10) {
+        // One of two nodes stops again at about the time when it gets its vote back.
+        0 if nodes.len() == 2 => {
+            let stop = |at, lasts| Step { at, lasts, target: Target::Node(nodes[0]), action: Action::Stop };
+            vec![stop(at, 1_500), stop(at + rng.u64(2_000..3_000), lasts)]
+        }
         // A rolling restart, which may not wait for each node.
         0 | 1 => {
             nodes.truncate(rng.usize(1..=2));

@@ -110,6 +110,7 @@ const LINKS_BUGS: &[Bug] = &[
     bug("distant-primary-stays", TRANSFER).replace("«served(best) > served(own)»", "false"),
     bug("node-waits-for-ever", STANDING).replace("«self.without_route >= OVERDUE_AFTER»", "false"),
     bug("clean-stop-is-a-partition", MEMBERSHIP).replace("«is_one_of_two && has_stopping_voter»", "false"),
+    bug("learner-stops-during-its-promotion", GROUP).replace("only != own && «may_be_promoted»", "false"),
 ];
 
 const SUPERSEDED_BUGS: &[Bug] =
