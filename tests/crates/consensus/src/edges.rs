@@ -24,8 +24,8 @@ const CALM_MS: Millis = 1_000;
 /// How long after a fault two nodes count as *in touch* again. A call can take two seconds to fail, and a node then avoids a
 /// primary that has lost its bundle for three more seconds.
 const IN_TOUCH_AFTER_MS: Millis = 5_500;
-/// A node that gets no ops for so long writes without them.
-const OVERDUE_MS: Millis = 10_000;
+/// A node that gets no ops for ten seconds writes without them. A lost push can take two more seconds to fail after its fault.
+const OVERDUE_MS: Millis = 8_000;
 /// The greatest age of a peer's report on a link without a fault.
 const REPORT_MS: Millis = 700;
 const TIME_ERROR_MS: u64 = 1_000;
@@ -40,7 +40,7 @@ pub(crate) struct Edges {
     pub(crate) removed_for_a_while: NodeSet,
     /// For each pair of nodes, the last time at which one of them could not call the other.
     last_parted: [[Millis; MACHINES]; MACHINES],
-    /// The last time at which no link was cut.
+    /// The last time at which there was a group, and no link was cut.
     last_without_cuts: Millis,
     /// The last time at which lost pushes may have made a node overdue.
     last_overdue: Millis,
@@ -95,7 +95,7 @@ impl Cluster {
 
     fn note_lost_pushes(&mut self) {
         let cuts = self.network.cuts.lock();
-        if cuts.is_empty() {
+        if cuts.is_empty() && self.is_formed {
             self.edges.last_without_cuts = now();
         } else if cuts.iter().any(|cut| cut.fault == LinkFault::Pushes)
             && now() >= self.edges.last_without_cuts + OVERDUE_MS
