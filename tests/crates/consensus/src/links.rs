@@ -92,6 +92,12 @@ fn episode(rng: &mut Rng, at: Millis, list: NodeSet) -> Vec<Step> {
             };
             nodes.iter().map(stop).collect()
         }
+        // A node behind a bridge loses its relays, too, while they may have its writes.
+        2 if nodes.len() > 2 => {
+            let bridge = cut(rng, Target::Primary, CutShape::Toward(NodeSet::of(nodes[0])));
+            let action = Action::Cut(LinkFault::Flapping { up_ms: 700, down_ms: 2_500 }, CutShape::Toward(list));
+            vec![bridge, Step { at: at + rng.u64(2_500..4_000), lasts, target: Target::Node(nodes[0]), action }]
+        }
         // A bridge: only the link between the primary and one node fails.
         2..5 => vec![cut(rng, Target::Primary, CutShape::Toward(nodes[..1].iter().copied().collect()))],
         // Each node outside of a majority has one link, so the primary may be three links away.

@@ -102,10 +102,13 @@ const FAULTS_BUGS: &[Bug] = &[
     bug("lost-entries-not-noticed", WATCHDOG).replace("«now - *since > *limit»", "false"),
 ];
 
+const RELAY_FAILS_CLEANLY: &str =
+    "self.send(relay, \"\", encode(request, bytes).await, timeout).await.or(Err(CallFailure::NotDelivered))";
+
 const LINKS_BUGS: &[Bug] = &[
     // The caller takes a call that may have arrived for one that has not, and sends its batches again under new ids.
     bug("relay-runs-a-batch-twice", CONTEXT)
-        .replace("«&GroupAnswer::RelayUnanswered»", "&GroupAnswer::RelayNotDelivered"),
+        .replace("«self.send(relay, \"\", encode(request, bytes).await, timeout).await»", RELAY_FAILS_CLEANLY),
     bug("no-relay", REPORTS).replace("«peer.relays_to.contains(&target)»", "false"),
     bug("distant-primary-stays", TRANSFER).replace("«served(best) > served(own)»", "false"),
     bug("node-waits-for-ever", STANDING).replace("«self.without_route >= OVERDUE_AFTER»", "false"),
