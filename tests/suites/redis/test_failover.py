@@ -211,14 +211,16 @@ def test_clients_of_primary_meet_after_a_partition(
     nodes = primary_first(cluster)
     old, *others = ports = [node.redis_port for node in nodes]
     with ExitStack() as stack:
-        minority = stack.enter_context(writing(tmp_path_factory.mktemp("minority"), ports, ["primary"]))
+        with cluster.without(cluster.nodes.index(nodes[0])):
+            until(lambda: old not in map(primary_at, others) or None)
+            # Until the old primary writes apart, it sends its clients away, and they can reach the other side.
+            assert ask_port(old, "SET", "apart", "1") == "OK"
+            minority = stack.enter_context(writing(tmp_path_factory.mktemp("minority"), ports, ["primary"]))
+            majority = stack.enter_context(writing(tmp_path_factory.mktemp("majority"), ports[::-1], ["primary"]))
+            new = primary_at(others[0])
+            until_placed({old: len(minority), new: len(majority)})
+        writers = minority + majority
         with reporting("heal of a partition, on the smaller side", minority, capsys):
-            with cluster.without(cluster.nodes.index(nodes[0])):
-                until(lambda: old not in map(primary_at, others) or None)
-                majority = stack.enter_context(writing(tmp_path_factory.mktemp("majority"), ports[::-1], ["primary"]))
-                new = primary_at(others[0])
-                until_placed({old: len(minority), new: len(majority)})
-            writers = minority + majority
             until_placed(dict.fromkeys(ports, 0) | {new: len(writers)})
             until_all_write(writers)
     assert [primary_at(port) for port in ports] == [new] * 3
