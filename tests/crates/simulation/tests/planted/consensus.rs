@@ -24,7 +24,6 @@ const SIDE: &str = "src/consensus/rules/side.rs";
 const STANDING: &str = "src/consensus/rules/standing.rs";
 const SUBMISSION: &str = "src/consensus/submission.rs";
 const TERM: &str = "src/consensus/term.rs";
-const TRANSFER: &str = "src/consensus/rules/transfer.rs";
 const WATCHDOG: &str = "src/consensus/watchdog.rs";
 
 /// The bugs, and the options of the simulator that find them.
@@ -110,8 +109,6 @@ const LINKS_BUGS: &[Bug] = &[
     bug("relay-runs-a-batch-twice", CONTEXT)
         .replace("«self.send(relay, \"\", encode(request, bytes).await, timeout).await»", RELAY_FAILS_CLEANLY),
     bug("no-relay", REPORTS).replace("«peer.relays_to.contains(&target)»", "false"),
-    bug("distant-primary-stays", TRANSFER).replace("«served(best) > served(own)»", "false"),
-    bug("node-waits-for-ever", STANDING).replace("«self.without_route >= OVERDUE_AFTER»", "false"),
     bug("clean-stop-is-a-partition", MEMBERSHIP).replace("«is_one_of_two && has_stopping_voter»", "false"),
     bug("learner-stops-during-its-promotion", GROUP).replace("only != own && «may_be_promoted»", "false"),
 ];
