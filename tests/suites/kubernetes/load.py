@@ -117,6 +117,7 @@ class Clients:
             self.until_complete(pod)
 
     def until_complete(self, pod: Pod) -> None:
+        until(f"{pod.name} has loaded", lambda: self.ask(pod.address, "/keys?limit=1")[0] != 503)
         until(f"{pod.name} has all acknowledged writes", lambda: self.acknowledged <= self.keys(pod.address))
 
     @contextlib.contextmanager
