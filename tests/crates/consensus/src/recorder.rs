@@ -117,8 +117,8 @@ pub(crate) fn count_if(has_occurred: bool, situation: &'static str) {
 
 /// Notes a violation that a long run tolerates in a few schedules. The schedule goes on, so its other properties are still checked.
 pub(crate) fn miss_deadline(property: &'static str, message: &str) {
-    let violation = || Violation { property, events: Vec::new(), message: format!("at {} ms, {message}", now()) };
-    RECORD.with_borrow_mut(|record| _ = record.lateness.get_or_insert_with(violation));
+    let violation = Violation { property, events: Vec::new(), message: format!("at {} ms, {message}", now()) };
+    RECORD.with_borrow_mut(|record| _ = record.lateness.get_or_insert(violation));
 }
 
 /// Only the first violation of a run counts.
