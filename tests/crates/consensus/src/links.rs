@@ -3,7 +3,7 @@
 //!
 //! A link is *stable* if it has carried all packets both ways for [`SETTLE_MS`], with a round trip of at most 350 ms. The nodes are
 //! *connected* if a majority has stable links among each other, and each other node that runs has one to that majority. Of two nodes,
-//! one is a majority while the other makes a clean stop that begins on a stable link.
+//! one is a majority while the other makes a clean stop during which their link is stable.
 //!
 //! | property | what holds |
 //! |---|---|
@@ -41,7 +41,7 @@ pub(crate) struct Reachability {
     /// When the nodes count as connected again, after too few of them have run, or a node's only link has led to a stopped one.
     settled_from: Millis,
     is_connected: bool,
-    /// Whether a link was unstable when all nodes last served.
+    /// Whether a link has been unstable between running nodes, since all nodes last served.
     was_unstable: bool,
     last_erratic: Millis,
 }
@@ -144,9 +144,9 @@ impl Cluster {
             }
         }
         let serving = self.serving_nodes();
-        if serving == self.list {
-            state.was_unstable = !self.has_hub(&state, serving, serving.len(), now());
-        }
+        let all_run = self.list.iter().all(|node| self.machines[node].running.is_some());
+        state.was_unstable &= serving != self.list;
+        state.was_unstable |= all_run && !self.has_hub(&state, self.list, self.list.len(), now());
         let needed = if self.list.len() == 2 && !state.was_unstable { 1 } else { self.list.len() / 2 + 1 };
         let has_hub = |at: Millis| self.has_hub(&state, serving, needed, at);
         let is_connected = self.is_formed && has_hub(now());
