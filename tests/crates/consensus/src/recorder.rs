@@ -115,16 +115,21 @@ pub(crate) fn count_if(has_occurred: bool, situation: &'static str) {
     }
 }
 
+/// Call it before borrowing the record, which holds the clock.
+fn violation_now(property: &'static str, message: impl fmt::Display) -> Violation {
+    Violation { property, events: Vec::new(), message: format!("at {} ms, {message}", now()) }
+}
+
 /// Notes a violation that a long run tolerates in a few schedules. The schedule goes on, so its other properties are still checked.
 pub(crate) fn miss_deadline(property: &'static str, message: &str) {
-    let violation = Violation { property, events: Vec::new(), message: format!("at {} ms, {message}", now()) };
+    let violation = violation_now(property, message);
     RECORD.with_borrow_mut(|record| _ = record.lateness.get_or_insert(violation));
 }
 
 /// Only the first violation of a run counts.
 pub(crate) fn violate(property: &'static str, message: String) {
     say(|| format!("BREAKS '{property}'"));
-    let violation = Violation { property, events: Vec::new(), message: format!("at {} ms, {message}", now()) };
+    let violation = violation_now(property, message);
     RECORD.with_borrow_mut(|record| _ = record.violation.get_or_insert(violation));
 }
 
