@@ -40,21 +40,18 @@ impl IncrementedKeys {
 /// other becomes `?`. So `f("INCR", 'a, b') -- c` becomes `f(incr,?)`.
 fn bare_code(source: &[u8]) -> String {
     let source = with_plain_line_breaks(source);
-    let mut lexer = Lexer::with_luau_strings(&source);
+    let mut lexer = Lexer::new(&source);
     let mut code = Vec::new();
-    loop {
-        // The script has compiled, so an error is a token that only Luau has, such as `1_000`.
-        let Ok(Lexeme { kind, text, .. }) = lexer.read() else {
-            code.push(b'?');
-            continue;
-        };
+    // The script has compiled, so the lexer finds no error.
+    while let Ok(Lexeme { kind, text, .. }) = lexer.read() {
         match (kind, &*text) {
-            (LexemeKind::End, _) => return String::from_utf8_lossy(&code).to_ascii_lowercase(),
+            (LexemeKind::End, _) => break,
             (LexemeKind::String, [_, word @ .., _]) if word.iter().all(u8::is_ascii_alphabetic) => code.extend(word),
             (LexemeKind::String, _) => code.push(b'?'),
             (_, token) => code.extend(token),
         }
     }
+    String::from_utf8_lossy(&code).to_ascii_lowercase()
 }
 
 /// The `KEYS` of one run, and which of them the script increments.
@@ -99,10 +96,6 @@ mod tests {
             r#"s = "\" @ \\""#,
             "s = [[@]]",
             "s = [=[ ]] @ ]=]",
-            "s = `@`",
-            "s = `it's \\` @`",
-            "s = \"a\\z\n  @\"",
-            "n = 1_000",
             "s = '--'",
             "s = '[['",
             "s = '(incr, KEYS[1])'",

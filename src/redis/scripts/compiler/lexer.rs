@@ -42,18 +42,12 @@ pub(crate) fn with_plain_line_breaks(mut source: &[u8]) -> Vec<u8> {
 pub(crate) struct Lexer<'s> {
     rest: &'s [u8],
     line: usize,
-    has_luau_strings: bool,
 }
 
 impl<'s> Lexer<'s> {
     /// The source must have [plain line breaks](with_plain_line_breaks).
-    pub(super) fn new(source: &'s [u8]) -> Self {
-        Self { rest: source, line: 1, has_luau_strings: false }
-    }
-
-    /// Like [`Self::new`], for a source that may have Luau's strings: in backticks, or continued by `\z`.
-    pub(crate) fn with_luau_strings(source: &'s [u8]) -> Self {
-        Self { has_luau_strings: true, ..Self::new(source) }
+    pub(crate) fn new(source: &'s [u8]) -> Self {
+        Self { rest: source, line: 1 }
     }
 
     pub(crate) fn read(&mut self) -> Result<Lexeme<'s>> {
@@ -63,7 +57,6 @@ impl<'s> Lexer<'s> {
             [] => (LexemeKind::End, Cow::from(b"<eof>")),
             [b'0'..=b'9', ..] | [b'.', b'0'..=b'9', ..] => (LexemeKind::Number, self.number()?),
             [quote @ (b'"' | b'\''), ..] => (LexemeKind::String, self.quoted_string(*quote)?.into()),
-            [b'`', ..] if self.has_luau_strings => (LexemeKind::String, self.quoted_string(b'`')?.into()),
             [b'.', b'.', b'.', ..] => (LexemeKind::Symbol, self.take(3).into()),
             [b'.', b'.', ..] | [b'=' | b'~' | b'<' | b'>', b'=', ..] => (LexemeKind::Symbol, self.take(2).into()),
             [first, ..] if is_in_word(*first) => {
@@ -158,7 +151,6 @@ impl<'s> Lexer<'s> {
             match self.rest {
                 [] | [b'\\'] => return Err(syntax_error(self.line, "unfinished string", b"<eof>")),
                 [b'\n', ..] => return Err(syntax_error(self.line, "unfinished string", &text)),
-                [b'\\', b'z', rest @ ..] if self.has_luau_strings => self.rest = rest.trim_ascii_start(),
                 [b'\\', b'x' | b'u' | b'z' | 0, ..] => self.rest = &self.rest[1..],
                 [b'\\', _, ..] => text.extend_from_slice(self.take_lines(2)),
                 [0, rest @ ..] => {

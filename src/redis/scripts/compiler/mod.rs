@@ -13,8 +13,7 @@
 //! | `a + b + c + d + e`, if it is long | `_51_take{_51_hold(a + b), _51_hold(_51_take() + c + d)} + e` | Luau nests a chain, and limits the depth |
 //! | one `elseif` of many | `else _51_hold(true) end if not _51_take() then elseif` | the same |
 //!
-//! A script of up to 64 KiB may also use Luau's own syntax. Such a script is not translated: its strings have Luau's escapes,
-//! it has no `arg`, and `..` prints up to 17 digits.
+//! The translator accepts only Lua 5.1, so Luau's own syntax, such as `+=`, is a compile error, as in Redis.
 //!
 //! Some differences from Lua 5.1 remain. For a table with the metamethod `__eq`, `a == a` calls that metamethod. Generated
 //! code fails above 32,768 functions inside one function, about 280,000 operands of `..`, or 255 values that a nested
@@ -29,12 +28,9 @@ use self::translator::translate;
 use super::libraries::compiler;
 
 pub(super) const MAX_SOURCE_BYTES: usize = 1 << 20;
-/// The limit for a source that is not Lua 5.1, but may be Luau.
-const MAX_LUAU_BYTES: usize = 64 << 10;
 const TIME_PER_BYTE: Duration = Duration::from_nanos(250);
 
-/// With their arguments as locals, scripts can share read-only globals. This also makes the compiler ignore comments such as
-/// `--!optimize 2`.
+/// With their arguments as locals, scripts can share read-only globals.
 const PREAMBLE: &[u8] = b"local KEYS, ARGV = ...; ";
 
 /// An error begins with the number of its line.
@@ -47,12 +43,8 @@ pub(super) fn expected_time(source: &[u8]) -> Duration {
 
 /// Returns the bytecode of a function that takes `KEYS` and `ARGV`.
 pub(super) fn compile_script(source: &[u8]) -> Result<Vec<u8>> {
-    match translate(source) {
-        // In a function of its own, the script has all 200 locals, and an empty `...`.
-        Ok(code) => compile_luau(&[PREAMBLE, b"return (function(...) ", &code, b" end)()"].concat()),
-        Err(error) if source.len() <= MAX_LUAU_BYTES => compile_luau(&[PREAMBLE, source].concat()).or(Err(error)),
-        Err(error) => Err(error),
-    }
+    // In a function of its own, the script has all 200 locals, and an empty `...`.
+    compile_luau(&[PREAMBLE, b"return (function(...) ", &translate(source)?, b" end)()"].concat())
 }
 
 /// Returns the bytecode for `loadstring`.

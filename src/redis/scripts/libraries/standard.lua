@@ -353,10 +353,6 @@ local function format_piecewise(format, values)
       return "%"
     end
     position += 1
-    if kind == "*" then
-      -- Luau compiles an interpolated string to this directive.
-      return globals.tostring(values[position])
-    end
     local convert = if kind == "s" or kind == "q" then string_argument else support.number_argument
     local piece = string.format(directive, convert("format", position + 1, values[position]))
     -- Lua 5.1 ends a piece at a zero byte, unless it is a long string.

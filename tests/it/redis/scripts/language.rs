@@ -16,11 +16,20 @@ async fn forms_that_luau_lacks_run() {
 }
 
 #[tokio::test]
-async fn syntax_of_luau_runs_up_to_64_kib() {
+async fn syntax_of_luau_is_a_compile_error() {
     let node = RedisNode::start(&[]).await;
-    let script = |length| padded("local n = 1 n += 1 return n", length);
-    assert_eq!(node.client().script(&script(64 << 10)), 2);
-    assert_error(&node.client().script(&script((64 << 10) + 1)), "user_script:1: '=' expected near '+'");
+    let mut client = node.client();
+    assert_error(&client.script("local n = 1 n += 1 return n"), "user_script:1: '=' expected near '+'");
+    for script in [
+        "return `text`",
+        "return 1_000",
+        "return 7 // 2",
+        "return if true then 1 else 2",
+        "local n: number = 1 return n",
+        "for n = 1, 2 do continue end",
+    ] {
+        assert_error(&client.script(script), "Error compiling script");
+    }
 }
 
 #[tokio::test]
