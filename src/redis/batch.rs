@@ -17,13 +17,13 @@ use super::commands::CommandSpec;
 use super::error::{CommandError, ErrorScope, Result, refusal};
 use super::forwarding::MultiOpRight;
 use super::memory::ReplyMemory;
-use super::need::Need;
+use super::permit::{BatchPermit, BatchSupervisor};
 use super::pipeline::Step;
 use super::reply::ReplyBuffer;
+use super::retry::RetryReason;
 use super::slow_log::SlowLog;
 use super::stats::BatchStats;
 use super::step_runner::{StepRunner, StepTime};
-use super::turn::{Turn, TurnPermits};
 
 /// How an attempt to run a batch ends.
 pub(super) enum Attempt {
@@ -31,16 +31,16 @@ pub(super) enum Attempt {
     /// The batch has changed nothing, unless the [scope](ErrorScope) of the error says that the outcome is unknown or in doubt.
     Refused(CommandError),
     /// The batch has changed nothing. It runs again when the executor has met the need.
-    Needs(Need),
+    Retry(RetryReason),
 }
 
 impl Attempt {
     /// Decides whether a failed batch is refused or runs again. `steps` is the number of its steps.
     pub(super) fn failed(error: CommandError, steps: usize) -> Self {
         match error.scope {
-            ErrorScope::Lacks(need) => Self::Needs(need),
+            ErrorScope::Retry(reason) => Self::Retry(reason),
             ErrorScope::Batch | ErrorScope::Unwritable | ErrorScope::NoSpace if steps > 1 => {
-                Self::Needs(Need::SingleSteps)
+                Self::Retry(RetryReason::SingleSteps)
             }
             _ => Self::Refused(error),
         }
@@ -64,8 +64,8 @@ pub(super) struct CommandBatch {
     pub(super) server: Arc<ServerState>,
     pub(super) steps: Arc<Vec<Step>>,
     pub(super) range: Range<usize>,
-    pub(super) permits: TurnPermits,
-    /// See [`Turn::write_refusal`].
+    pub(super) permit: BatchPermit,
+    /// See [`BatchSupervisor::write_refusal`].
     pub(super) write_refusal: Option<Box<CommandError>>,
     pub(super) order: BatchOrder,
     pub(super) multi_op: MultiOpRight,
@@ -74,10 +74,10 @@ pub(super) struct CommandBatch {
     pub(super) result: BatchResult,
     /// See [`Keyspace::is_light`].
     pub(super) is_light: bool,
-    /// See [`Turn::is_loading`].
+    /// See [`BatchSupervisor::is_loading`].
     is_loading: bool,
     /// See [`StepRunner::over_limit`].
-    over_limit: Option<Need>,
+    over_limit: Option<RetryReason>,
     /// The time of the last step. The slow log gets it later, because it includes the staging of the op.
     last_step: Option<StepTime>,
 }
@@ -89,7 +89,7 @@ pub(super) enum BatchOrder {
     /// The batch runs at the primary, on the group's tentative entry.
     Proposed,
     /// The batch writes *apart*: without Raft, at the node that takes the ordered writes of a side that has no primary.
-    Apart,
+    WithoutQuorum,
     /// The batch was meant for the primary, but the nodes don't agree on having one.
     Unordered,
 }
@@ -99,7 +99,7 @@ impl BatchOrder {
         match mode {
             None => Self::Local,
             Some(RunMode::Proposed(_)) => Self::Proposed,
-            Some(RunMode::Direct) => Self::Apart,
+            Some(RunMode::Direct) => Self::WithoutQuorum,
             Some(RunMode::Unordered) => Self::Unordered,
         }
     }
@@ -124,7 +124,7 @@ impl BatchResult {
         let mut result = Self { finished: steps.len(), ..Self::empty(session) };
         result.session.unfinished = None;
         for step in steps {
-            result.replies.push_error(&step.blame(error.clone()).in_database(result.session.database));
+            result.replies.push_error(&step.attribute(error.clone()).in_database(result.session.database));
             result.session.watched.take_if(|_| matches!(step, Step::Exec(_)));
         }
         result
@@ -156,7 +156,7 @@ impl CommandBatch {
             server: server.clone(),
             steps: steps.clone(),
             range,
-            permits: TurnPermits::default(),
+            permit: BatchPermit::default(),
             write_refusal: None,
             order: BatchOrder::Local,
             multi_op: MultiOpRight::None,
@@ -173,8 +173,8 @@ impl CommandBatch {
     pub(super) fn read(&mut self, source: ReadSource) -> Result<()> {
         let node = &self.server.node;
         let (reader, over_limit) = match source {
-            ReadSource::Memory => (node.limited_reader(0)?, Some(Need::ReadPool)),
-            ReadSource::Pool => (node.limited_reader(POOL_READ_BYTES)?, Some(Need::LongTurn)),
+            ReadSource::Memory => (node.limited_reader(0)?, Some(RetryReason::ReadPool)),
+            ReadSource::Pool => (node.limited_reader(POOL_READ_BYTES)?, Some(RetryReason::LongPermit)),
             ReadSource::Unlimited => (node.reader()?, None),
             ReadSource::Counted => (node.counted_reader()?, None),
         };
@@ -194,13 +194,13 @@ impl CommandBatch {
         let limits = &server.options.limits;
         let is_ordered = self.order != BatchOrder::Local;
         let op = reader.op();
-        let mut turn = Turn::new(&server.turns, limits, &self.permits, op.is_some());
-        turn.group = if is_ordered { server.node.ordering().group() } else { None };
-        turn.write_refusal = self.write_refusal.as_deref();
-        turn.queues_waiters = !is_ordered;
-        turn.is_loading = self.is_loading;
+        let mut supervisor = BatchSupervisor::new(&server.permits, limits, &self.permit, op.is_some());
+        supervisor.group = if is_ordered { server.node.ordering().group() } else { None };
+        supervisor.write_refusal = self.write_refusal.as_deref();
+        supervisor.queues_waiters = !is_ordered;
+        supervisor.is_loading = self.is_loading;
         let keys = Keyspace::new(records, limits.of_keyspace(), reader.now).for_op(op.unwrap_or_default());
-        let mut keys = keys.supervised_by(&turn);
+        let mut keys = keys.supervised_by(&supervisor);
         let mut stats = BatchStats::new(&server.stats);
         let began = stats.clock();
         let mut runner = StepRunner {
@@ -209,7 +209,7 @@ impl CommandBatch {
             keys: &mut keys,
             reader,
             stats: &mut stats,
-            turn: &turn,
+            supervisor: &supervisor,
             guards_order: !is_ordered && !self.is_loading && server.forwarding.is_on(),
             next: self.range.start,
             overdue: self.overdue,
@@ -218,7 +218,7 @@ impl CommandBatch {
         // On a writer thread, a panic would end the node.
         let ran = catch_unwind(AssertUnwindSafe(|| runner.steps(&self.steps[..self.range.end])));
         let finished = self.range.start..runner.next;
-        self.permits.note_run(began);
+        self.permit.record_run(began);
         let ran = ran.unwrap_or_else(|_| Err(bug()));
         self.last_step = Some(ran.map_err(|error| for_next_attempt(error, finished.clone()))?);
         self.result.finished = finished.len();
@@ -226,11 +226,11 @@ impl CommandBatch {
         let mut write = None;
         if !keys.is_unchanged() {
             self.is_light = keys.is_light();
-            write = Some(TransactionWrite { write: self.write_of(keys)?, growth: turn.growth.get() });
+            write = Some(TransactionWrite { write: self.write_of(keys)?, growth: supervisor.growth.get() });
         }
         if op.is_some() {
             let checked = server.forwarding.check_multi_op(self, write.as_ref().map(|it| &it.write));
-            checked.map_err(|need| for_next_attempt(need.into(), finished))?;
+            checked.map_err(|reason| for_next_attempt(reason.into(), finished))?;
         }
         let Lookups { hits, misses } = stats.finish();
         server.node.caches().note_lookups(self.result.session.database, hits, misses);
@@ -242,16 +242,16 @@ impl CommandBatch {
         let known_siblings = keys.take_known_siblings();
         let mut write = Write { messages, known_siblings, may_skip_sync: true, ..Write::new(keys.into_changes()?) };
         if self.server.node.caches().holds_back(&write) {
-            return Err(Need::CacheRoom.into());
+            return Err(RetryReason::CacheSpace.into());
         }
-        write.is_ordered = matches!(self.order, BatchOrder::Proposed | BatchOrder::Apart)
+        write.is_ordered = matches!(self.order, BatchOrder::Proposed | BatchOrder::WithoutQuorum)
             && write.entries.iter().any(|(key, _)| self.server.forwarding.settings.has(database_of(key)));
         Ok(write)
     }
 
     /// Records the dot of the batch's op. The time to stage the op counts towards the last step only if the op `is_own`, which
     /// means that no other client shares it.
-    pub(super) fn note_op(&mut self, op: Option<TransactionOp>, is_own: bool) {
+    pub(super) fn record_op(&mut self, op: Option<TransactionOp>, is_own: bool) {
         self.result.dot = op.map(|op| op.dot);
         if let (Some(op), Some(last_step), true) = (op, &mut self.last_step, is_own) {
             last_step.ended = op.staged;
@@ -261,7 +261,7 @@ impl CommandBatch {
     /// Passes the last step to the slow log, releases the permits of the turn, and returns the result.
     pub(super) fn end(self) -> BatchResult {
         if let Some(StepTime { index, began, ended }) = self.last_step {
-            SlowLog::note(&self.server, &self.result.session, &self.steps[index], ended - began);
+            SlowLog::record(&self.server, &self.result.session, &self.steps[index], ended - began);
         }
         self.result
     }
@@ -270,12 +270,10 @@ impl CommandBatch {
 /// Tells the next attempt where to end, if the error is about the step after the `finished` ones.
 fn for_next_attempt(error: CommandError, finished: Range<usize>) -> CommandError {
     match error.scope {
-        ErrorScope::Lacks(Need::LongTurn | Need::LargeTurn | Need::Primary | Need::MultiOpLock)
-            if !finished.is_empty() =>
-        {
-            Need::EndBefore(finished.end).into()
-        }
-        ErrorScope::Deadline => Need::Discard(finished.end).into(),
+        ErrorScope::Retry(
+            RetryReason::LongPermit | RetryReason::LargePermit | RetryReason::Primary | RetryReason::MultiOpLock,
+        ) if !finished.is_empty() => RetryReason::EndBefore(finished.end).into(),
+        ErrorScope::Deadline => RetryReason::Discard(finished.end).into(),
         _ => error,
     }
 }

@@ -19,9 +19,9 @@ use super::commands::{BlockedPop, CommandSpec, Flag, loading};
 use super::error::{NOT_AN_INTEGER, Result, SYNTAX, error, refusal, shown, within, wrong_arity};
 use super::framing::Words;
 use super::numbers::integer;
+use super::permit::BatchSupervisor;
 use super::reply::Resp;
 use super::tracking::TrackingOptions;
-use super::turn::Turn;
 
 /// A session that is copied when it is changed. So a batch that is refused leaves no trace, and most batches copy nothing.
 #[derive(Clone, Default)]
@@ -72,7 +72,7 @@ pub(super) struct ClientSession {
     /// The numbers of subscriptions, by [topic](super::pubsub::Topic).
     pub(super) subscriptions: [usize; 3],
     /// Whether the client has subscribed to a channel of Sentinel.
-    pub(super) hears_sentinel: bool,
+    pub(super) is_sentinel_subscriber: bool,
     pub(super) unfinished: Option<UnfinishedCommand>,
     pub(super) reply_mode: ReplyMode,
     pub(super) tracking: Option<Arc<TrackingOptions>>,
@@ -148,7 +148,7 @@ impl ClientSession {
     }
 
     /// Whether a command has written some of its ops, and has more to write.
-    pub(super) fn is_half_done(&self) -> bool {
+    pub(super) fn is_partly_written(&self) -> bool {
         use UnfinishedCommand::{Flush, Flushed, GroupChange, Removal};
         matches!(self.unfinished, Some(Flush(_) | Flushed | Removal(..) | GroupChange(_)))
     }
@@ -163,7 +163,7 @@ impl ClientSession {
     }
 
     /// Notes the end of a batch whose replies the client does not get.
-    pub(super) fn note_skipped_replies(&mut self) {
+    pub(super) fn record_skipped_replies(&mut self) {
         match self.reply_mode {
             ReplyMode::SkipTwo => self.reply_mode = ReplyMode::SkipOne,
             ReplyMode::SkipOne => self.reply_mode = ReplyMode::On,
@@ -176,7 +176,7 @@ impl ClientSession {
     }
 
     /// Whether the client has subscriptions in RESP2. It may then send only a few commands, because replies look like messages.
-    pub(super) fn only_listens(&self) -> bool {
+    pub(super) fn is_in_subscriber_mode(&self) -> bool {
         self.is_subscribed() && self.resp == Resp::Two
     }
 }
@@ -193,7 +193,7 @@ pub(super) struct Call<'a, 'k> {
     /// When `EXEC` or the script began, if the command is part of one.
     pub(super) transaction: Option<Instant>,
     pub(super) is_in_script: bool,
-    pub(super) turn: &'a Turn<'a>,
+    pub(super) supervisor: &'a BatchSupervisor<'a>,
 }
 
 impl<'a> Call<'a, '_> {
@@ -234,7 +234,7 @@ impl<'a> Call<'a, '_> {
         if self.spec.writes_keys() {
             loading::check_database(self, database)?;
         }
-        self.turn.enter(database).map(|()| database)
+        self.supervisor.check_database(database).map(|()| database)
     }
 
     /// Takes a key, and returns it as the store has it.

@@ -133,7 +133,7 @@ impl ClientRegistry {
         let mut clients = self.all();
         clients.retain(|client| {
             let session = &client.activity().session;
-            !(session.hears_sentinel && session.is_subscribed() && session.last_write.is_empty())
+            !(session.is_sentinel_subscriber && session.is_subscribed() && session.last_write.is_empty())
         });
         clients.iter().for_each(|client| client.close());
         clients.len()

@@ -14,16 +14,16 @@ use self::waits::Wakeup;
 use super::ServerState;
 use super::batch::{self, Attempt, BatchResult};
 use super::call::{ClientSession, ReplyMode, SharedSession};
+use super::client_retries::PipelineWrites;
 use super::clients::ClientEntry;
 use super::commands::CommandSpec;
 use super::error::{CommandError, ErrorScope, coded, error};
 use super::executor::Executor;
 use super::forwarding::ClientRequester;
-use super::memory::{CommandMemory, has_room_for_pipelines};
+use super::memory::{CommandMemory, has_pipeline_capacity};
 use super::monitor::{self, Monitoring};
 use super::pipeline::{Invocation, Pipeline, Step};
 use super::pubsub::Subscriber;
-use super::repeats::PipelineWrites;
 use super::reply::{Reply, ReplyBuffer};
 use super::socket::{ClientStream, Socket};
 use super::telemetry::BatchTelemetry;
@@ -105,8 +105,8 @@ impl RedisConnection<'_> {
             return steps.push(self.pipeline.end(coded("NOAUTH", LOST_TOKEN)));
         }
         let is_authenticated = self.session.is_authenticated;
-        let has_room = has_room_for_pipelines(&self.server.options.bodies);
-        self.pipeline.parse(&mut self.socket.input, steps, is_authenticated, has_room);
+        let has_capacity = has_pipeline_capacity(&self.server.options.bodies);
+        self.pipeline.parse(&mut self.socket.input, steps, is_authenticated, has_capacity);
         if has_lost_token {
             steps.fill_with(|| Step::Fail(coded("NOPERM", LOST_TOKEN)));
         }
@@ -140,8 +140,8 @@ impl RedisConnection<'_> {
                 monitored = next + self.show_to_monitors(&executor.steps[next..]);
             }
             let must_wait = self.must_wait_before(&step[0]);
-            next += match if must_wait { Box::pin(self.wait_before(&step[0])).await? } else { Wakeup::Turn } {
-                Wakeup::Turn => self.run_batch(executor, next).await?,
+            next += match if must_wait { Box::pin(self.wait_before(&step[0])).await? } else { Wakeup::Ready } {
+                Wakeup::Ready => self.run_batch(executor, next).await?,
                 Wakeup::Timeout => self.time_out(step),
                 Wakeup::Failure(error) => self.refuse(step, error),
                 Wakeup::End => break,
@@ -187,9 +187,9 @@ impl RedisConnection<'_> {
         let mut outcome = match executor.attempt(&self.session) {
             Attempt::Done(result) => Ok(result),
             Attempt::Refused(error) => Err(error),
-            Attempt::Needs(need) => {
+            Attempt::Retry(reason) => {
                 let mut requester = ClientRequester::new(self.server, &mut self.socket);
-                executor.finish(need, &self.session, self.writes.standing_refusal(), &mut requester).await?
+                executor.finish(reason, &self.session, self.writes.sticky_refusal(), &mut requester).await?
             }
         };
         let own_op = outcome.as_ref().ok().and_then(|result| result.dot);
@@ -201,7 +201,7 @@ impl RedisConnection<'_> {
         let finished = match &mut outcome {
             Ok(result) => {
                 let steps = &executor.steps[first..][..result.finished];
-                self.take_over(steps, result);
+                self.apply_result(steps, result);
                 if self.changes_subscriptions(steps, result) {
                     Box::pin(self.change_subscriptions(steps, &mut result.replies)).await?;
                 }
@@ -209,12 +209,12 @@ impl RedisConnection<'_> {
             }
             Err(error) => self.refuse(executor.refused_steps(error), error.clone()),
         };
-        self.follow_session()?;
+        self.apply_session()?;
         Ok(finished)
     }
 
     /// Takes the session of a batch that is done, and the memory of its replies.
-    fn take_over(&mut self, steps: &[Step], result: &mut BatchResult) {
+    fn apply_result(&mut self, steps: &[Step], result: &mut BatchResult) {
         std::mem::swap(&mut self.session, &mut result.session);
         if let Some(dot) = result.dot {
             self.writes = PipelineWrites::Ran;
@@ -245,14 +245,14 @@ impl RedisConnection<'_> {
     }
 
     /// Applies the session's settings to the pipeline, to tracking and to monitoring. Call it after the replies of a batch.
-    fn follow_session(&mut self) -> io::Result<()> {
-        self.pipeline.only_listens = self.session.only_listens();
+    fn apply_session(&mut self) -> io::Result<()> {
+        self.pipeline.is_in_subscriber_mode = self.session.is_in_subscriber_mode();
         if let Some(tracking) = &self.tracking {
             tracking.after_replies();
             // Queue the invalidations now, so that they leave in the same packet as the replies.
             self.socket.send_notices()?;
         }
-        Tracking::follow(&mut self.tracking, self.server, self.client, &self.session);
+        Tracking::update(&mut self.tracking, self.server, self.client, &self.session);
         if self.session.is_monitor != self.monitoring.is_some() {
             self.monitoring = self.session.is_monitor.then(|| self.server.monitors.add(self.client));
         }
@@ -283,15 +283,15 @@ impl RedisConnection<'_> {
     }
 
     fn send(&mut self, steps: &[Step], replies: &mut ReplyBuffer) -> usize {
-        if self.session.has_chosen_caching && !steps.iter().all(Step::keeps_choice_of_caching) {
+        if self.session.has_chosen_caching && !steps.iter().all(Step::keeps_caching_choice) {
             self.session.has_chosen_caching = false;
         }
-        self.server.options.metrics.answered(steps, replies, self.server.node.incidents());
+        self.server.options.metrics.record_replies(steps, replies, self.server.node.incidents());
         let mut bytes = std::mem::take(&mut replies.bytes);
         if steps.is_empty() {
             bytes.clear();
         } else if self.session.reply_mode != ReplyMode::On {
-            self.session.note_skipped_replies();
+            self.session.record_skipped_replies();
             bytes.clear();
         }
         self.socket.output.push(bytes);

@@ -9,8 +9,8 @@ use hashbrown::HashTable;
 
 use super::error::Result;
 use super::numbers::integer;
+use super::permit::BatchSupervisor;
 use super::reply::{Reply, Resp};
-use super::turn::Turn;
 
 /// The bytes that each element counts towards the size limit of a reply, in addition to its name and value.
 pub(super) const ELEMENT_BYTES: usize = 16;
@@ -23,8 +23,8 @@ pub(super) struct ReplySize(usize);
 
 impl ReplySize {
     /// Counts `elements` more elements, whose names and values total `bytes`. Fails if the reply is already over its limit.
-    pub(super) fn add(&mut self, turn: &Turn, elements: usize, bytes: usize) -> Result<()> {
-        turn.check_reply(self.0)?;
+    pub(super) fn add(&mut self, supervisor: &BatchSupervisor, elements: usize, bytes: usize) -> Result<()> {
+        supervisor.check_reply(self.0)?;
         self.0 += elements * ELEMENT_BYTES + bytes;
         Ok(())
     }
@@ -117,15 +117,15 @@ impl ElementList {
         Self { columns, bytes, offsets: Vec::with_capacity(USUAL_ELEMENTS), hides_scores: false }
     }
 
-    pub(super) fn of(turn: &Turn, columns: Columns, mut elements: Elements<'_>) -> Result<Self> {
+    pub(super) fn of(supervisor: &BatchSupervisor, columns: Columns, mut elements: Elements<'_>) -> Result<Self> {
         let mut list = Self::new(columns);
-        elements.visit(|element| list.push(turn, element.name, element.value).map(|()| true))?;
+        elements.visit(|element| list.push(supervisor, element.name, element.value).map(|()| true))?;
         Ok(list)
     }
 
     /// Like [`of`](Self::of), for all elements of a hash or a set. Gives them the order that they have in Redis.
     pub(super) fn of_all(
-        turn: &Turn,
+        supervisor: &BatchSupervisor,
         kind: CollectionType,
         columns: Columns,
         mut elements: Elements<'_>,
@@ -134,16 +134,16 @@ impl ElementList {
         let mut order = RedisOrder::new(kind);
         elements.visit(|element| {
             order.note(element);
-            list.push(turn, element.name, element.value).map(|()| true)
+            list.push(supervisor, element.name, element.value).map(|()| true)
         })?;
         order.sort(&mut list.offsets);
         Ok(list)
     }
 
     /// Appends an element. Fails if the list is already over the size limit of a reply.
-    pub(super) fn push(&mut self, turn: &Turn, name: &[u8], value: &[u8]) -> Result<()> {
+    pub(super) fn push(&mut self, supervisor: &BatchSupervisor, name: &[u8], value: &[u8]) -> Result<()> {
         let hidden_bytes = if self.hides_scores { self.len() * size_of::<Score>() } else { 0 };
-        turn.check_reply(self.size() - hidden_bytes)?;
+        supervisor.check_reply(self.size() - hidden_bytes)?;
         self.push_unchecked(name, value);
         Ok(())
     }
@@ -259,7 +259,7 @@ impl DistinctElements {
     }
 
     /// If the list has this name already, returns its index and adds nothing.
-    pub(super) fn insert(&mut self, turn: &Turn, name: &[u8], value: &[u8]) -> Result<Option<usize>> {
+    pub(super) fn insert(&mut self, supervisor: &BatchSupervisor, name: &[u8], value: &[u8]) -> Result<Option<usize>> {
         let Self { list, indexes, hasher } = self;
         let name_at = |index: &u32| list.offsets[*index as usize].name(&list.bytes);
         let hash = hasher.hash_one(name);
@@ -267,6 +267,6 @@ impl DistinctElements {
             return Ok(Some(*index as usize));
         }
         indexes.insert_unique(hash, list.len() as u32, |index| hasher.hash_one(name_at(index)));
-        list.push(turn, name, value).map(|()| None)
+        list.push(supervisor, name, value).map(|()| None)
     }
 }

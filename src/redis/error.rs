@@ -8,7 +8,7 @@ use causeway_protocol::types::{Interruption, KeyspaceError, Limit};
 use causeway_storage::StorageError;
 
 use super::limits::{MEMORY_SETTING, NO_SETTING, RESULT_SETTING};
-use super::need::Need;
+use super::retry::RetryReason;
 
 pub(super) type Result<T, E = CommandError> = std::result::Result<T, E>;
 
@@ -34,8 +34,8 @@ pub(super) enum ErrorScope {
     NoSpace,
     /// The batch may or may not have been written.
     OutcomeUnknown,
-    /// The attempt [needs](super::batch::Attempt::Needs) something. The error ends the running command, and no client sees it.
-    Lacks(Need),
+    /// The attempt [needs](super::batch::Attempt::Retry) something. The error ends the running command, and no client sees it.
+    Retry(RetryReason),
     /// A script or a transaction has exceeded its time limit. The code that runs it replaces this error with a specific one.
     Deadline,
     /// Nothing has run, because the connection ends.
@@ -134,9 +134,9 @@ impl From<PatternTooLong> for CommandError {
     }
 }
 
-impl From<Need> for CommandError {
-    fn from(need: Need) -> Self {
-        Self { scope: ErrorScope::Lacks(need), ..error("the node has no room for the command") }
+impl From<RetryReason> for CommandError {
+    fn from(reason: RetryReason) -> Self {
+        Self { scope: ErrorScope::Retry(reason), ..error("the node has no room for the command") }
     }
 }
 
@@ -151,8 +151,8 @@ impl From<KeyspaceError> for CommandError {
         match error {
             KeyspaceError::WrongType => coded("WRONGTYPE", "Operation against a key holding the wrong kind of value"),
             KeyspaceError::Unreadable(why) => refusal("ERR", format!("this node can't read its data: {why}")),
-            KeyspaceError::Interrupted(Interruption::Work) => Need::LongTurn.into(),
-            KeyspaceError::Interrupted(Interruption::Memory) => Need::LargeTurn.into(),
+            KeyspaceError::Interrupted(Interruption::Work) => RetryReason::LongPermit.into(),
+            KeyspaceError::Interrupted(Interruption::Memory) => RetryReason::LargePermit.into(),
             KeyspaceError::Interrupted(Interruption::Time) => {
                 Self { scope: ErrorScope::Deadline, ..coded("ERR", "the time is over") }
             }
@@ -194,7 +194,7 @@ impl From<SubmitError> for CommandError {
     fn from(error: SubmitError) -> Self {
         let message = error.to_string();
         match error {
-            SubmitError::Overloaded(overloaded) => Need::Admission(overloaded.own_bytes).into(),
+            SubmitError::Overloaded(overloaded) => RetryReason::Admission(overloaded.own_bytes).into(),
             // Not `READONLY`: a full node still runs deletes, and libraries would repeat them with the rest of their pipeline.
             SubmitError::DiskFull(_) | SubmitError::CacheFull(_) => {
                 Self { scope: ErrorScope::NoSpace, ..refusal("OOM", message) }

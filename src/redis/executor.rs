@@ -3,7 +3,7 @@
 //! The needs of a batch become known only while it runs. So the executor makes [attempts](Attempt), and an attempt that lacks
 //! something writes nothing. A connection makes the [first attempt](Executor::attempt) by a plain call, and most reads end
 //! there. All other batches enter [one loop](Executor::finish), at the client's node and at the primary: the [`Plan`] notes
-//! the [`Need`], the executor waits for all that the plan lists, and the batch runs again.
+//! the [`RetryReason`], the executor waits for all that the plan lists, and the batch runs again.
 //!
 //! The first attempt gets little memory. A read or a script also gets little time. Any other write runs to its end while other
 //! writes wait, but an `EXEC` has a time limit.
@@ -29,11 +29,11 @@ use super::commands::{Access, CommandSpec, Flag};
 use super::error::{CommandError, ErrorScope, Result};
 use super::forwarding::{self, MultiOpRight};
 use super::memory::ReplyMemory;
-use super::need::Need;
+use super::permit::{BatchPermit, large_permit_bytes};
 use super::pipeline::Step;
 use super::plan::Plan;
+use super::retry::RetryReason;
 use super::shared_op;
-use super::turn::{TurnPermits, large_turn_bytes};
 
 /// An idle connection keeps room for so many steps.
 const KEPT_STEPS: usize = 4;
@@ -44,7 +44,7 @@ pub(super) trait Requester {
     type End;
 
     /// Returns room for replies of so many bytes. The first attempts ask for 0.
-    async fn room_for_replies(&mut self, bytes: usize) -> Result<ReplyMemory, Self::End>;
+    async fn reserve_replies(&mut self, bytes: usize) -> Result<ReplyMemory, Self::End>;
 
     /// Makes an attempt at the primary.
     async fn forward(&mut self, steps: &[Step], plan: &mut Plan, session: &SharedSession)
@@ -87,7 +87,7 @@ impl<'a> Executor<'a> {
 
     /// Drops the steps, and returns the empty vector for the next ones.
     pub(super) fn clear(&mut self) -> &mut Vec<Step> {
-        self.plan.forget_lessons();
+        self.plan.clear_hints();
         if Arc::strong_count(&self.steps) > 1 {
             // Another thread has not dropped a failed attempt yet.
             self.steps = Arc::default();
@@ -118,7 +118,7 @@ impl<'a> Executor<'a> {
     /// Makes the first attempt of a batch, without a wait.
     pub(super) fn attempt(&mut self, session: &SharedSession) -> Attempt {
         if self.plan.is_forwarded || self.place(session) != Place::Here {
-            return Attempt::Needs(Need::OtherPlace);
+            return Attempt::Retry(RetryReason::OtherPlace);
         }
         let mut batch = self.batch(session, ReplyMemory::default());
         match batch.read(self.source_here()) {
@@ -128,27 +128,27 @@ impl<'a> Executor<'a> {
     }
 
     /// Makes attempts until the batch is done and durable, or [refused](Self::refused_steps). No write runs if there is a
-    /// `standing_refusal`.
+    /// `sticky_refusal`.
     pub(super) async fn finish<R: Requester>(
         &mut self,
-        mut need: Need,
+        mut reason: RetryReason,
         session: &SharedSession,
-        standing_refusal: Option<&CommandError>,
+        sticky_refusal: Option<&CommandError>,
         requester: &mut R,
     ) -> Result<Result<BatchResult>, R::End> {
         loop {
-            if need == Need::MultiOpLock && !Box::pin(self.take_multi_op_lock()).await {
-                need = Need::Primary;
+            if reason == RetryReason::MultiOpLock && !Box::pin(self.take_multi_op_lock()).await {
+                reason = RetryReason::Primary;
             }
-            self.plan.provide(need, &self.steps, self.server);
-            let attempt = match standing_refusal.filter(|_| self.has(|spec| spec.access.writes())) {
+            self.plan.provide(reason, &self.steps, self.server);
+            let attempt = match sticky_refusal.filter(|_| self.has(|spec| spec.access.writes())) {
                 Some(refusal) => Attempt::failed(refusal.clone(), self.plan.range.len()),
                 None if self.plan.is_forwarded => {
                     let steps = &self.steps[self.plan.range.clone()];
                     Box::pin(requester.forward(steps, &mut self.plan, session)).await?
                 }
                 None => {
-                    let reply_memory = requester.room_for_replies(self.plan.reply_bytes).await?;
+                    let reply_memory = requester.reserve_replies(self.plan.reply_bytes).await?;
                     let batch = Box::new(self.batch(session, reply_memory));
                     match self.wait_and_run(batch).await {
                         Ok(batch) => Attempt::Done(batch.end()),
@@ -159,7 +159,7 @@ impl<'a> Executor<'a> {
             match attempt {
                 Attempt::Done(result) => return Ok(Ok(result)),
                 Attempt::Refused(error) => return Ok(Err(error)),
-                Attempt::Needs(next) => need = next,
+                Attempt::Retry(next) => reason = next,
             }
         }
     }
@@ -176,7 +176,7 @@ impl<'a> Executor<'a> {
         let mut result = BatchResult { reply_memory, ..BatchResult::empty(session.clone()) };
         result.replies.bytes = std::mem::take(&mut self.spare_bytes);
         let mut batch = CommandBatch::new(self.server, &self.steps, self.plan.range.clone(), result);
-        batch.overdue = self.plan.lessons.overdue;
+        batch.overdue = self.plan.hints.overdue;
         batch.order = self.order();
         batch
     }
@@ -292,41 +292,41 @@ impl<'a> Executor<'a> {
             // After a timeout, retry through the forwarder, which notices if the client disconnects. Split a local batch
             // first, because the forwarder may be unable to take its first step.
             let has_local_steps = self.mode.is_none() && self.plan.range.len() > 1;
-            let need = if has_local_steps { Need::SingleSteps } else { Need::Primary };
-            shared_lock = Some(self.server.forwarding.multi_op_lock(batch.order).until_free().await.ok_or(need)?);
+            let reason = if has_local_steps { RetryReason::SingleSteps } else { RetryReason::Primary };
+            shared_lock = Some(self.server.forwarding.multi_op_lock(batch.order).until_free().await.ok_or(reason)?);
             batch.multi_op = MultiOpRight::Shared;
         }
-        batch.permits = self.wait_for_turn(place, counts_keys).await?;
+        batch.permit = self.wait_for_permit(place, counts_keys).await?;
         Ok(shared_lock)
     }
 
-    async fn wait_for_turn(&self, place: Place, counts_keys: bool) -> Result<TurnPermits> {
-        let ServerState { node, turns, options, .. } = &**self.server;
-        let mut permits = TurnPermits::default();
+    async fn wait_for_permit(&self, place: Place, counts_keys: bool) -> Result<BatchPermit> {
+        let ServerState { node, permits, options, .. } = &**self.server;
+        let mut permit = BatchPermit::default();
         if counts_keys {
             // Counting may have to read all keys. Do it before the batch runs, so that other writes don't wait for it.
-            let mut counting = TurnPermits::default();
-            turns.wait_for_reader(&mut counting).await;
+            let mut counting = BatchPermit::default();
+            permits.wait_for_reader(&mut counting).await;
             node.key_counter().until_counted().await?;
         }
-        permits.is_long = self.plan.is_long;
+        permit.is_long = self.plan.is_long;
         if self.plan.is_large {
-            turns.wait_for_large(&mut permits, large_turn_bytes(&options.limits, place == Place::Writer)).await;
+            permits.wait_for_large(&mut permit, large_permit_bytes(&options.limits, place == Place::Writer)).await;
         }
         if place == Place::Reader {
-            turns.wait_for_reader(&mut permits).await;
+            permits.wait_for_reader(&mut permit).await;
         } else if self.plan.is_long {
             let is_proposed = place == Place::Writer && self.order() == BatchOrder::Proposed;
-            turns.wait_for_long_script(&mut permits, options.limits.scripts.time, is_proposed).await?;
+            permits.wait_for_long_script(&mut permit, options.limits.scripts.time, is_proposed).await?;
             // The script may call `DBSIZE`, which needs the count. If counting fails, that command reports the error.
             let _ = node.key_counter().until_counted().await;
         }
-        Ok(permits)
+        Ok(permit)
     }
 
     async fn write(&self, batch: Box<CommandBatch>) -> Result<Box<CommandBatch>> {
-        if !self.server.broker.has_room() {
-            Box::pin(self.server.broker.until_room()).await;
+        if !self.server.broker.has_capacity() {
+            Box::pin(self.server.broker.until_capacity()).await;
         }
         if let Some(RunMode::Proposed(proposal)) = &self.mode {
             return Box::pin(forwarding::write_to_entry(proposal, batch, self.plan.clone())).await;
@@ -349,7 +349,7 @@ impl<'a> Executor<'a> {
             .node
             .transact(bytes, self.plan.trace, move |reader| batch.write(reader).map(|write| (batch, write)));
         let (mut batch, op) = transaction.await?;
-        batch.note_op(op, true);
+        batch.record_op(op, true);
         Ok(batch)
     }
 }

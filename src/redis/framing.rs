@@ -51,7 +51,7 @@ pub(super) struct RawCommand {
 }
 
 impl RawCommand {
-    pub(super) fn with_usual_room() -> Self {
+    pub(super) fn with_usual_capacity() -> Self {
         Self { bytes: Vec::with_capacity(USUAL_BYTES), words: 0 }
     }
 
@@ -170,8 +170,8 @@ impl Parser {
     /// Returns the memory that the next call will allocate for a large word.
     pub(super) fn announced_bytes(&self) -> usize {
         let spare = self.command.bytes.capacity() - self.command.size();
-        let needs_room = self.missing_bytes > ALLOWANCE_BYTES.max(spare) && self.command.size() >= FIRST_BYTES;
-        if needs_room { self.missing_bytes + OPTION_BYTES - spare } else { 0 }
+        let must_grow = self.missing_bytes > ALLOWANCE_BYTES.max(spare) && self.command.size() >= FIRST_BYTES;
+        if must_grow { self.missing_bytes + OPTION_BYTES - spare } else { 0 }
     }
 
     pub(super) fn is_inside_command(&self) -> bool {

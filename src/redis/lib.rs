@@ -5,8 +5,8 @@
 //! [`batch`], on a [`Keyspace`](causeway_protocol::types::Keyspace) that collects their net effect. Only waiting is async: parsing, running and
 //! encoding are plain functions.
 //!
-//! A batch that only reads uses a snapshot, and usually finishes in one call. Any other batch first [needs](need) a resource,
-//! which the [`executor`] acquires: a thread, a [`turn`], memory, or the primary. A batch that may write is a transaction of the
+//! A batch that only reads uses a snapshot, and usually finishes in one call. Any other batch first [needs](retry) a resource,
+//! which the [`executor`] acquires: a thread, a [`permit`], memory, or the primary. A batch that may write is a transaction of the
 //! node. It becomes one op, or joins a [`shared_op`]. [`forwarding`] takes the writes of ordered databases to the primary.
 //!
 //! Messages travel in ops, too, and reach subscribers through [`pubsub`]. [`tracking`] and [`monitor`] send [`notices`].
@@ -19,12 +19,13 @@
 //!   (`SCRIPT`, `CLIENT KILL`, …) do no harm if they run twice.
 //! - No long read runs on a thread that serves connections, nor on a writer unless its transaction writes.
 //! - Memory is bounded ([`memory`]). Load makes a connection wait, but not for long behind [`slow_readers`].
-//! - If a reply makes a library send a pipeline again, no write of that pipeline has run ([`repeats`]).
+//! - If a reply makes a library send a pipeline again, no write of that pipeline has run ([`client_retries`]).
 //! - This crate does not decide anything about causality.
 
 mod batch;
 mod byte_queue;
 mod call;
+mod client_retries;
 mod clients;
 mod commands;
 mod connection;
@@ -38,14 +39,14 @@ mod limits;
 mod memory;
 mod missing;
 mod monitor;
-mod need;
 mod notices;
 mod numbers;
+mod permit;
 mod pipeline;
 mod plan;
 mod pubsub;
-mod repeats;
 mod reply;
+mod retry;
 pub mod scripts;
 mod sentinel;
 mod shared_op;
@@ -59,7 +60,6 @@ mod telemetry;
 #[cfg(test)]
 mod tests;
 mod tracking;
-mod turn;
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -85,13 +85,13 @@ use self::forwarding::Forwarding;
 use self::memory::ALLOWANCE_BYTES;
 use self::missing::MissingNames;
 use self::monitor::Monitors;
+use self::permit::PermitQueues;
 use self::pubsub::Broker;
 use self::scripts::Scripts;
 use self::slow_log::SlowLog;
 use self::slow_readers::SlowReaders;
 use self::stats::ServerStats;
 use self::tracking::TrackingTable;
-use self::turn::Turns;
 
 #[derive(Clone, Debug)]
 pub struct RedisOptions {
@@ -130,7 +130,7 @@ struct ServerState {
     node: NodeHandle,
     options: RedisOptions,
     cursors: ScanCursors,
-    turns: Turns,
+    permits: PermitQueues,
     forwarding: Forwarding,
     slow_log: SlowLog,
     missing: Arc<MissingNames>,
@@ -179,7 +179,7 @@ impl RedisServer {
         let broker = Broker::start(options.pubsub_bytes, tracking.clone(), options.metrics.dropped_subscribers.clone());
         let state = Arc::new(ServerState {
             forwarding: Forwarding::new(&node),
-            turns: Turns::new(node.account().clone()),
+            permits: PermitQueues::new(node.account().clone()),
             node,
             slow_readers: SlowReaders::new(options.answers.clone()),
             unread_notices: Budget::new(options.pubsub_bytes / 2),

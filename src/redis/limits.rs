@@ -89,7 +89,7 @@ impl RefusalLog {
 
     /// Counts a refusal by a limit, notes it as an incident, and logs at most one line per setting and [`LOG_INTERVAL`]. Ignores all
     /// other errors.
-    pub(super) fn note(&self, error: &CommandError, incidents: &Incidents) {
+    pub(super) fn record(&self, error: &CommandError, incidents: &Incidents) {
         let Some(LimitRefusal { setting, command, key, database }) = error.limit.as_deref() else { return };
         debug_assert!(SETTINGS.contains(setting), "{setting}");
         let count = self.counts.with_label_values(&[setting]);

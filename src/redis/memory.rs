@@ -10,7 +10,7 @@ use causeway_util::budget::{Budget, Lease, ORDINARY_BYTES};
 
 use super::ServerState;
 use super::error::Result;
-use super::need::Need;
+use super::retry::RetryReason;
 
 pub(super) const ALLOWANCE_BYTES: usize = 16 << 10;
 
@@ -19,12 +19,12 @@ pub(super) fn pipeline_bytes(budget: &Budget) -> usize {
     budget.capacity() / 4 * 3
 }
 
-pub(super) fn has_room_for_pipelines(budget: &Budget) -> bool {
+pub(super) fn has_pipeline_capacity(budget: &Budget) -> bool {
     budget.used() < pipeline_bytes(budget)
 }
 
-pub(super) async fn until_room_for_pipelines(budget: &Budget) {
-    budget.until(|| has_room_for_pipelines(budget).then_some(())).await;
+pub(super) async fn until_pipeline_capacity(budget: &Budget) {
+    budget.until(|| has_pipeline_capacity(budget).then_some(())).await;
 }
 
 /// Drops the spare capacity of a buffer that is counted by its length. `shrink_to_fit` may keep the whole allocation.
@@ -57,11 +57,11 @@ impl CommandMemory {
 
     /// Returns whether the commands may grow to this size and be parsed further, and counts it if so.
     pub(super) fn admit(&mut self, bytes: usize) -> bool {
-        let has_room = bytes <= self.admitted_bytes || self.lease.try_take(bytes);
-        if has_room {
+        let has_capacity = bytes <= self.admitted_bytes || self.lease.try_take(bytes);
+        if has_capacity {
             self.admitted_bytes = bytes;
         }
-        has_room
+        has_capacity
     }
 
     /// Like [`admit`](Self::admit), but waits for the room.
@@ -105,12 +105,12 @@ impl ReplyMemory {
             return Ok(());
         }
         if self.is_prepaid {
-            return Err(Need::Replies(bytes).into());
+            return Err(RetryReason::Replies(bytes).into());
         }
         let lease = self.lease.get_or_insert_with(|| answers.lease(ALLOWANCE_BYTES));
         if !lease.try_take(bytes) && !lease.try_overdraw(bytes) {
             // The batch runs again. If it had some room already, twice as much spares it many such rounds.
-            return Err(Need::Replies(bytes.max(2 * self.bytes)).into());
+            return Err(RetryReason::Replies(bytes.max(2 * self.bytes)).into());
         }
         self.bytes = bytes;
         Ok(())

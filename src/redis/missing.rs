@@ -20,7 +20,7 @@ pub(super) struct MissingNames {
 
 impl MissingNames {
     /// Logs a missing command once. `words` has its name, and may have a subcommand.
-    pub(super) fn note_command(&self, words: &[&[u8]]) {
+    pub(super) fn record_command(&self, words: &[&[u8]]) {
         if !words.iter().all(|word| is_name(word, u8::is_ascii_alphabetic)) {
             return;
         }
@@ -36,7 +36,7 @@ impl MissingNames {
         });
     }
 
-    pub(super) fn note_master(&self, name: &[u8]) {
+    pub(super) fn record_master(&self, name: &[u8]) {
         let is_shown = is_name(name, u8::is_ascii_alphanumeric);
         let name = if is_shown { String::from_utf8_lossy(name) } else { "NAME".into() };
         log_once(&self.masters, &name, "unknown Sentinel names", || {

@@ -86,16 +86,16 @@ fn public_words(Invocation { spec, raw }: &Invocation) -> Option<Vec<&[u8]>> {
 fn line(sender: &ClientEntry, database: usize, words: &[&[u8]]) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut line = format!("{}.{:06} [{database} {}]", now.as_secs(), now.subsec_micros(), sender.endpoints.remote);
-    let mut room = MAX_SHOWN_BYTES;
+    let mut capacity = MAX_SHOWN_BYTES;
     for (index, word) in words.iter().enumerate() {
         line += " \"";
-        word.iter().take(room).for_each(|byte| push_escaped(&mut line, *byte));
+        word.iter().take(capacity).for_each(|byte| push_escaped(&mut line, *byte));
         line += "\"";
-        if word.len() >= room {
-            let rest = words[index..].iter().map(|word| word.len()).sum::<usize>() - room;
+        if word.len() >= capacity {
+            let rest = words[index..].iter().map(|word| word.len()).sum::<usize>() - capacity;
             return format!("{line} \"... ({rest} more bytes)\"");
         }
-        room -= word.len().max(1);
+        capacity -= word.len().max(1);
     }
     line
 }

@@ -22,7 +22,8 @@ const MAX_STEP_BYTES: usize = 256 << 10;
 /// queued commands, and so their memory.
 const MIN_QUEUED_BYTES: usize = 80;
 
-const ONLY_LISTENS: &str = "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
+const SUBSCRIBER_MODE: &str =
+    "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
 const ONLY_SENTINEL: &str = "this port is only a Sentinel; the keys are at the port of CAUSEWAY_REDIS_LISTEN";
 const DISCARDED: CommandError = coded("EXECABORT", "Transaction discarded because of previous errors.");
 
@@ -45,8 +46,8 @@ impl Invocation {
     }
 
     /// If `error` is a refusal by a limit, adds this command's name and first key to it.
-    pub(super) fn blame(&self, error: CommandError) -> CommandError {
-        self.spec.blame(error, self.args())
+    pub(super) fn attribute(&self, error: CommandError) -> CommandError {
+        self.spec.attribute(error, self.args())
     }
 }
 
@@ -73,15 +74,15 @@ impl Step {
     }
 
     /// If `error` is a refusal by a limit, attributes it to the step's first command.
-    pub(super) fn blame(&self, error: CommandError) -> CommandError {
+    pub(super) fn attribute(&self, error: CommandError) -> CommandError {
         match self.commands().first() {
-            Some(command) => command.blame(error),
+            Some(command) => command.attribute(error),
             None => error,
         }
     }
 
     /// Whether an earlier `CLIENT CACHING` still applies after the step.
-    pub(super) fn keeps_choice_of_caching(&self) -> bool {
+    pub(super) fn keeps_caching_choice(&self) -> bool {
         match self {
             Self::Command(Invocation { spec, .. }) => spec.has(Flag::KeepsCaching),
             Self::Queued => true,
@@ -116,8 +117,8 @@ pub(super) struct Pipeline {
     sharding: Option<Arc<Sharding>>,
     missing: Arc<MissingNames>,
     last_command: Option<&'static str>,
-    /// Set by the connection while it [only listens](super::call::ClientSession::only_listens).
-    pub(super) only_listens: bool,
+    /// Set by the connection while it [only listens](super::call::ClientSession::is_in_subscriber_mode).
+    pub(super) is_in_subscriber_mode: bool,
     /// Whether the connection ends after the steps that were returned.
     pub(super) has_ended: bool,
 }
@@ -155,11 +156,11 @@ impl Pipeline {
         input: &mut ByteQueue,
         steps: &mut Vec<Step>,
         is_authenticated: bool,
-        has_room: bool,
+        has_capacity: bool,
     ) {
         let (max_steps, bytes) = if is_authenticated { (MAX_STEPS, self.request_bytes) } else { (1, ALLOWANCE_BYTES) };
         let limit = SizeLimit { bytes, skips: is_authenticated };
-        let max_bytes = if has_room { MAX_STEP_BYTES } else { ALLOWANCE_BYTES / 2 };
+        let max_bytes = if has_capacity { MAX_STEP_BYTES } else { ALLOWANCE_BYTES / 2 };
         let mut bytes = 0;
         while !input.is_empty() && !self.has_ended && steps.len() < max_steps && bytes < max_bytes {
             let mut rest = input.front();
@@ -172,7 +173,7 @@ impl Pipeline {
                 Ok(Some(Request::TooLarge(raw))) => {
                     let mut error = over_limit(limit.bytes, "bytes in a command", "CAUSEWAY_MAX_REQUEST_BYTES");
                     if let Some(spec) = raw.words().next().and_then(commands::find) {
-                        error = Invocation { spec, raw }.blame(error);
+                        error = Invocation { spec, raw }.attribute(error);
                     }
                     self.fail(error)
                 }
@@ -225,7 +226,7 @@ impl Pipeline {
             Err(error) => {
                 if let Some(name) = raw.words().next().filter(|name| is_authenticated && commands::find(name).is_none())
                 {
-                    self.missing.note_command(&[name]);
+                    self.missing.record_command(&[name]);
                 }
                 return self.fail(error);
             }
@@ -247,8 +248,8 @@ impl Pipeline {
         match &mut self.transaction {
             _ if spec.has(Flag::Closes) => self.has_ended = true,
             _ if !is_authenticated => {}
-            _ if self.only_listens && !spec.has(Flag::ForSubscribers) => {
-                return Step::Fail(format!("Can't execute '{}': {ONLY_LISTENS}", spec.name).into());
+            _ if self.is_in_subscriber_mode && !spec.has(Flag::ForSubscribers) => {
+                return Step::Fail(format!("Can't execute '{}': {SUBSCRIBER_MODE}", spec.name).into());
             }
             None if spec.has(Flag::Begins) => {
                 self.transaction = Some(OpenTransaction { commands: Some(Vec::new()), ..OpenTransaction::default() });
@@ -266,7 +267,7 @@ impl Pipeline {
                 *memory_bytes += command.raw.memory_bytes();
                 let fits = within(*size, self.request_bytes, "bytes in a transaction", "CAUSEWAY_MAX_REQUEST_BYTES");
                 if let Err(error) = fits {
-                    return self.fail(command.blame(error));
+                    return self.fail(command.attribute(error));
                 }
                 commands.push(command);
                 return Step::Queued;

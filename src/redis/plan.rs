@@ -8,8 +8,8 @@ use causeway_protocol::replica::TraceContext;
 use super::ServerState;
 use super::batch;
 use super::commands::CommandSpec;
-use super::need::Need;
 use super::pipeline::Step;
+use super::retry::RetryReason;
 
 #[derive(Clone, Default)]
 pub(super) struct Plan {
@@ -26,14 +26,14 @@ pub(super) struct Plan {
     /// Whether an earlier attempt of this batch has lacked something. Such a batch shares no op with other clients.
     pub(super) is_repeated: bool,
     has_had_second_chance: bool,
-    pub(super) lessons: Lessons,
+    pub(super) hints: RetryHints,
 }
 
 /// Facts about the steps that earlier attempts have revealed. Unlike the rest of the plan, they carry over to later batches.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Lessons {
+pub(super) struct RetryHints {
     /// Each step before this index runs as a batch of its own.
-    singly_until: usize,
+    unbatched_until: usize,
     /// The index of the transaction that has exceeded its time limit.
     pub(super) overdue: Option<usize>,
     /// The most steps to forward at once. If replies are large, the primary runs only a few steps, and the others must be sent again.
@@ -45,20 +45,20 @@ pub(super) struct Lessons {
 impl Plan {
     /// Returns the steps that can be one batch.
     pub(super) fn batch_at(&self, first: usize, steps: &[Step]) -> Range<usize> {
-        let end = first + if first < self.lessons.singly_until { 1 } else { batch::length(&steps[first..]) };
-        first..self.lessons.overdue.filter(|step| (first..end).contains(step)).map_or(end, |step| step + 1)
+        let end = first + if first < self.hints.unbatched_until { 1 } else { batch::length(&steps[first..]) };
+        first..self.hints.overdue.filter(|step| (first..end).contains(step)).map_or(end, |step| step + 1)
     }
 
     /// Plans the first attempt of a batch.
     pub(super) fn begin(&mut self, mut range: Range<usize>, is_forwarded: bool) {
-        if let Some(window) = self.lessons.window.filter(|_| is_forwarded) {
+        if let Some(window) = self.hints.window.filter(|_| is_forwarded) {
             range.end = range.end.min(range.start + window);
         }
-        *self = Self { range, is_forwarded, trace: self.trace, lessons: self.lessons, ..Self::default() };
+        *self = Self { range, is_forwarded, trace: self.trace, hints: self.hints, ..Self::default() };
     }
 
-    pub(super) fn forget_lessons(&mut self) {
-        self.lessons = Lessons::default();
+    pub(super) fn clear_hints(&mut self) {
+        self.hints = RetryHints::default();
     }
 
     /// Whether the attempt must first wait for something, wherever it runs.
@@ -69,57 +69,57 @@ impl Plan {
     /// Returns the planned steps whose records the read pool should load next, and counts them as loaded. A batch may finish only
     /// a few of its steps, and the next one must not load the rest again.
     pub(super) fn take_unloaded(&mut self, steps: &[Step], database: usize) -> Range<usize> {
-        let loaded = self.lessons.loaded.filter(|(_, of_database)| *of_database == database);
+        let loaded = self.hints.loaded.filter(|(_, of_database)| *of_database == database);
         if loaded.is_some_and(|(end, _)| end > self.range.start) {
             return Range::default();
         }
         let mut keys = 0;
-        let has_room = |step: &&Step| {
-            let has_room = keys < MAX_LOADED_RECORDS;
+        let has_capacity = |step: &&Step| {
+            let has_capacity = keys < MAX_LOADED_RECORDS;
             keys += step.commands().iter().map(|command| command.keys().count()).sum::<usize>();
-            has_room
+            has_capacity
         };
-        let end = self.range.start + steps[self.range.clone()].iter().take_while(has_room).count();
-        self.lessons.loaded = Some((end, database));
+        let end = self.range.start + steps[self.range.clone()].iter().take_while(has_capacity).count();
+        self.hints.loaded = Some((end, database));
         self.range.start..end
     }
 
     pub(super) fn forget_loaded(&mut self) {
-        self.lessons.loaded = None;
+        self.hints.loaded = None;
     }
 
     /// Notes how many of the steps the primary has finished.
     pub(super) fn adapt_window(&mut self, finished: usize) {
         let sent = self.range.len();
-        let window = &mut self.lessons.window;
+        let window = &mut self.hints.window;
         *window = if finished < sent { Some(2 * (finished + 1)) } else { window.map(|steps| steps.max(2 * sent)) };
     }
 
     /// Plans the next attempt so that it meets `need`. A step that needs another turn, or the primary, becomes a batch of its own.
-    pub(super) fn provide(&mut self, need: Need, steps: &[Step], server: &ServerState) {
+    pub(super) fn provide(&mut self, reason: RetryReason, steps: &[Step], server: &ServerState) {
         let first = self.range.start;
-        self.is_repeated |= need != Need::OtherPlace;
-        match need {
-            Need::OtherPlace | Need::OwnOp | Need::MultiOpLock => {}
-            Need::Admission(bytes) => self.op_bytes = bytes,
-            Need::Replies(bytes) => self.reply_bytes = bytes,
-            Need::CacheRoom => self.awaits_caches = true,
-            Need::ReadPool => self.needs_pool = true,
-            Need::EndOfMultiOp => self.awaits_multi_op = true,
-            Need::EndBefore(step) => self.range.end = step,
-            Need::SingleSteps => {
-                self.lessons.singly_until = self.range.end;
+        self.is_repeated |= reason != RetryReason::OtherPlace;
+        match reason {
+            RetryReason::OtherPlace | RetryReason::OwnOp | RetryReason::MultiOpLock => {}
+            RetryReason::Admission(bytes) => self.op_bytes = bytes,
+            RetryReason::Replies(bytes) => self.reply_bytes = bytes,
+            RetryReason::CacheSpace => self.awaits_caches = true,
+            RetryReason::ReadPool => self.needs_pool = true,
+            RetryReason::EndOfMultiOp => self.awaits_multi_op = true,
+            RetryReason::EndBefore(step) => self.range.end = step,
+            RetryReason::SingleSteps => {
+                self.hints.unbatched_until = self.range.end;
                 self.begin(first..first + 1, false);
             }
-            Need::Discard(step) => (self.lessons.overdue, self.range.end) = (Some(step), step + 1),
-            Need::Primary if self.is_forwarded => {}
-            Need::Primary => self.begin(first..first + 1, true),
-            Need::LargeTurn => (self.is_large, self.range.end) = (true, first + 1),
-            Need::LongTurn => {
+            RetryReason::Discard(step) => (self.hints.overdue, self.range.end) = (Some(step), step + 1),
+            RetryReason::Primary if self.is_forwarded => {}
+            RetryReason::Primary => self.begin(first..first + 1, true),
+            RetryReason::LargePermit => (self.is_large, self.range.end) = (true, first + 1),
+            RetryReason::LongPermit => {
                 self.range.end = first + 1;
                 let is_script = steps[first].has(CommandSpec::is_about_scripts);
                 // A quick script runs out of time if its thread loses the CPU. Try it once more before it queues behind slow scripts.
-                if is_script && !self.has_had_second_chance && server.turns.runs_long_script() {
+                if is_script && !self.has_had_second_chance && server.permits.runs_long_script() {
                     self.has_had_second_chance = true;
                 } else {
                     server.options.metrics.slow_scripts.inc_by(is_script.into());

@@ -24,8 +24,8 @@ use tokio::sync::oneshot;
 use super::ServerState;
 use super::batch::CommandBatch;
 use super::error::{CommandError, ErrorScope, Result};
-use super::need::Need;
 use super::pipeline::Step;
+use super::retry::RetryReason;
 use super::step_runner::TIME_SLICE;
 
 /// The most commands that share one op.
@@ -121,13 +121,13 @@ async fn transact(node: NodeHandle, members: SharedMembers) {
             let is_alone = runs.len() == 1;
             for (sender, run) in senders.into_iter().zip(runs) {
                 let _ = sender.send(run.map(|(mut batch, has_written)| {
-                    batch.note_op(op.filter(|_| has_written), is_alone);
+                    batch.record_op(op.filter(|_| has_written), is_alone);
                     batch
                 }));
             }
         }
         Err(error) => {
-            let error = if error.scope == ErrorScope::OutcomeUnknown { error } else { Need::OwnOp.into() };
+            let error = if error.scope == ErrorScope::OutcomeUnknown { error } else { RetryReason::OwnOp.into() };
             senders.into_iter().for_each(|sender| drop(sender.send(Err(error.clone()))));
         }
     }
@@ -142,13 +142,13 @@ fn run(batches: Vec<MovedBatch>, reader: &KeyReader<'_>) -> (Vec<Result<(MovedBa
     let mut is_late = false;
     let run_one = |mut batch: MovedBatch| {
         if is_late {
-            return Err(Need::OwnOp.into());
+            return Err(RetryReason::OwnOp.into());
         }
         let outcome = batch.write(reader);
         is_late = Instant::now() > slice_end;
         let TransactionWrite { write, growth } = outcome?;
         if !batch.is_light && !is_alone {
-            return Err(Need::OwnOp.into());
+            return Err(RetryReason::OwnOp.into());
         }
         debug_assert!(write.messages.is_empty(), "a command for a key publishes nothing");
         let has_written = !write.is_empty();

@@ -43,7 +43,7 @@ impl SlowLog {
     }
 
     /// Adds a step to the server's log if it was slow.
-    pub(super) fn note(server: &ServerState, session: &ClientSession, step: &Step, took: Duration) {
+    pub(super) fn record(server: &ServerState, session: &ClientSession, step: &Step, took: Duration) {
         let log = &server.slow_log;
         let micros = took.as_micros() as i64;
         if !(0..=micros).contains(&log.threshold_micros.load(Relaxed)) || step.commands().is_empty() {

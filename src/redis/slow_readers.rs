@@ -14,7 +14,7 @@ use super::clients::ClientRegistry;
 use super::memory::pipeline_bytes;
 
 /// If a reply has no room for so long, other clients are slow to read theirs.
-const PATIENCE: Duration = Duration::from_secs(1);
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(1);
 /// A search looks at all connections, and thousands may ask for one.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -48,21 +48,21 @@ impl SlowReaders {
     /// Run this beside a client's wait for so many bytes. It never returns.
     pub(super) async fn keep_closing_for(&self, wanted: usize, clients: &ClientRegistry) {
         loop {
-            sleep(PATIENCE).await;
+            sleep(MEMORY_TIMEOUT).await;
             self.close_one_for(wanted, clients);
         }
     }
 
     /// Closes the connection that holds the most, for a client that wants so many bytes in all. Returns whether it did.
     fn close_one_for(&self, wanted: usize, clients: &ClientRegistry) -> bool {
-        let room = pipeline_bytes(&self.answers);
+        let capacity = pipeline_bytes(&self.answers);
         let waiters = self.answers.waiting_buffers();
-        if wanted * waiters > room || !self.searches.allows(SEARCH_INTERVAL) {
+        if wanted * waiters > capacity || !self.searches.allows(SEARCH_INTERVAL) {
             return false;
         }
         let open = clients.all();
         let held = Vec::from_iter(open.iter().map(|client| client.activity().buffers.charged_output));
-        let Some(index) = greediest(&held, waiters, wanted, room) else { return false };
+        let Some(index) = greediest(&held, waiters, wanted, capacity) else { return false };
         let client = &open[index];
         let bytes = held[index];
         clients.kill(client);
@@ -88,8 +88,8 @@ impl SlowReaders {
 }
 
 /// Returns the index of the most bytes in `held`, if they are above a share of `room`, and `wanted` is not.
-fn greediest(held: &[usize], waiters: usize, wanted: usize, room: usize) -> Option<usize> {
-    let share = room.checked_div(waiters + held.iter().filter(|bytes| **bytes > 0).count())?;
+fn greediest(held: &[usize], waiters: usize, wanted: usize, capacity: usize) -> Option<usize> {
+    let share = capacity.checked_div(waiters + held.iter().filter(|bytes| **bytes > 0).count())?;
     (0..held.len()).max_by_key(|index| held[*index]).filter(|index| wanted <= share && held[*index] > share)
 }
 

@@ -21,14 +21,14 @@ use tokio::time::sleep;
 use super::ServerState;
 use super::byte_queue::ByteQueue;
 use super::clients::ClientEntry;
-use super::memory::{ALLOWANCE_BYTES, has_room_for_pipelines, until_room_for_pipelines};
+use super::memory::{ALLOWANCE_BYTES, has_pipeline_capacity, until_pipeline_capacity};
 use super::notices;
 
 const READ_BYTES: usize = 64 << 10;
 /// After so many bytes of a large reply, the other connections of the thread get their turn.
 const WRITE_BYTES: usize = 128 << 10;
 /// If neither side reads for this long, the node suspects a deadlock: the client may read only after it has sent its whole pipeline.
-const STANDSTILL: Duration = Duration::from_secs(5);
+const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 thread_local! {
     static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);
@@ -79,9 +79,9 @@ impl<'a> Socket<'a> {
     }
 
     /// Waits until the client has read enough replies, or other connections have freed memory.
-    pub(super) async fn until_room_for_replies(&mut self) -> io::Result<()> {
+    pub(super) async fn until_reply_capacity(&mut self) -> io::Result<()> {
         self.until(|_| true).await?;
-        while !self.has_room_for_replies() {
+        while !self.has_reply_capacity() {
             Box::pin(self.wait_for_reader()).await?;
         }
         Ok(())
@@ -93,9 +93,9 @@ impl<'a> Socket<'a> {
         let may_run_ahead = self.is_trusted && self.output.large_lease.is_none();
         tokio::select! {
             biased;
-            moved = self.until(Self::has_room_for_replies) => moved?,
-            () = until_room_for_pipelines(&options.answers), if may_run_ahead => {}
-            () = sleep(STANDSTILL) => {
+            moved = self.until(Self::has_reply_capacity) => moved?,
+            () = until_pipeline_capacity(&options.answers), if may_run_ahead => {}
+            () = sleep(DEADLOCK_TIMEOUT) => {
                 if may_run_ahead && self.output.len() == unread && !self.input.is_empty() && !self.may_read_ahead() {
                     slow_readers.relieve_pipeline(self.output.charged(), clients);
                 }
@@ -105,7 +105,7 @@ impl<'a> Socket<'a> {
     }
 
     /// Waits for `other`, and keeps writing and reading the socket meanwhile.
-    pub(super) async fn beside<T>(&mut self, other: impl Future<Output = T>) -> io::Result<T> {
+    pub(super) async fn drive_during<T>(&mut self, other: impl Future<Output = T>) -> io::Result<T> {
         tokio::select! {
             biased;
             result = other => Ok(result),
@@ -121,21 +121,21 @@ impl<'a> Socket<'a> {
         Ok(!self.input.is_empty())
     }
 
-    fn has_room_for_replies(&self) -> bool {
+    fn has_reply_capacity(&self) -> bool {
         let ByteQueue { lease, large_lease, .. } = &self.output;
         large_lease.is_none()
-            && (lease.is_within_allowance() || (self.is_trusted && has_room_for_pipelines(&lease.budget)))
+            && (lease.is_within_allowance() || (self.is_trusted && has_pipeline_capacity(&lease.budget)))
     }
 
     fn may_read_ahead(&self) -> bool {
-        self.is_trusted && has_room_for_pipelines(&self.input.lease.budget)
+        self.is_trusted && has_pipeline_capacity(&self.input.lease.budget)
     }
 
     /// Writes and reads until a condition holds. Can be cancelled without loss.
     pub(super) async fn until(&mut self, condition: impl Fn(&Self) -> bool) -> io::Result<()> {
-        let mut room = None;
+        let mut capacity = None;
         poll_fn(|context| {
-            let poll = self.poll_until(context, &condition, &mut room);
+            let poll = self.poll_until(context, &condition, &mut capacity);
             let buffers = &mut self.client.activity().buffers;
             (buffers.input, buffers.charged_output) = (self.input.len(), self.output.charged());
             (buffers.output, buffers.output_chunks) = (self.output.bytes, self.output.chunks());
@@ -149,7 +149,7 @@ impl<'a> Socket<'a> {
         &mut self,
         context: &mut Context<'_>,
         condition: impl Fn(&Self) -> bool,
-        room: &mut Option<BoxFuture<'a, ()>>,
+        capacity: &mut Option<BoxFuture<'a, ()>>,
     ) -> Poll<io::Result<()>> {
         if self.poll_write(context)?.is_ready() && self.send_notices()? {
             // Further notices wake the task again.
@@ -161,9 +161,9 @@ impl<'a> Socket<'a> {
             }
             if !self.input.is_empty() && !self.may_read_ahead() {
                 let bodies = &self.server.options.bodies;
-                ready!(room.get_or_insert_with(|| until_room_for_pipelines(bodies).boxed()).poll_unpin(context));
+                ready!(capacity.get_or_insert_with(|| until_pipeline_capacity(bodies).boxed()).poll_unpin(context));
             }
-            *room = None;
+            *capacity = None;
             ready!(self.poll_read(context))?;
         }
         Poll::Ready(Ok(()))

@@ -13,12 +13,12 @@ use super::call::{Call, Watchlist};
 use super::commands::CommandSpec;
 use super::error::{CommandError, ErrorScope, Result, refusal};
 use super::memory::ALLOWANCE_BYTES;
-use super::need::Need;
+use super::permit::{BatchSupervisor, SHORT_WORK};
 use super::pipeline::{Invocation, Step};
 use super::reply::Reply;
+use super::retry::RetryReason;
 use super::slow_log::SlowLog;
 use super::stats::BatchStats;
-use super::turn::{SHORT_WORK, Turn};
 
 /// After this long, a batch leaves its remaining steps to the next batch, so that other clients can run.
 pub(super) const TIME_SLICE: Duration = Duration::from_millis(10);
@@ -36,14 +36,14 @@ pub(super) struct StepRunner<'r, 'a> {
     pub(super) keys: &'r mut Keyspace<'a>,
     pub(super) reader: &'a KeyReader<'a>,
     pub(super) stats: &'r mut BatchStats<'a>,
-    pub(super) turn: &'a Turn<'a>,
+    pub(super) supervisor: &'a BatchSupervisor<'a>,
     /// Whether steps that write must stay out of the ordered databases.
     pub(super) guards_order: bool,
     /// The first step without a reply.
     pub(super) next: usize,
     pub(super) overdue: Option<usize>,
     /// Set if the snapshot is limited: what the batch needs if a step exceeds that limit.
-    pub(super) over_limit: Option<Need>,
+    pub(super) over_limit: Option<RetryReason>,
 }
 
 impl StepRunner<'_, '_> {
@@ -55,16 +55,16 @@ impl StepRunner<'_, '_> {
             let index = self.next;
             let began = self.stats.clock();
             let result = self.step(&steps[index]);
-            if let Some(need) = self.over_limit
+            if let Some(reason) = self.over_limit
                 && self.reader.snapshot.is_over_limit()
             {
-                return Err(need.into());
+                return Err(reason.into());
             }
             let ended = self.stats.clock();
             match &result {
                 Ok(()) if self.result.session.unfinished.is_some() => return Ok(StepTime { index, began, ended }),
                 Ok(()) => self.next += 1,
-                Err(error @ CommandError { scope: ErrorScope::Lacks(_), .. }) => return Err(error.clone()),
+                Err(error @ CommandError { scope: ErrorScope::Retry(_), .. }) => return Err(error.clone()),
                 Err(_) => {}
             }
             // A flush shares no op with other steps, so that `causeway undo` can tell its deletes from theirs.
@@ -73,7 +73,7 @@ impl StepRunner<'_, '_> {
             if result.is_ok() && (is_over || meets_flush()) {
                 return Ok(StepTime { index, began, ended });
             }
-            SlowLog::note(self.server, &self.result.session, &steps[index], ended - began);
+            SlowLog::record(self.server, &self.result.session, &steps[index], ended - began);
             result?;
         }
     }
@@ -85,14 +85,18 @@ impl StepRunner<'_, '_> {
     fn step(&mut self, step: &Step) -> Result<()> {
         // Only a read can move to another thread when it has done much work. Scripts and transactions have a time limit.
         let only_reads = |command: &Invocation| !command.spec.access.writes() && !command.spec.is_about_scripts();
-        if !self.turn.is_long() && step.commands().iter().all(only_reads) {
-            self.turn.max_work.set(Some(self.keys.work() + SHORT_WORK));
+        if !self.supervisor.is_long() && step.commands().iter().all(only_reads) {
+            self.supervisor.max_work.set(Some(self.keys.work() + SHORT_WORK));
         }
         let is_single_write =
             matches!(step, Step::Command(command) if !only_reads(command) && !command.spec.is_about_scripts());
-        self.turn.work_before_write.set(is_single_write.then(|| self.keys.work()));
-        let is_barred = self.guards_order && step.has(CommandSpec::writes_keys);
-        self.turn.barred.set(if is_barred { self.server.forwarding.settings } else { OrderedSettings::default() });
+        self.supervisor.work_before_write.set(is_single_write.then(|| self.keys.work()));
+        let is_restricted = self.guards_order && step.has(CommandSpec::writes_keys);
+        self.supervisor.primary_only.set(if is_restricted {
+            self.server.forwarding.settings
+        } else {
+            OrderedSettings::default()
+        });
         match step {
             Step::Command(command) => self.command(command, None)?,
             Step::Queued => self.result.replies.push(&Reply::Status("QUEUED"), self.result.session.resp),
@@ -105,7 +109,7 @@ impl StepRunner<'_, '_> {
                 self.result.replies.push_error(&error.clone().in_database(self.result.session.database))
             }
         }
-        self.turn.max_work.set(None);
+        self.supervisor.max_work.set(None);
         Ok(())
     }
 
@@ -114,14 +118,14 @@ impl StepRunner<'_, '_> {
         let limit = self.server.options.limits.transaction_time();
         if self.overdue == Some(self.next) {
             let message = format!("Transaction discarded because it ran for {limit:?}: split it");
-            let error = step.blame(refusal("EXECABORT", message).by_limit("CAUSEWAY_MAX_SCRIPT_MS"));
+            let error = step.attribute(refusal("EXECABORT", message).by_limit("CAUSEWAY_MAX_SCRIPT_MS"));
             self.result.replies.push_error(&error.in_database(self.result.session.database));
             self.result.session.watched = None;
             return Ok(());
         }
-        self.turn.deadline.set(Some(began + limit));
+        self.supervisor.deadline.set(Some(began + limit));
         let result = self.transaction(step.commands(), began);
-        self.turn.deadline.set(None);
+        self.supervisor.deadline.set(None);
         result
     }
 
@@ -134,7 +138,7 @@ impl StepRunner<'_, '_> {
         }
         self.result.replies.begin_array(commands.len());
         for command in commands {
-            self.turn.check_reply(self.result.replies.bytes.len())?;
+            self.supervisor.check_reply(self.result.replies.bytes.len())?;
             self.command(command, Some(began))?;
         }
         Ok(())
@@ -159,11 +163,17 @@ impl StepRunner<'_, '_> {
 
     fn command(&mut self, command: &Invocation, transaction: Option<Instant>) -> Result<()> {
         let Self {
-            server, result: BatchResult { session, replies, reply_memory, .. }, keys, reader, stats, turn, ..
+            server,
+            result: BatchResult { session, replies, reply_memory, .. },
+            keys,
+            reader,
+            stats,
+            supervisor,
+            ..
         } = self;
         let spec = command.spec;
         if spec.adds() {
-            turn.note_growth(Growth::Any);
+            supervisor.record_growth(Growth::Any);
         }
         stats.begin(spec, keys);
         let result = spec.call(&mut Call {
@@ -175,7 +185,7 @@ impl StepRunner<'_, '_> {
             server,
             transaction,
             is_in_script: false,
-            turn,
+            supervisor,
         });
         let result = result.and_then(|reply| {
             if session.unfinished.is_none() {

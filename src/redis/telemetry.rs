@@ -41,8 +41,8 @@ pub struct RedisMetrics {
     durations: HistogramVec,
     /// Caches the metric series that are in use, by the command's index in the table, so that a command finds its series without
     /// a lock.
-    commands_found: Vec<OnceLock<IntCounter>>,
-    durations_found: Vec<OnceLock<Histogram>>,
+    command_series: Vec<OnceLock<IntCounter>>,
+    duration_series: Vec<OnceLock<Histogram>>,
 }
 
 impl RedisMetrics {
@@ -76,18 +76,18 @@ impl RedisMetrics {
             commands: counter_by(registry, commands, "command", &[]),
             errors: counter_by(registry, errors, "code", &[]),
             durations: histogram_by(registry, durations, &["command"], &SECONDS),
-            commands_found: vec![OnceLock::new(); COMMANDS.len()],
-            durations_found: vec![OnceLock::new(); COMMANDS.len() + 1],
+            command_series: vec![OnceLock::new(); COMMANDS.len()],
+            duration_series: vec![OnceLock::new(); COMMANDS.len() + 1],
         }
     }
 
     /// Returns the number of all commands since the start.
     pub fn calls(&self) -> u64 {
-        self.commands_found.iter().filter_map(OnceLock::get).map(IntCounter::get).sum()
+        self.command_series.iter().filter_map(OnceLock::get).map(IntCounter::get).sum()
     }
 
     pub(super) fn calls_of(&self, spec: &CommandSpec) -> u64 {
-        self.commands_found[spec.index()].get().map_or(0, IntCounter::get)
+        self.command_series[spec.index()].get().map_or(0, IntCounter::get)
     }
 
     pub(super) fn errors_by_code(&self) -> BTreeMap<String, u64> {
@@ -98,18 +98,18 @@ impl RedisMetrics {
         self.ordered_batches.with_label_values(&[outcome]).inc();
     }
 
-    pub(super) fn note_refusals(&self, replies: &ReplyBuffer, incidents: &Incidents) {
-        replies.refusals.iter().for_each(|refusal| self.refusals.note(refusal, incidents));
+    pub(super) fn record_refusals(&self, replies: &ReplyBuffer, incidents: &Incidents) {
+        replies.refusals.iter().for_each(|refusal| self.refusals.record(refusal, incidents));
     }
 
-    pub(super) fn answered(&self, steps: &[Step], replies: &ReplyBuffer, incidents: &Incidents) {
+    pub(super) fn record_replies(&self, steps: &[Step], replies: &ReplyBuffer, incidents: &Incidents) {
         for step in steps {
             let exec = matches!(step, Step::Exec(_)).then(CommandSpec::exec);
             for spec in step.commands().iter().map(|command| command.spec).chain(exec) {
-                self.commands_found[spec.index()].get_or_init(|| self.commands.with_label_values(&[spec.name])).inc();
+                self.command_series[spec.index()].get_or_init(|| self.commands.with_label_values(&[spec.name])).inc();
             }
         }
-        self.note_refusals(replies, incidents);
+        self.record_refusals(replies, incidents);
         for code in &replies.errors {
             self.errors.with_label_values(&[code]).inc();
             match &**code {
@@ -137,7 +137,7 @@ impl<'a> BatchTelemetry<'a> {
     ) -> Self {
         let began = Instant::now();
         let Some((index, name)) = label_of(steps) else { return Self { metrics, duration: None, span: None, began } };
-        let duration = metrics.durations_found[index].get_or_init(|| metrics.durations.with_label_values(&[name]));
+        let duration = metrics.duration_series[index].get_or_init(|| metrics.durations.with_label_values(&[name]));
         let span = sampler.as_ref().filter(|sampler| is_sampled(sampler, None)).map(|_| span(name, steps, database));
         if let Some(span) = span.as_ref().filter(|_| *traces_keys)
             && let Some(key) = steps.iter().flat_map(Step::commands).find_map(|command| command.keys().next())

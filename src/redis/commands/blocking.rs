@@ -108,7 +108,7 @@ pub(super) fn wait(
     timeout: Duration,
 ) -> Result<()> {
     let blocked = earlier.map_or_else(|| BlockedPop::new(call.server, keys, awaited, timeout).map(Arc::new), Ok)?;
-    if call.turn.queues_waiters {
+    if call.supervisor.queues_waiters {
         blocked.waiter.set_alarm(call.keys)?;
         blocked.waiter.enter();
     }
@@ -128,7 +128,7 @@ pub(super) fn take_first(
     let blocked = call.session.take_blocked();
     let awaited = WaitTarget::Element(kind);
     let waiter = blocked.as_ref().map(|pop| &pop.waiter);
-    let queues = timeout.is_some() && call.turn.queues_waiters;
+    let queues = timeout.is_some() && call.supervisor.queues_waiters;
     for key in keys {
         let has_elements = match call.keys.collection(key, kind) {
             // A client that waits already goes on waiting if its key gets another type.

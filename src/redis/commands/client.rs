@@ -190,7 +190,7 @@ fn describe(call: &Call, command: &'static str, entries: impl IntoIterator<Item 
             (activity.session, activity.command) = (call.session.clone(), Some(command));
         }
         if sees_all || activity.session.grant == call.session.grant {
-            call.turn.check_reply(lines.len())?;
+            call.supervisor.check_reply(lines.len())?;
             lines += &line(&entry, &activity);
         }
     }

@@ -216,7 +216,7 @@ impl<'a> Combination<'a> {
         let mut members = DistinctElements::new(Columns::NamesAndScores);
         members.list.hides_scores = !self.with_scores;
         self.walk(call, |name, score| {
-            if let Some(index) = members.insert(call.turn, name, &as_score(score).to_bytes())? {
+            if let Some(index) = members.insert(call.supervisor, name, &as_score(score).to_bytes())? {
                 let earlier = members.list.score(index).get();
                 members.list.set_score(index, as_score((self.aggregate)(earlier, score)));
             }

@@ -17,7 +17,7 @@ const SCANNED_BYTES: usize = 2 * size_of::<Element>();
 /// Replies with all elements of a collection.
 pub(super) fn all(call: &mut Call, kind: CollectionType, columns: Columns, grouping: Grouping) -> Result<Reply> {
     let key = call.key()?;
-    Ok(ElementList::of_all(call.turn, kind, columns, call.keys.all_elements(&key, kind)?)?.grouped(grouping))
+    Ok(ElementList::of_all(call.supervisor, kind, columns, call.keys.all_elements(&key, kind)?)?.grouped(grouping))
 }
 
 pub(super) fn count(call: &mut Call, kind: CollectionType) -> Result<Reply> {
@@ -39,7 +39,7 @@ pub(super) fn look_up(
 ) -> Result<Reply> {
     let key = call.key()?;
     // Refuse before any lookup if the number of names alone puts the reply over its size limit.
-    call.turn.check_reply(call.args.len().saturating_sub(1) * ELEMENT_BYTES)?;
+    call.supervisor.check_reply(call.args.len().saturating_sub(1) * ELEMENT_BYTES)?;
     let item = call.keys.collection(&key, kind)?;
     if let Some(name) = fastrand::choice(call.args.clone()) {
         call.keys.expect_lookups(&key, item.as_ref(), call.args.len(), name)?;
@@ -48,7 +48,7 @@ pub(super) fn look_up(
     let mut size = ReplySize::default();
     for name in call.args.clone() {
         let value = call.keys.element_of(&key, item.as_ref(), name)?;
-        size.add(call.turn, 1, value.as_ref().map_or(0, |value| value.len()))?;
+        size.add(call.supervisor, 1, value.as_ref().map_or(0, |value| value.len()))?;
         replies.push(reply(value));
     }
     Ok(Reply::Array(replies))
@@ -111,7 +111,7 @@ pub(super) fn scan(call: &mut Call, kind: CollectionType) -> Result<Reply> {
     let items = if kind == CollectionType::SortedSet {
         Reply::array(found.iter().flat_map(|it| [it.name.clone(), double_text(it.score().get()).as_bytes().into()]))
     } else {
-        ElementList::of(call.turn, Columns::of(kind, true), Elements::new(found.into_iter().map(Ok)))?
+        ElementList::of(call.supervisor, Columns::of(kind, true), Elements::new(found.into_iter().map(Ok)))?
             .grouped(Grouping::Flat)
     };
     Ok(Reply::array([cursor.to_string()[..].into(), items]))

@@ -133,7 +133,7 @@ pub(super) fn lpos(call: &mut Call) -> Result<Reply> {
     let mut indexes = Vec::new();
     for (nth, found) in (1..).zip(call.keys.search(&key, from, wanted, or_all(searched) as u64)) {
         let (distance, _) = found?;
-        call.turn.check_reply(indexes.len() * ELEMENT_BYTES)?;
+        call.supervisor.check_reply(indexes.len() * ELEMENT_BYTES)?;
         let index = if from == End::First { distance } else { length.saturating_sub(distance + 1) };
         indexes.extend((nth >= rank.unsigned_abs()).then_some(index.cast_signed()));
         if indexes.len() == count.map_or(1, or_all) {

@@ -24,7 +24,7 @@ pub(super) fn check(call: &Call) -> Result<()> {
 
 pub(crate) fn check_database(call: &Call, database: usize) -> Result<()> {
     let node = &call.server.node;
-    if !call.turn.is_loading || node.caches().configured().has(database) {
+    if !call.supervisor.is_loading || node.caches().configured().has(database) {
         return Ok(());
     }
     // If the loading has just ended, the batch still has the state from before.

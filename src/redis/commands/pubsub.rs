@@ -31,7 +31,7 @@ pub(super) fn subscribe(call: &mut Call) -> Result<Reply> {
     unsubscribe(call)?;
     for channel in call.args.clone() {
         if call.server.options.only_sentinel || sentinel::is_channel(channel) {
-            call.session.hears_sentinel = true;
+            call.session.is_sentinel_subscriber = true;
         } else {
             call.check_covered(text_of(channel), "the channel")?;
         }
@@ -44,7 +44,7 @@ pub(super) fn psubscribe(call: &mut Call) -> Result<Reply> {
     for pattern in call.args.clone() {
         let glob = Glob::new(pattern)?;
         if call.server.options.only_sentinel || sentinel::is_pattern(pattern) {
-            call.session.hears_sentinel = true;
+            call.session.is_sentinel_subscriber = true;
         } else {
             call.check_covered(text_of(&glob.prefix()), "all channels with the prefix")?;
         }

@@ -40,7 +40,7 @@ pub(super) fn sample(
         within(wanted, call.server.options.limits.entries, "random elements", "CAUSEWAY_MAX_ENTRIES")?;
     }
     if count > 0 && call.keys.is_at_most(key, kind, wanted)? {
-        let mut all = ElementList::of(call.turn, columns, call.keys.elements_in_redis_order(key, kind)?)?;
+        let mut all = ElementList::of(call.supervisor, columns, call.keys.elements_in_redis_order(key, kind)?)?;
         if kind == CollectionType::SortedSet {
             all.reverse();
         }
@@ -54,14 +54,14 @@ pub(super) fn sample(
         call.keys.elements(key, kind, &NameRange::of(kind))?.visit(|element| {
             let rank = walked.next();
             while ranks.next_if(|drawn| Some(*drawn) == rank).is_some() {
-                list.push(call.turn, element.name, element.value)?;
+                list.push(call.supervisor, element.name, element.value)?;
             }
             Result::<_>::Ok(ranks.peek().is_some())
         })?;
     } else {
         for rank in ranks {
             if let Some(element) = call.keys.element_at(key, kind, rank)? {
-                list.push(call.turn, &element.name, &element.value)?;
+                list.push(call.supervisor, &element.name, &element.value)?;
             }
         }
     }

@@ -48,7 +48,7 @@ pub(super) fn range(
 ) -> Result<ElementList> {
     call.keys.expect_work(ranks.end - ranks.start)?;
     let (from, elements) = call.keys.ranked(key, kind, ranks)?;
-    let mut elements = ElementList::of(call.turn, columns, elements)?;
+    let mut elements = ElementList::of(call.supervisor, columns, elements)?;
     if from == End::Last {
         elements.reverse();
     }
@@ -79,7 +79,7 @@ pub(super) fn pop(call: &mut Call, key: &str, kind: CollectionType, end: End, co
     let mut popped = ElementList::new(Columns::of(kind, true));
     for _ in 0..count {
         let Some(element) = call.keys.pop(key, kind, end)? else { break };
-        popped.push(call.turn, &element.name, &element.value)?;
+        popped.push(call.supervisor, &element.name, &element.value)?;
     }
     Ok(popped)
 }

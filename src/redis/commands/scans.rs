@@ -199,7 +199,7 @@ pub(super) fn scan(call: &mut Call) -> Result<Reply> {
         }
         let has_type = |item| options.type_name.as_ref().is_none_or(|wanted| wanted == type_name(item));
         if matches!(item, KeyVisit::Live(outline) if has_type(outline)) {
-            names.push(call.turn, &name_of(&key), b"")?;
+            names.push(call.supervisor, &name_of(&key), b"")?;
         }
         let (weight, length) =
             if let KeyVisit::Gone = item { (1, 0) } else { (EXPIRED_PER_KEY, ELEMENT_BYTES + key.len()) };
@@ -213,7 +213,7 @@ pub(super) fn keys(call: &mut Call) -> Result<Reply> {
     let mut walk = KeyWalk::of_session(call, pattern)?;
     let mut names = ElementList::new(Columns::Names);
     while let Some(key) = walk.next_live(call)? {
-        names.push(call.turn, &name_of(&key), b"")?;
+        names.push(call.supervisor, &name_of(&key), b"")?;
     }
     Ok(names.grouped(Grouping::Flat))
 }
@@ -305,7 +305,7 @@ pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
     }
     check_flush(call, database)?;
     if database.is_none() {
-        (0..DATABASES.len()).try_for_each(|database| call.turn.enter(database))?;
+        (0..DATABASES.len()).try_for_each(|database| call.supervisor.check_database(database))?;
     }
     let after = match call.session.unfinished.take() {
         Some(UnfinishedCommand::Flush(key)) => Some(key),

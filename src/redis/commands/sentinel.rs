@@ -46,7 +46,7 @@ pub(super) fn sentinel(call: &mut Call) -> Result<Reply> {
     let name = || {
         let asked = call.args.clone().next().unwrap_or_default();
         names.find(asked).ok_or_else(|| {
-            call.server.missing.note_master(asked);
+            call.server.missing.record_master(asked);
             NO_SUCH_NAME
         })
     };

@@ -38,7 +38,7 @@ pub(super) fn subcommand_error(call: &Call, subcommand: &[u8]) -> CommandError {
     if !name.is_empty() && known.any(|known| known.eq_ignore_ascii_case(&name)) {
         return wrong_arity(&format!("{}|{}", call.spec.name, name.to_ascii_lowercase()));
     }
-    call.server.missing.note_command(&[call.spec.name.as_bytes(), subcommand]);
+    call.server.missing.record_command(&[call.spec.name.as_bytes(), subcommand]);
     format!("unknown subcommand '{name}'. Try {} {usage}", call.spec.name.to_ascii_uppercase()).into()
 }
 
@@ -53,7 +53,7 @@ pub(super) fn command(call: &mut Call) -> Result<Reply> {
         return getkeys(call);
     }
     let mut size = ReplySize::default();
-    let mut counted = |reply: Reply| size.add(call.turn, 0, reply.estimated_bytes()).map(|()| reply);
+    let mut counted = |reply: Reply| size.add(call.supervisor, 0, reply.estimated_bytes()).map(|()| reply);
     let named: Vec<_> = match call.args.len() {
         0 => COMMANDS.iter().map(Some).collect(),
         _ => call.args.clone().map(find).collect(),

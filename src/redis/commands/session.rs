@@ -119,7 +119,9 @@ pub(super) fn select(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn ping(call: &mut Call) -> Result<Reply> {
     match call.args.len() {
-        0 | 1 if call.session.only_listens() => Ok(Reply::array([b"pong", call.args.next().unwrap_or_default()])),
+        0 | 1 if call.session.is_in_subscriber_mode() => {
+            Ok(Reply::array([b"pong", call.args.next().unwrap_or_default()]))
+        }
         0 => Ok(Reply::Status("PONG")),
         1 => echo(call),
         _ => Err(wrong_arity(call.spec.name)),

@@ -63,7 +63,7 @@ fn result(call: &mut Call, operation: SetOperation) -> Result<ElementList> {
     let keys = call.all_keys()?;
     let combination = Combination::of_sets(call, operation, keys, 0)?;
     let mut members = DistinctElements::new(Columns::Names);
-    combination.walk(call, |name, _| members.insert(call.turn, name, b"").map(|_| true))?;
+    combination.walk(call, |name, _| members.insert(call.supervisor, name, b"").map(|_| true))?;
     Ok(members.list)
 }
 

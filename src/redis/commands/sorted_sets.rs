@@ -235,7 +235,7 @@ fn take_range(call: &mut Call, fixed: Option<(RangeBy, End)>, stores: bool) -> R
             let span = if from == End::First { span(by, start, stop) } else { span(by, stop, start) }?;
             let members = call.keys.span_after(&key, &span, from, u64::try_from(offset).unwrap_or(0))?;
             let limit = if offset < 0 { 0 } else { usize::try_from(limit).unwrap_or(usize::MAX) };
-            ElementList::of(call.turn, columns, members.at_most(limit))?
+            ElementList::of(call.supervisor, columns, members.at_most(limit))?
         }
     };
     Ok(members)

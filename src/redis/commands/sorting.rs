@@ -96,7 +96,7 @@ impl<'a> SortOptions<'a> {
             for element in call.keys.elements_in_redis_order(key, kind)? {
                 let element = text(element?);
                 let weight = if self.keeps_order { Vec::new() } else { self.weight(call, &element)? };
-                sort.offer(call.turn, &element, &weight)?;
+                sort.offer(call.supervisor, &element, &weight)?;
             }
             sort.end_pass(&mut take)?;
         }
@@ -133,7 +133,7 @@ pub(super) fn sort(call: &mut Call, is_read_only: bool) -> Result<Reply> {
     }
     if options.gets.is_empty() {
         let mut elements = ElementList::new(Columns::Names);
-        options.select(call, &key, |element| elements.push(call.turn, element, &[]))?;
+        options.select(call, &key, |element| elements.push(call.supervisor, element, &[]))?;
         return match &options.target {
             Some(target) => store(call, target, elements.len(), elements.names()),
             None => Ok(elements.grouped(Grouping::Flat)),
@@ -145,7 +145,7 @@ pub(super) fn sort(call: &mut Call, is_read_only: bool) -> Result<Reply> {
         for pattern in &options.gets {
             call.keys.count_read(pattern.len())?;
             let value = look_up(call, pattern, element)?;
-            size.add(call.turn, 1, value.as_deref().map_or(0, <[u8]>::len))?;
+            size.add(call.supervisor, 1, value.as_deref().map_or(0, <[u8]>::len))?;
             values.push(value);
         }
         Ok(())

@@ -358,17 +358,17 @@ impl CommandSpec {
             return Err(coded("NOAUTH", "Authentication required."));
         }
         self.access.scopes().iter().try_for_each(|scope| call.require(*scope))?;
-        if call.turn.is_loading {
+        if call.supervisor.is_loading {
             super::loading::check(call)?;
         }
         call.keys.count_read(0)?;
         call.keys.set_cause(self.cause);
         let args = call.args.clone();
-        (self.handler)(call).map_err(|error| self.blame(error, args).in_database(call.session.database))
+        (self.handler)(call).map_err(|error| self.attribute(error, args).in_database(call.session.database))
     }
 
     /// If `error` is a refusal by a limit, adds this command's name and first key to it.
-    pub(crate) fn blame(&self, error: CommandError, args: Words) -> CommandError {
+    pub(crate) fn attribute(&self, error: CommandError, args: Words) -> CommandError {
         error.of_command(self.name, self.keys(args).next())
     }
 }

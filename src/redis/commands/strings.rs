@@ -131,7 +131,7 @@ pub(super) fn mget(call: &mut Call) -> Result<Reply> {
     let mut values = Vec::new();
     let mut bytes = 0;
     for key in call.all_keys()? {
-        call.turn.check_reply(bytes)?;
+        call.supervisor.check_reply(bytes)?;
         let item = call.keys.get(&key)?.filter(Item::is_string);
         bytes += item.as_ref().map_or(0, |item| item.value.size());
         values.push(value_of(item));

@@ -46,18 +46,18 @@ impl<'a> TrackingRequest<'a> {
     }
 
     /// `present` is the mode of a client that tracks already.
-    fn mode(&self, present: Option<TrackingMode>) -> Result<TrackingMode> {
+    fn mode(&self, current: Option<TrackingMode>) -> Result<TrackingMode> {
         use TrackingMode::{Broadcast, OptIn, OptOut, Reads};
         if !self.is_broadcast && !self.prefixes.is_empty() {
             return Err(error("PREFIX option requires BCAST mode to be enabled"));
         }
-        if present.is_some_and(|present| (present == Broadcast) != self.is_broadcast) {
+        if current.is_some_and(|current| (current == Broadcast) != self.is_broadcast) {
             return Err(error(
                 "You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it with \
                  a different mode.",
             ));
         }
-        match (self.is_broadcast, self.is_opt_in, self.is_opt_out, present) {
+        match (self.is_broadcast, self.is_opt_in, self.is_opt_out, current) {
             (true, false, false, _) => Ok(Broadcast),
             (true, ..) => Err(error("OPTIN and OPTOUT are not compatible with BCAST")),
             (_, true, true, _) => Err(error("You can't specify both OPTIN mode and OPTOUT mode")),
@@ -95,10 +95,10 @@ pub(super) fn tracking(call: &mut Call) -> Result<Reply> {
 }
 
 fn turn_on(call: &mut Call, request: TrackingRequest) -> Result<()> {
-    let present = call.session.tracking.as_deref();
-    let mode = request.mode(present.map(|present| present.mode))?;
+    let current = call.session.tracking.as_deref();
+    let mode = request.mode(current.map(|current| current.mode))?;
     call.require(Scope::Read)?;
-    let mut prefixes = present.map(|present| present.prefixes.clone()).unwrap_or_default();
+    let mut prefixes = current.map(|current| current.prefixes.clone()).unwrap_or_default();
     let all = prefixes.iter().map(|prefix| &prefix[..]).chain(request.prefixes.iter().copied());
     if all.map(|prefix| 64 + prefix.len()).sum::<usize>() > MAX_PREFIX_BYTES {
         return Err(

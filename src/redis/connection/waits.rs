@@ -8,12 +8,12 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{CLOSING, RedisConnection};
 use crate::call::UnfinishedCommand;
+use crate::client_retries::PipelineWrites;
 use crate::clients::Unblocking;
 use crate::commands::{BlockedPop, CommandSpec, Flag, wait_for_peers, wait_for_primary};
 use crate::error::{CommandError, coded};
 use crate::memory::ALLOWANCE_BYTES;
 use crate::pipeline::{Invocation, Step};
-use crate::repeats::PipelineWrites;
 
 /// How long a client may take to authenticate, or to go on while its unfinished commands exceed their allowance. Other
 /// connections may be idle for ever, as pools expect.
@@ -24,7 +24,7 @@ const UNBLOCKED: CommandError = coded("UNBLOCKED", "client unblocked via CLIENT 
 /// Why a step stops waiting.
 pub(super) enum Wakeup {
     /// The step can run. For a blocked pop, an element may have arrived.
-    Turn,
+    Ready,
     Timeout,
     Failure(CommandError),
     /// The client has gone or lost its token, or the node closes the connection.
@@ -53,7 +53,7 @@ impl RedisConnection<'_> {
         }
         let bytes = self.pipeline.memory_bytes() + self.pipeline.announced_bytes();
         if !self.socket.input.is_empty() && !self.memory.admit(bytes) {
-            Box::pin(self.until_room_for_commands(bytes)).await?;
+            Box::pin(self.until_command_capacity(bytes)).await?;
         }
         Ok(true)
     }
@@ -65,10 +65,10 @@ impl RedisConnection<'_> {
         }
     }
 
-    async fn until_room_for_commands(&mut self, bytes: usize) -> io::Result<()> {
+    async fn until_command_capacity(&mut self, bytes: usize) -> io::Result<()> {
         self.server.options.metrics.shared.delayed_bodies.inc();
         let began = Instant::now();
-        self.socket.beside(self.memory.wait_for(bytes)).await?;
+        self.socket.drive_during(self.memory.wait_for(bytes)).await?;
         // This wait is not the client's fault.
         self.deadline = self.deadline.map(|deadline| deadline + began.elapsed());
         Ok(())
@@ -105,20 +105,20 @@ impl RedisConnection<'_> {
             }
             return Ok(wakeup);
         }
-        self.socket.until_room_for_replies().await?;
+        self.socket.until_reply_capacity().await?;
         match step {
             Step::Command(command) if waits_for_peers(command.spec) => {
                 match Box::pin(client.blocked(self.wait_for_peers(command))).await {
                     Ok(wakeup) => wakeup,
-                    Err(Unblocking::Timeout) => Ok(Wakeup::Turn),
+                    Err(Unblocking::Timeout) => Ok(Wakeup::Ready),
                     Err(Unblocking::Error) => Ok(Wakeup::Failure(UNBLOCKED)),
                 }
             }
             Step::Command(command) if command.spec.has(Flag::WaitsForPrimary) => {
-                self.socket.beside(Box::pin(wait_for_primary(self.server, command.raw.words()))).await?;
-                Ok(Wakeup::Turn)
+                self.socket.drive_during(Box::pin(wait_for_primary(self.server, command.raw.words()))).await?;
+                Ok(Wakeup::Ready)
             }
-            _ => Ok(Wakeup::Turn),
+            _ => Ok(Wakeup::Ready),
         }
     }
 
@@ -130,9 +130,9 @@ impl RedisConnection<'_> {
     async fn wait_for_peers(&mut self, command: &Invocation) -> io::Result<Wakeup> {
         tokio::select! {
             biased;
-            () = wait_for_peers(&self.server.node, &self.session, command) => Ok(Wakeup::Turn),
+            () = wait_for_peers(&self.server.node, &self.session, command) => Ok(Wakeup::Ready),
             ended = self.socket.until(|socket| socket.has_ended || socket.is_closing()) => {
-                ended.map(|()| if self.socket.has_ended { Wakeup::Turn } else { Wakeup::Failure(CLOSING) })
+                ended.map(|()| if self.socket.has_ended { Wakeup::Ready } else { Wakeup::Failure(CLOSING) })
             }
         }
     }
@@ -151,7 +151,7 @@ impl RedisConnection<'_> {
                 biased;
                 gone = client.unless_closing(until_gone) => gone.transpose().map(|_| Wakeup::End),
                 () = sleep_until(pop.deadline) => Ok(Wakeup::Timeout),
-                () = pop.waiter.woken() => Ok(Wakeup::Turn),
+                () = pop.waiter.woken() => Ok(Wakeup::Ready),
             }
         };
         if self.has_lost_token() { Ok(Wakeup::End) } else { wakeup }

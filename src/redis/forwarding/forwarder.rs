@@ -15,15 +15,15 @@ use crate::call::{SharedSession, UnfinishedCommand};
 use crate::error::{ABANDONED, CommandError, IN_DOUBT, refusal};
 use crate::executor::Requester;
 use crate::memory::{ALLOWANCE_BYTES, ReplyMemory};
-use crate::need::Need;
 use crate::pipeline::Step;
 use crate::plan::Plan;
+use crate::retry::RetryReason;
 use crate::socket::Socket;
 
 /// Every batch has room for replies of this size.
-const LEAST_REPLY_BYTES: usize = 2 * ALLOWANCE_BYTES;
-/// The room for the replies of a batch that holds one of the [`ADVANCES`](super::ADVANCES) permits.
-const ADVANCE_BYTES: usize = 256 << 10;
+const MIN_REPLY_BYTES: usize = 2 * ALLOWANCE_BYTES;
+/// The room for the replies of a batch that holds one of the [`PREPAID_BATCHES`](super::PREPAID_BATCHES) permits.
+const PREPAID_REPLY_BYTES: usize = 256 << 10;
 
 /// A connection that waits for one batch, local or forwarded. It keeps reading and writing while it waits for room or for the primary.
 pub(crate) struct ClientRequester<'c, 'a> {
@@ -37,18 +37,18 @@ impl<'c, 'a> ClientRequester<'c, 'a> {
         Self { server, socket, forwarder: None }
     }
 
-    async fn wait_for_room(&mut self, bytes: usize) -> io::Result<ReplyMemory> {
+    async fn wait_for_capacity(&mut self, bytes: usize) -> io::Result<ReplyMemory> {
         // Send the earlier replies first. Otherwise, the connection could head the queue for memory that it holds itself.
-        self.socket.until_room_for_replies().await?;
-        self.socket.beside(ReplyMemory::wait_for(bytes, self.server)).await
+        self.socket.until_reply_capacity().await?;
+        self.socket.drive_during(ReplyMemory::wait_for(bytes, self.server)).await
     }
 }
 
 impl Requester for ClientRequester<'_, '_> {
     type End = io::Error;
 
-    async fn room_for_replies(&mut self, bytes: usize) -> io::Result<ReplyMemory> {
-        if bytes == 0 { Ok(ReplyMemory::default()) } else { Box::pin(self.wait_for_room(bytes)).await }
+    async fn reserve_replies(&mut self, bytes: usize) -> io::Result<ReplyMemory> {
+        if bytes == 0 { Ok(ReplyMemory::default()) } else { Box::pin(self.wait_for_capacity(bytes)).await }
     }
 
     async fn forward(&mut self, steps: &[Step], plan: &mut Plan, session: &SharedSession) -> io::Result<Attempt> {
@@ -60,13 +60,13 @@ impl Requester for ClientRequester<'_, '_> {
 /// Takes steps to the primary. At least the first one runs, unless it blocks or is cancelled ([`super::cancellation`]).
 struct Forwarder {
     cancellation: WriteCancellation,
-    lacking_scripts: Vec<ByteVec>,
+    missing_scripts: Vec<ByteVec>,
     was_declined: bool,
 }
 
 impl Forwarder {
     fn new(first: &Step, session: &SharedSession) -> Self {
-        Self { cancellation: WriteCancellation::new(first, session), lacking_scripts: Vec::new(), was_declined: false }
+        Self { cancellation: WriteCancellation::new(first, session), missing_scripts: Vec::new(), was_declined: false }
     }
 
     /// Makes one round trip.
@@ -78,7 +78,7 @@ impl Forwarder {
         plan: &mut Plan,
         session: &SharedSession,
     ) -> io::Result<Attempt> {
-        let Self { cancellation, lacking_scripts, was_declined } = self;
+        let Self { cancellation, missing_scripts, was_declined } = self;
         let counted = |outcome, attempt| {
             server.options.metrics.count_ordered(outcome);
             attempt
@@ -92,18 +92,19 @@ impl Forwarder {
         {
             return Ok(Attempt::Done(BatchResult::empty(session.clone())));
         }
-        let advance = server.forwarding.advances.try_acquire().ok().filter(|_| server.options.answers.is_half_free());
-        let reply_bytes = plan.reply_bytes.max(if advance.is_some() { ADVANCE_BYTES } else { LEAST_REPLY_BYTES });
+        let prepaid =
+            server.forwarding.prepaid_batches.try_acquire().ok().filter(|_| server.options.answers.is_half_free());
+        let reply_bytes = plan.reply_bytes.max(if prepaid.is_some() { PREPAID_REPLY_BYTES } else { MIN_REPLY_BYTES });
         let mut reply_memory = ReplyMemory::default();
         if plan.reply_bytes > 0 {
-            socket.until_room_for_replies().await?;
+            socket.until_reply_capacity().await?;
             tokio::select! {
                 () = cancellation.until_given_up(socket) => {}
                 memory = ReplyMemory::wait_for(plan.reply_bytes, server) => reply_memory = memory,
             }
         }
         // Encoding may compile a script, which can take long. So encode before opening the ordered write.
-        let mut batch = message::encode(server, steps, session, lacking_scripts).await;
+        let mut batch = message::encode(server, steps, session, missing_scripts).await;
         if cancellation.has_given_up(socket) {
             return Ok(Attempt::Refused(ABANDONED));
         }
@@ -129,13 +130,13 @@ impl Forwarder {
                 counted(ran, Attempt::Done(BatchResult { reply_memory, ..self.result(server, session, replies) }))
             }
             BatchOutcome::InDoubt => counted("in-doubt", Attempt::Refused(IN_DOUBT)),
-            BatchOutcome::Declined => Attempt::Needs(Need::Primary),
+            BatchOutcome::Declined => Attempt::Retry(RetryReason::Primary),
             BatchOutcome::NeedsScripts(scripts) => {
-                *lacking_scripts = scripts;
-                Attempt::Needs(Need::Primary)
+                *missing_scripts = scripts;
+                Attempt::Retry(RetryReason::Primary)
             }
             // The replies of a transaction grow with each command. Doubling the room saves many round trips.
-            BatchOutcome::NeedsReplyRoom(bytes) => Attempt::Needs(Need::Replies(bytes.max(2 * reply_bytes))),
+            BatchOutcome::NeedsReplyRoom(bytes) => Attempt::Retry(RetryReason::Replies(bytes.max(2 * reply_bytes))),
         })
     }
 

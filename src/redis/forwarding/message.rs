@@ -39,7 +39,7 @@ pub(super) async fn encode(
     server: &ServerState,
     steps: &[Step],
     session: &ClientSession,
-    lacking: &[ByteVec],
+    missing: &[ByteVec],
 ) -> ForwardedBatch {
     let mut encoded = Vec::with_capacity(steps.len());
     let mut has_unknown_script = false;
@@ -52,7 +52,7 @@ pub(super) async fn encode(
         }
         let mut commands = Vec::with_capacity(step.commands().len());
         for command in step.commands() {
-            let is_known = !may_use_scripts || learn_script(server, command).await;
+            let is_known = !may_use_scripts || cache_script(server, command).await;
             has_unknown_script |= !is_known;
             commands.push(if is_known { command.raw.bytes().to_vec().into() } else { without_script(command) });
         }
@@ -66,7 +66,7 @@ pub(super) async fn encode(
     let has_transaction = steps.iter().any(|step| matches!(step, Step::Exec(_)));
     let watchlist = session.watched.iter().filter(|_| has_transaction);
     let watched = watchlist.clone().flat_map(|watched| &watched.keys);
-    let scripts = lacking.iter().filter_map(|sha| server.scripts.cache.find(sha)?.source.clone());
+    let scripts = missing.iter().filter_map(|sha| server.scripts.cache.find(sha)?.source.clone());
     ForwardedBatch {
         steps: encoded,
         database: session.database as u8,
@@ -83,10 +83,10 @@ pub(super) async fn encode(
 }
 
 /// Caches the script whose text the command carries. Returns `false` if the command has the SHA-1 of an unknown script.
-async fn learn_script(server: &ServerState, command: &Invocation) -> bool {
+async fn cache_script(server: &ServerState, command: &Invocation) -> bool {
     match script_of(command) {
-        Some(ScriptReference::Evaluated(source)) => scripts::learn(server, source, false).await,
-        Some(ScriptReference::Loaded(source)) => scripts::learn(server, source, true).await,
+        Some(ScriptReference::Evaluated(source)) => scripts::precompile(server, source, false).await,
+        Some(ScriptReference::Loaded(source)) => scripts::precompile(server, source, true).await,
         Some(ScriptReference::Sha(sha)) => return server.scripts.cache.find(sha).is_some(),
         None => {}
     }
@@ -103,12 +103,12 @@ fn without_script(command: &Invocation) -> ByteVec {
 }
 
 /// Returns the scripts that the steps name, and that this node does not know.
-pub(super) fn lacking_scripts(server: &ServerState, steps: &[Step]) -> Vec<ByteVec> {
-    let lacked = |command| match script_of(command)? {
+pub(super) fn missing_scripts(server: &ServerState, steps: &[Step]) -> Vec<ByteVec> {
+    let missing = |command| match script_of(command)? {
         ScriptReference::Sha(sha @ [_, ..]) if server.scripts.cache.find(sha).is_none() => Some(sha.to_vec().into()),
         _ => None,
     };
-    Vec::from_iter(BTreeSet::from_iter(steps.iter().flat_map(Step::commands).filter_map(lacked)))
+    Vec::from_iter(BTreeSet::from_iter(steps.iter().flat_map(Step::commands).filter_map(missing)))
 }
 
 fn rights_of(grant: &Grant) -> ForwardedRights {

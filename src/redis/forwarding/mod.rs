@@ -33,15 +33,15 @@ use super::commands::CommandSpec;
 use super::pipeline::Step;
 
 /// So many batches at a time have room for larger replies in advance, which spares them a second round trip.
-const ADVANCES: usize = 128;
+const PREPAID_BATCHES: usize = 128;
 
 pub(super) struct Forwarding {
     /// The databases whose writes go to the primary. Empty on a node without peers, which orders all writes by itself.
     pub(super) settings: OrderedSettings,
     /// The ordered databases of a node without peers. Their batches use the forwarder only if they must take or await the
     /// [`multi_op`] lock.
-    unshared: OrderedSettings,
-    advances: Semaphore,
+    standalone: OrderedSettings,
+    prepaid_batches: Semaphore,
     multi_op: MultiOpLock,
     /// A separate lock for proposed batches. They wait while their primary is cut off, and must not block writes that bypass Raft.
     proposed_multi_op: MultiOpLock,
@@ -53,8 +53,8 @@ impl Forwarding {
         let is_shared = node.ordering().is_shared();
         Self {
             settings: ordered.filter(|_| is_shared).unwrap_or_default(),
-            unshared: ordered.filter(|_| !is_shared).unwrap_or_default(),
-            advances: Semaphore::new(ADVANCES),
+            standalone: ordered.filter(|_| !is_shared).unwrap_or_default(),
+            prepaid_batches: Semaphore::new(PREPAID_BATCHES),
             multi_op: MultiOpLock::default(),
             proposed_multi_op: MultiOpLock::default(),
         }

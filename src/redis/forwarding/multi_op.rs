@@ -2,7 +2,7 @@
 //!
 //! The node learns only while a command runs that it needs several ops. The executor then drops the attempt, takes the lock,
 //! and runs the command again. Other batches only check the lock, on the node's owner thread, where all writes run one after
-//! the other. If the lock is taken, the executor drops their attempt and waits. A waiting batch holds no [turn](crate::turn),
+//! the other. If the lock is taken, the executor drops their attempt and waits. A waiting batch holds no [turn](crate::permit),
 //! so it can't block the command that has the lock.
 //!
 //! After a moment, a waiting batch goes back to its client's node, which sends it again. Its client may have gone by then, or the node
@@ -19,9 +19,9 @@ use tokio::time::timeout;
 use super::Forwarding;
 use crate::batch::{BatchOrder, CommandBatch};
 use crate::commands::CommandSpec;
-use crate::need::Need;
+use crate::retry::RetryReason;
 
-const PATIENCE: Duration = Duration::from_millis(250);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// How a batch holds the multi-op lock.
 #[derive(Clone, Copy, PartialEq)]
@@ -37,15 +37,15 @@ pub(crate) enum MultiOpRight {
 pub(crate) struct MultiOpLock(Arc<RwLock<()>>);
 
 impl MultiOpLock {
-    /// Takes the lock exclusively. Returns `None` after [`PATIENCE`].
+    /// Takes the lock exclusively. Returns `None` after [`LOCK_TIMEOUT`].
     pub(crate) async fn take(&self) -> Option<OwnedRwLockWriteGuard<()>> {
-        timeout(PATIENCE, self.0.clone().write_owned()).await.ok()
+        timeout(LOCK_TIMEOUT, self.0.clone().write_owned()).await.ok()
     }
 
-    /// Takes the lock in shared mode. Returns `None` after [`PATIENCE`]. The next command of several ops waits for the guard,
+    /// Takes the lock in shared mode. Returns `None` after [`LOCK_TIMEOUT`]. The next command of several ops waits for the guard,
     /// so a series of such commands can't starve other writes.
     pub(crate) async fn until_free(&self) -> Option<OwnedRwLockReadGuard<()>> {
-        timeout(PATIENCE, self.0.clone().read_owned()).await.ok()
+        timeout(LOCK_TIMEOUT, self.0.clone().read_owned()).await.ok()
     }
 
     fn is_taken(&self) -> bool {
@@ -59,24 +59,24 @@ impl Forwarding {
     }
 
     /// Fails if a batch that has run on the owner would come between the ops of another command, or would let others come between its own.
-    pub(crate) fn check_multi_op(&self, batch: &CommandBatch, write: Option<&Write>) -> Result<(), Need> {
+    pub(crate) fn check_multi_op(&self, batch: &CommandBatch, write: Option<&Write>) -> Result<(), RetryReason> {
         let is_local = batch.order == BatchOrder::Local;
-        if batch.multi_op == MultiOpRight::Exclusive || (is_local && !self.writes_unshared(batch, write)) {
+        if batch.multi_op == MultiOpRight::Exclusive || (is_local && !self.writes_standalone(batch, write)) {
             Ok(())
-        } else if batch.result.session.is_half_done() {
-            Err(if is_local { Need::Primary } else { Need::MultiOpLock })
+        } else if batch.result.session.is_partly_written() {
+            Err(if is_local { RetryReason::Primary } else { RetryReason::MultiOpLock })
         } else if batch.multi_op == MultiOpRight::None && self.multi_op_lock(batch.order).is_taken() {
-            Err(Need::EndOfMultiOp)
+            Err(RetryReason::EndOfMultiOp)
         } else {
             Ok(())
         }
     }
 
     /// Whether a local batch may write to an ordered database of a node without peers.
-    fn writes_unshared(&self, batch: &CommandBatch, write: Option<&Write>) -> bool {
+    fn writes_standalone(&self, batch: &CommandBatch, write: Option<&Write>) -> bool {
         let written = write.iter().flat_map(|write| &write.entries).map(|(key, _)| database_of(key));
-        self.unshared.databases != 0
+        self.standalone.databases != 0
             && batch.steps[batch.range.clone()].iter().any(|step| step.has(CommandSpec::writes_keys))
-            && written.chain([batch.result.session.database]).any(|database| self.unshared.has(database))
+            && written.chain([batch.result.session.database]).any(|database| self.standalone.has(database))
     }
 }

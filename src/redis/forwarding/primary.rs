@@ -14,9 +14,9 @@ use crate::call::SharedSession;
 use crate::error::{CommandError, ErrorScope};
 use crate::executor::{Executor, Requester};
 use crate::memory::ReplyMemory;
-use crate::need::Need;
 use crate::pipeline::Step;
 use crate::plan::Plan;
+use crate::retry::RetryReason;
 use crate::telemetry::BatchTelemetry;
 use crate::{ServerState, scripts};
 
@@ -29,7 +29,7 @@ struct PeerRequester {
 impl Requester for PeerRequester {
     type End = BatchOutcome;
 
-    async fn room_for_replies(&mut self, bytes: usize) -> Result<ReplyMemory, BatchOutcome> {
+    async fn reserve_replies(&mut self, bytes: usize) -> Result<ReplyMemory, BatchOutcome> {
         if bytes == 0 { Ok(ReplyMemory::prepaid(self.reply_bytes)) } else { Err(BatchOutcome::NeedsReplyRoom(bytes)) }
     }
 
@@ -48,12 +48,12 @@ async fn run(server: &Arc<ServerState>, batch: ForwardedBatch, mode: RunMode) ->
     let ForwardedBatch { reply_bytes, trace, .. } = batch;
     let brings_scripts = !batch.scripts.is_empty();
     for source in &batch.scripts {
-        scripts::learn(server, source, true).await;
+        scripts::precompile(server, source, true).await;
     }
     let Some((steps, session)) = message::decode(batch) else { return BatchOutcome::InDoubt };
-    let lacking = message::lacking_scripts(server, &steps);
-    if !lacking.is_empty() && !brings_scripts {
-        return BatchOutcome::NeedsScripts(lacking);
+    let missing = message::missing_scripts(server, &steps);
+    if !missing.is_empty() && !brings_scripts {
+        return BatchOutcome::NeedsScripts(missing);
     }
     let telemetry = BatchTelemetry::begin_at_primary(&server.options, &steps, session.database, trace);
     let mut executor = Executor::new(server, steps, Some(mode));
@@ -76,11 +76,11 @@ async fn run_first_steps(
     loop {
         executor.plan.begin(range, false);
         // The client's node can't resume a half-done command, so the primary must not decline one.
-        let may_give_back = !total.session.is_half_done();
-        match executor.finish(Need::OtherPlace, &total.session, None, &mut requester).await {
+        let may_decline = !total.session.is_partly_written();
+        match executor.finish(RetryReason::OtherPlace, &total.session, None, &mut requester).await {
             Ok(Ok(result)) => total.append(result),
             Ok(Err(error)) if error.scope == ErrorScope::OutcomeUnknown => return BatchOutcome::InDoubt,
-            Ok(Err(error)) if may_give_back && is_for_next_primary(server, &error) => return BatchOutcome::Declined,
+            Ok(Err(error)) if may_decline && is_for_next_primary(server, &error) => return BatchOutcome::Declined,
             Ok(Err(error)) => {
                 // Libraries would repeat the command after `READONLY`.
                 let code = if error.scope == ErrorScope::Unwritable { "ERR" } else { error.code };
@@ -90,7 +90,7 @@ async fn run_first_steps(
             // Only `XREADGROUP` can need more room when it is half done. Its earlier ops have delivered nothing, so it may begin again.
             Err(BatchOutcome::NeedsReplyRoom(_)) if total.finished > 0 => break,
             Err(outcome) => {
-                let has_run = !may_give_back || total.finished > 0;
+                let has_run = !may_decline || total.finished > 0;
                 debug_assert!(
                     !has_run || outcome != BatchOutcome::Declined,
                     "a batch that has run in part has the lock"
@@ -98,7 +98,7 @@ async fn run_first_steps(
                 return outcome;
             }
         }
-        if !total.session.is_half_done() {
+        if !total.session.is_partly_written() {
             break;
         }
         range = total.finished..total.finished + 1;
@@ -117,7 +117,7 @@ fn is_for_next_primary(server: &ServerState, error: &CommandError) -> bool {
 
 pub(super) fn outcome_of(server: &ServerState, result: BatchResult) -> BatchOutcome {
     let BatchResult { finished, replies, mut session, dot, .. } = result;
-    server.options.metrics.note_refusals(&replies, server.node.incidents());
+    server.options.metrics.record_refusals(&replies, server.node.incidents());
     BatchOutcome::Ran(BatchReplies {
         finished,
         bytes: replies.bytes.into(),

@@ -24,14 +24,14 @@ use crate::batch::{Attempt, BatchOrder, BatchResult, CommandBatch};
 use crate::commands::{CommandSpec, Flag};
 use crate::error::Result;
 use crate::memory::{ALLOWANCE_BYTES, ReplyMemory};
-use crate::need::Need;
+use crate::permit::BatchPermit;
 use crate::plan::Plan;
+use crate::retry::RetryReason;
 use crate::step_runner::TIME_SLICE;
 use crate::telemetry::CommitSpan;
-use crate::turn::TurnPermits;
 
 /// A batch waits for a tentative entry for as long as the primary is cut off. After this time, the batch releases its large turn.
-const LARGE_TURN_KEPT: Duration = Duration::from_secs(1);
+const LARGE_PERMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs the batch on the next tentative entry, and returns when that entry is applied. If the entry carries the replies, the
 /// result has none.
@@ -41,14 +41,14 @@ pub(crate) async fn write_to_entry(
     plan: Plan,
 ) -> Result<Box<CommandBatch>> {
     let parent = plan.trace.filter(|_| batch.server.options.sampler.is_some());
-    let large_turn = plan.is_large.then(|| Arc::new(Mutex::new(take(&mut batch.permits.large))));
-    let kept_turn = large_turn.clone();
+    let large_permit = plan.is_large.then(|| Arc::new(Mutex::new(take(&mut batch.permit.large))));
+    let kept_permit = large_permit.clone();
     let mut proposing = pin!(proposal.run(move |entry| {
-        batch.permits.large = kept_turn.map(|turn| take(&mut *turn.lock())).unwrap_or_default();
+        batch.permit.large = kept_permit.map(|large| take(&mut *large.lock())).unwrap_or_default();
         match run(entry, &mut batch, plan) {
             Ok(outcome) => {
                 // Only one entry is under way, which bounds the memory. Local databases must not wait for its commit.
-                batch.permits = TurnPermits::default();
+                batch.permit = BatchPermit::default();
                 let needs_entry = outcome.is_some() || batch.result.dot.is_some();
                 let commit = parent.filter(|_| needs_entry).map(|parent| CommitSpan::begin(parent, batch.result.dot));
                 (Ok((batch, commit)), outcome)
@@ -57,9 +57,9 @@ pub(crate) async fn write_to_entry(
         }
     }));
     let mut applied = None;
-    if let Some(turn) = large_turn {
-        applied = timeout(LARGE_TURN_KEPT, &mut proposing).await.ok();
-        turn.lock().take();
+    if let Some(large) = large_permit {
+        applied = timeout(LARGE_PERMIT_TIMEOUT, &mut proposing).await.ok();
+        large.lock().take();
     }
     let applied = match applied {
         Some(applied) => applied,
@@ -73,16 +73,16 @@ pub(crate) async fn write_to_entry(
 /// Returns the outcome of the forwarded batch, if it ends here.
 fn run(entry: &mut TentativeEntry<'_>, first: &mut CommandBatch, mut plan: Plan) -> Result<Option<BatchOutcome>> {
     let began = Instant::now();
-    let continues_command = first.result.session.is_half_done();
+    let continues_command = first.result.session.is_partly_written();
     write(entry, first, &plan)?;
-    if continues_command || first.result.session.is_half_done() {
+    if continues_command || first.result.session.is_partly_written() {
         return Ok(None);
     }
-    while let Some(mut next) = follower(first, &plan, began) {
+    while let Some(mut next) = next_batch(first, &plan, began) {
         match write(entry, &mut next, &plan).map_err(|error| Attempt::failed(error, 1)) {
             Ok(()) => first.result.append(next.end()),
             // Discard the overdue transaction now. The next batch would run it again, up to the same time limit.
-            Err(Attempt::Needs(need @ Need::Discard(_))) => plan.provide(need, &first.steps, &first.server),
+            Err(Attempt::Retry(reason @ RetryReason::Discard(_))) => plan.provide(reason, &first.steps, &first.server),
             Err(_) => break,
         }
     }
@@ -95,15 +95,15 @@ fn run(entry: &mut TentativeEntry<'_>, first: &mut CommandBatch, mut plan: Plan)
 fn write(entry: &mut TentativeEntry<'_>, batch: &mut CommandBatch, plan: &Plan) -> Result<()> {
     let node = batch.server.node.clone();
     let ((), op) = node.transact_on(entry, plan.trace, |reader| batch.write(reader).map(|write| ((), write)))?;
-    batch.note_op(op, true);
+    batch.record_op(op, true);
     Ok(())
 }
 
 /// Returns a batch of the steps after those that `first` has finished, if they can join the same tentative entry.
-fn follower(first: &CommandBatch, plan: &Plan, began: Instant) -> Option<CommandBatch> {
+fn next_batch(first: &CommandBatch, plan: &Plan, began: Instant) -> Option<CommandBatch> {
     let total = &first.result;
     // Go on past the time slice until an overdue transaction has its error: the next batch would not know that it is overdue.
-    let is_late = began.elapsed() >= TIME_SLICE && plan.lessons.overdue < Some(total.finished);
+    let is_late = began.elapsed() >= TIME_SLICE && plan.hints.overdue < Some(total.finished);
     if total.finished == first.steps.len() || total.session.unfinished.is_some() || is_late {
         return None;
     }
@@ -118,6 +118,6 @@ fn follower(first: &CommandBatch, plan: &Plan, began: Instant) -> Option<Command
         BatchResult { reply_memory: ReplyMemory::prepaid(reply_bytes), ..BatchResult::empty(total.session.clone()) };
     let mut next = CommandBatch::new(&first.server, &first.steps, range, result);
     next.order = BatchOrder::Proposed;
-    next.overdue = plan.lessons.overdue;
+    next.overdue = plan.hints.overdue;
     Some(next)
 }

@@ -85,12 +85,12 @@ impl Mailbox {
         let mut guard = self.content.lock();
         let mut output = ReplyBuffer::new();
         let MailboxContent { deliveries, message, offset, .. } = &mut *guard;
-        let has_room = |output: &ReplyBuffer| output.bytes.len() < ALLOWANCE_BYTES;
-        while has_room(&output)
+        let has_capacity = |output: &ReplyBuffer| output.bytes.len() < ALLOWANCE_BYTES;
+        while has_capacity(&output)
             && let Some(delivery) = deliveries.front().filter(|delivery| delivery.run.number <= through)
         {
             let head = delivery.head(resp);
-            while has_room(&output)
+            while has_capacity(&output)
                 && let Some(Message { payload, .. }) = delivery.run.messages.get(*message)
             {
                 if *offset == 0 {

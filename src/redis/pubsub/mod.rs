@@ -76,13 +76,13 @@ impl Broker {
         self.shared.registry.read()
     }
 
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         self.queue.used() <= USUAL_QUEUE_BYTES
     }
 
     /// Waits while the dispatcher is behind. Without this, fast writers would fill its queue.
-    pub(super) async fn until_room(&self) {
-        self.queue.until(|| self.has_room().then_some(())).await;
+    pub(super) async fn until_capacity(&self) {
+        self.queue.until(|| self.has_capacity().then_some(())).await;
     }
 
     /// Waits until the dispatcher has done all jobs so far.

@@ -51,7 +51,7 @@ impl<'a> Subscriber<'a> {
             Ok(outcome) => outcome,
             Err(SubscriptionLimit(limit)) => {
                 let message = format!("over the limit of {limit} bytes of subscriptions (CAUSEWAY_MAX_PUBSUB_BYTES)");
-                replies.push_error(&command.blame(refusal("OOM", message).by_limit("CAUSEWAY_MAX_PUBSUB_BYTES")));
+                replies.push_error(&command.attribute(refusal("OOM", message).by_limit("CAUSEWAY_MAX_PUBSUB_BYTES")));
                 return Ok(replies);
             }
         };

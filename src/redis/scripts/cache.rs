@@ -13,20 +13,20 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use super::compiler::{MAX_SOURCE_BYTES, compile_script};
 use super::counters::IncrementedKeys;
 use super::limits::StopReason;
-use super::run::past_limit;
+use super::run::limit_error;
 use crate::ServerState;
 use crate::call::Call;
 use crate::error::{Result, error, over_limit, shown};
 use crate::limits::NO_SETTING;
-use crate::need::Need;
-use crate::turn::TurnPermits;
+use crate::permit::BatchPermit;
+use crate::retry::RetryReason;
 
 const LOADED_BYTES: u64 = 24 << 20;
 const EVALUATED_BYTES: u64 = 4 << 20;
 /// The memory of a cached script, without its bytecode.
 const ENTRY_BYTES: usize = 256;
 /// A longer script needs a long turn to be compiled.
-const MAX_TRIAL_SOURCE_BYTES: usize = 8 << 10;
+const MAX_SHORT_SOURCE_BYTES: usize = 8 << 10;
 /// A longer script also needs a large turn, because the compiler can take 170 times as much memory as the text.
 const MAX_ORDINARY_SOURCE_BYTES: usize = 64 << 10;
 
@@ -181,15 +181,15 @@ pub(crate) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
     if let Some(script) = cache.find(&sha) {
         return Ok(script);
     }
-    if source.len() > MAX_TRIAL_SOURCE_BYTES {
-        call.turn.require_long()?;
+    if source.len() > MAX_SHORT_SOURCE_BYTES {
+        call.supervisor.require_long()?;
     }
     let max_memory_bytes = call.server.options.limits.scripts.memory_bytes;
-    if source.len() > MAX_ORDINARY_SOURCE_BYTES && call.turn.take_script_memory() < max_memory_bytes {
-        return Err(Need::LargeTurn.into());
+    if source.len() > MAX_ORDINARY_SOURCE_BYTES && call.supervisor.take_script_memory() < max_memory_bytes {
+        return Err(RetryReason::LargePermit.into());
     }
-    if call.transaction.is_some_and(|began| began.elapsed() > call.turn.script_time()) {
-        return Err(past_limit(call, StopReason::Time));
+    if call.transaction.is_some_and(|began| began.elapsed() > call.supervisor.script_time()) {
+        return Err(limit_error(call, StopReason::Time));
     }
     let script = Arc::new(Script::compile(sha, source, call.server.forwarding.is_on())?);
     cache.insert(script.clone());
@@ -197,7 +197,7 @@ pub(crate) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
 }
 
 /// Puts a script into the cache, outside of a batch. An invalid one is left out: the command that runs it gets the error.
-pub(crate) async fn learn(server: &ServerState, source: &[u8], pins: bool) {
+pub(crate) async fn precompile(server: &ServerState, source: &[u8], pins: bool) {
     if source.len() > MAX_SOURCE_BYTES {
         return;
     }
@@ -205,9 +205,9 @@ pub(crate) async fn learn(server: &ServerState, source: &[u8], pins: bool) {
     let sha = sha_of(source);
     let mut script = cache.find(&sha);
     if script.is_none() {
-        let mut permits = TurnPermits::default();
+        let mut permit = BatchPermit::default();
         if source.len() > MAX_ORDINARY_SOURCE_BYTES {
-            server.turns.wait_for_large(&mut permits, server.options.limits.scripts.memory_bytes).await;
+            server.permits.wait_for_large(&mut permit, server.options.limits.scripts.memory_bytes).await;
         }
         let source = source.to_vec();
         let compiled = server.scripts.thread.run(move || Script::compile(sha, &source, true).ok()).await;

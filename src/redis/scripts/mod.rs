@@ -5,7 +5,7 @@
 //! their replies into Lua values, and the script's result into a reply.
 //!
 //! All other writes wait for a script. So a script first gets a short trial. If it needs more, its batch is dropped, and runs
-//! again in a long [turn](super::turn), which one script has at a time.
+//! again in a long [turn](super::permit), which one script has at a time.
 //!
 //! Invariants:
 //! - A script that passes its [`limits`], or whose command is refused, writes nothing. It can't catch that.
@@ -27,7 +27,7 @@ mod thread;
 use std::time::Duration;
 
 use self::cache::ScriptCache;
-pub(super) use self::cache::{learn, load, sha_of};
+pub(super) use self::cache::{load, precompile, sha_of};
 pub(super) use self::run::run;
 use self::thread::ScriptThread;
 

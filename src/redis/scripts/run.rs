@@ -16,8 +16,8 @@ use crate::commands::{self, Flag};
 use crate::error::{CommandError, ErrorScope, Result, error, over_limit, refusal, within};
 use crate::framing::RawCommand;
 use crate::limits::RESULT_SETTING;
-use crate::need::Need;
 use crate::reply::{Reply, Resp};
+use crate::retry::RetryReason;
 use crate::slots::ScriptSlots;
 
 /// Runs a script with the remaining arguments, of which the first `keys` are its `KEYS`.
@@ -27,7 +27,7 @@ pub(crate) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: b
         if is_read_only {
             return Err(error("Can not execute a script with write flag using *_ro command."));
         }
-        call.turn.write_refusal.cloned().map_or(Ok(()), Err)?;
+        call.supervisor.write_refusal.cloned().map_or(Ok(()), Err)?;
     }
     let mut interpreter = Interpreter::take().map_err(failure)?;
     let loaded = interpreter.load(script).map_err(failure)?;
@@ -35,12 +35,12 @@ pub(crate) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: b
     let resp = call.session.resp;
     // The scripts of a transaction share their time.
     let began = call.transaction.unwrap_or_else(Instant::now);
-    let deadline = began + call.turn.script_time();
+    let deadline = began + call.supervisor.script_time();
     let may_write = !is_read_only && script.shebang.is_none_or(|shebang| shebang.writes);
     let counters = script.incremented.among(call.args.clone().take(keys));
-    let memory_bytes = call.turn.take_script_memory();
-    let outer_deadline = call.turn.deadline.replace(Some(deadline));
-    call.turn.runs_script.set(true);
+    let memory_bytes = call.supervisor.take_script_memory();
+    let outer_deadline = call.supervisor.deadline.replace(Some(deadline));
+    call.supervisor.runs_script.set(true);
     let growth = script.shebang.map(|shebang| if shebang.allows_oom { Growth::AfterRemoval } else { Growth::Any });
     let mut run = ScriptRun { counters, call, began, deadline, memory_bytes, may_write, growth, slots, refusal: None };
     let result = run.evaluate(&interpreter, loaded, keys);
@@ -50,8 +50,8 @@ pub(crate) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: b
     if (call.session.database, call.session.resp) != (database, resp) {
         (call.session.database, call.session.resp) = (database, resp);
     }
-    call.turn.deadline.set(outer_deadline);
-    call.turn.runs_script.set(false);
+    call.supervisor.deadline.set(outer_deadline);
+    call.supervisor.runs_script.set(false);
     let reason = match (refusal, stop, result) {
         (Some(refusal), ..) if refusal.scope == ErrorScope::Deadline => StopReason::Time,
         (Some(refusal), ..) => return Err(refusal),
@@ -60,10 +60,10 @@ pub(crate) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: b
         (.., result) => return result.map_err(failure),
     };
     if reason == StopReason::Memory && memory_bytes < call.server.options.limits.scripts.memory_bytes {
-        call.turn.require_long()?;
-        return Err(Need::LargeTurn.into());
+        call.supervisor.require_long()?;
+        return Err(RetryReason::LargePermit.into());
     }
-    Err(past_limit(call, reason))
+    Err(limit_error(call, reason))
 }
 
 fn slots_of(call: &Call, script: &Script, keys: usize) -> Result<ScriptSlots> {
@@ -80,8 +80,8 @@ fn slots_of(call: &Call, script: &Script, keys: usize) -> Result<ScriptSlots> {
 
 /// Returns the error for a script that has exceeded a limit. In a short turn, the error only asks for a long turn. So the
 /// metric counts a stopped script once, even if its batch runs several times.
-pub(super) fn past_limit(call: &Call, reason: StopReason) -> CommandError {
-    if let Err(shortage) = call.turn.require_long() {
+pub(super) fn limit_error(call: &Call, reason: StopReason) -> CommandError {
+    if let Err(shortage) = call.supervisor.require_long() {
         return shortage;
     }
     let limits = call.server.options.limits.scripts;
@@ -158,7 +158,7 @@ impl ScriptRun<'_, '_, '_> {
         if words.is_empty() {
             return Err(error("Please specify at least one argument for this redis lib call"));
         }
-        let mut raw = RawCommand::with_usual_room();
+        let mut raw = RawCommand::with_usual_capacity();
         let max_bytes = self.call.server.options.limits.result_bytes;
         for word in words {
             let push = |word: &[u8]| {
@@ -182,7 +182,7 @@ impl ScriptRun<'_, '_, '_> {
         let count = args.len();
         let name = args.next().unwrap_or_default();
         let Some(spec) = commands::find(name) else {
-            self.call.server.missing.note_command(&[name]);
+            self.call.server.missing.record_command(&[name]);
             return Err(error("Unknown Redis command called from script"));
         };
         if !spec.takes(count) {
@@ -192,31 +192,40 @@ impl ScriptRun<'_, '_, '_> {
             return Err(error("This Redis command is not allowed from script"));
         }
         let first_hit = if spec.name == "set" { self.counters.first_hit(self.call, args.clone())? } else { None };
-        let Call { session, keys, reader, server, turn, .. } = &mut *self.call;
+        let Call { session, keys, reader, server, supervisor, .. } = &mut *self.call;
         if spec.access.writes() {
             if !self.may_write {
                 return Err(error("Write commands are not allowed from read-only scripts."));
             }
-            turn.write_refusal.cloned().map_or(Ok(()), Err)?;
+            supervisor.write_refusal.cloned().map_or(Ok(()), Err)?;
         }
         if let Some(sharding) = &server.options.sharding {
             self.slots.admit(sharding, spec, args.clone())?;
         }
         if spec.adds() {
-            turn.note_growth(*self.growth.get_or_insert(Growth::Any));
+            supervisor.record_growth(*self.growth.get_or_insert(Growth::Any));
         } else if spec.writes_keys() {
             self.growth.get_or_insert(Growth::AfterRemoval);
         }
         if spec.has(Flag::CountsKeys) {
             // Before a long turn, the node makes sure that the keys are counted.
-            turn.require_long()?;
+            supervisor.require_long()?;
         }
         if session.resp != resp {
             session.resp = resp;
         }
         let transaction = Some(self.began);
-        let reply =
-            spec.call(&mut Call { spec, args, session, keys, reader, server, transaction, is_in_script: true, turn })?;
+        let reply = spec.call(&mut Call {
+            spec,
+            args,
+            session,
+            keys,
+            reader,
+            server,
+            transaction,
+            is_in_script: true,
+            supervisor,
+        })?;
         if let Some(key) = first_hit {
             count_first_hit(self.call, &key)?;
         }

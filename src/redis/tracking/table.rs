@@ -86,12 +86,12 @@ impl TableContent {
         for key in keys {
             let name = name_of(key);
             // A token may cover this name only in another database. Its client then stays a reader.
-            let mut hearers = self.remove_readers(&name, |_, tracker| tracker.is_none_or(|it| it.may_read(key)));
-            hearers.retain(|id| self.trackers.get(id).is_some_and(|it| it.options.mode != TrackingMode::Broadcast));
-            hearers.extend(self.prefixes.listeners(&name).into_iter().filter(|id| self.trackers[id].may_read(key)));
-            if !hearers.is_empty() {
+            let mut recipients = self.remove_readers(&name, |_, tracker| tracker.is_none_or(|it| it.may_read(key)));
+            recipients.retain(|id| self.trackers.get(id).is_some_and(|it| it.options.mode != TrackingMode::Broadcast));
+            recipients.extend(self.prefixes.listeners(&name).into_iter().filter(|id| self.trackers[id].may_read(key)));
+            if !recipients.is_empty() {
                 let name = KeyName::from(name);
-                hearers.into_iter().for_each(|id| by_tracker.entry(id).or_default().push(name.clone()));
+                recipients.into_iter().for_each(|id| by_tracker.entry(id).or_default().push(name.clone()));
             }
         }
         for (id, names) in by_tracker {
@@ -148,7 +148,7 @@ impl TrackingTable {
     }
 
     /// Notes that a connection is about to read a key. If the table is full, it invalidates random keys, as Redis does.
-    pub(super) fn note_read(&self, id: u64, name: &[u8]) {
+    pub(super) fn record_read(&self, id: u64, name: &[u8]) {
         let content = &mut *self.content.lock();
         content.add_reader(id, name);
         while content.bytes > self.max_bytes.saturating_sub(self.prefix_memory.used())
@@ -160,7 +160,7 @@ impl TrackingTable {
         }
     }
 
-    /// Reverses [`note_read`](Self::note_read).
+    /// Reverses [`record_read`](Self::record_read).
     pub(super) fn forget_read(&self, id: u64, name: &[u8]) {
         self.content.lock().remove_readers(name, |reader, _| reader == id);
     }

@@ -18,7 +18,7 @@ use crate::pipeline::{Invocation, Step};
 
 /// The most bytes of names that a tracker holds back during one batch. Above that, it invalidates all keys instead. Each name
 /// counts as its length plus 64 bytes.
-const MAX_HELD_BYTES: usize = 512 << 10;
+const MAX_DEFERRED_BYTES: usize = 512 << 10;
 
 /// Turns changes of keys into invalidations for one connection. The table calls it, on any thread.
 pub(crate) struct Tracker {
@@ -27,11 +27,11 @@ pub(crate) struct Tracker {
     grant: Option<Arc<Grant>>,
     budget: Arc<Budget>,
     /// The invalidations that are held back while the connection runs a batch; `None` between batches.
-    held: Mutex<Option<HeldInvalidations>>,
+    deferred: Mutex<Option<DeferredInvalidations>>,
 }
 
 #[derive(Default)]
-struct HeldInvalidations {
+struct DeferredInvalidations {
     /// The names of changed keys, with the op that has changed them, if any.
     of_keys: Vec<(Vec<KeyName>, Option<Dot>)>,
     bytes: usize,
@@ -57,24 +57,24 @@ impl Tracker {
     /// Sends an invalidation, or holds it back during a batch. Returns the names of which the client [stays a
     /// reader](Self::stays_reader).
     pub(super) fn invalidate(&self, names: Vec<KeyName>, writer: Option<Dot>) -> Vec<KeyName> {
-        let mut held = self.held.lock();
-        let Some(held) = &mut *held else {
+        let mut deferred = self.deferred.lock();
+        let Some(deferred) = &mut *deferred else {
             self.send(names);
             return Vec::new();
         };
-        held.bytes += names.iter().map(|name| 64 + name.len()).sum::<usize>();
-        if held.bytes > MAX_HELD_BYTES {
-            held.is_for_all = true;
+        deferred.bytes += names.iter().map(|name| 64 + name.len()).sum::<usize>();
+        if deferred.bytes > MAX_DEFERRED_BYTES {
+            deferred.is_for_all = true;
             return Vec::new();
         }
         let still_read = if self.stays_reader() { names.clone() } else { Vec::new() };
-        held.of_keys.push((names, writer));
+        deferred.of_keys.push((names, writer));
         still_read
     }
 
     pub(super) fn invalidate_all(&self) {
-        match &mut *self.held.lock() {
-            Some(held) => held.is_for_all = true,
+        match &mut *self.deferred.lock() {
+            Some(deferred) => deferred.is_for_all = true,
             None => self.send_for_all(),
         }
     }
@@ -116,35 +116,36 @@ pub(crate) struct Tracking<'a> {
 
 impl<'a> Tracking<'a> {
     /// Begins, changes or ends the tracking of a connection, as its session says.
-    pub(crate) fn follow(
-        present: &mut Option<Self>,
+    pub(crate) fn update(
+        current: &mut Option<Self>,
         server: &'a ServerState,
         client: &Arc<ClientEntry>,
         session: &ClientSession,
     ) {
-        let Some(options) = &session.tracking else { return *present = None };
-        let has_other_token = present.as_ref().is_some_and(|present| present.tracker.grant != session.grant);
-        if !has_other_token && present.as_ref().is_some_and(|present| Arc::ptr_eq(&present.tracker.options, options)) {
+        let Some(options) = &session.tracking else { return *current = None };
+        let has_other_token = current.as_ref().is_some_and(|current| current.tracker.grant != session.grant);
+        if !has_other_token && current.as_ref().is_some_and(|current| Arc::ptr_eq(&current.tracker.options, options)) {
             return;
         }
         let client = client.clone();
         let options = options.clone();
         let budget = server.unread_notices.clone();
-        let tracker = Arc::new(Tracker { client, options, grant: session.grant.clone(), budget, held: None.into() });
+        let tracker =
+            Arc::new(Tracker { client, options, grant: session.grant.clone(), budget, deferred: None.into() });
         server.tracking.insert(&tracker);
         if has_other_token {
             // The client may have copies of keys for which its new token gets no invalidations.
             tracker.send_for_all();
         }
-        match present {
-            Some(present) => present.tracker = tracker,
-            None => *present = Some(Self { server, tracker, tracked_steps: Vec::new() }),
+        match current {
+            Some(current) => current.tracker = tracker,
+            None => *current = Some(Self { server, tracker, tracked_steps: Vec::new() }),
         }
     }
 
     /// Enters the keys of the next batch in the table, and begins to hold back invalidations. `steps` has all that the batch may run.
     pub(crate) fn before_batch(&mut self, steps: &[Step], session: &ClientSession) {
-        *self.tracker.held.lock() = Some(HeldInvalidations::default());
+        *self.tracker.deferred.lock() = Some(DeferredInvalidations::default());
         let mut has_chosen = session.has_chosen_caching;
         for (index, step) in steps.iter().enumerate() {
             // A transaction may contain `CLIENT CACHING`, so assume that any `CLIENT` is one. A needless invalidation does no harm.
@@ -157,9 +158,9 @@ impl<'a> Tracking<'a> {
             };
             if is_tracked {
                 self.tracked_steps.push(index);
-                read_keys(step).for_each(|name| self.server.tracking.note_read(self.tracker.id(), name));
+                read_keys(step).for_each(|name| self.server.tracking.record_read(self.tracker.id(), name));
             }
-            has_chosen &= step.keeps_choice_of_caching();
+            has_chosen &= step.keeps_caching_choice();
         }
     }
 
@@ -170,19 +171,19 @@ impl<'a> Tracking<'a> {
             node.views().until_published(position).await;
         }
         let tracked_steps = std::mem::take(&mut self.tracked_steps);
-        let mut guard = self.tracker.held.lock();
-        let Some(held) = guard.as_mut() else { return };
+        let mut guard = self.tracker.deferred.lock();
+        let Some(deferred) = guard.as_mut() else { return };
         // The replies may be newer or older than an invalidation of all keys, so the client gets it both before and after them.
-        if held.is_for_all && !steps.iter().any(|step| step.has(CommandSpec::flushes)) {
+        if deferred.is_for_all && !steps.iter().any(|step| step.has(CommandSpec::flushes)) {
             self.tracker.send_for_all();
         }
-        if held.of_keys.is_empty() {
+        if deferred.of_keys.is_empty() {
             return;
         }
         let read: HashSet<&[u8]> = steps.iter().flat_map(read_keys).collect();
         let tracked: HashSet<&[u8]> = tracked_steps.into_iter().flat_map(|index| read_keys(&steps[index])).collect();
         let mut forgotten = Vec::new();
-        for (names, writer) in &mut held.of_keys {
+        for (names, writer) in &mut deferred.of_keys {
             if self.tracker.options.skips_own_writes && own.is_some() && *writer == own {
                 forgotten.extend(names.drain(..).filter(|name| !tracked.contains(&**name)));
             } else {
@@ -196,14 +197,14 @@ impl<'a> Tracking<'a> {
     }
 
     pub(crate) fn after_replies(&self) {
-        let mut guard = self.tracker.held.lock();
-        let Some(held) = guard.take() else { return };
+        let mut guard = self.tracker.deferred.lock();
+        let Some(deferred) = guard.take() else { return };
         let mut forgotten = Vec::new();
-        for (names, _) in held.of_keys {
+        for (names, _) in deferred.of_keys {
             forgotten.extend_from_slice(&names);
             self.tracker.send(names);
         }
-        if held.is_for_all {
+        if deferred.is_for_all {
             self.tracker.send_for_all();
         }
         drop(guard);

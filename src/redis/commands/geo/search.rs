@@ -173,7 +173,7 @@ impl<'a> GeoSearch<'a> {
         let mut members = ElementList::new(Columns::NamesAndScores);
         for FoundMember { name, score, meters } in found {
             let distance = Score::new(meters / self.unit).filter(|_| self.stores_distances);
-            members.push(call.turn, &name, &distance.unwrap_or(score).to_bytes())?;
+            members.push(call.supervisor, &name, &distance.unwrap_or(score).to_bytes())?;
         }
         elements::store(call, target, SortedSet, &members)
     }
@@ -191,13 +191,13 @@ impl<'a> GeoSearch<'a> {
             call.keys.span(&self.key, &span, End::First)?.visit(|member| {
                 let score = member.score();
                 let Some(meters) = area.meters_to(Point::of_score(score.get())) else { return Ok(true) };
-                size.add(call.turn, elements, member.name.len())?;
+                size.add(call.supervisor, elements, member.name.len())?;
                 found.push(FoundMember { name: member.name.into(), score, meters });
                 // Drop surplus members early, so that the memory grows with `COUNT` and not with the area.
                 if found.len() / 2 > most {
                     self.keep_first(&mut found, most);
                     size = ReplySize::default();
-                    size.add(call.turn, elements * most, found.iter().map(|member| member.name.len()).sum())?;
+                    size.add(call.supervisor, elements * most, found.iter().map(|member| member.name.len()).sum())?;
                 }
                 Result::<_>::Ok(!has_enough(&found))
             })?;

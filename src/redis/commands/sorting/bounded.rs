@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use crate::element_list::{Columns, ELEMENT_BYTES, ElementList};
 use crate::error::Result;
-use crate::turn::Turn;
+use crate::permit::BatchSupervisor;
 
 /// A pass collects at least so many elements before it drops some.
 const MIN_COLLECTED: usize = 1_024;
@@ -57,7 +57,7 @@ impl BoundedSort {
         self.is_done
     }
 
-    pub(super) fn offer(&mut self, turn: &Turn, name: &[u8], weight: &[u8]) -> Result<()> {
+    pub(super) fn offer(&mut self, supervisor: &BatchSupervisor, name: &[u8], weight: &[u8]) -> Result<()> {
         let compare = |bound: &SortBound| {
             let order = (weight, name).cmp(&(&bound.weight, &bound.name));
             if self.is_descending { order.reverse() } else { order }
@@ -69,7 +69,7 @@ impl BoundedSort {
         if was_kept || to_end.is_ge() {
             return Ok(());
         }
-        turn.hold(self.kept.size())?;
+        supervisor.check_memory(self.kept.size())?;
         self.kept.push_unchecked(name, weight);
         let needed = self.wanted.end - self.rank;
         if self.kept.size() > self.max_bytes || self.kept.len() / 2 > needed.max(MIN_COLLECTED) {

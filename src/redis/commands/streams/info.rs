@@ -121,7 +121,7 @@ impl StreamReport<'_, '_, '_> {
             fields.push(("pending", self.pending(at, None, most)?));
             fields.push(("consumers", self.consumers(at)?));
         }
-        self.size.add(self.call.turn, 2 * fields.len(), at.name.len())?;
+        self.size.add(self.call.supervisor, 2 * fields.len(), at.name.len())?;
         Ok(Reply::map(fields))
     }
 
@@ -146,7 +146,7 @@ impl StreamReport<'_, '_, '_> {
                     ("pending", self.pending(at, Some(&name), most)?),
                 ]),
             }
-            self.size.add(self.call.turn, 2 * fields.len(), name.len())?;
+            self.size.add(self.call.supervisor, 2 * fields.len(), name.len())?;
             rows.push(Reply::map(fields));
         }
         Ok(Reply::Array(rows))
@@ -159,7 +159,11 @@ impl StreamReport<'_, '_, '_> {
             let mut row = vec![Reply::from(id)];
             row.extend(consumer.is_none().then(|| pending.consumer[..].into()));
             row.extend([pending.delivered_ms, pending.deliveries].map(|number| number.cast_signed().into()));
-            self.size.add(self.call.turn, row.len(), if consumer.is_none() { pending.consumer.len() } else { 0 })?;
+            self.size.add(
+                self.call.supervisor,
+                row.len(),
+                if consumer.is_none() { pending.consumer.len() } else { 0 },
+            )?;
             rows.push(Reply::Array(row));
         }
         Ok(Reply::Array(rows))

@@ -77,7 +77,7 @@ fn exists(call: &Call, key: &str) -> Result<bool> {
 }
 
 fn entries_reply(call: &Call, entries: impl Iterator<Item = Result<Element, KeyspaceError>>) -> Result<Reply> {
-    Ok(Reply::Entries(ElementList::of(call.turn, Columns::NamesAndValues, Elements::new(entries))?.into()))
+    Ok(Reply::Entries(ElementList::of(call.supervisor, Columns::NamesAndValues, Elements::new(entries))?.into()))
 }
 
 fn no_group(message: impl Into<Cow<'static, str>>) -> CommandError {

@@ -59,7 +59,7 @@ pub(in crate::commands) fn xpending(call: &mut Call) -> Result<Reply> {
         let idle_ms = idle_ms(call, delivered_ms);
         if idle_ms >= min_idle_ms {
             let row = vec![id.into(), consumer[..].into(), idle_ms.into(), deliveries.cast_signed().into()];
-            size.add(call.turn, row.len(), consumer.len())?;
+            size.add(call.supervisor, row.len(), consumer.len())?;
             rows.push(Reply::Array(row));
         }
     }
@@ -71,7 +71,7 @@ fn summary(call: &Call, at: GroupName) -> Result<Reply> {
     let (first, last) = call.keys.pending_ids(at)?.map(RangeInclusive::into_inner).unzip();
     let counts = call.keys.pending_counts(at)?;
     let mut size = ReplySize::default();
-    counts.keys().try_for_each(|consumer| size.add(call.turn, 2, consumer.len()))?;
+    counts.keys().try_for_each(|consumer| size.add(call.supervisor, 2, consumer.len()))?;
     let total: u64 = counts.values().sum();
     let rows = counts.iter().map(|(name, count)| Reply::array([&name[..], count.to_string().as_bytes()]));
     let consumers = if total == 0 { Reply::NullArray } else { Reply::array(rows) };
@@ -129,7 +129,7 @@ impl<'a> EntryClaim<'a> {
         if self.claimed.len() == 0 {
             call.keys.see_consumer(self.at, self.consumer)?;
         }
-        self.claimed.push(call.turn, &id.to_bytes(), if self.wants_only_ids { &[] } else { &content })
+        self.claimed.push(call.supervisor, &id.to_bytes(), if self.wants_only_ids { &[] } else { &content })
     }
 
     fn into_reply(self) -> Reply {

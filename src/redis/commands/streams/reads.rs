@@ -92,7 +92,7 @@ struct FoundEntries {
 
 impl FoundEntries {
     fn push(&mut self, call: &Call, key: &str, entries: ElementList) -> Result<()> {
-        call.turn.check_reply(self.bytes)?;
+        call.supervisor.check_reply(self.bytes)?;
         self.bytes += entries.max_encoded_bytes();
         self.streams.push((name_of(key)[..].into(), Reply::Entries(entries.into())));
         Ok(())
@@ -124,7 +124,7 @@ pub(in crate::commands) fn xread(call: &mut Call) -> Result<Reply> {
             && is_stream(call, key)?
         {
             let entries = call.keys.entries(key, next..=StreamId::MAX, End::First)?.take(read.count);
-            let entries = ElementList::of(call.turn, Columns::NamesAndValues, Elements::new(entries))?;
+            let entries = ElementList::of(call.supervisor, Columns::NamesAndValues, Elements::new(entries))?;
             if entries.len() > 0 {
                 found.push(call, key, entries)?;
             }
@@ -154,7 +154,7 @@ pub(in crate::commands) fn xreadgroup(call: &mut Call) -> Result<Reply> {
         read.keys.iter().map(|key| read.take_start(call, GroupName { key, name })).collect::<Result<Vec<_>>>()?;
     let awaited = WaitTarget::Delivery(name.into());
     let waiter = read.blocked.as_ref().map(|blocked| &blocked.waiter);
-    let queues = read.timeout.is_some() && call.turn.queues_waiters;
+    let queues = read.timeout.is_some() && call.supervisor.queues_waiters;
     let mut found = FoundEntries::default();
     let mut may_have_more = false;
     for (key, start) in read.keys.iter().zip(starts) {
@@ -214,7 +214,7 @@ impl StreamRead<'_> {
         let delivery = call.keys.deliver(at, self.find_group(call, at)?, limits)?;
         let pending = PendingEntry::new(self.consumer, call.keys.now().0, 1);
         for entry in delivery.entries {
-            to.push(call.turn, &entry.name, &entry.value)?;
+            to.push(call.supervisor, &entry.name, &entry.value)?;
             if !self.skips_acknowledgement {
                 call.keys.put_pending(at, StreamId::of_name(&entry.name), &pending)?;
             }
@@ -227,7 +227,7 @@ impl StreamRead<'_> {
         for pending in call.keys.pending_entries(at, Some(self.consumer), start..=StreamId::MAX)?.take(self.count) {
             let (id, pending) = pending?;
             let content = call.keys.entry(at.key, id)?;
-            to.push(call.turn, &id.to_bytes(), content.as_deref().unwrap_or_default())?;
+            to.push(call.supervisor, &id.to_bytes(), content.as_deref().unwrap_or_default())?;
             delivered.extend(content.map(|_| (id, pending.deliveries.wrapping_add(1))));
         }
         for (id, deliveries) in delivered {

@@ -132,10 +132,10 @@ impl ScriptMeter {
 #[cold]
 fn check_limits(stack: &CallStack, bytes: usize) -> Result<()> {
     limits::check_time().map_err(|error| error.to_string())?;
-    let has_room = || stack.heap_bytes() + bytes <= limits::max_heap_bytes();
-    if has_room() {
+    let has_capacity = || stack.heap_bytes() + bytes <= limits::max_heap_bytes();
+    if has_capacity() {
         return Ok(());
     }
     stack.collect_garbage();
-    if has_room() { Ok(()) } else { Err(limits::stop(StopReason::Memory).to_string()) }
+    if has_capacity() { Ok(()) } else { Err(limits::stop(StopReason::Memory).to_string()) }
 }

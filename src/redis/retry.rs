@@ -2,7 +2,7 @@
 
 /// A resource or a change of plan that a batch's next attempt needs. A step is named by its index among those parsed together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Need {
+pub(super) enum RetryReason {
     /// The batch may write, runs a script, or walks over keys, so it can't run on the thread of its connection. It has not begun yet.
     OtherPlace,
     /// Room for so many bytes among the writes that wait for the disk.
@@ -10,11 +10,11 @@ pub(super) enum Need {
     /// Room for so many bytes among the replies.
     Replies(usize),
     /// Room in the cache databases, because eviction lags or the disk is short of space.
-    CacheRoom,
+    CacheSpace,
     /// The read pool, because reads of files are slow, and a record is not in memory.
     ReadPool,
-    LongTurn,
-    LargeTurn,
+    LongPermit,
+    LargePermit,
     /// The batch must end before this step, which needs a turn, the primary or the multi-op lock. The earlier steps don't.
     EndBefore(usize),
     /// The batch was refused. Its steps must run one by one, so that only those that cause the refusal get it.

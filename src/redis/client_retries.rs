@@ -30,7 +30,7 @@ pub(super) enum PipelineWrites {
 }
 
 impl PipelineWrites {
-    pub(super) fn standing_refusal(&self) -> Option<&CommandError> {
+    pub(super) fn sticky_refusal(&self) -> Option<&CommandError> {
         if let Self::Refused(refusal) = self { Some(refusal) } else { None }
     }
 

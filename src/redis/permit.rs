@@ -26,7 +26,7 @@ use tokio::time::{sleep_until, timeout};
 
 use super::error::{CommandError, Result, refusal, within};
 use super::limits::{RESULT_SETTING, RedisLimits};
-use super::need::Need;
+use super::retry::RetryReason;
 
 /// The most units of work of a read in a short turn. The limit is low, because each long read first does this much work on a
 /// serving thread, and many can begin at once.
@@ -42,12 +42,12 @@ const ORDINARY_SCRIPT_BYTES: usize = 12 << 20;
 const READERS: usize = 4;
 /// If a script runs for longer than this, the next long script waits for the excess, so that other work can go on. A peer's
 /// push needs the node's owner thread before and after its commit, and should wait for only one slow script.
-const WITHOUT_PAUSE: Duration = Duration::from_millis(100);
+const MAX_RUN_WITHOUT_PAUSE: Duration = Duration::from_millis(100);
 /// A script waits for its long turn at most so many times the time limit.
 const WAIT_FACTOR: u32 = 10;
 
 /// The queues for turns.
-pub(super) struct Turns {
+pub(super) struct PermitQueues {
     scans: Arc<Semaphore>,
     long_reads: Arc<Semaphore>,
     /// The queue of long scripts. Holds the time at which the next script may begin.
@@ -60,7 +60,7 @@ pub(super) struct Turns {
 
 /// The permits that a batch has acquired for its turn. The batch keeps them until its write is durable.
 #[derive(Default)]
-pub(super) struct TurnPermits {
+pub(super) struct BatchPermit {
     pub(super) is_long: bool,
     reader: Option<OwnedSemaphorePermit>,
     script: Option<LongScriptPermit>,
@@ -73,10 +73,10 @@ struct LongScriptPermit {
     ran_for: Cell<Duration>,
 }
 
-impl TurnPermits {
+impl BatchPermit {
     /// Records how long a script has run, which decides the pause before the next one. A wait for the disk or for a majority
     /// does not count. A freeze of the process counts only up to the time limit.
-    pub(super) fn note_run(&self, began: Instant) {
+    pub(super) fn record_run(&self, began: Instant) {
         if let Some(script) = &self.script {
             script.ran_for.set(began.elapsed().min(script.limit));
         }
@@ -85,11 +85,11 @@ impl TurnPermits {
 
 impl Drop for LongScriptPermit {
     fn drop(&mut self) {
-        *self.next = self.ran_for.get().checked_sub(WITHOUT_PAUSE).map(|pause| Instant::now() + pause);
+        *self.next = self.ran_for.get().checked_sub(MAX_RUN_WITHOUT_PAUSE).map(|pause| Instant::now() + pause);
     }
 }
 
-impl Turns {
+impl PermitQueues {
     pub(super) fn new(account: Arc<Account>) -> Self {
         let [scans, long_reads] = [(); 2].map(|()| Semaphore::new(READERS).into());
         Self { scans, long_reads, long_script: Arc::default(), long_proposed_script: Arc::default(), account }
@@ -100,22 +100,22 @@ impl Turns {
     }
 
     /// Waits for the large turn and its memory. Call it before the other waits: a fixed order of acquisition prevents deadlocks.
-    pub(super) async fn wait_for_large(&self, permits: &mut TurnPermits, bytes: usize) {
-        permits.large = (self.account.large_turn().lock_owned().await, self.account.claim(bytes).await).into();
+    pub(super) async fn wait_for_large(&self, permit: &mut BatchPermit, bytes: usize) {
+        permit.large = (self.account.large_turn().lock_owned().await, self.account.claim(bytes).await).into();
     }
 
     fn take_large(&self, bytes: usize) -> Option<(OwnedMutexGuard<()>, Claim)> {
         Some((self.account.large_turn().try_lock_owned().ok()?, self.account.try_claim(bytes)?))
     }
 
-    pub(super) async fn wait_for_reader(&self, permits: &mut TurnPermits) {
-        let readers = if permits.is_long { &self.long_reads } else { &self.scans };
-        permits.reader = readers.clone().acquire_owned().await.ok();
+    pub(super) async fn wait_for_reader(&self, permit: &mut BatchPermit) {
+        let readers = if permit.is_long { &self.long_reads } else { &self.scans };
+        permit.reader = readers.clone().acquire_owned().await.ok();
     }
 
     pub(super) async fn wait_for_long_script(
         &self,
-        permits: &mut TurnPermits,
+        permit: &mut BatchPermit,
         limit: Duration,
         is_proposed: bool,
     ) -> Result<()> {
@@ -127,21 +127,21 @@ impl Turns {
         if let Some(next) = *next {
             sleep_until(next.into()).await;
         }
-        permits.script = Some(LongScriptPermit { next, limit, ran_for: Cell::default() });
+        permit.script = Some(LongScriptPermit { next, limit, ran_for: Cell::default() });
         Ok(())
     }
 }
 
 /// Returns the memory of a large turn. A reply is in memory twice: as values, and encoded.
-pub(super) fn large_turn_bytes(limits: &RedisLimits, may_write: bool) -> usize {
+pub(super) fn large_permit_bytes(limits: &RedisLimits, may_write: bool) -> usize {
     (limits.result_bytes * if may_write { WRITE_FACTOR } else { 2 }).max(limits.scripts.memory_bytes)
 }
 
 /// The turn of a running batch.
-pub(super) struct Turn<'a> {
-    turns: &'a Turns,
+pub(super) struct BatchSupervisor<'a> {
+    permits: &'a PermitQueues,
     limits: &'a RedisLimits,
-    permits: &'a TurnPermits,
+    permit: &'a BatchPermit,
     may_write: bool,
     /// The Raft group, if the batch runs at the primary. The op must then fit the memory of every member.
     pub(super) group: Option<&'a ConsensusGroup>,
@@ -159,19 +159,24 @@ pub(super) struct Turn<'a> {
     /// How the commands that have run so far can make the data grow.
     pub(super) growth: Cell<Growth>,
     /// Has the databases that the running step may use only at the primary.
-    pub(super) barred: Cell<OrderedSettings>,
+    pub(super) primary_only: Cell<OrderedSettings>,
     /// Whether blocking commands enter this node's queues of waiters. Forwarded commands wait at their client's node instead.
     pub(super) queues_waiters: bool,
     /// Whether the node was loading when the batch took its state.
     pub(super) is_loading: bool,
 }
 
-impl<'a> Turn<'a> {
-    pub(super) fn new(turns: &'a Turns, limits: &'a RedisLimits, permits: &'a TurnPermits, may_write: bool) -> Self {
+impl<'a> BatchSupervisor<'a> {
+    pub(super) fn new(
+        permits: &'a PermitQueues,
+        limits: &'a RedisLimits,
+        permit: &'a BatchPermit,
+        may_write: bool,
+    ) -> Self {
         Self {
-            turns,
-            limits,
             permits,
+            limits,
+            permit,
             may_write,
             group: None,
             largest_of_members: OnceCell::new(),
@@ -181,33 +186,33 @@ impl<'a> Turn<'a> {
             deadline: Cell::default(),
             runs_script: Cell::default(),
             growth: Cell::default(),
-            barred: Cell::default(),
+            primary_only: Cell::default(),
             queues_waiters: true,
             is_loading: false,
         }
     }
 
-    /// Fails with [`Need::Primary`] if the running step may use this database only at the primary.
-    pub(super) fn enter(&self, database: usize) -> Result<()> {
-        if self.barred.get().has(database) { Err(Need::Primary.into()) } else { Ok(()) }
+    /// Fails with [`RetryReason::Primary`] if the running step may use this database only at the primary.
+    pub(super) fn check_database(&self, database: usize) -> Result<()> {
+        if self.primary_only.get().has(database) { Err(RetryReason::Primary.into()) } else { Ok(()) }
     }
 
-    pub(super) fn note_growth(&self, growth: Growth) {
+    pub(super) fn record_growth(&self, growth: Growth) {
         self.growth.set(self.growth.get().max(growth));
     }
 
     pub(super) fn is_long(&self) -> bool {
-        self.permits.is_long
+        self.permit.is_long
     }
 
     pub(super) fn require_long(&self) -> Result<()> {
-        if self.is_long() { Ok(()) } else { Err(Need::LongTurn.into()) }
+        if self.is_long() { Ok(()) } else { Err(RetryReason::LongPermit.into()) }
     }
 
     /// Tries to make the turn large without waiting. Returns whether the turn is large afterwards.
     fn become_large(&self) -> bool {
-        let own = &self.permits.large;
-        let take = || self.turns.take_large(large_turn_bytes(self.limits, self.may_write));
+        let own = &self.permit.large;
+        let take = || self.permits.take_large(large_permit_bytes(self.limits, self.may_write));
         own.get().is_some() || take().is_some_and(|permit| own.set(permit).is_ok())
     }
 
@@ -230,18 +235,18 @@ impl<'a> Turn<'a> {
             within(bytes, result_bytes, "bytes in a reply", RESULT_SETTING)?;
         }
         if bytes > SHORT_REPLY_BYTES && self.max_work.get().is_some() {
-            return Err(Need::LongTurn.into());
+            return Err(RetryReason::LongPermit.into());
         }
-        self.hold(bytes)
+        self.check_memory(bytes)
     }
 
     /// Checks whether a command may hold so many bytes in this turn. The caller must bound them.
-    pub(super) fn hold(&self, bytes: usize) -> Result<()> {
-        if bytes <= ORDINARY_BYTES || self.become_large() { Ok(()) } else { Err(Need::LargeTurn.into()) }
+    pub(super) fn check_memory(&self, bytes: usize) -> Result<()> {
+        if bytes <= ORDINARY_BYTES || self.become_large() { Ok(()) } else { Err(RetryReason::LargePermit.into()) }
     }
 }
 
-impl Supervisor for Turn<'_> {
+impl Supervisor for BatchSupervisor<'_> {
     fn check_work(&self, work: u64) -> Result<(), KeyspaceError> {
         if self.max_work.get().is_some_and(|max| work > max) {
             Err(KeyspaceError::Interrupted(Interruption::Work))
@@ -280,13 +285,13 @@ mod tests {
 
     #[tokio::test]
     async fn only_the_run_of_a_script_makes_a_pause_and_only_up_to_the_limit() {
-        let turns = Turns::new(Account::unlimited());
-        let [mut waiting, mut frozen] = [(); 2].map(|()| TurnPermits::default());
-        turns.wait_for_long_script(&mut waiting, LIMIT, true).await.unwrap();
-        turns.wait_for_long_script(&mut frozen, LIMIT, false).await.unwrap();
-        frozen.note_run(Instant::now().checked_sub(5 * LIMIT).unwrap());
+        let permits = PermitQueues::new(Account::unlimited());
+        let [mut waiting, mut frozen] = [(); 2].map(|()| BatchPermit::default());
+        permits.wait_for_long_script(&mut waiting, LIMIT, true).await.unwrap();
+        permits.wait_for_long_script(&mut frozen, LIMIT, false).await.unwrap();
+        frozen.record_run(Instant::now().checked_sub(5 * LIMIT).unwrap());
         drop((waiting, frozen));
-        assert_eq!(*turns.long_proposed_script.lock().await, None);
-        assert!(turns.long_script.lock().await.unwrap() < Instant::now() + LIMIT);
+        assert_eq!(*permits.long_proposed_script.lock().await, None);
+        assert!(permits.long_script.lock().await.unwrap() < Instant::now() + LIMIT);
     }
 }
