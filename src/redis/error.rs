@@ -7,23 +7,42 @@ use causeway_protocol::replica::WriteError;
 use causeway_protocol::types::{Interruption, KeyspaceError, Limit};
 use causeway_storage::StorageError;
 
-use super::limits::{MEMORY_SETTING, NO_SETTING, RESULT_SETTING};
-use super::retry::RetryReason;
+use crate::retry::RetryReason;
 
-pub(super) type Result<T, E = CommandError> = std::result::Result<T, E>;
+pub(crate) const RESULT_SETTING: &str = "CAUSEWAY_MAX_RESULT_BYTES";
+pub(crate) const MEMORY_SETTING: &str = "CAUSEWAY_MEMORY_BYTES";
+/// The placeholder for the setting's name in logs and metrics, if a limit is not configurable.
+pub(crate) const NO_SETTING: &str = "fixed";
+
+/// All settings that a refusal can name. They are the values of the label `setting` in the metric of refusals.
+pub(crate) const SETTINGS: [&str; 11] = [
+    "CAUSEWAY_MAX_BODIES_BYTES",
+    "CAUSEWAY_MAX_ENTRIES",
+    "CAUSEWAY_MAX_KEY_BYTES",
+    "CAUSEWAY_MAX_PUBSUB_BYTES",
+    "CAUSEWAY_MAX_REQUEST_BYTES",
+    RESULT_SETTING,
+    "CAUSEWAY_MAX_SCRIPT_BYTES",
+    "CAUSEWAY_MAX_SCRIPT_MS",
+    "CAUSEWAY_MAX_VALUE_BYTES",
+    MEMORY_SETTING,
+    NO_SETTING,
+];
+
+pub(crate) type Result<T, E = CommandError> = std::result::Result<T, E>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct CommandError {
+pub(crate) struct CommandError {
     /// The first word of the reply.
-    pub(super) code: &'static str,
-    pub(super) message: Cow<'static, str>,
-    pub(super) scope: ErrorScope,
-    pub(super) limit: Option<Box<LimitRefusal>>,
+    pub(crate) code: &'static str,
+    pub(crate) message: Cow<'static, str>,
+    pub(crate) scope: ErrorScope,
+    pub(crate) limit: Option<Box<LimitRefusal>>,
 }
 
 /// What an error applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ErrorScope {
+pub(crate) enum ErrorScope {
     /// The command changed nothing, and the other commands of its transaction run, as in Redis.
     Command,
     /// A refusal: nothing of the batch is written. It may occur in the middle of a command.
@@ -34,7 +53,7 @@ pub(super) enum ErrorScope {
     NoSpace,
     /// The batch may or may not have been written.
     OutcomeUnknown,
-    /// The attempt [needs](super::batch::Attempt::Retry) something. The error ends the running command, and no client sees it.
+    /// The attempt [needs](crate::exec::batch::Attempt::Retry) something. The error ends the running command, and no client sees it.
     Retry(RetryReason),
     /// A script or a transaction has exceeded its time limit. The code that runs it replaces this error with a specific one.
     Deadline,
@@ -46,22 +65,22 @@ pub(super) enum ErrorScope {
 
 /// What the log and the finding say about a refusal by a limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct LimitRefusal {
-    pub(super) setting: &'static str,
-    pub(super) command: Option<&'static str>,
+pub(crate) struct LimitRefusal {
+    pub(crate) setting: &'static str,
+    pub(crate) command: Option<&'static str>,
     /// The command's first key, and its database. Only the finding may name the key.
-    pub(super) key: Option<Vec<u8>>,
-    pub(super) database: Option<usize>,
+    pub(crate) key: Option<Vec<u8>>,
+    pub(crate) database: Option<usize>,
 }
 
 impl CommandError {
     /// Marks the error as a refusal by a limit.
-    pub(super) fn by_limit(self, setting: &'static str) -> Self {
+    pub(crate) fn by_limit(self, setting: &'static str) -> Self {
         Self { limit: Some(LimitRefusal { setting, command: None, key: None, database: None }.into()), ..self }
     }
 
     /// Names the command that a limit has refused, unless a command inside of it is named already.
-    pub(super) fn of_command(mut self, command: &'static str, key: Option<&[u8]>) -> Self {
+    pub(crate) fn of_command(mut self, command: &'static str, key: Option<&[u8]>) -> Self {
         if let Some(limit) = self.limit.as_mut().filter(|limit| limit.command.is_none()) {
             limit.command = Some(command);
             limit.key = key.filter(|key| key.len() <= Incidents::MAX_KEY_BYTES).map(Vec::from);
@@ -70,7 +89,7 @@ impl CommandError {
     }
 
     /// Names the database of the command that a limit has refused, unless it is named already.
-    pub(super) fn in_database(mut self, database: usize) -> Self {
+    pub(crate) fn in_database(mut self, database: usize) -> Self {
         if let Some(limit) = &mut self.limit {
             limit.database.get_or_insert(database);
         }
@@ -78,47 +97,47 @@ impl CommandError {
     }
 }
 
-pub(super) const SYNTAX: CommandError = error("syntax error");
-pub(super) const NOT_AN_INTEGER: CommandError = error("value is not an integer or out of range");
-pub(super) const NOT_A_FLOAT: CommandError = error("value is not a valid float");
-pub(super) const NO_SUCH_KEY: CommandError = error("no such key");
-pub(super) const OVERFLOW: CommandError = error("increment or decrement would overflow");
+pub(crate) const SYNTAX: CommandError = error("syntax error");
+pub(crate) const NOT_AN_INTEGER: CommandError = error("value is not an integer or out of range");
+pub(crate) const NOT_A_FLOAT: CommandError = error("value is not a valid float");
+pub(crate) const NO_SUCH_KEY: CommandError = error("no such key");
+pub(crate) const OVERFLOW: CommandError = error("increment or decrement would overflow");
 
 /// No client sees `ABANDONED` or `IN_DOUBT`. Their codes appear only in spans.
-pub(super) const ABANDONED: CommandError = unanswered("abandoned", ErrorScope::Abandoned);
-pub(super) const IN_DOUBT: CommandError = unanswered("in-doubt", ErrorScope::InDoubt);
+pub(crate) const ABANDONED: CommandError = unanswered("abandoned", ErrorScope::Abandoned);
+pub(crate) const IN_DOUBT: CommandError = unanswered("in-doubt", ErrorScope::InDoubt);
 
 const fn unanswered(code: &'static str, scope: ErrorScope) -> CommandError {
     CommandError { code, message: Cow::Borrowed(""), scope, limit: None }
 }
 
-pub(super) const fn error(message: &'static str) -> CommandError {
+pub(crate) const fn error(message: &'static str) -> CommandError {
     coded("ERR", message)
 }
 
-pub(super) const fn coded(code: &'static str, message: &'static str) -> CommandError {
+pub(crate) const fn coded(code: &'static str, message: &'static str) -> CommandError {
     CommandError { code, message: Cow::Borrowed(message), scope: ErrorScope::Command, limit: None }
 }
 
-pub(super) fn refusal(code: &'static str, message: impl Into<Cow<'static, str>>) -> CommandError {
+pub(crate) fn refusal(code: &'static str, message: impl Into<Cow<'static, str>>) -> CommandError {
     CommandError { code, message: message.into(), scope: ErrorScope::Batch, limit: None }
 }
 
 /// Refuses an amount over a limit that `setting` sets.
-pub(super) fn within(amount: usize, limit: usize, what: &str, setting: &'static str) -> Result<()> {
+pub(crate) fn within(amount: usize, limit: usize, what: &str, setting: &'static str) -> Result<()> {
     if amount <= limit { Ok(()) } else { Err(over_limit(limit, what, setting)) }
 }
 
-pub(super) fn over_limit(limit: usize, what: &str, setting: &'static str) -> CommandError {
+pub(crate) fn over_limit(limit: usize, what: &str, setting: &'static str) -> CommandError {
     refusal("ERR", format!("over the limit of {limit} {what} ({setting})")).by_limit(setting)
 }
 
-pub(super) fn wrong_arity(command: &str) -> CommandError {
+pub(crate) fn wrong_arity(command: &str) -> CommandError {
     format!("wrong number of arguments for '{command}' command").into()
 }
 
 /// Returns the beginning of a client's bytes, for a message.
-pub(super) fn shown(bytes: &[u8]) -> Cow<'_, str> {
+pub(crate) fn shown(bytes: &[u8]) -> Cow<'_, str> {
     String::from_utf8_lossy(&bytes[..bytes.len().min(128)])
 }
 

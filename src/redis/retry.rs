@@ -1,8 +1,8 @@
-//! The reasons why a batch must run again. Only the [executor](super::executor) acts on them.
+//! The reasons why a batch must run again. Only the [executor](crate::exec) acts on them.
 
 /// A resource or a change of plan that a batch's next attempt needs. A step is named by its index among those parsed together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RetryReason {
+pub(crate) enum RetryReason {
     /// The batch may write, runs a script, or walks over keys, so it can't run on the thread of its connection. It has not begun yet.
     OtherPlace,
     /// Room for so many bytes among the writes that wait for the disk.
@@ -21,7 +21,7 @@ pub(super) enum RetryReason {
     SingleSteps,
     /// The transaction at this step has exceeded its time limit. The earlier steps run again, and the transaction gets an error.
     Discard(usize),
-    /// The batch can't [share its op](super::shared_op) with other clients.
+    /// The batch can't [share its op](crate::exec::shared_op) with other clients.
     OwnOp,
     /// The batch may write to an ordered database, or the primary has not accepted it yet.
     Primary,

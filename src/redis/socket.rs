@@ -18,11 +18,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
-use super::ServerState;
-use super::byte_queue::ByteQueue;
-use super::clients::ClientEntry;
-use super::memory::{ALLOWANCE_BYTES, has_pipeline_capacity, until_pipeline_capacity};
-use super::notices;
+use crate::clients::{ClientEntry, notices};
+use crate::limits::memory::{ALLOWANCE_BYTES, has_pipeline_capacity, until_pipeline_capacity};
+use crate::server::ServerState;
+use crate::wire::byte_queue::ByteQueue;
 
 const READ_BYTES: usize = 64 << 10;
 /// After so many bytes of a large reply, the other connections of the thread get their turn.
@@ -35,28 +34,28 @@ thread_local! {
 }
 
 /// A connection with or without TLS.
-pub(super) trait ClientStream: AsyncRead + AsyncWrite + Unpin + Send {}
+pub(crate) trait ClientStream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> ClientStream for S {}
 
-pub(super) struct Socket<'a> {
+pub(crate) struct Socket<'a> {
     stream: &'a mut dyn ClientStream,
     server: &'a ServerState,
     client: &'a ClientEntry,
-    pub(super) input: ByteQueue,
-    pub(super) output: ByteQueue,
+    pub(crate) input: ByteQueue,
+    pub(crate) output: ByteQueue,
     /// Whether the stream, with its TLS layer, has passed on all that was written.
     is_flushed: bool,
     /// Whether the client will send nothing more.
-    pub(super) has_ended: bool,
+    pub(crate) has_ended: bool,
     /// Whether the client may use more memory than its allowance.
-    pub(super) is_trusted: bool,
+    pub(crate) is_trusted: bool,
     /// Whether the output ends in the middle of a channel's message. Nothing but the rest of it may follow.
-    pub(super) is_inside_message: bool,
+    pub(crate) is_inside_message: bool,
 }
 
 impl<'a> Socket<'a> {
-    pub(super) fn new(server: &'a ServerState, client: &'a ClientEntry, stream: &'a mut dyn ClientStream) -> Self {
+    pub(crate) fn new(server: &'a ServerState, client: &'a ClientEntry, stream: &'a mut dyn ClientStream) -> Self {
         let queue = |budget: &Arc<Budget>| ByteQueue::new(budget.lease(ALLOWANCE_BYTES));
         let input = queue(&server.options.bodies);
         let output = queue(&server.options.answers);
@@ -74,12 +73,12 @@ impl<'a> Socket<'a> {
     }
 
     /// Whether the node is closing the connection. Closing wakes the connection's task, so [`until`](Self::until) can wait for it.
-    pub(super) fn is_closing(&self) -> bool {
+    pub(crate) fn is_closing(&self) -> bool {
         self.client.is_closing()
     }
 
     /// Waits until the client has read enough replies, or other connections have freed memory.
-    pub(super) async fn until_reply_capacity(&mut self) -> io::Result<()> {
+    pub(crate) async fn until_reply_capacity(&mut self) -> io::Result<()> {
         self.until(|_| true).await?;
         while !self.has_reply_capacity() {
             Box::pin(self.wait_for_reader()).await?;
@@ -105,7 +104,7 @@ impl<'a> Socket<'a> {
     }
 
     /// Waits for `other`, and keeps writing and reading the socket meanwhile.
-    pub(super) async fn drive_during<T>(&mut self, other: impl Future<Output = T>) -> io::Result<T> {
+    pub(crate) async fn drive_during<T>(&mut self, other: impl Future<Output = T>) -> io::Result<T> {
         tokio::select! {
             biased;
             result = other => Ok(result),
@@ -114,7 +113,7 @@ impl<'a> Socket<'a> {
     }
 
     /// Returns whether the client has sent bytes that are not parsed yet. Neither waits nor writes.
-    pub(super) async fn has_input(&mut self) -> io::Result<bool> {
+    pub(crate) async fn has_input(&mut self) -> io::Result<bool> {
         if self.input.is_empty() && !self.has_ended {
             let _ = poll_fn(|context| Poll::Ready(self.poll_read(context))).await?;
         }
@@ -132,7 +131,7 @@ impl<'a> Socket<'a> {
     }
 
     /// Writes and reads until a condition holds. Can be cancelled without loss.
-    pub(super) async fn until(&mut self, condition: impl Fn(&Self) -> bool) -> io::Result<()> {
+    pub(crate) async fn until(&mut self, condition: impl Fn(&Self) -> bool) -> io::Result<()> {
         let mut capacity = None;
         poll_fn(|context| {
             let poll = self.poll_until(context, &condition, &mut capacity);
@@ -170,7 +169,7 @@ impl<'a> Socket<'a> {
     }
 
     /// Adds the client's notices to the output. Returns whether there were any.
-    pub(super) fn send_notices(&mut self) -> io::Result<bool> {
+    pub(crate) fn send_notices(&mut self) -> io::Result<bool> {
         let has_notices = !self.client.notices.is_empty() && !self.is_inside_message;
         if has_notices { self.push_notices().map(|()| true) } else { Ok(false) }
     }
@@ -187,7 +186,7 @@ impl<'a> Socket<'a> {
         Ok(())
     }
 
-    pub(super) async fn flush(&mut self) -> io::Result<()> {
+    pub(crate) async fn flush(&mut self) -> io::Result<()> {
         self.until(|socket| socket.is_flushed).await
     }
 

@@ -1,10 +1,10 @@
 //! `BITFIELD`: whole numbers of any width, at any [bit](super::bits) of a string.
 
+use super::Call;
 use super::bits::{self, bit, set_bit};
-use crate::call::Call;
 use crate::error::{CommandError, Result, SYNTAX, error};
-use crate::numbers::integer;
-use crate::reply::Reply;
+use crate::wire::numbers::integer;
+use crate::wire::reply::Reply;
 
 const BAD_TYPE: CommandError =
     error("Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.");

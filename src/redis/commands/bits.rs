@@ -4,11 +4,11 @@ use std::ops::RangeInclusive;
 
 use causeway_protocol::types::{ExpiryChange, Limit, StringReader};
 
+use super::Call;
 use super::strings::bytes_of;
-use crate::call::Call;
 use crate::error::{CommandError, NOT_AN_INTEGER, Result, SYNTAX, error};
-use crate::numbers::integer;
-use crate::reply::Reply;
+use crate::wire::numbers::integer;
+use crate::wire::reply::Reply;
 
 /// The bits of Redis' largest string. The node's own limit has another error.
 const MAX_BITS: usize = 1 << 32;

@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use causeway_node::{WaitTarget, Waiter};
 use causeway_protocol::types::{CollectionType, Key, KeyspaceError, StreamId};
-use causeway_util::budget::Lease;
 use tokio::time::Instant;
 
+use super::Call;
 use super::key_positions::after_read_option;
-use crate::ServerState;
-use crate::call::{Call, UnfinishedCommand};
+use crate::clients::session::{BlockedPop, UnfinishedCommand};
 use crate::error::{Result, error};
-use crate::framing::Words;
-use crate::numbers::{double, integer};
-use crate::reply::Reply;
+use crate::server::ServerState;
+use crate::wire::framing::Words;
+use crate::wire::numbers::{double, integer};
+use crate::wire::reply::Reply;
 
 /// The memory of a key that a client waits for, without its text.
 const WAITED_KEY_BYTES: usize = 1_024;
@@ -41,14 +41,6 @@ impl TimeoutPosition {
             Self::AfterBlock => timeout_in_millis(after_read_option(words, "block")?.next()?).ok(),
         }
     }
-}
-
-pub(crate) struct BlockedPop {
-    pub(crate) waiter: Waiter,
-    pub(crate) deadline: Instant,
-    /// For `XREAD`, the id after which it reads each key.
-    pub(super) last_ids: Vec<StreamId>,
-    _lease: Lease,
 }
 
 impl BlockedPop {

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use causeway_net::security::auth::Scope;
 
 use super::server::subcommand_error;
-use super::tracking;
-use crate::call::{Call, ClientLibrary, ClientSession, ReplyMode};
+use super::{Call, tracking};
+use crate::clients::session::{ClientLibrary, ClientSession, ReplyMode};
+use crate::clients::tracking_options::TrackingMode;
 use crate::clients::{ClientActivity, ClientBuffers, ClientEntry, Unblocking};
 use crate::error::{Result, SYNTAX, error, shown};
-use crate::numbers::integer;
-use crate::reply::{OK, Reply};
-use crate::tracking::TrackingMode;
+use crate::wire::numbers::integer;
+use crate::wire::reply::{OK, Reply};
 
 const MAX_NAME_BYTES: usize = 1_024;
 

@@ -2,11 +2,12 @@
 
 use causeway_net::shards::{ALL_SLOTS, Shard, Sharding, slot_of};
 
+use super::Call;
 use super::server::subcommand_error;
-use crate::call::Call;
 use crate::error::{Result, error, refusal};
-use crate::reply::{OK, Reply};
-use crate::{ServerState, scripts};
+use crate::scripts;
+use crate::server::ServerState;
+use crate::wire::reply::{OK, Reply};
 
 /// Fails if the cluster is no shard. The error must have this exact text, because `valkey-cli` stops after any other.
 fn sharding(server: &ServerState) -> Result<&Sharding> {

@@ -6,12 +6,11 @@ use std::cmp::Ordering;
 use causeway_protocol::types::CollectionType::{self, Set, SortedSet};
 use causeway_protocol::types::{Elements, Item, Keyspace, KeyspaceError, Name, NameRange, Score};
 
-use super::elements;
-use crate::call::Call;
-use crate::element_list::{Columns, DistinctElements, ElementList};
+use super::{Call, elements};
 use crate::error::{Result, SYNTAX, error};
-use crate::numbers::double;
-use crate::reply::Reply;
+use crate::wire::element_list::{Columns, DistinctElements, ElementList};
+use crate::wire::numbers::double;
+use crate::wire::reply::Reply;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum SetOperation {

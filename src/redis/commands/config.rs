@@ -7,12 +7,12 @@ use causeway_net::security::auth::Scope;
 use causeway_node::Glob;
 use causeway_protocol::types::EventFlags;
 
+use super::Call;
 use super::server::subcommand_error;
-use crate::call::Call;
 use crate::error::{CommandError, Result, SYNTAX, error, shown};
-use crate::numbers::integer;
-use crate::reply::{OK, Reply};
-use crate::slow_log;
+use crate::server::slow_log;
+use crate::wire::numbers::integer;
+use crate::wire::reply::{OK, Reply};
 
 const EVENTS: &str = "notify-keyspace-events";
 const SLOW_THRESHOLD: &str = "slowlog-log-slower-than";

@@ -1,6 +1,6 @@
 //! Which arguments of a write are the names of elements.
 
-use crate::framing::Words;
+use crate::wire::framing::Words;
 
 #[derive(Clone, Copy)]
 pub(super) enum ElementPositions {

@@ -4,12 +4,12 @@ use causeway_protocol::types::{
     CollectionType, CompactBytes, Element, Elements, MAX_SORTED_ELEMENTS, Name, NameRange, sort_in_redis_order,
 };
 
+use super::Call;
 use super::scans::{ScanOptions, UNKNOWN_CURSOR, take_cursor};
-use crate::call::Call;
-use crate::element_list::{Columns, ELEMENT_BYTES, ElementList, Grouping, ReplySize};
 use crate::error::Result;
-use crate::numbers::double_text;
-use crate::reply::Reply;
+use crate::wire::element_list::{Columns, ELEMENT_BYTES, ElementList, Grouping, ReplySize};
+use crate::wire::numbers::double_text;
+use crate::wire::reply::Reply;
 
 /// The approximate memory overhead of an element that a scan has found, in addition to its name and value.
 const SCANNED_BYTES: usize = 2 * size_of::<Element>();

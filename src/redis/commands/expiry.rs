@@ -3,10 +3,10 @@
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::types::{Outline, Ttl};
 
-use crate::call::Call;
+use super::Call;
 use crate::error::{CommandError, NOT_AN_INTEGER, Result, error, shown};
-use crate::numbers::integer;
-use crate::reply::Reply;
+use crate::wire::numbers::integer;
+use crate::wire::reply::Reply;
 
 /// How a command counts time.
 #[derive(Clone, Copy, PartialEq)]

@@ -3,10 +3,10 @@
 use causeway_protocol::types::CollectionType::Hash;
 use causeway_protocol::types::CompactBytes;
 
-use crate::call::Call;
+use super::Call;
 use crate::error::{NOT_A_FLOAT, OVERFLOW, Result, error};
-use crate::numbers::{FloatOperand, integer};
-use crate::reply::Reply;
+use crate::wire::numbers::{FloatOperand, integer};
+use crate::wire::reply::Reply;
 
 fn field(call: &mut Call) -> Result<Option<CompactBytes>> {
     let key = call.key()?;

@@ -4,9 +4,9 @@ use std::borrow::Cow;
 
 use causeway_protocol::types::{HyperLogLog, HyperLogLogError, Item, Registers};
 
-use crate::call::Call;
+use super::Call;
 use crate::error::{CommandError, Result, coded};
-use crate::reply::{OK, Reply};
+use crate::wire::reply::{OK, Reply};
 
 impl From<HyperLogLogError> for CommandError {
     fn from(error: HyperLogLogError) -> Self {

@@ -14,12 +14,11 @@ use causeway_observability::usage::{self, CpuTime};
 use causeway_protocol::types::KeyCount;
 use causeway_protocol::types::key_name::DATABASES;
 
-use super::server::REDIS_VERSION;
-use super::{COMMANDS, config, replication, sentinel};
-use crate::call::Call;
+use super::{COMMANDS, Call, config, replication, sentinel};
 use crate::error::Result;
 use crate::pubsub::Topic;
-use crate::reply::Reply;
+use crate::wire::REDIS_VERSION;
+use crate::wire::reply::Reply;
 
 type Section = (&'static str, fn(&Call, &mut InfoText));
 
@@ -204,8 +203,8 @@ fn cpu(_: &Call, text: &mut InfoText) {
 
 fn commands(Call { server, .. }: &Call, text: &mut InfoText) {
     for spec in COMMANDS.iter() {
-        let calls = server.options.metrics.calls_of(spec);
-        let micros = server.stats.time_of(spec).as_micros();
+        let calls = server.options.metrics.calls_of(spec.index());
+        let micros = server.stats.time_of(spec.index()).as_micros();
         if calls > 0 {
             let values = format_args!("calls={calls},usec={micros},usec_per_call={:.2}", micros as f64 / calls as f64);
             text.status(format_args!("cmdstat_{}", spec.name), values);

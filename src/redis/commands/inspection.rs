@@ -2,11 +2,11 @@
 
 use causeway_protocol::types::{CollectionType, DataType, Element, MAX_SORTED_ELEMENTS, NameRange};
 
+use super::Call;
 use super::server::subcommand_error;
-use crate::call::Call;
 use crate::error::{Result, SYNTAX};
-use crate::numbers::integer;
-use crate::reply::Reply;
+use crate::wire::numbers::integer;
+use crate::wire::reply::Reply;
 
 /// About what a record stores besides its name and its value.
 const RECORD_BYTES: usize = 48;

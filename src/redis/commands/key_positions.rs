@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use crate::framing::Words;
-use crate::numbers::integer;
+use crate::wire::framing::Words;
+use crate::wire::numbers::integer;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum KeyPositions {

@@ -2,9 +2,9 @@
 
 use causeway_protocol::types::{DataType, Outline};
 
-use crate::call::Call;
+use super::Call;
 use crate::error::{CommandError, NO_SUCH_KEY, Result, SYNTAX, error};
-use crate::reply::{OK, Reply};
+use crate::wire::reply::{OK, Reply};
 
 const SAME_KEY: CommandError = error("source and destination objects are the same");
 

@@ -5,12 +5,12 @@ use std::borrow::Cow;
 use causeway_protocol::types::CollectionType::List;
 use causeway_protocol::types::{Element, End, Span};
 
+use super::Call;
 use super::blocking::{self, take_first};
 use super::ranked::{self, RangeRemoval, Ranks, take_end};
-use crate::call::Call;
-use crate::element_list::{Columns, ELEMENT_BYTES, Grouping};
 use crate::error::{NO_SUCH_KEY, Result, SYNTAX, error, wrong_arity};
-use crate::reply::{OK, Reply};
+use crate::wire::element_list::{Columns, ELEMENT_BYTES, Grouping};
+use crate::wire::reply::{OK, Reply};
 
 const ZERO_RANK: &str = "RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
                          or use negative to start from the end of the list";

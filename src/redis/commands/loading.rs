@@ -2,9 +2,8 @@
 
 use causeway_protocol::types::key_name::DATABASES;
 
-use super::Access;
 use super::spec::Group;
-use crate::call::Call;
+use super::{Access, Call};
 use crate::error::{Result, refusal};
 
 /// Refuses a command that needs data which the node may lack.

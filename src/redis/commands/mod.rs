@@ -4,6 +4,7 @@
 mod bitfields;
 mod bits;
 mod blocking;
+mod call;
 mod client;
 mod cluster;
 mod combinations;
@@ -19,7 +20,7 @@ mod inspection;
 mod key_positions;
 mod keys;
 mod lists;
-pub(super) mod loading;
+mod loading;
 mod pubsub;
 mod random;
 mod ranked;
@@ -30,9 +31,11 @@ mod sentinel;
 mod server;
 mod session;
 mod sets;
+pub(crate) mod slots;
 mod sorted_sets;
 mod sorting;
 mod spec;
+mod step;
 mod streams;
 mod strings;
 mod table;
@@ -42,25 +45,26 @@ mod waits;
 
 use std::sync::LazyLock;
 
-pub(super) use blocking::BlockedPop;
-pub(super) use sentinel::wait_for_primary;
-pub(super) use server::REDIS_VERSION;
-pub(super) use spec::{Access, CommandSpec, Flag, ScriptArgument, Subscription};
-pub(super) use table::COMMANDS;
-pub(super) use waits::wait_for_peers;
+pub(crate) use call::Call;
+pub(crate) use scripting::precompile;
+pub(crate) use sentinel::wait_for_primary;
+pub(crate) use spec::{Access, CommandSpec, Flag, ScriptArgument, Subscription};
+pub(crate) use step::{Invocation, Step};
+pub(crate) use table::COMMANDS;
+pub(crate) use waits::wait_for_peers;
 
 use self::spec::{Group, command};
-use super::error::{Result, shown, wrong_arity};
-use super::framing::Words;
+use crate::error::{Result, shown, wrong_arity};
+use crate::wire::framing::Words;
 
 impl CommandSpec {
-    pub(super) fn exec() -> &'static Self {
+    pub(crate) fn exec() -> &'static Self {
         static EXEC: LazyLock<Option<&CommandSpec>> =
             LazyLock::new(|| COMMANDS.iter().find(|spec| spec.has(Flag::Commits)));
         EXEC.expect("it is in the table")
     }
 
-    pub(super) fn index(&self) -> usize {
+    pub(crate) fn index(&self) -> usize {
         COMMANDS.element_offset(self).expect("all commands are in the table")
     }
 }
@@ -85,13 +89,13 @@ impl CommandIndex {
 }
 
 /// Finds a command by its name in any letter case.
-pub(super) fn find(name: &[u8]) -> Option<&'static CommandSpec> {
+pub(crate) fn find(name: &[u8]) -> Option<&'static CommandSpec> {
     static INDEX: LazyLock<CommandIndex> = LazyLock::new(|| CommandIndex::new(&COMMANDS));
     INDEX.find(name)
 }
 
 /// Finds the command of a request, and checks the number of its arguments.
-pub(super) fn look_up(mut words: Words<'_>) -> Result<&'static CommandSpec> {
+pub(crate) fn look_up(mut words: Words<'_>) -> Result<&'static CommandSpec> {
     const QUOTED_BYTES: usize = 128;
     let count = words.len();
     let name = words.next().unwrap_or_default();

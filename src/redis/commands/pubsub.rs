@@ -4,13 +4,13 @@
 use causeway_node::Glob;
 use causeway_protocol::types::Message;
 
+use super::Call;
 use super::cluster::require_one_shard;
 use super::server::subcommand_error;
-use crate::call::Call;
 use crate::error::{Result, error};
 use crate::pubsub::Topic;
-use crate::reply::{OK, Reply};
-use crate::sentinel;
+use crate::server::sentinel;
+use crate::wire::reply::{OK, Reply};
 
 pub(super) fn publish(call: &mut Call, is_sharded: bool) -> Result<Reply> {
     if !is_sharded {

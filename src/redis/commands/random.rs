@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use causeway_protocol::types::{BlockCounts, CollectionType, NameRange};
 
-use crate::call::Call;
-use crate::element_list::{Columns, ElementList};
+use super::Call;
 use crate::error::{Result, SYNTAX, within};
-use crate::reply::Reply;
+use crate::wire::element_list::{Columns, ElementList};
+use crate::wire::reply::Reply;
 
 /// A collection with at most this many elements has no block counts.
 const SMALL_COLLECTION: usize = 2 * BlockCounts::DEFAULT_CAPACITY as usize;

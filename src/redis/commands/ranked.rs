@@ -9,11 +9,12 @@ use causeway_protocol::types::{
 };
 use itertools::Itertools;
 
+use super::Call;
 use super::blocking::{self, take_first};
-use crate::call::{Call, UnfinishedCommand};
-use crate::element_list::{Columns, ElementList, Grouping};
+use crate::clients::session::UnfinishedCommand;
 use crate::error::{Result, SYNTAX};
-use crate::reply::Reply;
+use crate::wire::element_list::{Columns, ElementList, Grouping};
+use crate::wire::reply::Reply;
 
 /// The approximate bytes that the removal of an element adds to an op, in addition to the element's name.
 const REMOVAL_BYTES: usize = 64;

@@ -12,9 +12,9 @@
 
 use causeway_node::{NodeHandle, SentinelDemand, ServiceState};
 
-use crate::call::Call;
+use super::Call;
 use crate::error::Result;
-use crate::reply::Reply;
+use crate::wire::reply::Reply;
 
 /// The host and the port of an unknown master.
 const NO_HOST: &str = "?";

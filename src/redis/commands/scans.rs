@@ -11,11 +11,12 @@ use causeway_protocol::types::{DataType, Key, Keyspace, OpSize, Outline, Sibling
 use causeway_storage::{Snapshot, StoredKeys};
 use itertools::Itertools;
 
+use super::Call;
 use super::keys::type_name;
-use crate::call::{Call, UnfinishedCommand};
-use crate::element_list::{Columns, ELEMENT_BYTES, ElementList, Grouping};
+use crate::clients::session::UnfinishedCommand;
 use crate::error::{CommandError, Result, SYNTAX, error};
-use crate::reply::{OK, Reply};
+use crate::wire::element_list::{Columns, ELEMENT_BYTES, ElementList, Grouping};
+use crate::wire::reply::{OK, Reply};
 
 const DEFAULT_COUNT: usize = 10;
 /// `SCAN` counts this many expired keys as one key towards `COUNT`, so that a client needs few requests to get past them.

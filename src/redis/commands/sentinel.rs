@@ -1,18 +1,18 @@
-//! `SENTINEL`: the questions with which libraries find their node. [`crate::sentinel`] tells them of changes.
+//! `SENTINEL`: the questions with which libraries find their node. [`crate::server::sentinel`] tells them of changes.
 
 use std::time::Duration;
 
 use causeway_node::{ClientAddress, Directory, ListedPeer, SentinelDemand};
 use tokio::time::timeout;
 
+use super::Call;
 use super::cluster::require_one_shard;
 use super::server::subcommand_error;
-use crate::ServerState;
-use crate::call::Call;
 use crate::error::{CommandError, Result, coded, error};
-use crate::framing::Words;
-use crate::reply::Reply;
-use crate::sentinel::{Master, MasterKind, MasterName};
+use crate::server::ServerState;
+use crate::server::sentinel::{Master, MasterKind, MasterName};
+use crate::wire::framing::Words;
+use crate::wire::reply::Reply;
 
 const NO_SUCH_NAME: CommandError = error(
     "No such master with that name: a node has 'local', 'nearest' and 'primary', and those of CAUSEWAY_SENTINEL_NAMES",

@@ -4,17 +4,13 @@
 use causeway_net::security::auth::Scope;
 
 use super::key_positions::KeyPositions;
-use super::{Access, COMMANDS, CommandSpec, Group, find};
-use crate::call::Call;
-use crate::element_list::ReplySize;
+use super::{Access, COMMANDS, Call, CommandSpec, Group, find};
 use crate::error::{CommandError, Result, error, shown, wrong_arity};
-use crate::reply::{OK, Reply};
-use crate::slow_log::SlowEntry;
+use crate::server::slow_log::SlowEntry;
+use crate::wire::element_list::ReplySize;
+use crate::wire::reply::{OK, Reply};
 
-/// The version of Redis whose commands and replies the node implements. Libraries choose their commands by this version.
-pub(crate) const REDIS_VERSION: &str = "7.2.0";
 const DEFAULT_SLOW_ENTRIES: i64 = 10;
-
 /// The subcommands whose first argument is a key, with their arities. Clients of Redis Cluster ask `COMMAND` for the position of
 /// that key, in order to choose the shard.
 const SUBCOMMANDS_WITH_KEYS: [(&str, i64); 10] = [

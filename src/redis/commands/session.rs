@@ -4,12 +4,13 @@ use std::sync::Once;
 
 use tracing::warn;
 
+use super::Call;
 use super::client::take_name;
 use super::replication::role_in_hello;
-use crate::call::{Call, ClientSession, ReplyMode};
+use crate::clients::session::{ClientSession, ReplyMode};
 use crate::error::{CommandError, Result, SYNTAX, coded, error, shown, wrong_arity};
-use crate::numbers::integer;
-use crate::reply::{OK, Reply, Resp};
+use crate::wire::numbers::integer;
+use crate::wire::reply::{OK, Reply, Resp};
 
 /// `HELLO` reports a newer version than `INFO`, because redis-py refuses client-side caching with an older server, and asks only
 /// `HELLO`. Libraries that choose their commands by the version ask `INFO`.
@@ -136,6 +137,8 @@ pub(super) fn reset(call: &mut Call) -> Result<Reply> {
     let library = call.session.library.clone();
     // As in Redis, a preceding `CLIENT REPLY SKIP` still suppresses the reply of `RESET`.
     let reply_mode = if call.session.skips_reply() { ReplyMode::SkipOne } else { ReplyMode::On };
-    *call.session = ClientSession { library, reply_mode, ..ClientSession::new(call.session.id, call.server) }.into();
+    *call.session =
+        ClientSession { library, reply_mode, ..ClientSession::new(call.session.id, &call.server.options.clients) }
+            .into();
     Ok(Reply::Status("RESET"))
 }

@@ -3,11 +3,10 @@
 use causeway_protocol::types::CollectionType::Set;
 
 use super::combinations::{Combination, SetOperation};
-use super::{elements, random};
-use crate::call::Call;
-use crate::element_list::{Columns, DistinctElements, ElementList, Grouping};
+use super::{Call, elements, random};
 use crate::error::{Result, SYNTAX, error};
-use crate::reply::Reply;
+use crate::wire::element_list::{Columns, DistinctElements, ElementList, Grouping};
+use crate::wire::reply::Reply;
 
 pub(super) fn sadd(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;

@@ -6,13 +6,12 @@ use causeway_net::security::auth::Scope;
 use causeway_protocol::types::CollectionType::SortedSet;
 use causeway_protocol::types::{End, Score, Span};
 
-use super::elements;
 use super::ranked::{self, RangeRemoval, Ranks};
-use crate::call::Call;
-use crate::element_list::{Columns, ElementList, Grouping};
+use super::{Call, elements};
 use crate::error::{NOT_A_FLOAT, NOT_AN_INTEGER, Result, SYNTAX, error, wrong_arity};
-use crate::numbers::{double, integer, lenient_double};
-use crate::reply::Reply;
+use crate::wire::element_list::{Columns, ElementList, Grouping};
+use crate::wire::numbers::{double, integer, lenient_double};
+use crate::wire::reply::Reply;
 
 #[derive(Default)]
 pub(super) struct AddFlags {

@@ -8,12 +8,12 @@ use causeway_protocol::types::CollectionType::{Hash, List, Set, SortedSet};
 use causeway_protocol::types::{CompactBytes, DataType, Element, End, Item, KeyspaceError, Score, Span};
 
 use self::bounded::BoundedSort;
-use crate::call::Call;
-use crate::element_list::{Columns, ElementList, Grouping, ReplySize};
+use super::Call;
+use super::slots::check_pattern;
 use crate::error::{Result, SYNTAX, error};
-use crate::numbers::lenient_double;
-use crate::reply::Reply;
-use crate::slots::check_pattern;
+use crate::wire::element_list::{Columns, ElementList, Grouping, ReplySize};
+use crate::wire::numbers::lenient_double;
+use crate::wire::reply::Reply;
 
 #[derive(Default)]
 struct SortOptions<'a> {

@@ -7,14 +7,14 @@ use causeway_net::security::auth::Scope;
 use causeway_node::{KeyPart, MAX_LOADED_RECORDS};
 use causeway_protocol::types::{CollectionType, KeyCause, Name};
 
+use super::Call;
 use super::blocking::TimeoutPosition;
 use super::element_positions::ElementPositions;
 use super::key_positions::KeyPositions;
-use crate::call::Call;
 use crate::error::{CommandError, Result, coded};
-use crate::framing::Words;
 use crate::pubsub::Topic;
-use crate::reply::Reply;
+use crate::wire::framing::Words;
+use crate::wire::reply::Reply;
 
 type Handler = fn(&mut Call) -> Result<Reply>;
 

@@ -3,11 +3,11 @@
 use causeway_net::security::auth::Scope;
 use causeway_protocol::types::{ExpiryChange, Item, Limit, ShownValue, Ttl};
 
+use super::Call;
 use super::expiry::{TimeForm, ttl_until};
-use crate::call::Call;
 use crate::error::{NOT_A_FLOAT, NOT_AN_INTEGER, OVERFLOW, Result, SYNTAX, error};
-use crate::numbers::{FloatOperand, integer};
-use crate::reply::{OK, Reply};
+use crate::wire::numbers::{FloatOperand, integer};
+use crate::wire::reply::{OK, Reply};
 
 fn value_of(item: Option<Item>) -> Reply {
     item.map(|item| item.value).into()

@@ -15,18 +15,18 @@ use super::Flag::{
 use super::Group::{
     Bits, Connection, Counters, Expiry, HyperLogLogs, Keys, Messages, Scans, Scripts, Server, Strings, Transactions,
 };
-use super::expiry::{MILLIS, SECONDS, UNIX_MILLIS, UNIX_SECONDS};
+use super::expiry::{self, MILLIS, SECONDS, UNIX_MILLIS, UNIX_SECONDS};
 use super::key_positions::KeyPositions::{
     AfterSubcommand, AllButFirst, AllKeys, Channel, Channels, Counted, KeyAndPatterns, KeyAndStore, NoKeys, OneKey,
     Pairs, TwoKeys,
 };
 use super::{
-    CommandSpec, ScriptArgument, Subscription, bitfields, bits, client, cluster, command, config, expiry, hyperloglogs,
-    info, inspection, keys, pubsub, replication, scans, scripting, sentinel, server, session, sorting, strings,
-    tracking, transactions, waits,
+    CommandSpec, ScriptArgument, Subscription, bitfields, bits, client, cluster, command, config, hyperloglogs, info,
+    inspection, keys, pubsub, replication, scans, scripting, sentinel, server, session, sorting, strings, tracking,
+    transactions, waits,
 };
 use crate::pubsub::Topic;
-use crate::reply::OK;
+use crate::wire::reply::OK;
 
 pub(crate) static COMMANDS: LazyLock<Vec<CommandSpec>> =
     LazyLock::new(|| [OF_KEYS, collections::ROWS, OF_NODE].concat());

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use causeway_net::security::auth::Scope;
 
-use crate::call::Call;
+use super::Call;
 use crate::clients::ClientEntry;
+use crate::clients::tracking_options::{TrackingMode, TrackingOptions};
 use crate::error::{Result, SYNTAX, error, refusal, shown};
-use crate::reply::{OK, Reply};
-use crate::tracking::{TrackingMode, TrackingOptions};
+use crate::wire::reply::{OK, Reply};
 
 /// The limit for all prefixes of one client. Each prefix counts as its length plus 64 bytes.
 const MAX_PREFIX_BYTES: usize = 128 << 10;

@@ -1,5 +1,5 @@
-//! Transactions. The [pipeline](crate::pipeline) queues the commands of a transaction, and the
-//! [batch](crate::batch) runs them.
+//! Transactions. The [pipeline](crate::connection::pipeline) queues the commands of a transaction, and the
+//! [batch](crate::exec::batch) runs them.
 
 use std::sync::Arc;
 
@@ -7,9 +7,9 @@ use causeway_protocol::causality::Dot;
 use causeway_protocol::format::forwarding::AbsentKeys;
 use causeway_protocol::types::KeyVersion;
 
-use crate::call::Call;
+use super::Call;
 use crate::error::{Result, error, within};
-use crate::reply::{OK, Reply};
+use crate::wire::reply::{OK, Reply};
 
 /// The memory of a watched key, without its text and its siblings.
 const WATCH_BYTES: usize = 96;

@@ -7,14 +7,13 @@ use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::View;
 use tokio::time::timeout;
 
-use super::Flag;
 use super::blocking::timeout_in_millis;
-use crate::call::{Call, ClientSession};
+use super::{Call, Flag, Invocation};
+use crate::clients::session::ClientSession;
 use crate::error::{NOT_AN_INTEGER, Result, error};
-use crate::framing::Words;
-use crate::numbers::integer;
-use crate::pipeline::Invocation;
-use crate::reply::Reply;
+use crate::wire::framing::Words;
+use crate::wire::numbers::integer;
+use crate::wire::reply::Reply;
 
 struct WaitRequest {
     wants_own_disk: bool,

@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::client_retries::PipelineWrites;
 use super::{CLOSING, RedisConnection};
-use crate::call::UnfinishedCommand;
-use crate::client_retries::PipelineWrites;
 use crate::clients::Unblocking;
-use crate::commands::{BlockedPop, CommandSpec, Flag, wait_for_peers, wait_for_primary};
+use crate::clients::session::{BlockedPop, UnfinishedCommand};
+use crate::commands::{CommandSpec, Flag, Invocation, Step, wait_for_peers, wait_for_primary};
 use crate::error::{CommandError, coded};
-use crate::memory::ALLOWANCE_BYTES;
-use crate::pipeline::{Invocation, Step};
+use crate::limits::memory::ALLOWANCE_BYTES;
 
 /// How long a client may take to authenticate, or to go on while its unfinished commands exceed their allowance. Other
 /// connections may be idle for ever, as pools expect.

@@ -8,27 +8,11 @@ use causeway_node::WaitTarget;
 use causeway_protocol::format::forwarding::AwaitedKeys;
 use causeway_protocol::replica::Write;
 use causeway_protocol::types::{CollectionType, GroupName, Keyspace, KeyspaceError};
-use tokio::time::Instant;
 
-use crate::ServerState;
-use crate::batch::{BatchResult, bug};
-use crate::call::UnfinishedCommand;
-use crate::commands::BlockedPop;
+use crate::clients::session::{BlockedPop, UnfinishedCommand};
 use crate::error::{CommandError, Result};
-
-pub(super) fn awaited_keys(pop: &BlockedPop) -> AwaitedKeys {
-    let (kind, group) = match pop.waiter.awaited() {
-        WaitTarget::Element(kind) => (*kind, None),
-        WaitTarget::Delivery(group) => (CollectionType::Stream, Some(group.to_vec().into())),
-        WaitTarget::Entry => (CollectionType::Stream, None),
-    };
-    AwaitedKeys {
-        keys: pop.waiter.keys().iter().map(ToString::to_string).collect(),
-        kind: kind as u8,
-        group,
-        timeout_ms: pop.deadline.saturating_duration_since(Instant::now()).as_millis() as u64,
-    }
-}
+use crate::exec::batch::{BatchResult, bug};
+use crate::server::ServerState;
 
 /// Returns whether this node has an element for a waiter that was woken. If so, the next waiter gets its turn.
 pub(super) async fn may_fetch(server: &ServerState, pop: &Arc<BlockedPop>) -> bool {

@@ -17,10 +17,10 @@ use std::time::Duration;
 use futures_util::future::OptionFuture;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::batch::{Attempt, BatchResult};
-use crate::call::{SharedSession, UnfinishedCommand};
+use crate::clients::session::{SharedSession, UnfinishedCommand};
+use crate::commands::Step;
 use crate::error::ABANDONED;
-use crate::pipeline::Step;
+use crate::exec::batch::{Attempt, BatchResult};
 use crate::socket::Socket;
 
 /// If a client stays connected and sends nothing for this long, the node assumes that it waits for its reply.

@@ -9,20 +9,21 @@ use tokio::task::coop::unconstrained;
 
 use super::cancellation::WriteCancellation;
 use super::{blocking, message};
-use crate::ServerState;
-use crate::batch::{Attempt, BatchResult};
-use crate::call::{SharedSession, UnfinishedCommand};
+use crate::clients::session::{SharedSession, UnfinishedCommand};
+use crate::commands::Step;
 use crate::error::{ABANDONED, CommandError, IN_DOUBT, refusal};
-use crate::executor::Requester;
-use crate::memory::{ALLOWANCE_BYTES, ReplyMemory};
-use crate::pipeline::Step;
-use crate::plan::Plan;
+use crate::exec::Requester;
+use crate::exec::admission::wait_for_reply_memory;
+use crate::exec::batch::{Attempt, BatchResult};
+use crate::exec::plan::Plan;
+use crate::limits::memory::{ALLOWANCE_BYTES, ReplyMemory};
 use crate::retry::RetryReason;
+use crate::server::ServerState;
 use crate::socket::Socket;
 
 /// Every batch has room for replies of this size.
 const MIN_REPLY_BYTES: usize = 2 * ALLOWANCE_BYTES;
-/// The room for the replies of a batch that holds one of the [`PREPAID_BATCHES`](super::PREPAID_BATCHES) permits.
+/// The room for the replies of a batch that holds one of the [`PREPAID_BATCHES`](crate::server::forwarding::PREPAID_BATCHES) permits.
 const PREPAID_REPLY_BYTES: usize = 256 << 10;
 
 /// A connection that waits for one batch, local or forwarded. It keeps reading and writing while it waits for room or for the primary.
@@ -40,7 +41,7 @@ impl<'c, 'a> ClientRequester<'c, 'a> {
     async fn wait_for_capacity(&mut self, bytes: usize) -> io::Result<ReplyMemory> {
         // Send the earlier replies first. Otherwise, the connection could head the queue for memory that it holds itself.
         self.socket.until_reply_capacity().await?;
-        self.socket.drive_during(ReplyMemory::wait_for(bytes, self.server)).await
+        self.socket.drive_during(wait_for_reply_memory(self.server, bytes)).await
     }
 }
 
@@ -100,7 +101,7 @@ impl Forwarder {
             socket.until_reply_capacity().await?;
             tokio::select! {
                 () = cancellation.until_given_up(socket) => {}
-                memory = ReplyMemory::wait_for(plan.reply_bytes, server) => reply_memory = memory,
+                memory = wait_for_reply_memory(server, plan.reply_bytes) => reply_memory = memory,
             }
         }
         // Encoding may compile a script, which can take long. So encode before opening the ordered write.

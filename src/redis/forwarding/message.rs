@@ -10,12 +10,11 @@ use causeway_net::security::auth::{Grant, Scope};
 use causeway_protocol::format::forwarding::{ByteVec, ForwardedBatch, ForwardedRights, ForwardedStep, WatchedKey};
 use causeway_protocol::types::key_name::DATABASES;
 
-use crate::call::{ClientSession, Watchlist};
-use crate::commands::ScriptArgument;
-use crate::framing::RawCommand;
-use crate::pipeline::{Invocation, Step};
-use crate::reply::Resp;
-use crate::{ServerState, commands, scripts};
+use crate::clients::session::{ClientSession, Watchlist};
+use crate::commands::{self, Invocation, ScriptArgument, Step};
+use crate::server::ServerState;
+use crate::wire::framing::RawCommand;
+use crate::wire::reply::Resp;
 
 /// How a command names a script.
 enum ScriptReference<'a> {
@@ -85,8 +84,8 @@ pub(super) async fn encode(
 /// Caches the script whose text the command carries. Returns `false` if the command has the SHA-1 of an unknown script.
 async fn cache_script(server: &ServerState, command: &Invocation) -> bool {
     match script_of(command) {
-        Some(ScriptReference::Evaluated(source)) => scripts::precompile(server, source, false).await,
-        Some(ScriptReference::Loaded(source)) => scripts::precompile(server, source, true).await,
+        Some(ScriptReference::Evaluated(source)) => commands::precompile(server, source, false).await,
+        Some(ScriptReference::Loaded(source)) => commands::precompile(server, source, true).await,
         Some(ScriptReference::Sha(sha)) => return server.scripts.cache.find(sha).is_some(),
         None => {}
     }

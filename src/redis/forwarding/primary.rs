@@ -1,24 +1,24 @@
 //! Runs a forwarded batch at the primary, with the executor of local batches. Its ops go to
-//! the group's tentative entries ([`proposed`](super::proposed)), or outside of a group to this node's own log.
+//! the group's tentative entries ([`proposed`](crate::exec::proposed)), or outside of a group to this node's own log.
 
 use std::sync::Arc;
 
 use causeway_node::{BatchRunner, RunMode};
-use causeway_protocol::format::forwarding::{BatchOutcome, BatchReplies, ForwardedBatch};
+use causeway_protocol::format::forwarding::{BatchOutcome, ForwardedBatch};
 use futures_util::future::BoxFuture;
 
-use super::blocking::awaited_keys;
 use super::message;
-use crate::batch::{Attempt, BatchResult};
-use crate::call::SharedSession;
+use crate::clients::session::SharedSession;
+use crate::commands::{self, Step};
 use crate::error::{CommandError, ErrorScope};
-use crate::executor::{Executor, Requester};
-use crate::memory::ReplyMemory;
-use crate::pipeline::Step;
-use crate::plan::Plan;
+use crate::exec::batch::{Attempt, BatchResult};
+use crate::exec::outcome::outcome_of;
+use crate::exec::plan::Plan;
+use crate::exec::telemetry::BatchTelemetry;
+use crate::exec::{Executor, Requester};
+use crate::limits::memory::ReplyMemory;
 use crate::retry::RetryReason;
-use crate::telemetry::BatchTelemetry;
-use crate::{ServerState, scripts};
+use crate::server::ServerState;
 
 /// The client's node as the primary sees it. It has reserved `reply_bytes` for the replies. The primary returns the batch to
 /// that node if the batch needs more room, or must be forwarded again.
@@ -48,7 +48,7 @@ async fn run(server: &Arc<ServerState>, batch: ForwardedBatch, mode: RunMode) ->
     let ForwardedBatch { reply_bytes, trace, .. } = batch;
     let brings_scripts = !batch.scripts.is_empty();
     for source in &batch.scripts {
-        scripts::precompile(server, source, true).await;
+        commands::precompile(server, source, true).await;
     }
     let Some((steps, session)) = message::decode(batch) else { return BatchOutcome::InDoubt };
     let missing = message::missing_scripts(server, &steps);
@@ -113,18 +113,4 @@ fn is_for_next_primary(server: &ServerState, error: &CommandError) -> bool {
         ErrorScope::NoSpace => server.node.ordering().gives_way_for_room(),
         _ => false,
     }
-}
-
-pub(super) fn outcome_of(server: &ServerState, result: BatchResult) -> BatchOutcome {
-    let BatchResult { finished, replies, mut session, dot, .. } = result;
-    server.options.metrics.record_refusals(&replies, server.node.incidents());
-    BatchOutcome::Ran(BatchReplies {
-        finished,
-        bytes: replies.bytes.into(),
-        errors: replies.errors.into_iter().map(Into::into).collect(),
-        dot,
-        database: session.database as u8,
-        watches: session.watched.is_some(),
-        awaited: session.take_blocked().map(|pop| awaited_keys(&pop)),
-    })
 }

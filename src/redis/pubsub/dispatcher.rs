@@ -17,7 +17,7 @@ use super::{BrokerState, memory_bytes};
 /// more than one message.
 const RUN_BYTES: usize = 64 << 10;
 
-pub(super) enum Job {
+pub(crate) enum Job {
     /// With their lease in the broker's queue.
     Deliver(Vec<Message>, Lease),
     /// Disconnects the subscribers of messages that can't be delivered.
@@ -31,23 +31,23 @@ pub(super) enum Job {
     DropAll(&'static str),
 }
 
-pub(super) struct SubscriptionChange {
-    pub(super) mailbox: Arc<Mailbox>,
-    pub(super) topic: Topic,
-    pub(super) subscribes: bool,
+pub(crate) struct SubscriptionChange {
+    pub(crate) mailbox: Arc<Mailbox>,
+    pub(crate) topic: Topic,
+    pub(crate) subscribes: bool,
     /// If empty, all that the connection has.
-    pub(super) names: Vec<Name>,
+    pub(crate) names: Vec<Name>,
 }
 
-pub(super) struct ChangeOutcome {
+pub(crate) struct ChangeOutcome {
     /// Each name, with the connection's numbers of subscriptions after its change.
-    pub(super) confirmations: Vec<(Name, [usize; 3])>,
+    pub(crate) confirmations: Vec<(Name, [usize; 3])>,
     /// The number of the last run before the change.
-    pub(super) last_run: u64,
+    pub(crate) last_run: u64,
 }
 
 /// Subscriptions may take so many bytes.
-pub(super) struct SubscriptionLimit(pub(super) usize);
+pub(crate) struct SubscriptionLimit(pub(crate) usize);
 
 pub(super) struct Dispatcher {
     shared: Arc<BrokerState>,

@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::registry::{Name, Topic};
-use crate::memory::ALLOWANCE_BYTES;
-use crate::reply::{ReplyBuffer, Resp};
+use crate::limits::memory::ALLOWANCE_BYTES;
+use crate::wire::reply::{ReplyBuffer, Resp};
 
 /// Consecutive messages of one channel.
 pub(super) struct MessageRun {
@@ -27,11 +27,11 @@ pub(super) struct Delivery {
     pub(super) pattern: Option<Name>,
 }
 
-pub(super) struct Mailbox {
+pub(crate) struct Mailbox {
     /// The id of the connection.
-    pub(super) id: u64,
+    pub(crate) id: u64,
     /// Notified when the mailbox stops being empty, and when it is closed.
-    pub(super) changed: Notify,
+    pub(crate) changed: Notify,
     content: Mutex<MailboxContent>,
 }
 
@@ -45,10 +45,10 @@ struct MailboxContent {
 }
 
 /// The subscriber has missed messages.
-pub(super) struct MailboxClosed;
+pub(crate) struct MailboxClosed;
 
 impl Mailbox {
-    pub(super) fn new(id: u64) -> Arc<Self> {
+    pub(crate) fn new(id: u64) -> Arc<Self> {
         Arc::new(Self { id, changed: Notify::new(), content: Mutex::default() })
     }
 
@@ -64,13 +64,13 @@ impl Mailbox {
         }
     }
 
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         *self.content.lock() = MailboxContent { is_closed: true, ..MailboxContent::default() };
         self.changed.notify_one();
     }
 
     /// Returns the numbers of the first and the last run, unless the mailbox is empty.
-    pub(super) fn numbers(&self) -> Result<Option<(u64, u64)>, MailboxClosed> {
+    pub(crate) fn numbers(&self) -> Result<Option<(u64, u64)>, MailboxClosed> {
         let content = self.content.lock();
         let ends = content.deliveries.front().zip(content.deliveries.back());
         if content.is_closed {
@@ -81,7 +81,7 @@ impl Mailbox {
     }
 
     /// Takes the next few KiB of the runs up to a number, encoded. Also returns whether they end inside a message.
-    pub(super) fn take(&self, through: u64, resp: Resp) -> (Vec<u8>, bool) {
+    pub(crate) fn take(&self, through: u64, resp: Resp) -> (Vec<u8>, bool) {
         let mut guard = self.content.lock();
         let mut output = ReplyBuffer::new();
         let MailboxContent { deliveries, message, offset, .. } = &mut *guard;

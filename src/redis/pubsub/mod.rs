@@ -2,7 +2,7 @@
 //!
 //! A message travels in an op, and the node hands it to the [`Broker`] when that op is visible. The broker's own thread,
 //! the [`dispatcher`], finds the subscriptions in the [`registry`], and puts the message into the [`mailbox`] of each.
-//! The connection of a [`Subscriber`] takes it from there.
+//! The connection of a subscriber takes it from there.
 //!
 //! Libraries take a lost connection as the sign that messages may be missing. So the node disconnects a subscriber that has
 //! missed a message. If a subscriber's token was removed or changed, the node disconnects it at its next message. An unread
@@ -17,7 +17,6 @@
 mod dispatcher;
 mod mailbox;
 mod registry;
-mod subscriber;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
@@ -31,9 +30,10 @@ use parking_lot::{RwLock, RwLockReadGuard};
 use prometheus::IntCounterVec;
 use tokio::sync::oneshot;
 
-use self::dispatcher::{Dispatcher, Job};
-pub(super) use self::registry::{Registry, Topic};
-pub(super) use self::subscriber::Subscriber;
+use self::dispatcher::Dispatcher;
+pub(crate) use self::dispatcher::{ChangeOutcome, Job, SubscriptionChange, SubscriptionLimit};
+pub(crate) use self::mailbox::Mailbox;
+pub(crate) use self::registry::{Registry, Topic};
 use crate::tracking::TrackingTable;
 
 /// Clients' writes wait while the dispatcher's queue has more bytes of messages than this.
@@ -41,11 +41,11 @@ const USUAL_QUEUE_BYTES: usize = 256 << 10;
 /// The memory of a message, without its channel and its payload.
 const MESSAGE_BYTES: usize = 96;
 
-pub(super) struct Broker {
+pub(crate) struct Broker {
     jobs: mpsc::Sender<Job>,
     shared: Arc<BrokerState>,
     /// Counts the messages in `jobs`.
-    queue: Arc<Budget>,
+    pub(crate) queue: Arc<Budget>,
     tracking: Arc<TrackingTable>,
 }
 
@@ -59,7 +59,7 @@ struct BrokerState {
 
 impl Broker {
     /// `max_bytes` is the limit for subscriptions and unread messages. `dropped` counts subscribers by a reason.
-    pub(super) fn start(max_bytes: usize, tracking: Arc<TrackingTable>, dropped: IntCounterVec) -> Arc<Self> {
+    pub(crate) fn start(max_bytes: usize, tracking: Arc<TrackingTable>, dropped: IntCounterVec) -> Arc<Self> {
         let (jobs, taken) = mpsc::channel();
         let shared = Arc::<BrokerState>::default();
         let dispatcher = Dispatcher::new(shared.clone(), max_bytes, dropped);
@@ -72,27 +72,27 @@ impl Broker {
         Arc::new(Self { jobs, shared, queue: Budget::new(2 * max_bytes), tracking })
     }
 
-    pub(super) fn registry(&self) -> RwLockReadGuard<'_, Registry> {
+    pub(crate) fn registry(&self) -> RwLockReadGuard<'_, Registry> {
         self.shared.registry.read()
     }
 
-    pub(super) fn has_capacity(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.queue.used() <= USUAL_QUEUE_BYTES
     }
 
     /// Waits while the dispatcher is behind. Without this, fast writers would fill its queue.
-    pub(super) async fn until_capacity(&self) {
+    pub(crate) async fn until_capacity(&self) {
         self.queue.until(|| self.has_capacity().then_some(())).await;
     }
 
     /// Waits until the dispatcher has done all jobs so far.
-    async fn until_dispatched(&self) {
+    pub(crate) async fn until_dispatched(&self) {
         let (mark, dropped) = oneshot::channel();
         self.send(Job::Mark(mark));
         let _ = dropped.await;
     }
 
-    fn send(&self, job: Job) {
+    pub(crate) fn send(&self, job: Job) {
         // If the dispatcher has panicked, dropping the job ends the connection that waits for it.
         let _ = self.jobs.send(job);
     }

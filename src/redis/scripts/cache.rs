@@ -10,28 +10,17 @@ use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{DefaultHashBuilder, OptionsBuilder, Weighter};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
-use super::compiler::{MAX_SOURCE_BYTES, compile_script};
+use super::compiler::compile_script;
 use super::counters::IncrementedKeys;
-use super::limits::StopReason;
-use super::run::limit_error;
-use crate::ServerState;
-use crate::call::Call;
-use crate::error::{Result, error, over_limit, shown};
-use crate::limits::NO_SETTING;
-use crate::permit::BatchPermit;
-use crate::retry::RetryReason;
+use crate::error::{Result, error, shown};
 
 const LOADED_BYTES: u64 = 24 << 20;
 const EVALUATED_BYTES: u64 = 4 << 20;
 /// The memory of a cached script, without its bytecode.
 const ENTRY_BYTES: usize = 256;
-/// A longer script needs a long turn to be compiled.
-const MAX_SHORT_SOURCE_BYTES: usize = 8 << 10;
-/// A longer script also needs a large turn, because the compiler can take 170 times as much memory as the text.
-const MAX_ORDINARY_SOURCE_BYTES: usize = 64 << 10;
 
 /// The hexadecimal digits of a SHA-1, in lower case.
-pub(super) type Sha = [u8; 40];
+pub(crate) type Sha = [u8; 40];
 
 pub(crate) fn sha_of(bytes: &[u8]) -> Sha {
     let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes);
@@ -43,22 +32,22 @@ pub(crate) struct Script {
     pub(crate) sha: Sha,
     /// The script's text. Only a node with ordered databases keeps it, because the primary may ask for it.
     pub(crate) source: Option<Box<[u8]>>,
-    pub(super) bytecode: Box<[u8]>,
-    pub(super) shebang: Option<Shebang>,
-    pub(super) incremented: IncrementedKeys,
+    pub(crate) bytecode: Box<[u8]>,
+    pub(crate) shebang: Option<Shebang>,
+    pub(crate) incremented: IncrementedKeys,
 }
 
 /// The flags of a script's first line that have an effect.
 #[derive(Clone, Copy)]
-pub(super) struct Shebang {
-    pub(super) writes: bool,
-    pub(super) allows_oom: bool,
-    pub(super) allows_shards: bool,
-    pub(super) allows_several_slots: bool,
+pub(crate) struct Shebang {
+    pub(crate) writes: bool,
+    pub(crate) allows_oom: bool,
+    pub(crate) allows_shards: bool,
+    pub(crate) allows_several_slots: bool,
 }
 
 impl Script {
-    pub(super) fn compile(sha: Sha, source: &[u8], keeps_source: bool) -> Result<Self> {
+    pub(crate) fn compile(sha: Sha, source: &[u8], keeps_source: bool) -> Result<Self> {
         let (shebang, body) = if source.starts_with(b"#!") {
             let (shebang, body) =
                 source.split_at(memchr::memchr(b'\n', source).ok_or(error("Invalid script shebang"))?);
@@ -139,7 +128,7 @@ impl ScriptCache {
         self.evaluated.get(&sha).or_else(|| self.loaded.get(&sha))
     }
 
-    pub(super) fn insert(&self, script: Arc<Script>) {
+    pub(crate) fn insert(&self, script: Arc<Script>) {
         self.evaluated.insert(script.sha, script);
     }
 
@@ -168,52 +157,5 @@ impl ScriptCache {
 
     pub(crate) fn memory_bytes(&self) -> u64 {
         self.loaded.weight() + self.evaluated.weight()
-    }
-}
-
-/// Returns the script with this text. The cache keeps it while it has room.
-pub(crate) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
-    if source.len() > MAX_SOURCE_BYTES {
-        return Err(over_limit(MAX_SOURCE_BYTES, "bytes in a script", NO_SETTING));
-    }
-    let cache = &call.server.scripts.cache;
-    let sha = sha_of(source);
-    if let Some(script) = cache.find(&sha) {
-        return Ok(script);
-    }
-    if source.len() > MAX_SHORT_SOURCE_BYTES {
-        call.supervisor.require_long()?;
-    }
-    let max_memory_bytes = call.server.options.limits.scripts.memory_bytes;
-    if source.len() > MAX_ORDINARY_SOURCE_BYTES && call.supervisor.take_script_memory() < max_memory_bytes {
-        return Err(RetryReason::LargePermit.into());
-    }
-    if call.transaction.is_some_and(|began| began.elapsed() > call.supervisor.script_time()) {
-        return Err(limit_error(call, StopReason::Time));
-    }
-    let script = Arc::new(Script::compile(sha, source, call.server.forwarding.is_on())?);
-    cache.insert(script.clone());
-    Ok(script)
-}
-
-/// Puts a script into the cache, outside of a batch. An invalid one is left out: the command that runs it gets the error.
-pub(crate) async fn precompile(server: &ServerState, source: &[u8], pins: bool) {
-    if source.len() > MAX_SOURCE_BYTES {
-        return;
-    }
-    let cache = &server.scripts.cache;
-    let sha = sha_of(source);
-    let mut script = cache.find(&sha);
-    if script.is_none() {
-        let mut permit = BatchPermit::default();
-        if source.len() > MAX_ORDINARY_SOURCE_BYTES {
-            server.permits.wait_for_large(&mut permit, server.options.limits.scripts.memory_bytes).await;
-        }
-        let source = source.to_vec();
-        let compiled = server.scripts.thread.run(move || Script::compile(sha, &source, true).ok()).await;
-        script = compiled.flatten().map(Arc::new).inspect(|script| cache.insert(script.clone()));
-    }
-    if let Some(script) = script.filter(|_| pins) {
-        cache.pin(&script);
     }
 }

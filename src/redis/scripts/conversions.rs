@@ -3,10 +3,10 @@
 use mlua::{IntoLua, Lua, LuaString, Result, Table, Value};
 
 use super::limits::{self, StopReason};
-use crate::element_list::{ElementCell, ElementList, Grouping};
 use crate::error::CommandError;
-use crate::numbers::{coordinate_text, double_text};
-use crate::reply::{Reply, ReplyBuffer, Resp};
+use crate::wire::element_list::{ElementCell, ElementList, Grouping};
+use crate::wire::numbers::{coordinate_text, double_text};
+use crate::wire::reply::{Reply, ReplyBuffer, Resp};
 
 /// A table at this depth of a result becomes an error. Tables may contain themselves.
 const MAX_DEPTH: usize = 128;
@@ -16,7 +16,7 @@ const VALUES_PER_CLOCK_READING: usize = 256;
 const COUNTED_CODES: [&str; 2] = ["ERR", "WRONGTYPE"];
 
 /// Calls `take` with a value as an argument of a command. Returns `None` if it can't be one.
-pub(super) fn with_word<T>(value: &Value, take: impl FnOnce(&[u8]) -> T) -> Option<T> {
+pub(crate) fn with_word<T>(value: &Value, take: impl FnOnce(&[u8]) -> T) -> Option<T> {
     Some(match value {
         Value::String(text) => take(&text.as_bytes()),
         Value::Integer(number) if number.unsigned_abs() < 1 << 53 => {
@@ -34,11 +34,11 @@ fn tagged(lua: &Lua, tag: &str, value: impl IntoLua) -> Result<Value> {
     lua.create_table_from([(tag, value)]).map(Value::Table)
 }
 
-pub(super) fn error_to_lua(lua: &Lua, CommandError { code, message, .. }: &CommandError) -> Result<Value> {
+pub(crate) fn error_to_lua(lua: &Lua, CommandError { code, message, .. }: &CommandError) -> Result<Value> {
     tagged(lua, "err", format!("{code} {message}"))
 }
 
-pub(super) fn reply_to_lua(lua: &Lua, reply: &Reply, resp: Resp) -> Result<Value> {
+pub(crate) fn reply_to_lua(lua: &Lua, reply: &Reply, resp: Resp) -> Result<Value> {
     let convert = |reply: &Reply| reply_to_lua(lua, reply, resp);
     let sequence = |items: &mut dyn Iterator<Item = &Reply>, length| {
         let table = lua.create_table_with_capacity(length, 0)?;
@@ -112,7 +112,7 @@ fn elements_to_lua(lua: &Lua, list: &ElementList, grouping: Grouping, resp: Resp
 }
 
 /// Encodes the result of a script. A small table can stand for a huge reply, so the limits hold here, too.
-pub(super) struct ResultEncoder {
+pub(crate) struct ResultEncoder {
     buffer: ReplyBuffer,
     client: Resp,
     script: Resp,
@@ -121,7 +121,7 @@ pub(super) struct ResultEncoder {
 }
 
 impl ResultEncoder {
-    pub(super) fn encode(result: &Value, client: Resp, script: Resp, max_bytes: usize) -> Result<Reply> {
+    pub(crate) fn encode(result: &Value, client: Resp, script: Resp, max_bytes: usize) -> Result<Reply> {
         let mut encoder = Self { buffer: ReplyBuffer::new(), client, script, max_bytes, values: 0 };
         encoder.value(result, 0)?;
         if let Some(text) = encoder.buffer.bytes.strip_prefix(b"-") {

@@ -1,27 +1,14 @@
-//! The first hit of a rate limiter.
-//!
-//! Some limiters begin a window with `SET key 1`, and continue it with `INCR key`. Of concurrent values only the newest is
-//! shown, so first hits at several nodes would count once. Therefore, if a script's code increments `KEYS[n]` and that key
-//! has no value, the script's `SET` of 1 is stored as an increment. On one node, the replies are the same.
-
-use std::borrow::Cow;
-use std::iter::Take;
-
-use causeway_protocol::types::key_name::stored_key;
-use causeway_protocol::types::{Item, ShownValue};
+//! Finds the keys that a script increments, so that the first hit of a rate limiter can be stored as an increment.
 
 use super::compiler::lexer::{Lexeme, LexemeKind, Lexer, with_plain_line_breaks};
-use crate::call::Call;
-use crate::error::Result;
-use crate::framing::Words;
 
 /// Those of the first 64 `KEYS` that a script increments, as bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct IncrementedKeys(u64);
+pub(crate) struct IncrementedKeys(u64);
 
 impl IncrementedKeys {
     /// Finds calls such as `redis.call("INCR", KEYS[1])`, but no key that a variable holds.
-    pub(super) fn of(source: &[u8]) -> Self {
+    pub(crate) fn of(source: &[u8]) -> Self {
         let text = bare_code(source);
         let calls = ["(incr,keys[", "(incrby,keys["].into_iter().flat_map(|call| text.split(call).skip(1));
         let bits = calls.filter_map(|rest| {
@@ -31,8 +18,9 @@ impl IncrementedKeys {
         Self(bits.fold(0, |all, bit| all | bit))
     }
 
-    pub(super) fn among(self, keys: Take<Words<'_>>) -> ScriptCounters<'_> {
-        ScriptCounters { keys, incremented: self }
+    /// Whether the script increments the key with this index in `KEYS`, counted from 0.
+    pub(crate) fn has(self, index: u32) -> bool {
+        (self.0 >> index) & 1 == 1
     }
 }
 
@@ -52,31 +40,6 @@ fn bare_code(source: &[u8]) -> String {
         }
     }
     String::from_utf8_lossy(&code).to_ascii_lowercase()
-}
-
-/// The `KEYS` of one run, and which of them the script increments.
-pub(super) struct ScriptCounters<'a> {
-    keys: Take<Words<'a>>,
-    incremented: IncrementedKeys,
-}
-
-impl ScriptCounters<'_> {
-    /// Returns the key of a `SET` with these arguments, if it is the first hit of a counter.
-    pub(super) fn first_hit<'w>(&self, call: &Call, mut args: Words<'w>) -> Result<Option<Cow<'w, str>>> {
-        let (Some(name), Some(b"1")) = (args.next(), args.next()) else { return Ok(None) };
-        let mut keys = (0..u64::BITS).zip(self.keys.clone());
-        if !keys.any(|(bit, key)| (self.incremented.0 >> bit) & 1 == 1 && key == name) {
-            return Ok(None);
-        }
-        let key = stored_key(call.session.database, name);
-        Ok(call.keys.outline(&key)?.is_none().then_some(key))
-    }
-}
-
-/// Turns the value that a first hit has written into an increment of 0. The key keeps its expiry.
-pub(super) fn count_first_hit(call: &mut Call, key: &str) -> Result<()> {
-    let Some(written) = call.keys.outline(key)? else { return Ok(()) };
-    Ok(call.keys.add(key, Some(Item { value: ShownValue::Counter(0), expiry: written.expiry }), 1)?)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use mlua::{Function, Lua, LuaString, Result, Table, Value};
 
 use super::cache::{Script, Sha, sha_of};
 use super::{hooks, libraries};
-use crate::commands::REDIS_VERSION;
+use crate::wire::REDIS_VERSION;
 
 /// An interpreter that holds more between two scripts is dropped, with the scripts that it has loaded.
 const MAX_IDLE_BYTES: usize = 2 << 20;
@@ -24,26 +24,26 @@ thread_local! {
     static IDLE: Cell<Option<Box<Interpreter>>> = const { Cell::new(None) };
 }
 
-pub(super) struct Interpreter {
-    pub(super) lua: Lua,
+pub(crate) struct Interpreter {
+    pub(crate) lua: Lua,
     /// The function that prelude.lua returns.
-    pub(super) driver: Function,
+    pub(crate) driver: Function,
     loaded: HashMap<Sha, LoadedScript, foldhash::fast::RandomState>,
 }
 
 #[derive(Clone)]
-pub(super) struct LoadedScript {
-    pub(super) function: Function,
-    pub(super) sha: LuaString,
+pub(crate) struct LoadedScript {
+    pub(crate) function: Function,
+    pub(crate) sha: LuaString,
 }
 
 impl Interpreter {
     /// Takes the interpreter of this thread. After a panic nobody [puts it back](Self::put_back), so the next is a new one.
-    pub(super) fn take() -> Result<Box<Self>> {
+    pub(crate) fn take() -> Result<Box<Self>> {
         IDLE.take().map_or_else(Self::new, Ok)
     }
 
-    pub(super) fn put_back(self: Box<Self>) {
+    pub(crate) fn put_back(self: Box<Self>) {
         let is_small = || self.lua.used_memory() <= MAX_IDLE_BYTES;
         if is_small() || (self.lua.gc_collect().is_ok() && is_small()) {
             IDLE.set(Some(self));
@@ -69,7 +69,7 @@ impl Interpreter {
     }
 
     /// Prepares for a run of the script.
-    pub(super) fn load(&mut self, script: &Script) -> Result<LoadedScript> {
+    pub(crate) fn load(&mut self, script: &Script) -> Result<LoadedScript> {
         libraries::reset(&self.lua)?;
         if let Some(loaded) = self.loaded.get(&script.sha) {
             return Ok(loaded.clone());

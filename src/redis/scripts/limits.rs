@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use mlua::{Error, Lua, Result, Value};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum StopReason {
+pub(crate) enum StopReason {
     Time,
     Memory,
     /// The node has refused a command of the script.
@@ -22,7 +22,7 @@ thread_local! {
 }
 
 /// Sets the limits. The memory that the interpreter has already does not count.
-pub(super) fn begin(lua: &Lua, deadline: Instant, memory_bytes: usize) -> Result<()> {
+pub(crate) fn begin(lua: &Lua, deadline: Instant, memory_bytes: usize) -> Result<()> {
     DEADLINE.set(Some(deadline));
     let used = lua.used_memory();
     HEAP_BYTES.set((used + memory_bytes / 2, used + memory_bytes));
@@ -31,7 +31,7 @@ pub(super) fn begin(lua: &Lua, deadline: Instant, memory_bytes: usize) -> Result
 
 /// Collects all garbage when the script has used half of the room that it had left. Luau's own collector falls behind large
 /// strings, and an allocation over the limit fails without a collection.
-pub(super) fn collect_if_short(lua: &Lua) -> Result<()> {
+pub(crate) fn collect_if_short(lua: &Lua) -> Result<()> {
     let (threshold, limit) = HEAP_BYTES.get();
     if lua.used_memory() > threshold {
         lua.gc_collect()?;
@@ -41,7 +41,7 @@ pub(super) fn collect_if_short(lua: &Lua) -> Result<()> {
 }
 
 /// Lifts the limits, and returns why the script was stopped, if it was.
-pub(super) fn end(lua: &Lua) -> Option<StopReason> {
+pub(crate) fn end(lua: &Lua) -> Option<StopReason> {
     DEADLINE.set(None);
     HEAP_BYTES.set((usize::MAX, usize::MAX));
     // This fails only for a state with a foreign allocator.
@@ -49,31 +49,31 @@ pub(super) fn end(lua: &Lua) -> Option<StopReason> {
     STOP.take()
 }
 
-pub(super) fn stop(reason: StopReason) -> Error {
+pub(crate) fn stop(reason: StopReason) -> Error {
     STOP.set(STOP.get().or(Some(reason)));
     Error::runtime("the script was stopped")
 }
 
 /// Fails if the script must stop. Reads the clock.
-pub(super) fn check_time() -> Result<()> {
+pub(crate) fn check_time() -> Result<()> {
     let is_late = DEADLINE.get().is_some_and(|deadline| Instant::now() > deadline);
     if is_late || STOP.get().is_some() { Err(stop(StopReason::Time)) } else { Ok(()) }
 }
 
 /// Stops the script unless it has so much time left.
-pub(super) fn require_time(time: Duration) -> Result<()> {
+pub(crate) fn require_time(time: Duration) -> Result<()> {
     let is_short = DEADLINE.get().is_some_and(|deadline| Instant::now() + time > deadline);
     if is_short { Err(stop(StopReason::Time)) } else { Ok(()) }
 }
 
-pub(super) fn max_heap_bytes() -> usize {
+pub(crate) fn max_heap_bytes() -> usize {
     let (_, limit) = HEAP_BYTES.get();
     limit
 }
 
 /// Takes an error that Lua has caught, and stops the script if it is about memory. An error of a Rust function becomes
 /// its text.
-pub(super) fn check_caught(lua: &Lua, (error, lacks_memory): (Value, bool)) -> Result<Value> {
+pub(crate) fn check_caught(lua: &Lua, (error, lacks_memory): (Value, bool)) -> Result<Value> {
     check_time()?;
     if lacks_memory {
         return Err(stop(StopReason::Memory));
@@ -88,6 +88,6 @@ pub(super) fn check_caught(lua: &Lua, (error, lacks_memory): (Value, bool)) -> R
     }
 }
 
-pub(super) fn cause(error: &Error) -> &Error {
+pub(crate) fn cause(error: &Error) -> &Error {
     if let Error::CallbackError { cause: inner, .. } = error { cause(inner) } else { error }
 }

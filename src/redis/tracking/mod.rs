@@ -2,7 +2,7 @@
 //!
 //! The [`table`] knows which connection has read which key. The node reports each change of a key, whichever node or port has
 //! written it, and the table passes the change to the [`Tracker`](tracker::Tracker) of each reader. The tracker makes a
-//! [notice](super::notices) for its own connection, or for the one to which it redirects. If the receiver of a redirect has
+//! [notice](crate::clients::notices) for its own connection, or for the one to which it redirects. If the receiver of a redirect has
 //! another token than the reader, each notice invalidates all keys.
 //!
 //! The table may take half of `CAUSEWAY_MAX_PUBSUB_BYTES`, and unread notices may take as much again.
@@ -18,45 +18,5 @@ mod prefixes;
 mod table;
 mod tracker;
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
-
-use causeway_util::budget::Lease;
-
-pub(super) use self::table::TrackingTable;
-pub(super) use self::tracker::Tracking;
-use super::clients::ClientEntry;
-
-/// The name of a key. As in Redis, it stands for that name in all databases.
-pub(super) type KeyName = Arc<[u8]>;
-
-/// Selects the keys for which a client gets invalidations.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum TrackingMode {
-    /// The keys that the client has read.
-    #[default]
-    Reads,
-    /// The keys that the client has read right after `CLIENT CACHING YES`.
-    OptIn,
-    /// The keys that the client has read, except right after `CLIENT CACHING NO`.
-    OptOut,
-    /// All keys that have one of the client's prefixes.
-    Broadcast,
-}
-
-/// The options of a client's `CLIENT TRACKING ON`.
-pub(super) struct TrackingOptions {
-    pub(super) mode: TrackingMode,
-    /// The prefixes for `BCAST`. No prefix begins with another.
-    pub(super) prefixes: BTreeSet<KeyName>,
-    pub(super) _prefix_memory: Lease,
-    pub(super) redirect: Option<Arc<ClientEntry>>,
-    /// Whether the client wants to hear nothing of its own writes.
-    pub(super) skips_own_writes: bool,
-}
-
-impl TrackingOptions {
-    pub(super) fn is_redirect_broken(&self) -> bool {
-        self.redirect.as_ref().is_some_and(|target| target.has_ended())
-    }
-}
+pub(crate) use self::table::TrackingTable;
+pub(crate) use self::tracker::{DeferredInvalidations, Tracker};

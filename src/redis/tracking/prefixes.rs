@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use super::KeyName;
+use crate::clients::tracking_options::KeyName;
 
 /// Has the ids of the connections for each prefix.
 #[derive(Default)]

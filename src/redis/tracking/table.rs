@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use super::prefixes::PrefixIndex;
 use super::tracker::Tracker;
-use super::{KeyName, TrackingMode};
+use crate::clients::tracking_options::{KeyName, TrackingMode};
 
 /// The memory of a key without its name, and that of each reader.
 const KEY_BYTES: usize = 128;
@@ -130,7 +130,7 @@ impl TrackingTable {
     }
 
     /// Adds a tracker, or replaces that of the same connection.
-    pub(super) fn insert(&self, tracker: &Arc<Tracker>) {
+    pub(crate) fn insert(&self, tracker: &Arc<Tracker>) {
         let mut content = self.content.lock();
         content.remove_tracker(tracker.id());
         tracker.options.prefixes.iter().for_each(|prefix| content.prefixes.insert(prefix, tracker.id()));
@@ -138,7 +138,7 @@ impl TrackingTable {
         self.has_trackers.store(true, SeqCst);
     }
 
-    pub(super) fn remove(&self, id: u64) {
+    pub(crate) fn remove(&self, id: u64) {
         let mut content = self.content.lock();
         content.remove_tracker(id);
         if content.trackers.is_empty() {
@@ -148,7 +148,7 @@ impl TrackingTable {
     }
 
     /// Notes that a connection is about to read a key. If the table is full, it invalidates random keys, as Redis does.
-    pub(super) fn record_read(&self, id: u64, name: &[u8]) {
+    pub(crate) fn record_read(&self, id: u64, name: &[u8]) {
         let content = &mut *self.content.lock();
         content.add_reader(id, name);
         while content.bytes > self.max_bytes.saturating_sub(self.prefix_memory.used())
@@ -161,7 +161,7 @@ impl TrackingTable {
     }
 
     /// Reverses [`record_read`](Self::record_read).
-    pub(super) fn forget_read(&self, id: u64, name: &[u8]) {
+    pub(crate) fn forget_read(&self, id: u64, name: &[u8]) {
         self.content.lock().remove_readers(name, |reader, _| reader == id);
     }
 

@@ -1,6 +1,5 @@
 //! The tracking of one connection.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use causeway_net::security::auth::{Grant, Scope};
@@ -8,13 +7,9 @@ use causeway_protocol::causality::Dot;
 use causeway_util::budget::Budget;
 use parking_lot::Mutex;
 
-use super::{KeyName, TrackingMode, TrackingOptions};
-use crate::ServerState;
-use crate::call::ClientSession;
 use crate::clients::ClientEntry;
-use crate::commands::{CommandSpec, Flag};
-use crate::notices::Notice;
-use crate::pipeline::{Invocation, Step};
+use crate::clients::notices::Notice;
+use crate::clients::tracking_options::{KeyName, TrackingMode, TrackingOptions};
 
 /// The most bytes of names that a tracker holds back during one batch. Above that, it invalidates all keys instead. Each name
 /// counts as its length plus 64 bytes.
@@ -22,24 +17,24 @@ const MAX_DEFERRED_BYTES: usize = 512 << 10;
 
 /// Turns changes of keys into invalidations for one connection. The table calls it, on any thread.
 pub(crate) struct Tracker {
-    client: Arc<ClientEntry>,
-    pub(super) options: Arc<TrackingOptions>,
-    grant: Option<Arc<Grant>>,
-    budget: Arc<Budget>,
+    pub(crate) client: Arc<ClientEntry>,
+    pub(crate) options: Arc<TrackingOptions>,
+    pub(crate) grant: Option<Arc<Grant>>,
+    pub(crate) budget: Arc<Budget>,
     /// The invalidations that are held back while the connection runs a batch; `None` between batches.
-    deferred: Mutex<Option<DeferredInvalidations>>,
+    pub(crate) deferred: Mutex<Option<DeferredInvalidations>>,
 }
 
 #[derive(Default)]
-struct DeferredInvalidations {
+pub(crate) struct DeferredInvalidations {
     /// The names of changed keys, with the op that has changed them, if any.
-    of_keys: Vec<(Vec<KeyName>, Option<Dot>)>,
+    pub(crate) of_keys: Vec<(Vec<KeyName>, Option<Dot>)>,
     bytes: usize,
-    is_for_all: bool,
+    pub(crate) is_for_all: bool,
 }
 
 impl Tracker {
-    pub(super) fn id(&self) -> u64 {
+    pub(crate) fn id(&self) -> u64 {
         self.client.id
     }
 
@@ -50,7 +45,7 @@ impl Tracker {
 
     /// Whether the client stays a reader of the keys that are written while its batch runs. With `NOLOOP`, the client gets no
     /// invalidation for its own write, and the batch may read the key after that write.
-    fn stays_reader(&self) -> bool {
+    pub(crate) fn stays_reader(&self) -> bool {
         self.options.skips_own_writes && self.options.mode != TrackingMode::Broadcast
     }
 
@@ -79,7 +74,7 @@ impl Tracker {
         }
     }
 
-    fn send(&self, names: Vec<KeyName>) {
+    pub(crate) fn send(&self, names: Vec<KeyName>) {
         let notice = |names| Notice::Invalidation(names, self.grant.clone());
         // Redis names one key in each message, unless it broadcasts.
         let fits = match self.options.mode {
@@ -91,7 +86,7 @@ impl Tracker {
         }
     }
 
-    fn send_for_all(&self) {
+    pub(crate) fn send_for_all(&self) {
         self.notify(Notice::InvalidationOfAll);
     }
 
@@ -103,130 +98,5 @@ impl Tracker {
             return true;
         }
         target.notify(notice, &self.budget)
-    }
-}
-
-/// A connection's handle to its [`Tracker`]. Dropping the handle ends the tracking.
-pub(crate) struct Tracking<'a> {
-    server: &'a ServerState,
-    tracker: Arc<Tracker>,
-    /// The steps of the running batch whose reads are tracked, by their index in it.
-    tracked_steps: Vec<usize>,
-}
-
-impl<'a> Tracking<'a> {
-    /// Begins, changes or ends the tracking of a connection, as its session says.
-    pub(crate) fn update(
-        current: &mut Option<Self>,
-        server: &'a ServerState,
-        client: &Arc<ClientEntry>,
-        session: &ClientSession,
-    ) {
-        let Some(options) = &session.tracking else { return *current = None };
-        let has_other_token = current.as_ref().is_some_and(|current| current.tracker.grant != session.grant);
-        if !has_other_token && current.as_ref().is_some_and(|current| Arc::ptr_eq(&current.tracker.options, options)) {
-            return;
-        }
-        let client = client.clone();
-        let options = options.clone();
-        let budget = server.unread_notices.clone();
-        let tracker =
-            Arc::new(Tracker { client, options, grant: session.grant.clone(), budget, deferred: None.into() });
-        server.tracking.insert(&tracker);
-        if has_other_token {
-            // The client may have copies of keys for which its new token gets no invalidations.
-            tracker.send_for_all();
-        }
-        match current {
-            Some(current) => current.tracker = tracker,
-            None => *current = Some(Self { server, tracker, tracked_steps: Vec::new() }),
-        }
-    }
-
-    /// Enters the keys of the next batch in the table, and begins to hold back invalidations. `steps` has all that the batch may run.
-    pub(crate) fn before_batch(&mut self, steps: &[Step], session: &ClientSession) {
-        *self.tracker.deferred.lock() = Some(DeferredInvalidations::default());
-        let mut has_chosen = session.has_chosen_caching;
-        for (index, step) in steps.iter().enumerate() {
-            // A transaction may contain `CLIENT CACHING`, so assume that any `CLIENT` is one. A needless invalidation does no harm.
-            let may_choose = step.has(|spec| spec.has(Flag::ChoosesCaching));
-            let is_tracked = match self.tracker.options.mode {
-                TrackingMode::Reads => true,
-                TrackingMode::OptIn => has_chosen || may_choose,
-                TrackingMode::OptOut => !has_chosen,
-                TrackingMode::Broadcast => false,
-            };
-            if is_tracked {
-                self.tracked_steps.push(index);
-                read_keys(step).for_each(|name| self.server.tracking.record_read(self.tracker.id(), name));
-            }
-            has_chosen &= step.keeps_caching_choice();
-        }
-    }
-
-    /// Passes on the invalidations that must precede the replies of these steps, which have written the op `own`.
-    pub(crate) async fn before_replies(&mut self, steps: &[Step], own: Option<Dot>) {
-        let node = &self.server.node;
-        if let Ok(position) = node.snapshot().map(|snapshot| snapshot.position()) {
-            node.views().until_published(position).await;
-        }
-        let tracked_steps = std::mem::take(&mut self.tracked_steps);
-        let mut guard = self.tracker.deferred.lock();
-        let Some(deferred) = guard.as_mut() else { return };
-        // The replies may be newer or older than an invalidation of all keys, so the client gets it both before and after them.
-        if deferred.is_for_all && !steps.iter().any(|step| step.has(CommandSpec::flushes)) {
-            self.tracker.send_for_all();
-        }
-        if deferred.of_keys.is_empty() {
-            return;
-        }
-        let read: HashSet<&[u8]> = steps.iter().flat_map(read_keys).collect();
-        let tracked: HashSet<&[u8]> = tracked_steps.into_iter().flat_map(|index| read_keys(&steps[index])).collect();
-        let mut forgotten = Vec::new();
-        for (names, writer) in &mut deferred.of_keys {
-            if self.tracker.options.skips_own_writes && own.is_some() && *writer == own {
-                forgotten.extend(names.drain(..).filter(|name| !tracked.contains(&**name)));
-            } else {
-                let unread = Vec::from_iter(names.extract_if(.., |name| !read.contains(&**name)));
-                forgotten.extend_from_slice(&unread);
-                self.tracker.send(unread);
-            }
-        }
-        drop(guard);
-        self.forget_reads(&forgotten);
-    }
-
-    pub(crate) fn after_replies(&self) {
-        let mut guard = self.tracker.deferred.lock();
-        let Some(deferred) = guard.take() else { return };
-        let mut forgotten = Vec::new();
-        for (names, _) in deferred.of_keys {
-            forgotten.extend_from_slice(&names);
-            self.tracker.send(names);
-        }
-        if deferred.is_for_all {
-            self.tracker.send_for_all();
-        }
-        drop(guard);
-        self.forget_reads(&forgotten);
-    }
-
-    /// Removes the client as a reader of names for which it has stayed one. The caller must not hold the tracker's lock,
-    /// because the table takes that lock under its own.
-    fn forget_reads(&self, names: &[KeyName]) {
-        if self.tracker.stays_reader() {
-            names.iter().for_each(|name| self.server.tracking.forget_read(self.tracker.id(), name));
-        }
-    }
-}
-
-/// Iterates over the keys of which the client may keep a copy after this step.
-fn read_keys(step: &Step) -> impl Iterator<Item = &[u8]> {
-    step.commands().iter().filter(|command| command.spec.is_tracked()).flat_map(Invocation::keys)
-}
-
-impl Drop for Tracking<'_> {
-    fn drop(&mut self) {
-        self.server.tracking.remove(self.tracker.id());
     }
 }

@@ -7,12 +7,11 @@ use causeway_protocol::types::CollectionType::SortedSet;
 use causeway_protocol::types::Score;
 
 use self::grid::Point;
-use super::elements;
 use super::sorted_sets::{self, AddFlags};
-use crate::call::Call;
+use super::{Call, elements};
 use crate::error::{NOT_A_FLOAT, Result, SYNTAX, error};
-use crate::numbers::double;
-use crate::reply::Reply;
+use crate::wire::numbers::double;
+use crate::wire::reply::Reply;
 
 pub(super) fn geoadd(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;

@@ -8,12 +8,11 @@ use causeway_protocol::types::{CompactBytes, End, Score, Span};
 
 use super::grid::{Area, Extent, Point};
 use super::{coordinates, distance, find, take_point, take_unit};
-use crate::call::Call;
-use crate::commands::elements;
-use crate::element_list::{Columns, ElementList, ReplySize};
+use crate::commands::{Call, elements};
 use crate::error::{Result, SYNTAX, error};
-use crate::numbers::double;
-use crate::reply::Reply;
+use crate::wire::element_list::{Columns, ElementList, ReplySize};
+use crate::wire::numbers::double;
+use crate::wire::reply::Reply;
 
 /// How a command names the center of its area.
 #[derive(Clone, Copy, PartialEq)]

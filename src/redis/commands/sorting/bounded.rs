@@ -4,9 +4,9 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
-use crate::element_list::{Columns, ELEMENT_BYTES, ElementList};
 use crate::error::Result;
-use crate::permit::BatchSupervisor;
+use crate::limits::permit::BatchSupervisor;
+use crate::wire::element_list::{Columns, ELEMENT_BYTES, ElementList};
 
 /// A pass collects at least so many elements before it drops some.
 const MIN_COLLECTED: usize = 1_024;

@@ -3,9 +3,9 @@
 use causeway_protocol::types::{End, NewId, StreamId};
 
 use super::{entries_reply, exists, id_number, parse_id, range_end, range_start, take_count, take_ids};
-use crate::call::Call;
+use crate::commands::Call;
 use crate::error::{NO_SUCH_KEY, Result, SYNTAX, error, wrong_arity};
-use crate::reply::{OK, Reply};
+use crate::wire::reply::{OK, Reply};
 
 /// Redis stores so many entries in a block, and a trim with `~` takes only whole blocks.
 pub(super) const BLOCK_ENTRIES: u64 = 100;

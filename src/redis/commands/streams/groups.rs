@@ -3,10 +3,11 @@
 use causeway_protocol::types::{GroupName, GroupStart, KeyCause, StreamId};
 
 use super::{exists, group_of_stream, help, misused_subcommand, parse_bound, parse_id, records_per_op};
-use crate::call::{Call, UnfinishedCommand};
+use crate::clients::session::UnfinishedCommand;
+use crate::commands::Call;
 use crate::commands::server::subcommand_error;
 use crate::error::{Result, coded, error};
-use crate::reply::{OK, Reply};
+use crate::wire::reply::{OK, Reply};
 
 #[derive(Default)]
 struct StartOptions {

@@ -5,11 +5,11 @@ use causeway_protocol::types::{ConsumerGroup, End, GroupLag, GroupName, Keyspace
 use super::entries::BLOCK_ENTRIES;
 use super::pending::idle_ms;
 use super::{entries_reply, exists, group_of_stream, help, misused_subcommand};
-use crate::call::Call;
+use crate::commands::Call;
 use crate::commands::server::subcommand_error;
-use crate::element_list::ReplySize;
 use crate::error::{NO_SUCH_KEY, Result};
-use crate::reply::Reply;
+use crate::wire::element_list::ReplySize;
+use crate::wire::reply::Reply;
 
 /// The number of entries that `FULL` lists if the client gives no `COUNT`.
 const DEFAULT_COUNT: usize = 10;

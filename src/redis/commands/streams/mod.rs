@@ -13,10 +13,10 @@ use causeway_protocol::types::CollectionType::Stream;
 use causeway_protocol::types::key_name::name_of;
 use causeway_protocol::types::{ConsumerGroup, Element, Elements, GroupName, KeyspaceError, StreamId};
 
-use crate::call::Call;
-use crate::element_list::{Columns, ElementList};
+use super::Call;
 use crate::error::{CommandError, Result, error, shown};
-use crate::reply::Reply;
+use crate::wire::element_list::{Columns, ElementList};
+use crate::wire::reply::Reply;
 
 const INVALID_ID: CommandError = error("Invalid stream ID specified as stream command argument");
 

@@ -6,11 +6,11 @@ use causeway_protocol::types::{GroupName, PendingEntry, StreamId};
 
 use super::groups::create_consumer;
 use super::{group_of_key, parse_id, range_end, range_start, take_count, take_ids};
-use crate::call::Call;
-use crate::element_list::{Columns, ElementList, ReplySize};
+use crate::commands::Call;
 use crate::error::{Result, SYNTAX, error, shown};
-use crate::numbers::integer;
-use crate::reply::Reply;
+use crate::wire::element_list::{Columns, ElementList, ReplySize};
+use crate::wire::numbers::integer;
+use crate::wire::reply::Reply;
 
 /// As in Redis, `XAUTOCLAIM` looks at so many pending entries for each that it may claim.
 const ATTEMPTS_PER_CLAIM: usize = 10;

@@ -13,11 +13,11 @@ use causeway_protocol::types::{
 
 use super::groups::create_consumer;
 use super::{exists, group_of_key, no_group, parse_id, records_per_op, take_count};
-use crate::call::{Call, UnfinishedCommand};
-use crate::commands::blocking::{self, BlockedPop};
-use crate::element_list::{Columns, ElementList};
+use crate::clients::session::{BlockedPop, UnfinishedCommand};
+use crate::commands::{Call, blocking};
 use crate::error::{Result, SYNTAX, coded, error};
-use crate::reply::{Reply, Resp};
+use crate::wire::element_list::{Columns, ElementList};
+use crate::wire::reply::{Reply, Resp};
 
 /// As in Redis, a client that has blocked gets at most this many entries of each stream, unless it gives a `COUNT`.
 const COUNT_AFTER_WAIT: usize = 1_000;

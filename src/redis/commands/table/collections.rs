@@ -8,19 +8,17 @@ use crate::commands::Access::{Read, Update, Write};
 use crate::commands::Flag::{AddsNothing, Alone, Walks};
 use crate::commands::Group::{Geo, Hashes, Lists, Sets, SortedSets, Streams};
 use crate::commands::blocking::TimeoutPosition::{AfterBlock, AtEnd, AtStart};
-use crate::commands::combinations::Output;
 use crate::commands::combinations::SetOperation::{Difference, Intersection, Union};
+use crate::commands::combinations::{self, Output};
 use crate::commands::element_positions::ElementPositions::{AllNames, LastOfEach, NamesAndValues};
 use crate::commands::geo::search::{Center, georadius, geosearch};
 use crate::commands::key_positions::KeyPositions::{
     AfterStreams, AfterSubcommand, AllButLast, AllKeys, Counted, KeyAndCounted, KeyAndGeoStore, OneKey, TwoKeys,
 };
-use crate::commands::sorted_sets::RangeBy;
-use crate::commands::{
-    CommandSpec, combinations, command, elements, geo, hashes, lists, random, ranked, sets, sorted_sets, streams,
-};
-use crate::element_list::{Columns, Grouping};
-use crate::reply::{OK, Reply};
+use crate::commands::sorted_sets::{self, RangeBy};
+use crate::commands::{CommandSpec, command, elements, geo, hashes, lists, random, ranked, sets, streams};
+use crate::wire::element_list::{Columns, Grouping};
+use crate::wire::reply::{OK, Reply};
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[CommandSpec] = &[

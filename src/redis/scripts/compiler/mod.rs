@@ -19,7 +19,7 @@
 //! code fails above 32,768 functions inside one function, about 280,000 operands of `..`, or 255 values that a nested
 //! expression holds at once, which is 64 levels of `a .. f(…)`.
 
-pub(super) mod lexer;
+pub(crate) mod lexer;
 mod translator;
 
 use std::time::Duration;
@@ -27,7 +27,7 @@ use std::time::Duration;
 use self::translator::translate;
 use super::libraries::compiler;
 
-pub(super) const MAX_SOURCE_BYTES: usize = 1 << 20;
+pub(crate) const MAX_SOURCE_BYTES: usize = 1 << 20;
 const TIME_PER_BYTE: Duration = Duration::from_nanos(250);
 
 /// With their arguments as locals, scripts can share read-only globals.
@@ -37,18 +37,18 @@ const PREAMBLE: &[u8] = b"local KEYS, ARGV = ...; ";
 type Result<T> = std::result::Result<T, String>;
 
 /// Estimates the time that compiling takes. It can't be interrupted.
-pub(super) fn expected_time(source: &[u8]) -> Duration {
+pub(crate) fn expected_time(source: &[u8]) -> Duration {
     TIME_PER_BYTE * source.len() as u32
 }
 
 /// Returns the bytecode of a function that takes `KEYS` and `ARGV`.
-pub(super) fn compile_script(source: &[u8]) -> Result<Vec<u8>> {
+pub(crate) fn compile_script(source: &[u8]) -> Result<Vec<u8>> {
     // In a function of its own, the script has all 200 locals, and an empty `...`.
     compile_luau(&[PREAMBLE, b"return (function(...) ", &translate(source)?, b" end)()"].concat())
 }
 
 /// Returns the bytecode for `loadstring`.
-pub(super) fn compile_chunk(source: &[u8]) -> Result<Vec<u8>> {
+pub(crate) fn compile_chunk(source: &[u8]) -> Result<Vec<u8>> {
     compile_luau(&translate(source)?)
 }
 

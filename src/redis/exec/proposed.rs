@@ -1,0 +1,123 @@
+//! Runs steps at the primary, on the *tentative entry*: the group's next Raft entry, before the primary proposes it.
+//!
+//! The replies must be in the same entry as the ops: only then can the client's node tell from the log what has run. So a
+//! forwarded batch ends with the tentative entry on which its first steps run. Later steps join that entry if they need no
+//! further resources. Otherwise, the client's node sends them again in its next batch.
+//!
+//! A command that takes several ops is the exception. Each op has an entry of its own, and the replies follow in a last one.
+//! Other batches [wait meanwhile](crate::limits::multi_op).
+
+use std::mem::take;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use causeway_net::security::auth::Scope;
+use causeway_node::{Proposal, SubmitError};
+use causeway_protocol::format::forwarding::BatchOutcome;
+use causeway_protocol::replica::TentativeEntry;
+use parking_lot::Mutex;
+use tokio::time::timeout;
+
+use super::batch::{Attempt, BatchOrder, BatchResult, CommandBatch};
+use super::outcome::outcome_of;
+use super::plan::Plan;
+use super::step_runner::TIME_SLICE;
+use super::telemetry::CommitSpan;
+use crate::commands::{CommandSpec, Flag};
+use crate::error::Result;
+use crate::limits::memory::{ALLOWANCE_BYTES, ReplyMemory};
+use crate::limits::permit::BatchPermit;
+use crate::retry::RetryReason;
+
+/// A batch waits for a tentative entry for as long as the primary is cut off. After this time, the batch releases its large turn.
+const LARGE_PERMIT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Runs the batch on the next tentative entry, and returns when that entry is applied. If the entry carries the replies, the
+/// result has none.
+pub(crate) async fn write_to_entry(
+    proposal: &Proposal,
+    mut batch: Box<CommandBatch>,
+    plan: Plan,
+) -> Result<Box<CommandBatch>> {
+    let parent = plan.trace.filter(|_| batch.server.options.sampler.is_some());
+    let large_permit = plan.is_large.then(|| Arc::new(Mutex::new(take(&mut batch.permit.large))));
+    let kept_permit = large_permit.clone();
+    let mut proposing = pin!(proposal.run(move |entry| {
+        batch.permit.large = kept_permit.map(|large| take(&mut *large.lock())).unwrap_or_default();
+        match run(entry, &mut batch, plan) {
+            Ok(outcome) => {
+                // Only one entry is under way, which bounds the memory. Local databases must not wait for its commit.
+                batch.permit = BatchPermit::default();
+                let needs_entry = outcome.is_some() || batch.result.dot.is_some();
+                let commit = parent.filter(|_| needs_entry).map(|parent| CommitSpan::begin(parent, batch.result.dot));
+                (Ok((batch, commit)), outcome)
+            }
+            Err(error) => (Err(error), None),
+        }
+    }));
+    let mut applied = None;
+    if let Some(large) = large_permit {
+        applied = timeout(LARGE_PERMIT_TIMEOUT, &mut proposing).await.ok();
+        large.lock().take();
+    }
+    let applied = match applied {
+        Some(applied) => applied,
+        None => proposing.await,
+    };
+    let (batch, commit) = applied.unwrap_or_else(|| Err(SubmitError::Stopping.into()))?;
+    commit.into_iter().for_each(CommitSpan::end);
+    Ok(batch)
+}
+
+/// Returns the outcome of the forwarded batch, if it ends here.
+fn run(entry: &mut TentativeEntry<'_>, first: &mut CommandBatch, mut plan: Plan) -> Result<Option<BatchOutcome>> {
+    let began = Instant::now();
+    let continues_command = first.result.session.is_partly_written();
+    write(entry, first, &plan)?;
+    if continues_command || first.result.session.is_partly_written() {
+        return Ok(None);
+    }
+    while let Some(mut next) = next_batch(first, &plan, began) {
+        match write(entry, &mut next, &plan).map_err(|error| Attempt::failed(error, 1)) {
+            Ok(()) => first.result.append(next.end()),
+            // Discard the overdue transaction now. The next batch would run it again, up to the same time limit.
+            Err(Attempt::Retry(reason @ RetryReason::Discard(_))) => plan.provide(reason, &first.steps, &first.server),
+            Err(_) => break,
+        }
+    }
+    let total = &mut first.result;
+    let without_replies =
+        BatchResult { finished: total.finished, dot: total.dot, ..BatchResult::empty(total.session.clone()) };
+    Ok(Some(outcome_of(&first.server, std::mem::replace(total, without_replies))))
+}
+
+fn write(entry: &mut TentativeEntry<'_>, batch: &mut CommandBatch, plan: &Plan) -> Result<()> {
+    let node = batch.server.node.clone();
+    let ((), op) = node.transact_on(entry, plan.trace, |reader| batch.write(reader).map(|write| ((), write)))?;
+    batch.record_op(op, true);
+    Ok(())
+}
+
+/// Returns a batch of the steps after those that `first` has finished, if they can join the same tentative entry.
+fn next_batch(first: &CommandBatch, plan: &Plan, began: Instant) -> Option<CommandBatch> {
+    let total = &first.result;
+    // Go on past the time slice until an overdue transaction has its error: the next batch would not know that it is overdue.
+    let is_late = began.elapsed() >= TIME_SLICE && plan.hints.overdue < Some(total.finished);
+    if total.finished == first.steps.len() || total.session.unfinished.is_some() || is_late {
+        return None;
+    }
+    let range = plan.batch_at(total.finished, &first.steps);
+    let reply_bytes = total.reply_memory.bytes.saturating_sub(total.replies.bytes.len());
+    let needs_other_thread =
+        |spec: &CommandSpec| spec.has(Flag::Walks) || (spec.is_about_scripts() && !total.session.has(Scope::Write));
+    if reply_bytes < ALLOWANCE_BYTES || first.steps[range.clone()].iter().any(|step| step.has(needs_other_thread)) {
+        return None;
+    }
+    let result =
+        BatchResult { reply_memory: ReplyMemory::prepaid(reply_bytes), ..BatchResult::empty(total.session.clone()) };
+    let mut next = CommandBatch::new(&first.server, &first.steps, range, result);
+    next.order = BatchOrder::Proposed;
+    next.overdue = plan.hints.overdue;
+    Some(next)
+}

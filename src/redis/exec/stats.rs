@@ -1,0 +1,60 @@
+//! Counts the lookups and the run times of one batch, and adds them to the [totals](ServerStats).
+
+use std::time::Instant;
+
+use causeway_protocol::types::{Keyspace, Lookups};
+
+use crate::commands::CommandSpec;
+use crate::server::stats::ServerStats;
+
+/// The counts of one batch. It reads the clock once for each command.
+pub(crate) struct BatchStats<'a> {
+    totals: &'a ServerStats,
+    clock: Instant,
+    /// The index of the command that runs, and when its first call in a row began.
+    running: Option<(usize, Instant)>,
+    lookups: Lookups,
+}
+
+impl<'a> BatchStats<'a> {
+    pub(crate) fn new(totals: &'a ServerStats) -> Self {
+        Self { totals, clock: Instant::now(), running: None, lookups: Lookups::default() }
+    }
+
+    /// Returns when the last command ended, or else when the batch began.
+    pub(crate) fn clock(&self) -> Instant {
+        self.clock
+    }
+
+    pub(crate) fn begin(&mut self, spec: &CommandSpec, keys: &Keyspace<'_>) {
+        // `EXEC` may have looked up watched keys.
+        keys.take_lookups();
+        if self.running.is_none_or(|(index, _)| index != spec.index()) {
+            self.add_time();
+            self.running = Some((spec.index(), self.clock));
+        }
+    }
+
+    /// Takes the lookups of the command that has just run.
+    pub(crate) fn end(&mut self, spec: &CommandSpec, keys: &Keyspace<'_>) {
+        let Lookups { hits, misses } = keys.take_lookups();
+        let most = spec.counted_lookups();
+        self.lookups.hits += hits.min(most);
+        self.lookups.misses += misses.min(most);
+        self.clock = Instant::now();
+    }
+
+    /// Adds the counts to the totals, and returns the lookups. A batch that was refused midway does not get here.
+    pub(crate) fn finish(&self) -> Lookups {
+        self.add_time();
+        self.totals.hits.add(self.lookups.hits);
+        self.totals.misses.add(self.lookups.misses);
+        self.lookups
+    }
+
+    fn add_time(&self) {
+        if let Some((index, began)) = self.running {
+            self.totals.nanoseconds[index].add((self.clock - began).as_nanos() as u64);
+        }
+    }
+}

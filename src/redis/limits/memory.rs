@@ -1,0 +1,112 @@
+//! How commands and replies use their [budgets](causeway_util::budget).
+//!
+//! Each buffer has an *allowance*: bytes that don't count against the budget. So ordinary clients go on however much memory
+//! others hold. Long pipelines may use three quarters of a budget; the rest stays for single commands and replies. Without
+//! room, a connection waits.
+
+use std::sync::Arc;
+
+use causeway_util::budget::{Budget, Lease, ORDINARY_BYTES};
+
+use crate::error::Result;
+use crate::retry::RetryReason;
+
+pub(crate) const ALLOWANCE_BYTES: usize = 16 << 10;
+
+/// Returns the bytes of a budget that pipelines may fill.
+pub(crate) fn pipeline_bytes(budget: &Budget) -> usize {
+    budget.capacity() / 4 * 3
+}
+
+pub(crate) fn has_pipeline_capacity(budget: &Budget) -> bool {
+    budget.used() < pipeline_bytes(budget)
+}
+
+pub(crate) async fn until_pipeline_capacity(budget: &Budget) {
+    budget.until(|| has_pipeline_capacity(budget).then_some(())).await;
+}
+
+/// Drops the spare capacity of a buffer that is counted by its length. `shrink_to_fit` may keep the whole allocation.
+pub(crate) fn compact(bytes: Vec<u8>) -> Vec<u8> {
+    const TOLERATED_BYTES: usize = 128;
+    if bytes.capacity() - bytes.len() > TOLERATED_BYTES + bytes.len() / 16 { bytes.clone() } else { bytes }
+}
+
+/// The memory of a connection's commands, from their first byte until they have run.
+pub(crate) struct CommandMemory {
+    lease: Lease,
+    /// The size for which the budget had room. The commands may have grown since, because they are counted afterwards.
+    admitted_bytes: usize,
+}
+
+impl CommandMemory {
+    pub(crate) fn new(bodies: &Arc<Budget>) -> Self {
+        Self { lease: bodies.lease(ALLOWANCE_BYTES), admitted_bytes: 0 }
+    }
+
+    pub(crate) fn is_within_allowance(&self) -> bool {
+        self.lease.is_within_allowance()
+    }
+
+    /// Counts what the commands take now.
+    pub(crate) fn resize(&mut self, bytes: usize) {
+        self.lease.resize(bytes);
+        self.admitted_bytes = self.admitted_bytes.min(bytes);
+    }
+
+    /// Returns whether the commands may grow to this size and be parsed further, and counts it if so.
+    pub(crate) fn admit(&mut self, bytes: usize) -> bool {
+        let has_capacity = bytes <= self.admitted_bytes || self.lease.try_take(bytes);
+        if has_capacity {
+            self.admitted_bytes = bytes;
+        }
+        has_capacity
+    }
+
+    /// Like [`admit`](Self::admit), but waits for the room.
+    pub(crate) async fn wait_for(&mut self, bytes: usize) {
+        self.lease.take(bytes).await;
+        self.admitted_bytes = bytes;
+    }
+}
+
+/// The memory of a batch's large replies, while they are encoded and while they wait for the disk.
+#[derive(Default)]
+pub(crate) struct ReplyMemory {
+    lease: Option<Lease>,
+    pub(crate) bytes: usize,
+    /// Whether the client's node has reserved this memory for a forwarded batch. The primary can't enlarge it.
+    is_prepaid: bool,
+}
+
+impl ReplyMemory {
+    pub(crate) fn prepaid(bytes: usize) -> Self {
+        Self { lease: None, bytes, is_prepaid: true }
+    }
+
+    pub(crate) fn reserved(lease: Lease, bytes: usize) -> Self {
+        Self { lease: Some(lease), bytes, is_prepaid: false }
+    }
+
+    /// Makes room for replies of this size, if that needs no wait.
+    pub(crate) fn grow_to(&mut self, bytes: usize, answers: &Arc<Budget>) -> Result<()> {
+        if bytes <= self.bytes.max(2 * ALLOWANCE_BYTES) {
+            return Ok(());
+        }
+        if self.is_prepaid {
+            return Err(RetryReason::Replies(bytes).into());
+        }
+        let lease = self.lease.get_or_insert_with(|| answers.lease(ALLOWANCE_BYTES));
+        if !lease.try_take(bytes) && !lease.try_overdraw(bytes) {
+            // The batch runs again. If it had some room already, twice as much spares it many such rounds.
+            return Err(RetryReason::Replies(bytes.max(2 * self.bytes)).into());
+        }
+        self.bytes = bytes;
+        Ok(())
+    }
+
+    /// Takes a lease that must last until the replies are sent. The socket counts all others itself.
+    pub(crate) fn take_large_lease(&mut self) -> Option<Lease> {
+        self.lease.take_if(|lease| lease.is_overdraft() || self.bytes > ORDINARY_BYTES)
+    }
+}

@@ -1,0 +1,97 @@
+//! The limits of the Redis port, and the record of their refusals. Many libraries hide an error and try again for ever, so
+//! the node must tell its operator.
+
+pub(crate) mod memory;
+pub(crate) mod multi_op;
+pub(crate) mod permit;
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use causeway_node::{FindingKind, Incidents};
+use causeway_protocol::types::KeyspaceLimits;
+use causeway_protocol::types::key_name::stored_key;
+use parking_lot::Mutex;
+use prometheus::IntCounterVec;
+
+use crate::error::{CommandError, LimitRefusal, SETTINGS};
+
+const MIN_TRANSACTION_TIME: Duration = Duration::from_secs(5);
+const MIN_WRITE_WORK: usize = 4_000_000;
+/// The least time between two log lines about one setting.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy, Debug)]
+pub struct RedisLimits {
+    /// Bytes of a written key.
+    pub key_bytes: usize,
+    /// Bytes of a written value, and of the name or the value of an element.
+    pub value_bytes: usize,
+    /// Bytes of a command, and of the commands of a transaction.
+    pub request_bytes: usize,
+    /// Keys of a command, and of an op.
+    pub entries: usize,
+    /// Bytes of an op, and of a reply without its last value.
+    pub result_bytes: usize,
+    pub scripts: ScriptLimits,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct ScriptLimits {
+    /// Of a script, or of all scripts of a transaction.
+    pub time: Duration,
+    pub memory_bytes: usize,
+}
+
+impl RedisLimits {
+    pub(crate) fn of_keyspace(&self) -> KeyspaceLimits {
+        let Self { key_bytes, value_bytes, entries, result_bytes, .. } = *self;
+        KeyspaceLimits { key_bytes, value_bytes, op_keys: entries, op_bytes: result_bytes }
+    }
+
+    /// Returns how long `EXEC` may keep all other writes waiting.
+    pub(crate) fn transaction_time(&self) -> Duration {
+        self.scripts.time.max(MIN_TRANSACTION_TIME)
+    }
+
+    /// Returns the most units of work of a command that writes. All other writes wait for it, for some seconds at this limit.
+    pub(crate) fn write_work(&self) -> usize {
+        (self.result_bytes / 16).max(MIN_WRITE_WORK)
+    }
+
+    /// Returns the size at which a command splits its work: the bytes of one page of a scan, or of one op of a multi-op command.
+    pub(crate) fn split_bytes(&self) -> usize {
+        (self.result_bytes / 10).min(8 << 20)
+    }
+}
+
+/// Counts and logs the refusals by limits.
+#[derive(Debug)]
+pub(crate) struct RefusalLog {
+    counts: IntCounterVec,
+    last_lines: Mutex<BTreeMap<&'static str, Instant>>,
+}
+
+impl RefusalLog {
+    pub(crate) fn new(counts: IntCounterVec) -> Self {
+        Self { counts, last_lines: Mutex::default() }
+    }
+
+    /// Counts a refusal by a limit, notes it as an incident, and logs at most one line per setting and [`LOG_INTERVAL`]. Ignores all
+    /// other errors.
+    pub(crate) fn record(&self, error: &CommandError, incidents: &Incidents) {
+        let Some(LimitRefusal { setting, command, key, database }) = error.limit.as_deref() else { return };
+        debug_assert!(SETTINGS.contains(setting), "{setting}");
+        let count = self.counts.with_label_values(&[setting]);
+        count.inc();
+        let key = database.zip(key.as_deref()).map(|(database, name)| stored_key(database, name));
+        let text = format!("a limit has refused Redis commands ({setting})");
+        incidents.note(FindingKind::LimitRefusals, &text, key.as_deref(), 1);
+        let mut last_lines = self.last_lines.lock();
+        if last_lines.get(setting).is_none_or(|last| last.elapsed() >= LOG_INTERVAL) {
+            last_lines.insert(setting, Instant::now());
+            let refusals = count.get();
+            tracing::warn!(command, database, setting, refusals, "a limit refused a Redis command: {}", error.message);
+        }
+    }
+}

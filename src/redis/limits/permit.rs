@@ -1,0 +1,297 @@
+//! A *turn* is a batch's permission to use a certain amount of time and memory.
+//!
+//! A batch begins in a *short* turn, which delays no other client. A batch that needs more is dropped, and the
+//! [executor](crate::exec) runs it again in a turn that it may have to wait for:
+//!
+//! | turn | allows | at a time |
+//! |---|---|---|
+//! | long, for a read | any amount of work and bytes, on a snapshot and a thread of its own | 4 |
+//! | long, for a script | the whole time limit | 1, and 1 for proposed batches |
+//! | large | a write, a reply and a script's memory up to their limits | 1 |
+//!
+//! A turn can be both long and large. It becomes large without a new attempt if no other turn is large, and the
+//! [account](Account) has the memory. Long pushes of peers take large turns, too.
+//!
+//! The keyspace counts the *work* of a read in units, such as one lookup.
+
+use std::cell::{Cell, OnceCell};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use causeway_node::{ConsensusGroup, Growth, OrderedSettings};
+use causeway_protocol::types::{Interruption, KeyspaceError, Limit, OpSize, Supervisor};
+use causeway_util::budget::{Account, Claim, ORDINARY_BYTES, WRITE_FACTOR};
+use tokio::sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
+use tokio::time::{sleep_until, timeout};
+
+use super::RedisLimits;
+use crate::error::{CommandError, RESULT_SETTING, Result, refusal, within};
+use crate::retry::RetryReason;
+
+/// The most units of work of a read in a short turn. The limit is low, because each long read first does this much work on a
+/// serving thread, and many can begin at once.
+pub(crate) const SHORT_WORK: u64 = 1_024;
+/// A read whose reply exceeds this size needs a long turn to go on.
+const SHORT_REPLY_BYTES: usize = 2 << 20;
+/// The time of a script in a short turn. A rate limiter needs a hundredth of it.
+const SHORT_SCRIPT: Duration = Duration::from_millis(2);
+/// The memory of a script without a large turn.
+const ORDINARY_SCRIPT_BYTES: usize = 12 << 20;
+
+/// How many long reads run at once, and how many scans in short turns.
+const READERS: usize = 4;
+/// If a script runs for longer than this, the next long script waits for the excess, so that other work can go on. A peer's
+/// push needs the node's owner thread before and after its commit, and should wait for only one slow script.
+const MAX_RUN_WITHOUT_PAUSE: Duration = Duration::from_millis(100);
+/// A script waits for its long turn at most so many times the time limit.
+const WAIT_FACTOR: u32 = 10;
+
+/// The queues for turns.
+pub(crate) struct PermitQueues {
+    scans: Arc<Semaphore>,
+    long_reads: Arc<Semaphore>,
+    /// The queue of long scripts. Holds the time at which the next script may begin.
+    long_script: Arc<Mutex<Option<Instant>>>,
+    /// A separate queue for the scripts of proposed batches. These scripts wait while their primary is cut off, and must not
+    /// block scripts in local databases.
+    long_proposed_script: Arc<Mutex<Option<Instant>>>,
+    account: Arc<Account>,
+}
+
+/// The permits that a batch has acquired for its turn. The batch keeps them until its write is durable.
+#[derive(Default)]
+pub(crate) struct BatchPermit {
+    pub(crate) is_long: bool,
+    reader: Option<OwnedSemaphorePermit>,
+    script: Option<LongScriptPermit>,
+    pub(crate) large: OnceCell<(OwnedMutexGuard<()>, Claim)>,
+}
+
+struct LongScriptPermit {
+    next: OwnedMutexGuard<Option<Instant>>,
+    limit: Duration,
+    ran_for: Cell<Duration>,
+}
+
+impl BatchPermit {
+    /// Records how long a script has run, which decides the pause before the next one. A wait for the disk or for a majority
+    /// does not count. A freeze of the process counts only up to the time limit.
+    pub(crate) fn record_run(&self, began: Instant) {
+        if let Some(script) = &self.script {
+            script.ran_for.set(began.elapsed().min(script.limit));
+        }
+    }
+}
+
+impl Drop for LongScriptPermit {
+    fn drop(&mut self) {
+        *self.next = self.ran_for.get().checked_sub(MAX_RUN_WITHOUT_PAUSE).map(|pause| Instant::now() + pause);
+    }
+}
+
+impl PermitQueues {
+    pub(crate) fn new(account: Arc<Account>) -> Self {
+        let [scans, long_reads] = [(); 2].map(|()| Semaphore::new(READERS).into());
+        Self { scans, long_reads, long_script: Arc::default(), long_proposed_script: Arc::default(), account }
+    }
+
+    pub(crate) fn runs_long_script(&self) -> bool {
+        self.long_script.try_lock().is_err() || self.long_proposed_script.try_lock().is_err()
+    }
+
+    /// Waits for the large turn and its memory. Call it before the other waits: a fixed order of acquisition prevents deadlocks.
+    pub(crate) async fn wait_for_large(&self, permit: &mut BatchPermit, bytes: usize) {
+        permit.large = (self.account.large_turn().lock_owned().await, self.account.claim(bytes).await).into();
+    }
+
+    fn take_large(&self, bytes: usize) -> Option<(OwnedMutexGuard<()>, Claim)> {
+        Some((self.account.large_turn().try_lock_owned().ok()?, self.account.try_claim(bytes)?))
+    }
+
+    pub(crate) async fn wait_for_reader(&self, permit: &mut BatchPermit) {
+        let readers = if permit.is_long { &self.long_reads } else { &self.scans };
+        permit.reader = readers.clone().acquire_owned().await.ok();
+    }
+
+    pub(crate) async fn wait_for_long_script(
+        &self,
+        permit: &mut BatchPermit,
+        limit: Duration,
+        is_proposed: bool,
+    ) -> Result<()> {
+        let queue = if is_proposed { &self.long_proposed_script } else { &self.long_script };
+        let Ok(next) = timeout(WAIT_FACTOR * limit, queue.clone().lock_owned()).await else {
+            let busy = refusal("BUSY", "too many slow scripts wait for their turn; this one wrote nothing");
+            return Err(busy.by_limit("CAUSEWAY_MAX_SCRIPT_MS"));
+        };
+        if let Some(next) = *next {
+            sleep_until(next.into()).await;
+        }
+        permit.script = Some(LongScriptPermit { next, limit, ran_for: Cell::default() });
+        Ok(())
+    }
+}
+
+/// Returns the memory of a large turn. A reply is in memory twice: as values, and encoded.
+pub(crate) fn large_permit_bytes(limits: &RedisLimits, may_write: bool) -> usize {
+    (limits.result_bytes * if may_write { WRITE_FACTOR } else { 2 }).max(limits.scripts.memory_bytes)
+}
+
+/// The turn of a running batch.
+pub(crate) struct BatchSupervisor<'a> {
+    permits: &'a PermitQueues,
+    limits: &'a RedisLimits,
+    permit: &'a BatchPermit,
+    may_write: bool,
+    /// The Raft group, if the batch runs at the primary. The op must then fit the memory of every member.
+    pub(crate) group: Option<&'a ConsensusGroup>,
+    largest_of_members: OnceCell<usize>,
+    /// Why the node takes no writes, if scripts run on a snapshot for that reason.
+    pub(crate) write_refusal: Option<&'a CommandError>,
+    /// Once the keyspace has counted more units of work than this, the running read needs a long turn.
+    pub(crate) max_work: Cell<Option<u64>>,
+    /// The units of work that the keyspace had counted when the running step began, if that step holds up the node's other writes.
+    pub(crate) work_before_write: Cell<Option<u64>>,
+    /// When the running script or transaction must end.
+    pub(crate) deadline: Cell<Option<Instant>>,
+    /// Whether a script runs. The replies of its commands count as its memory.
+    pub(crate) runs_script: Cell<bool>,
+    /// How the commands that have run so far can make the data grow.
+    pub(crate) growth: Cell<Growth>,
+    /// Has the databases that the running step may use only at the primary.
+    pub(crate) primary_only: Cell<OrderedSettings>,
+    /// Whether blocking commands enter this node's queues of waiters. Forwarded commands wait at their client's node instead.
+    pub(crate) queues_waiters: bool,
+    /// Whether the node was loading when the batch took its state.
+    pub(crate) is_loading: bool,
+}
+
+impl<'a> BatchSupervisor<'a> {
+    pub(crate) fn new(
+        permits: &'a PermitQueues,
+        limits: &'a RedisLimits,
+        permit: &'a BatchPermit,
+        may_write: bool,
+    ) -> Self {
+        Self {
+            permits,
+            limits,
+            permit,
+            may_write,
+            group: None,
+            largest_of_members: OnceCell::new(),
+            write_refusal: None,
+            max_work: Cell::default(),
+            work_before_write: Cell::default(),
+            deadline: Cell::default(),
+            runs_script: Cell::default(),
+            growth: Cell::default(),
+            primary_only: Cell::default(),
+            queues_waiters: true,
+            is_loading: false,
+        }
+    }
+
+    /// Fails with [`RetryReason::Primary`] if the running step may use this database only at the primary.
+    pub(crate) fn check_database(&self, database: usize) -> Result<()> {
+        if self.primary_only.get().has(database) { Err(RetryReason::Primary.into()) } else { Ok(()) }
+    }
+
+    pub(crate) fn record_growth(&self, growth: Growth) {
+        self.growth.set(self.growth.get().max(growth));
+    }
+
+    pub(crate) fn is_long(&self) -> bool {
+        self.permit.is_long
+    }
+
+    pub(crate) fn require_long(&self) -> Result<()> {
+        if self.is_long() { Ok(()) } else { Err(RetryReason::LongPermit.into()) }
+    }
+
+    /// Tries to make the turn large without waiting. Returns whether the turn is large afterwards.
+    fn become_large(&self) -> bool {
+        let own = &self.permit.large;
+        let take = || self.permits.take_large(large_permit_bytes(self.limits, self.may_write));
+        own.get().is_some() || take().is_some_and(|permit| own.set(permit).is_ok())
+    }
+
+    pub(crate) fn script_time(&self) -> Duration {
+        if self.is_long() { self.limits.scripts.time } else { SHORT_SCRIPT }
+    }
+
+    /// Returns the memory for a script that is about to begin. It can't get more later.
+    pub(crate) fn take_script_memory(&self) -> usize {
+        let limit = self.limits.scripts.memory_bytes;
+        if self.is_long() && self.become_large() { limit } else { limit.min(ORDINARY_SCRIPT_BYTES) }
+    }
+
+    /// Checks whether a reply that has so many bytes may grow.
+    pub(crate) fn check_reply(&self, bytes: usize) -> Result<()> {
+        let RedisLimits { result_bytes, scripts, .. } = *self.limits;
+        if self.runs_script.get() && scripts.memory_bytes > result_bytes {
+            within(bytes, scripts.memory_bytes, "bytes of memory for a script", "CAUSEWAY_MAX_SCRIPT_BYTES")?;
+        } else {
+            within(bytes, result_bytes, "bytes in a reply", RESULT_SETTING)?;
+        }
+        if bytes > SHORT_REPLY_BYTES && self.max_work.get().is_some() {
+            return Err(RetryReason::LongPermit.into());
+        }
+        self.check_memory(bytes)
+    }
+
+    /// Checks whether a command may hold so many bytes in this turn. The caller must bound them.
+    pub(crate) fn check_memory(&self, bytes: usize) -> Result<()> {
+        if bytes <= ORDINARY_BYTES || self.become_large() { Ok(()) } else { Err(RetryReason::LargePermit.into()) }
+    }
+}
+
+impl Supervisor for BatchSupervisor<'_> {
+    fn check_work(&self, work: u64) -> Result<(), KeyspaceError> {
+        if self.max_work.get().is_some_and(|max| work > max) {
+            Err(KeyspaceError::Interrupted(Interruption::Work))
+        } else if self.work_before_write.get().is_some_and(|before| work - before > self.limits.write_work() as u64) {
+            Err(KeyspaceError::TooMuchWork(self.limits.write_work()))
+        } else if self.deadline.get().is_some_and(|deadline| Instant::now() > deadline) {
+            Err(KeyspaceError::Interrupted(Interruption::Time))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn check_op(&self, size: OpSize) -> Result<(), KeyspaceError> {
+        let weight = size.weight();
+        let ask_group = |group: &ConsensusGroup| *self.largest_of_members.get_or_init(|| group.largest_write());
+        let of_members = self.group.filter(|_| weight > ORDINARY_BYTES).map_or(usize::MAX, ask_group);
+        if weight > self.limits.result_bytes {
+            Err(KeyspaceError::OverLimit(Limit::OpBytes, self.limits.result_bytes))
+        } else if weight > of_members {
+            Err(KeyspaceError::TooLargeForMember(of_members))
+        } else if weight <= ORDINARY_BYTES || self.become_large() {
+            Ok(())
+        } else {
+            Err(KeyspaceError::Interrupted(Interruption::Memory))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    const LIMIT: Duration = Duration::from_secs(1);
+
+    #[tokio::test]
+    async fn only_the_run_of_a_script_makes_a_pause_and_only_up_to_the_limit() {
+        let permits = PermitQueues::new(Account::unlimited());
+        let [mut waiting, mut frozen] = [(); 2].map(|()| BatchPermit::default());
+        permits.wait_for_long_script(&mut waiting, LIMIT, true).await.unwrap();
+        permits.wait_for_long_script(&mut frozen, LIMIT, false).await.unwrap();
+        frozen.record_run(Instant::now().checked_sub(5 * LIMIT).unwrap());
+        drop((waiting, frozen));
+        assert_eq!(*permits.long_proposed_script.lock().await, None);
+        assert!(permits.long_script.lock().await.unwrap() < Instant::now() + LIMIT);
+    }
+}

@@ -1,0 +1,39 @@
+//! The shared state for ordered databases: which writes go to the primary, and the locks and permits for them.
+
+use causeway_node::{NodeHandle, OrderedSettings};
+use tokio::sync::Semaphore;
+
+use crate::limits::multi_op::MultiOpLock;
+
+/// So many batches at a time have room for larger replies in advance, which spares them a second round trip.
+pub(crate) const PREPAID_BATCHES: usize = 128;
+
+pub(crate) struct Forwarding {
+    /// The databases whose writes go to the primary. Empty on a node without peers, which orders all writes by itself.
+    pub(crate) settings: OrderedSettings,
+    /// The ordered databases of a node without peers. Their batches use the forwarder only if they must take or await the
+    /// [multi-op lock](crate::limits::multi_op).
+    pub(crate) standalone: OrderedSettings,
+    pub(crate) prepaid_batches: Semaphore,
+    pub(crate) multi_op: MultiOpLock,
+    /// A separate lock for proposed batches. They wait while their primary is cut off, and must not block writes that bypass Raft.
+    pub(crate) proposed_multi_op: MultiOpLock,
+}
+
+impl Forwarding {
+    pub(crate) fn new(node: &NodeHandle) -> Self {
+        let ordered = node.ordering().settings();
+        let is_shared = node.ordering().is_shared();
+        Self {
+            settings: ordered.filter(|_| is_shared).unwrap_or_default(),
+            standalone: ordered.filter(|_| !is_shared).unwrap_or_default(),
+            prepaid_batches: Semaphore::new(PREPAID_BATCHES),
+            multi_op: MultiOpLock::default(),
+            proposed_multi_op: MultiOpLock::default(),
+        }
+    }
+
+    pub(crate) fn is_on(&self) -> bool {
+        self.settings.databases != 0
+    }
+}

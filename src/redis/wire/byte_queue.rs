@@ -1,0 +1,121 @@
+//! The bytes that a connection has not parsed or not sent yet, with the leases that count them.
+
+use std::collections::VecDeque;
+
+use causeway_util::budget::Lease;
+
+use crate::limits::memory::{ALLOWANCE_BYTES, compact};
+
+/// Shorter chunks are joined, which saves system calls and bounds their number.
+const MIN_CHUNK_BYTES: usize = 4 << 10;
+/// The largest buffer that an empty queue keeps for its next use.
+const SPARE_BYTES: usize = 512;
+
+pub(crate) struct ByteQueue {
+    /// No chunk is empty.
+    chunks: VecDeque<Vec<u8>>,
+    /// How much of the first chunk was taken.
+    offset: usize,
+    /// The total length of the chunks, including the part of the first one that was taken.
+    pub(crate) bytes: usize,
+    pub(crate) lease: Lease,
+    /// Counts a part of the bytes in place of `lease`, until the queue is empty.
+    pub(crate) large_lease: Option<Lease>,
+    /// The notices among the bytes go on counting in their own budget.
+    notice_lease: Option<Lease>,
+    spare: Vec<u8>,
+}
+
+impl ByteQueue {
+    pub(crate) fn new(lease: Lease) -> Self {
+        Self {
+            chunks: VecDeque::new(),
+            offset: 0,
+            bytes: 0,
+            lease,
+            large_lease: None,
+            notice_lease: None,
+            spare: Vec::new(),
+        }
+    }
+
+    fn count(&mut self) {
+        self.large_lease.take_if(|_| self.bytes == 0);
+        self.notice_lease.take_if(|lease| {
+            lease.resize(lease.counted().min(self.bytes));
+            self.bytes == 0
+        });
+        self.lease.resize(self.bytes.saturating_sub(self.large_lease.as_ref().map_or(0, Lease::counted)));
+    }
+
+    pub(crate) fn charged(&self) -> usize {
+        self.lease.charged() + self.large_lease.as_ref().map_or(0, Lease::charged)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.bytes - self.offset
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.chunks.is_empty()
+    }
+
+    pub(crate) fn chunks(&self) -> usize {
+        self.chunks.len()
+    }
+
+    /// Returns an empty buffer, which may have room from an earlier use.
+    pub(crate) fn take_spare(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.spare)
+    }
+
+    pub(crate) fn push_copy(&mut self, bytes: &[u8]) {
+        let mut chunk = self.take_spare();
+        chunk.reserve_exact(bytes.len());
+        chunk.extend_from_slice(bytes);
+        self.push(chunk);
+    }
+
+    /// Appends encoded notices. `lease` comes from their queue, and goes on counting them until they are sent.
+    pub(crate) fn push_notices(&mut self, encoded: Vec<u8>, mut lease: Lease) {
+        let earlier = self.notice_lease.as_ref().map_or(0, Lease::counted);
+        lease.resize(earlier + encoded.len());
+        self.notice_lease = Some(lease);
+        self.push(encoded);
+    }
+
+    pub(crate) fn push(&mut self, chunk: Vec<u8>) {
+        self.bytes += chunk.len();
+        self.count();
+        match self.chunks.back_mut() {
+            _ if chunk.is_empty() => {}
+            Some(last) if last.len() + chunk.len() <= MIN_CHUNK_BYTES => last.extend(chunk),
+            // A short chunk at the front usually leaves at once, so compacting it is not worth a copy.
+            None if chunk.capacity() <= 2 * ALLOWANCE_BYTES => self.chunks.push_back(chunk),
+            // The lease has counted the spare capacity.
+            _ if self.large_lease.is_some() => self.chunks.push_back(chunk),
+            _ => self.chunks.push_back(compact(chunk)),
+        }
+    }
+
+    /// Returns some of the next bytes; none only if the queue is empty.
+    pub(crate) fn front(&self) -> &[u8] {
+        self.chunks.front().map_or(&[], |chunk| &chunk[self.offset..])
+    }
+
+    /// Removes bytes that [`front`](Self::front) returned.
+    pub(crate) fn advance(&mut self, bytes: usize) {
+        self.offset += bytes;
+        if let Some(mut chunk) = self.chunks.pop_front_if(|chunk| chunk.len() == self.offset) {
+            if chunk.capacity() <= SPARE_BYTES {
+                chunk.clear();
+                self.spare = chunk;
+            }
+            self.bytes -= std::mem::take(&mut self.offset);
+            self.count();
+            if self.chunks.is_empty() {
+                self.chunks.shrink_to(4);
+            }
+        }
+    }
+}
