@@ -1,4 +1,4 @@
-//! The rules of the source that no compiler checks: the order of the modules within the protocol's crate, what only tests
+//! The rules of the source that no compiler checks: the layers within a crate, what only tests
 //! may use, and how long functions and files may be. The tests read the source as text, formatted by rustfmt.
 
 use std::collections::BTreeSet;
@@ -9,6 +9,24 @@ use causeway_testkit::tree;
 
 /// The modules of the protocol's crate. Each may import only earlier ones.
 const PROTOCOL_LAYERS: [&str; 6] = ["causality", "types", "replica", "format", "roles", "members"];
+
+/// The modules of the Redis crate. Each may import only earlier ones.
+const REDIS_LAYERS: [&str; 14] = [
+    "retry",
+    "error",
+    "limits",
+    "wire",
+    "clients",
+    "tracking",
+    "pubsub",
+    "scripts",
+    "server",
+    "commands",
+    "exec",
+    "socket",
+    "forwarding",
+    "connection",
+];
 
 /// The layers of `types`. Each may import only earlier ones.
 const TYPE_LAYERS: [&str; 4] = ["record", "view", "write", "transaction"];
@@ -144,17 +162,26 @@ fn imported(code: &str) -> Vec<String> {
     names
 }
 
-fn wrong_imports(source: &Source) -> Vec<String> {
-    let Ok(path) = source.path.strip_prefix("src/protocol") else { return Vec::new() };
+/// Checks a file of the crate in `directory`. Each top-level module must be one of the `layers`, and may import only earlier
+/// layers. An import of an item of `lib.rs` counts as wrong, because `lib.rs` imports all layers.
+fn wrong_imports(source: &Source, directory: &str, layers: &[&str]) -> Vec<String> {
+    let Ok(path) = source.path.strip_prefix(directory) else { return Vec::new() };
     if source.is_test || path == Path::new("lib.rs") {
         return Vec::new();
     }
-    let Some(own) = PROTOCOL_LAYERS.iter().position(|layer| path.with_extension("").starts_with(layer)) else {
+    let Some(own) = layers.iter().position(|layer| path.with_extension("").starts_with(layer)) else {
         return vec![source.problem(0, "is in no layer")];
     };
-    let imports = imported(&source.code().join("\n"));
-    let wrong = imports.iter().filter(|name| !PROTOCOL_LAYERS[..=own].contains(&name.as_str()));
+    let depth = path.iter().count() - usize::from(path.ends_with("mod.rs"));
+    let imports = imported(&source.code().join("\n").replace(&"super::".repeat(depth), "crate::"));
+    let wrong = imports.iter().filter(|name| !layers[..=own].contains(&name.as_str()));
     wrong.map(|name| source.problem(0, &format!("must not import {name}"))).collect()
+}
+
+fn assert_layers(directory: &str, layers: &[&str]) {
+    let sources = sources();
+    assert!(sources.iter().any(|source| source.path.starts_with(directory)), "{directory} has no source");
+    assert_none(sources.iter().flat_map(|source| wrong_imports(source, directory, layers)).collect());
 }
 
 /// A file of `types` names other layers by `crate::types::layer`. Any layer may ask `versions`.
@@ -249,7 +276,12 @@ fn too_long(source: &Source) -> Vec<String> {
 
 #[test]
 fn modules_of_the_protocol_import_only_earlier_ones() {
-    assert_none(sources().iter().flat_map(wrong_imports).collect());
+    assert_layers("src/protocol", &PROTOCOL_LAYERS);
+}
+
+#[test]
+fn modules_of_redis_import_only_earlier_ones() {
+    assert_layers("src/redis", &REDIS_LAYERS);
 }
 
 #[test]
@@ -366,7 +398,7 @@ fn every_attack_has_its_test() {
 #[test]
 fn planted_breaches_are_found() {
     let source = |path: &str, text: &str| Source::new(Path::new(path), text.to_owned());
-    let imports = |path: &str, text: &str| wrong_imports(&source(path, text)).len();
+    let imports = |path: &str, text: &str| wrong_imports(&source(path, text), "src/protocol", &PROTOCOL_LAYERS).len();
     assert_eq!(imports("src/protocol/replica/x.rs", "use crate::{causality::Dot,\n    format::{A, B}, roles};"), 2);
     assert_eq!(imports("src/protocol/types/x.rs", "fn f() { crate::replica::g() }"), 1);
     assert_eq!(
@@ -374,6 +406,11 @@ fn planted_breaches_are_found() {
         0
     );
     assert_eq!(imports("src/protocol/new/mod.rs", ""), 1);
+    assert_eq!(
+        imports("src/protocol/types/x.rs", "use super::y;\nuse super::super::replica::A;\nuse crate::State;"),
+        2
+    );
+    assert_eq!(imports("src/protocol/types/mod.rs", "use super::{causality, format};"), 1);
     assert_eq!(imports("src/protocol/replica/x.rs", "#[cfg(test)]\nmod tests {\n    use crate::format::A;\n}"), 0);
 
     let layers = |text: &str| wrong_layers(&source("src/protocol/types/view/x.rs", text)).len();
