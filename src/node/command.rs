@@ -12,8 +12,8 @@ use causeway_protocol::types::Key;
 use causeway_storage::{StateBuilder, StorageError};
 use tokio::sync::oneshot;
 
-use super::admission::Permit;
 use super::draining::OpenWrite;
+use super::permits::Permit;
 use super::replies::{ReplyBatches, ReplySender};
 use super::state_transfer::TransferProgress;
 use super::transaction::Transaction;

@@ -14,7 +14,6 @@ use causeway_util::budget::Account;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
-use super::admission::Admission;
 use super::command::{AdmittedRequest, Command, WriteReply};
 use super::disk_reserve::{DiskReserve, SpaceDemand, Spender};
 use super::draining::WriteGate;
@@ -23,6 +22,7 @@ use super::history::History;
 use super::inbox::Inbox;
 use super::inspector::UsageSource;
 use super::peer_reports::PeerReports;
+use super::permits::RequestQueue;
 use super::recent_deletes::RecentDeletes;
 use super::replies::ReplySender;
 use super::state_transfer::TransferReceiver;
@@ -61,8 +61,8 @@ pub(super) struct NodeComponents {
     pub(super) account: Arc<Account>,
     pub(super) inbox: Arc<Inbox>,
     pub(super) storage: Arc<dyn Storage>,
-    pub(super) writes: Arc<Admission>,
-    pub(super) pushes: Arc<Admission>,
+    pub(super) writes: Arc<RequestQueue>,
+    pub(super) pushes: Arc<RequestQueue>,
     pub(super) disk_reserve: Arc<DiskReserve>,
     pub(super) disk_reads: DiskReads,
     pub(super) caches: Arc<Caches>,

@@ -11,7 +11,6 @@
 //! must not know HTTP, sockets or telemetry.
 
 mod accept_times;
-mod admission;
 mod apart;
 mod backlog;
 mod backups;
@@ -42,6 +41,7 @@ mod ordering;
 mod owner;
 mod peer_backlogs;
 mod peer_reports;
+mod permits;
 mod recent_deletes;
 mod removed_nodes;
 mod replies;
@@ -61,7 +61,6 @@ mod writers;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-pub use admission::{AdmissionLimit, Overloaded, Permit};
 pub use backups::UndoOutcome;
 pub use caches::{CacheFull, Caches, keep_caches};
 pub use catch_up::{CatchUp, StalledJoin};
@@ -87,6 +86,7 @@ pub use messages::{KeyChanges, MessageOutlet, MessageSink};
 pub use observer::{NoObserver, Observer, ObserverPair, PushAttempt};
 pub use ordering::{BatchRunner, OrderRefusal, OrderedWrite, OrderedWrites};
 pub use peer_reports::{PeerReport, PendingReport, REPORT_TIMEOUT};
+pub use permits::{AdmissionLimit, Overloaded, Permit};
 pub use removed_nodes::NodeRemoved;
 pub use replies::deliver_replies;
 pub use roles::Roles;

@@ -12,7 +12,6 @@ use causeway_storage::Storage;
 use causeway_util::budget::Account;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::admission::{Admission, AdmissionLimit};
 use super::catch_up::CatchUpTracker;
 use super::command::Command;
 use super::committer::Committer;
@@ -27,6 +26,7 @@ use super::membership::StoredMembership;
 use super::observer::Observer;
 use super::owner::{Owner, OwnerState};
 use super::peer_reports::{MAX_REPORT_REQUESTS, PeerReports, PendingReport};
+use super::permits::{AdmissionLimit, RequestQueue};
 use super::recent_deletes::RecentDeletes;
 use super::removed_nodes::RemovedNodes;
 use super::state_transfer::{TransferReceiver, Transfers};
@@ -201,8 +201,8 @@ fn components(
     let messages = Arc::new(MessageOutlet::default());
     let views = Arc::new(Views::new(own, published, inbox.clone(), epoch));
     let transfers = Arc::new(Transfers::new(peers.len()));
-    let writes = Admission::new(options.admission);
-    let pushes = Admission::new(options.admission);
+    let writes = RequestQueue::new(options.admission);
+    let pushes = RequestQueue::new(options.admission);
     let disk_reserve = disk_reserve(options.min_free_bytes, storage.clone(), [&writes, &pushes], transfers.clone());
     let health = Arc::new(NodeHealth {
         views: views.clone(),
@@ -267,7 +267,7 @@ fn start_replica(options: ReplicaOptions, seed: Seed, recovered: Recovered) -> (
 fn disk_reserve(
     min_free_bytes: u64,
     storage: Arc<dyn Storage>,
-    waiting: [&Arc<Admission>; 2],
+    waiting: [&Arc<RequestQueue>; 2],
     transfers: Arc<Transfers>,
 ) -> Arc<DiskReserve> {
     let waiting = waiting.map(Arc::clone);

@@ -14,11 +14,11 @@ use causeway_protocol::types::{Key, KeyStates, OpSettings};
 use causeway_storage::{CountedKeys, Snapshot, StorageError};
 use tokio::sync::oneshot;
 
-use super::admission::Permit;
 use super::command::Command;
 use super::disk_reserve::{Growth, SpaceDemand};
 use super::handle::{NodeHandle, SubmitError};
 use super::key_warnings::warn_of_resets;
+use super::permits::Permit;
 
 /// Runs on a writer thread, and returns the write to stage, if any. The owner sends the time at which it has done so.
 pub(super) type Transaction =

@@ -42,7 +42,7 @@ pub struct Overloaded {
 }
 
 /// Gives out the permits for one kind of request.
-pub(super) struct Admission {
+pub(super) struct RequestQueue {
     limit: AdmissionLimit,
     requests: AtomicUsize,
     bytes: Arc<Budget>,
@@ -54,7 +54,7 @@ pub(super) struct Admission {
     late_since: Mutex<Option<Instant>>,
 }
 
-impl Admission {
+impl RequestQueue {
     pub(super) fn new(limit: AdmissionLimit) -> Arc<Self> {
         Arc::new(Self {
             limit,
@@ -93,7 +93,7 @@ impl Admission {
         check(self.requests() + 1, self.bytes() + self.counted(bytes))?;
         let requests = self.requests.fetch_add(1, SeqCst) + 1;
         // If another thread was quicker, dropping the permit undoes both additions.
-        let mut permit = Permit { admission: self.clone(), bytes: self.bytes.lease(0), since: Instant::now() };
+        let mut permit = Permit { queue: self.clone(), bytes: self.bytes.lease(0), since: Instant::now() };
         check(requests, permit.bytes.grow(self.counted(bytes)))?;
         Ok(permit)
     }
@@ -121,7 +121,7 @@ impl Admission {
 
 /// The right of one request to wait for the disk. Dropping the permit frees its place.
 pub struct Permit {
-    admission: Arc<Admission>,
+    queue: Arc<RequestQueue>,
     bytes: Lease,
     since: Instant,
 }
@@ -129,19 +129,19 @@ pub struct Permit {
 impl Permit {
     /// Adds bytes to the request. After an error, the transaction must begin again with a larger permit.
     pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Overloaded> {
-        let admission = &self.admission;
+        let queue = &self.queue;
         let before = self.bytes.counted();
-        let all_bytes = self.bytes.grow(admission.counted(before + bytes) - before);
+        let all_bytes = self.bytes.grow(queue.counted(before + bytes) - before);
         if !self.bytes.fits() {
             let own_bytes = self.bytes.counted();
-            return Err(Overloaded { requests: admission.requests(), bytes: all_bytes, own_bytes });
+            return Err(Overloaded { requests: queue.requests(), bytes: all_bytes, own_bytes });
         }
         Ok(())
     }
 
     /// Frees the place, and records whether the answer was late.
     pub(super) fn answered(self, now: Instant) {
-        let Admission { limit, may_wait, late_since, .. } = &*self.admission;
+        let RequestQueue { limit, may_wait, late_since, .. } = &*self.queue;
         let mut late_since = late_since.lock();
         *late_since = (now - self.since > limit.wait).then(|| late_since.unwrap_or(now));
         let is_overloaded = late_since.is_some_and(|since| now - since >= GRACE);
@@ -151,7 +151,7 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let before = self.admission.requests.fetch_sub(1, SeqCst);
+        let before = self.queue.requests.fetch_sub(1, SeqCst);
         debug_assert!(before > 0, "each permit was counted");
     }
 }
@@ -164,38 +164,38 @@ mod tests {
 
     const LIMIT: AdmissionLimit = AdmissionLimit { requests: 100, bytes: 1_000, wait: Duration::from_millis(20) };
 
-    fn free_permits(admission: &Arc<Admission>) -> usize {
-        let permits: Vec<Permit> = (0..200).map_while(|_| admission.reserve(1).ok()).collect();
+    fn free_permits(queue: &Arc<RequestQueue>) -> usize {
+        let permits: Vec<Permit> = (0..200).map_while(|_| queue.reserve(1).ok()).collect();
         permits.len()
     }
 
-    fn answer(admission: &Arc<Admission>, since: Instant, waited: Duration) {
-        let mut permit = admission.reserve(1).unwrap();
+    fn answer(queue: &Arc<RequestQueue>, since: Instant, waited: Duration) {
+        let mut permit = queue.reserve(1).unwrap();
         permit.since = since;
         permit.answered(since + waited);
     }
 
     #[test]
     fn requests_and_bytes_are_bounded_and_a_refusal_holds_nothing() {
-        let admission = Admission::new(LIMIT);
-        assert_eq!(free_permits(&admission), 100);
-        let _small = admission.reserve(240).unwrap();
-        let _huge = admission.reserve(5_000).unwrap();
-        assert_eq!(free_permits(&admission), 10);
-        assert_eq!((admission.requests(), admission.bytes(), admission.refused()), (2, 990, 2));
+        let queue = RequestQueue::new(LIMIT);
+        assert_eq!(free_permits(&queue), 100);
+        let _small = queue.reserve(240).unwrap();
+        let _huge = queue.reserve(5_000).unwrap();
+        assert_eq!(free_permits(&queue), 10);
+        assert_eq!((queue.requests(), queue.bytes(), queue.refused()), (2, 990, 2));
     }
 
     #[test]
     fn permits_shrink_while_answers_are_late() {
         for (requests, few) in [(100, FEW), (2, 2)] {
-            let admission = Admission::new(AdmissionLimit { requests, ..LIMIT });
+            let queue = RequestQueue::new(AdmissionLimit { requests, ..LIMIT });
             let start = Instant::now();
-            answer(&admission, start, 10 * GRACE);
-            assert_eq!(free_permits(&admission), requests, "one stalled commit");
-            answer(&admission, start, 11 * GRACE);
-            assert_eq!(free_permits(&admission), few);
-            answer(&admission, start + 11 * GRACE, LIMIT.wait);
-            assert_eq!(free_permits(&admission), requests);
+            answer(&queue, start, 10 * GRACE);
+            assert_eq!(free_permits(&queue), requests, "one stalled commit");
+            answer(&queue, start, 11 * GRACE);
+            assert_eq!(free_permits(&queue), few);
+            answer(&queue, start + 11 * GRACE, LIMIT.wait);
+            assert_eq!(free_permits(&queue), requests);
         }
     }
 }
