@@ -12,7 +12,6 @@ use causeway_protocol::types::Key;
 use causeway_storage::{StateBuilder, StorageError};
 use tokio::sync::oneshot;
 
-use super::draining::OpenWrite;
 use super::permits::Permit;
 use super::replies::{ReplyBatches, ReplySender};
 use super::state_transfer::TransferProgress;
@@ -99,8 +98,6 @@ pub(super) enum WorkOutcome {
 pub(super) struct AdmittedRequest<T> {
     pub(super) reply: ReplySender<T>,
     pub(super) permit: Permit,
-    /// Makes a drain wait for this write; `None` for a push.
-    pub(super) under_way: Option<OpenWrite>,
 }
 
 /// The requests of one kind that the replica has yet to answer.
@@ -128,9 +125,8 @@ impl<T: Send + 'static> OpenRequests<T> {
 
     pub(super) fn answer(&mut self, id: RequestId, outcome: T, batches: &mut ReplyBatches) {
         debug_assert!(self.open.contains_key(&id), "the replica answers each request once");
-        let Some(AdmittedRequest { reply, permit, under_way }) = self.open.remove(&id) else { return };
+        let Some(AdmittedRequest { reply, permit }) = self.open.remove(&id) else { return };
         permit.answered(Instant::now());
-        drop(under_way);
         reply.give(outcome, batches);
     }
 }

@@ -98,6 +98,11 @@ pub(super) struct SpaceDemand {
 }
 
 impl SpaceDemand {
+    /// Returns a demand that is not exempt.
+    pub(super) fn new(bytes: usize, spender: Spender) -> Self {
+        Self { bytes, spender, exempt_growth: None }
+    }
+
     pub(super) fn of_write(write: &Write, growth: Growth, bytes: usize) -> Self {
         let only_touches = write.messages.is_empty() && write.entries.iter().all(|(_, change)| change.is_touch());
         let adding = write.entries.iter().filter(|(_, change)| !change.only_removes() && !change.is_touch());
@@ -114,7 +119,7 @@ impl SpaceDemand {
     /// deletes after it. An op does not name its commands, so it counts as exempt if it removes something or adds nothing.
     pub(super) fn of_ops(ops: &[Arc<Op>], bytes: usize) -> Self {
         if ops.iter().all(|op| op.only_removes_or_touches()) {
-            return Self { bytes, spender: Spender::Delete, exempt_growth: None };
+            return Self::new(bytes, Spender::Delete);
         }
         let is_exempt = ops.iter().all(|op| op.removes() || op.adding_entries().next().is_none());
         let growth = || ops.iter().flat_map(|op| op.adding_entries()).map(|entry| RECORD_BYTES + entry.size()).sum();
@@ -162,7 +167,7 @@ impl DiskReserve {
     }
 
     pub(super) fn take(&self, bytes: usize, spender: Spender) -> Result<(), DiskReserveReached> {
-        self.take_for(SpaceDemand { bytes, spender, exempt_growth: None })
+        self.take_for(SpaceDemand::new(bytes, spender))
     }
 
     pub(super) fn take_for(&self, demand: SpaceDemand) -> Result<(), DiskReserveReached> {

@@ -5,21 +5,15 @@
 //! the peers get its writes. Then it gets all ops that the peers have by then, which include each delete that is concurrent with
 //! its writes, and it cleans up. The drain ends when the peers have the clean-ups.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 
 use causeway_protocol::causality::{NodeId, VersionVector, WallMs};
 use causeway_protocol::replica::{LinkId, OpRange, View};
 use parking_lot::Mutex;
 
+use super::admission::Admission;
 use super::contacts::Contacts;
-use super::views::Views;
 use super::wall_now;
-
-/// This node takes no client writes because it is being drained. Nothing changed.
-#[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("this node is being drained: it takes no more writes, and is about to be stopped; write to another node")]
-pub struct Draining;
 
 #[derive(Clone, Debug)]
 pub struct DrainProgress {
@@ -47,13 +41,9 @@ pub struct PeerBehind {
     pub why: Option<String>,
 }
 
-/// Admits client writes unless the node is being drained.
+/// The drain of this node, if one is under way.
 #[derive(Debug, Default)]
-pub(super) struct WriteGate {
-    closed: AtomicBool,
-    writes: AtomicUsize,
-    began: Mutex<Option<DrainStart>>,
-}
+pub(super) struct Drain(Mutex<Option<DrainStart>>);
 
 #[derive(Debug)]
 struct DrainStart {
@@ -94,49 +84,25 @@ impl DrainStage {
     }
 }
 
-/// A write that the gate counts until this is dropped.
-#[derive(Debug)]
-pub(super) struct OpenWrite(Arc<WriteGate>);
-
-impl Drop for OpenWrite {
-    fn drop(&mut self) {
-        let before = self.0.writes.fetch_sub(1, Ordering::SeqCst);
-        debug_assert!(before > 0, "each open write was counted");
-    }
-}
-
-impl WriteGate {
-    pub(super) fn enter(self: &Arc<Self>) -> Result<OpenWrite, Draining> {
-        // The first check is before the count: a client that is refused again and again must not look like a write
-        // under way.
-        if self.is_closed() {
-            return Err(Draining);
-        }
-        self.writes.fetch_add(1, Ordering::SeqCst);
-        let entered = OpenWrite(self.clone());
-        // The second check is after the count: if no write is counted once the gate is closed, none can follow.
-        match self.is_closed() {
-            true => Err(Draining),
-            false => Ok(entered),
-        }
-    }
-
-    pub(super) fn is_closed(&self) -> bool {
-        self.closed.load(Ordering::SeqCst)
-    }
-
-    pub(super) fn set_closed(&self, is_closed: bool) {
-        let mut began = self.began.lock();
-        self.closed.store(is_closed, Ordering::SeqCst);
+impl Drain {
+    pub(super) fn set(&self, admission: &Admission, is_draining: bool) {
+        let mut began = self.0.lock();
+        admission.is_draining.store(is_draining, Ordering::SeqCst);
         let since = began.take().map_or_else(wall_now, |before| before.since);
-        *began = is_closed.then_some(DrainStart { since, stage: DrainStage::Writing });
+        *began = is_draining.then_some(DrainStart { since, stage: DrainStage::Writing });
     }
 
-    /// Returns `None` if the gate is open.
-    pub(super) fn progress(&self, views: &Views, addresses: &[String], contacts: &Contacts) -> Option<DrainProgress> {
-        let mut began = self.began.lock();
+    /// Returns `None` if the node is not being drained.
+    pub(super) fn progress(
+        &self,
+        admission: &Admission,
+        addresses: &[String],
+        contacts: &Contacts,
+    ) -> Option<DrainProgress> {
+        let Admission { views, writes, .. } = admission;
+        let mut began = self.0.lock();
         let DrainStart { since, stage } = began.as_mut()?;
-        let mut writes_under_way = self.writes.load(Ordering::SeqCst);
+        let mut writes_under_way = writes.requests();
         // The view is read after the count, so it includes all writes answered by then.
         let view = views.latest().clone();
         if !view.cache_agreement.undisputed.is_empty() {

@@ -8,30 +8,27 @@ use std::time::Duration;
 use causeway_protocol::causality::{Dot, NodeId, WallMs};
 use causeway_protocol::format::state_transfer::StateHead;
 use causeway_protocol::replica::{AcceptedWrite, Input, LinkId, Push, PushAnswer, Rejection, View, Write, WriteError};
-use causeway_protocol::types::OpSize;
 use causeway_storage::{DiskStorage, Snapshot, Storage, StorageError};
 use causeway_util::budget::Account;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
+use super::admission::{Admission, Demand, RequestKind, SubmitError};
 use super::command::{AdmittedRequest, Command, WriteReply};
-use super::disk_reserve::{DiskReserve, SpaceDemand, Spender};
-use super::draining::WriteGate;
+use super::draining::Drain;
 use super::findings::{FindingSources, Incidents};
 use super::history::History;
 use super::inbox::Inbox;
 use super::inspector::UsageSource;
 use super::peer_reports::PeerReports;
-use super::permits::RequestQueue;
 use super::recent_deletes::RecentDeletes;
 use super::replies::ReplySender;
 use super::state_transfer::TransferReceiver;
 use super::tombstones::TombstoneQueue;
 use super::versions::VersionCheck;
 use super::{
-    CacheFull, Caches, Contacts, DiskReads, DiskReserveReached, Draining, Inspector, KeyCounter, KeyWaiters,
-    KeyspaceEvents, MAX_LOADED_RECORDS, MessageOutlet, NodeHealth, NodeRemoved, OlderPeer, OrderedWrites, Overloaded,
-    Permit, ReadPoolFull, Roles, Transfers, Views, WantedRecord,
+    Caches, Contacts, DiskReads, DiskReserveReached, Inspector, KeyCounter, KeyWaiters, KeyspaceEvents, MessageOutlet,
+    NodeHealth, OrderedWrites, Overloaded, Permit, ReadPoolFull, Roles, Transfers, Views,
 };
 
 /// How long the newest commit may take to be published.
@@ -58,16 +55,10 @@ pub struct NodeHandle {
 pub(super) struct NodeComponents {
     pub(super) members: ConfiguredMembers,
     pub(super) started: WallMs,
-    pub(super) account: Arc<Account>,
     pub(super) inbox: Arc<Inbox>,
     pub(super) storage: Arc<dyn Storage>,
-    pub(super) writes: Arc<RequestQueue>,
-    pub(super) pushes: Arc<RequestQueue>,
-    pub(super) disk_reserve: Arc<DiskReserve>,
-    pub(super) disk_reads: DiskReads,
-    pub(super) caches: Arc<Caches>,
-    pub(super) gate: Arc<WriteGate>,
-    pub(super) versions: VersionCheck,
+    pub(super) admission: Arc<Admission>,
+    pub(super) drain: Drain,
     pub(super) views: Arc<Views>,
     pub(super) health: Arc<NodeHealth>,
     pub(super) roles: Arc<Roles>,
@@ -89,30 +80,6 @@ pub(super) struct NodeComponents {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum SubmitError {
-    #[error(transparent)]
-    Draining(#[from] Draining),
-    #[error(transparent)]
-    Removed(#[from] NodeRemoved),
-    /// The write would use the disk reserve.
-    #[error(transparent)]
-    DiskFull(#[from] DiskReserveReached),
-    #[error(transparent)]
-    Overloaded(#[from] Overloaded),
-    #[error(transparent)]
-    ReadPoolFull(#[from] ReadPoolFull),
-    #[error(transparent)]
-    CacheFull(#[from] CacheFull),
-    #[error(transparent)]
-    Refused(#[from] WriteError),
-    #[error(transparent)]
-    OlderPeer(#[from] OlderPeer),
-    /// The node is stopping. The outcome is unknown if the request was under way.
-    #[error("this node is stopping")]
-    Stopping,
-}
-
-#[derive(Debug, thiserror::Error)]
 pub enum PushError {
     /// The ops of the push would use the disk reserve.
     #[error(transparent)]
@@ -127,13 +94,25 @@ pub enum PushError {
     Stopping,
 }
 
+impl From<SubmitError> for PushError {
+    fn from(refusal: SubmitError) -> Self {
+        match refusal {
+            SubmitError::DiskFull(refusal) => refusal.into(),
+            SubmitError::Overloaded(refusal) => refusal.into(),
+            SubmitError::ReadPoolFull(refusal) => refusal.into(),
+            SubmitError::Refused(WriteError::ReadOnly) => Rejection::ReadOnly.into(),
+            other => unreachable!("admission gives this refusal only to clients: {other}"),
+        }
+    }
+}
+
 impl NodeHandle {
     pub fn members(&self) -> &ConfiguredMembers {
         &self.shared.members
     }
 
     pub fn account(&self) -> &Arc<Account> {
-        &self.shared.account
+        &self.shared.admission.account
     }
 
     pub fn views(&self) -> &Views {
@@ -141,11 +120,11 @@ impl NodeHandle {
     }
 
     pub fn caches(&self) -> &Caches {
-        &self.shared.caches
+        &self.shared.admission.caches
     }
 
     pub fn disk_reads(&self) -> &DiskReads {
-        &self.shared.disk_reads
+        &self.shared.admission.disk_reads
     }
 
     pub fn health(&self) -> &NodeHealth {
@@ -189,37 +168,23 @@ impl NodeHandle {
     }
 
     pub(super) fn versions(&self) -> &VersionCheck {
-        &self.shared.versions
+        &self.shared.admission.versions
     }
 
     pub fn inspector(&self) -> Inspector {
         Inspector { node: self.clone() }
     }
 
-    /// Returns a permit for a write of `bytes`, or the reason why the node takes no such write now. [`Self::write`]
-    /// calls this itself; call it earlier and drop the permit to refuse a write before its body is read. The write
-    /// may be a delete, so a part of the disk reserve counts as room.
+    /// Returns a permit for a write of `bytes`, or the reason why the node takes no such write now. [`Self::write`] takes its own
+    /// permit. Call this earlier, and drop the permit, to refuse a write before its body is read.
     pub fn reserve(&self, bytes: usize) -> Result<Permit, SubmitError> {
-        self.health().check_writable()?;
-        Ok(self.shared.writes.reserve(bytes)?)
+        self.shared.admission.admit_now(Demand { kind: RequestKind::Announced, bytes })
     }
 
     /// Writes, and returns once the write is visible on this node. It is durable by then, unless it may skip the sync.
     pub async fn write(&self, write: Write) -> Result<AcceptedWrite, SubmitError> {
-        self.versions().wait_for_versions(&write).await;
-        self.versions().check_peers_can_read(&write)?;
-        if self.caches().holds_back(&write) {
-            Box::pin(self.caches().until_room()).await?;
-        }
-        if self.disk_reads().are_slow() {
-            let list = || WantedRecord::of_write(&write).take(MAX_LOADED_RECORDS).collect();
-            Box::pin(self.disk_reads().load(write.entries.len(), list)).await?;
-        }
         let bytes = write.size();
-        let weight = OpSize { bytes, keys: write.entries.len(), elements: 0 }.weight();
-        let _claim = self.account().claim_for_write(weight, bytes).await;
-        let permit = self.reserve(bytes)?;
-        self.shared.disk_reserve.take(bytes, Spender::of_write(&write))?;
+        let permit = self.shared.admission.admit(Demand { kind: RequestKind::Write(&write), bytes }).await?;
         let outcome = self.submit(bytes, permit, |request| Command::Write(write, request))?;
         Ok(outcome.await.map_err(|_| SubmitError::Stopping)??)
     }
@@ -231,9 +196,8 @@ impl NodeHandle {
         permit: Permit,
         command: impl FnOnce(AdmittedRequest<WriteReply>) -> Command,
     ) -> Result<oneshot::Receiver<WriteReply>, SubmitError> {
-        let under_way = Some(self.shared.gate.enter()?);
         let (reply, outcome) = ReplySender::here();
-        let command = command(AdmittedRequest { reply, permit, under_way });
+        let command = command(AdmittedRequest { reply, permit });
         self.shared.inbox.send_write(command, bytes).map_err(|_| SubmitError::Stopping)?;
         Ok(outcome)
     }
@@ -243,16 +207,9 @@ impl NodeHandle {
         if self.members().removed.contains(&push.sender.node) && push.cluster == self.members().cluster {
             self.contacts().note_removed_sender(push.sender.node);
         }
-        self.caches().pace(&push.ops).await;
-        self.disk_reads().load_for_ops(&push.ops).await?;
-        let bytes = push.ops.iter().map(|op| op.size()).sum();
-        let permit = self.shared.pushes.reserve(bytes)?;
-        // A push without ops only asks what this node has.
-        if !push.ops.is_empty() {
-            self.shared.disk_reserve.take_for(SpaceDemand::of_ops(&push.ops, bytes))?;
-        }
+        let permit = self.shared.admission.admit(Demand::of_push(&push.ops)).await?;
         let (reply, outcome) = ReplySender::here();
-        let waiting = AdmittedRequest { reply, permit, under_way: None };
+        let waiting = AdmittedRequest { reply, permit };
         self.shared.inbox.send(Command::Push(push, waiting)).map_err(|_| PushError::Stopping)?;
         Ok(outcome.await.map_err(|_| PushError::Stopping)??)
     }
@@ -280,7 +237,7 @@ impl NodeHandle {
 
     /// Whether the disk has room for a log beyond its limit.
     pub fn has_room_for_backlogs(&self) -> bool {
-        self.shared.disk_reserve.has_room_for_backlogs()
+        self.shared.admission.disk_reserve.has_room_for_backlogs()
     }
 
     /// Reports that a push or a chunk has been under way for a while, so that its sender does not count as stalled.
@@ -290,7 +247,7 @@ impl NodeHandle {
 
     /// Begins or ends the draining of this node. If a drain begins again, the peers must also get the ops that arrived meanwhile.
     pub fn set_draining(&self, draining: bool) {
-        self.shared.gate.set_closed(draining);
+        self.shared.drain.set(&self.shared.admission, draining);
         self.roles().choose(|_| {});
     }
 

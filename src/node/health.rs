@@ -4,18 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use causeway_protocol::replica::WriteError;
 use causeway_protocol::roles::Fitness;
 use causeway_storage::DiskWaits;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::admission::{Admission, SubmitError};
 use super::catch_up::{CatchUp, CatchUpStatus, StalledJoin};
-use super::disk_reserve::{DiskReserve, DiskReserveReached, Spender};
-use super::draining::{Draining, WriteGate};
-use super::handle::SubmitError;
+use super::disk_reserve::{DiskReserveReached, Spender};
 use super::membership::Loading;
-use super::removed_nodes::NodeRemoved;
 use super::state_transfer::Transfers;
 use super::views::Views;
 
@@ -52,8 +49,7 @@ impl ServiceState {
 
 pub struct NodeHealth {
     pub(super) views: Arc<Views>,
-    pub(super) gate: Arc<WriteGate>,
-    pub(super) disk_reserve: Arc<DiskReserve>,
+    pub(super) admission: Arc<Admission>,
     pub(super) disk_waits: Arc<DiskWaits>,
     pub(super) catch_up: watch::Receiver<CatchUpStatus>,
     pub(super) transfers: Arc<Transfers>,
@@ -116,25 +112,17 @@ impl NodeHealth {
 
     /// Returns the reason why the node takes no write at all, if there is one.
     pub fn check_writable(&self) -> Result<(), SubmitError> {
-        if self.is_draining() {
-            return Err(Draining.into());
-        }
-        match &**self.views.latest() {
-            view if view.read_only => return Err(WriteError::ReadOnly.into()),
-            view if view.agreed_removals.has_this_node() => return Err(NodeRemoved.into()),
-            _ => {}
-        }
-        Ok(self.disk_reserve.take(0, Spender::Delete)?)
+        self.admission.check_writable()
     }
 
     /// Checks whether the disk has space for writes.
     pub fn has_room(&self) -> Result<(), DiskReserveReached> {
-        self.disk_reserve.take(0, Spender::ClientWrite)
+        self.admission.disk_reserve.take(0, Spender::ClientWrite)
     }
 
     /// Fails if the disk is too full to take ops from peers. The ops of a forwarded write could then not come back to this node.
     pub(super) fn check_takes_ops(&self) -> Result<(), SubmitError> {
-        if self.disk_reserve.refuses_peers() { Ok(self.has_room()?) } else { Ok(()) }
+        if self.admission.disk_reserve.refuses_peers() { Ok(self.has_room()?) } else { Ok(()) }
     }
 
     /// Whether the node has left the service, because its peers agree that it is removed.
@@ -143,7 +131,7 @@ impl NodeHealth {
     }
 
     pub fn is_draining(&self) -> bool {
-        self.gate.is_closed()
+        self.admission.check_not_draining().is_err()
     }
 
     /// Whether a state transfer to this node is under way. Costs nothing.

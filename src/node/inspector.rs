@@ -11,6 +11,7 @@ use causeway_protocol::format::report::{
 use causeway_protocol::replica::{LinkId, LinkView, OpRange, View};
 use causeway_storage::{BatchLimit, Damage, DiskSpace, StorageError, StoredOp};
 
+use super::admission::Admission;
 use super::draining::DrainProgress;
 use super::handle::NodeHandle;
 use super::health::ServiceState;
@@ -65,23 +66,24 @@ impl From<TransferProgress> for TransferReport {
 impl Inspector {
     pub fn status(&self) -> NodeStatus {
         let shared = &self.node.shared;
+        let Admission { writes, pushes, .. } = &*shared.admission;
         NodeStatus {
             view: self.node.view(),
             sending: shared.transfers.sending(),
             incoming: shared.transfers.incoming(),
             moved: shared.transfers.totals(),
-            waiting_requests: shared.writes.requests() + shared.pushes.requests(),
-            waiting_bytes: shared.writes.bytes() + shared.pushes.bytes(),
-            may_wait: shared.writes.may_wait(),
-            refused_requests: shared.writes.refused() + shared.pushes.refused(),
-            delayed_requests: shared.writes.delayed(),
+            waiting_requests: writes.requests() + pushes.requests(),
+            waiting_bytes: writes.bytes() + pushes.bytes(),
+            may_wait: writes.may_wait(),
+            refused_requests: writes.refused() + pushes.refused(),
+            delayed_requests: writes.delayed(),
         }
     }
 
     /// The progress of draining; `None` if this node is not being drained.
     pub fn drain(&self) -> Option<DrainProgress> {
         let node = &self.node;
-        node.shared.gate.progress(node.views(), &node.members().addresses, node.contacts())
+        node.shared.drain.progress(&node.shared.admission, &node.members().addresses, node.contacts())
     }
 
     pub fn damage(&self) -> Damage {
@@ -95,7 +97,7 @@ impl Inspector {
 
     /// The disk reserve in bytes; 0 if there is none.
     pub fn min_free_bytes(&self) -> u64 {
-        self.node.shared.disk_reserve.min_free()
+        self.node.shared.admission.disk_reserve.min_free()
     }
 
     /// This node's report on itself, and on the write `about`, if any. May read from the disk.

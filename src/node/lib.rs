@@ -11,6 +11,7 @@
 //! must not know HTTP, sockets or telemetry.
 
 mod accept_times;
+mod admission;
 mod apart;
 mod backlog;
 mod backups;
@@ -61,6 +62,7 @@ mod writers;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+pub use admission::{Draining, SubmitError};
 pub use backups::UndoOutcome;
 pub use caches::{CacheFull, Caches, keep_caches};
 pub use catch_up::{CatchUp, StalledJoin};
@@ -71,11 +73,11 @@ pub use causeway_protocol::roles::{Directory, ListedPeer};
 pub use contacts::{BootId, Contacts, PeerTraffic};
 pub use disk_reads::{DiskReads, KeyPart, MAX_LOADED_RECORDS, POOL_READ_BYTES, ReadPoolFull, WantedRecord};
 pub use disk_reserve::{DiskReserveReached, Growth};
-pub use draining::{DrainProgress, Draining, PeerBehind};
+pub use draining::{DrainProgress, PeerBehind};
 pub use expiry::keep_removing_expired;
 pub use findings::{ConflictWalk, EndedFinding, Finding, FindingKind, Incidents, PastEvents, PrimaryChange, Severity};
 pub use glob::{Glob, PatternTooLong};
-pub use handle::{ConfiguredMembers, NodeHandle, PushError, SubmitError};
+pub use handle::{ConfiguredMembers, NodeHandle, PushError};
 pub use health::{NodeHealth, ServiceState};
 pub use history::STEP_MS;
 pub use inspector::{Inspector, NodeStatus, ProcessUsage};

@@ -1,8 +1,7 @@
-//! Admission: the limit on requests that wait for the disk.
+//! Permits, and the queues of the requests that wait for the disk.
 //!
-//! A request holds a [`Permit`] for its bytes until it is answered. If all permits or all bytes are in use, a transaction
-//! waits for its turn, and any other request is refused at once. While the disk answers every request late, there are
-//! only [`FEW`] permits.
+//! A request holds a slot of its queue until it is answered. If all slots or all bytes are in use, a transaction waits, and any
+//! other request is refused at once. While the disk answers every request late, a queue has only [`FEW`] slots.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -10,14 +9,14 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::{Duration, Instant};
 
-use causeway_util::budget::{Budget, Lease};
+use causeway_util::budget::{Budget, Claim, Lease};
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 
-/// The number of permits while answers are late. This is enough to keep a disk busy.
+/// The number of slots while answers are late. This is enough to keep a disk busy.
 const FEW: usize = 64;
 
-/// How long all answers must be late before the number of permits drops. One stalled commit is no overload.
+/// How long all answers must be late before the number of slots drops. One stalled commit is no overload.
 const GRACE: Duration = Duration::from_millis(500);
 
 /// How much may wait for the disk. Writes and pushes are counted separately, so clients can't keep peers out.
@@ -41,14 +40,31 @@ pub struct Overloaded {
     pub own_bytes: usize,
 }
 
-/// Gives out the permits for one kind of request.
+/// What admission has given to a request. Dropping the permit frees it.
+#[derive(Default)]
+pub struct Permit {
+    pub(crate) slot: Option<QueueSlot>,
+    /// The memory of a large write.
+    pub(crate) memory: Option<Claim>,
+}
+
+impl Permit {
+    /// Frees the permit of a request that the owner has answered.
+    pub(crate) fn answered(self, now: Instant) {
+        if let Some(slot) = self.slot {
+            slot.answered(now);
+        }
+    }
+}
+
+/// Counts the requests of one kind that wait for the disk.
 pub(super) struct RequestQueue {
     limit: AdmissionLimit,
     requests: AtomicUsize,
     bytes: Arc<Budget>,
     refused: AtomicU64,
     delayed: AtomicU64,
-    /// The number of permits: `limit.requests` or [`FEW`].
+    /// The number of slots: `limit.requests` or [`FEW`].
     may_wait: AtomicUsize,
     /// Since when all answers are late. Only the owner locks this.
     late_since: Mutex<Option<Instant>>,
@@ -67,14 +83,14 @@ impl RequestQueue {
         })
     }
 
-    pub(super) fn reserve(self: &Arc<Self>, bytes: usize) -> Result<Permit, Overloaded> {
-        self.take_permit(bytes).inspect_err(|_| _ = self.refused.fetch_add(1, Relaxed))
+    pub(super) fn reserve(self: &Arc<Self>, bytes: usize) -> Result<QueueSlot, Overloaded> {
+        self.take_slot(bytes).inspect_err(|_| _ = self.refused.fetch_add(1, Relaxed))
     }
 
-    pub(super) async fn wait_for_permit(self: &Arc<Self>, bytes: usize) -> Permit {
-        let mut waiting = pin!(self.bytes.until(|| self.take_permit(bytes).ok()));
-        if let Some(permit) = waiting.as_mut().now_or_never() {
-            return permit;
+    pub(super) async fn wait_for_slot(self: &Arc<Self>, bytes: usize) -> QueueSlot {
+        let mut waiting = pin!(self.bytes.until(|| self.take_slot(bytes).ok()));
+        if let Some(slot) = waiting.as_mut().now_or_never() {
+            return slot;
         }
         self.delayed.fetch_add(1, Relaxed);
         waiting.await
@@ -84,18 +100,18 @@ impl RequestQueue {
         bytes.min(self.limit.bytes / 4 * 3)
     }
 
-    fn take_permit(self: &Arc<Self>, bytes: usize) -> Result<Permit, Overloaded> {
+    fn take_slot(self: &Arc<Self>, bytes: usize) -> Result<QueueSlot, Overloaded> {
         let check = |requests, all_bytes| {
             let fits = requests == 1 || (requests <= self.may_wait() && all_bytes <= self.limit.bytes);
             if fits { Ok(()) } else { Err(Overloaded { requests, bytes: all_bytes, own_bytes: bytes }) }
         };
-        // Check before a permit exists. A dropped permit wakes the first waiter, which would otherwise wake itself in a loop.
+        // Check before a slot exists. A dropped slot wakes the first waiter, which would otherwise wake itself in a loop.
         check(self.requests() + 1, self.bytes() + self.counted(bytes))?;
         let requests = self.requests.fetch_add(1, SeqCst) + 1;
-        // If another thread was quicker, dropping the permit undoes both additions.
-        let mut permit = Permit { queue: self.clone(), bytes: self.bytes.lease(0), since: Instant::now() };
-        check(requests, permit.bytes.grow(self.counted(bytes)))?;
-        Ok(permit)
+        // If another thread was quicker, dropping the slot undoes both additions.
+        let mut slot = QueueSlot { queue: self.clone(), bytes: self.bytes.lease(0), since: Instant::now() };
+        check(requests, slot.bytes.grow(self.counted(bytes)))?;
+        Ok(slot)
     }
 
     pub(super) fn requests(&self) -> usize {
@@ -119,15 +135,15 @@ impl RequestQueue {
     }
 }
 
-/// The right of one request to wait for the disk. Dropping the permit frees its place.
-pub struct Permit {
+/// The right of one request to wait for the disk, until it is dropped.
+pub(crate) struct QueueSlot {
     queue: Arc<RequestQueue>,
     bytes: Lease,
     since: Instant,
 }
 
-impl Permit {
-    /// Adds bytes to the request. After an error, the transaction must begin again with a larger permit.
+impl QueueSlot {
+    /// Adds bytes to the request. After an error, the transaction must begin again with a larger slot.
     pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Overloaded> {
         let queue = &self.queue;
         let before = self.bytes.counted();
@@ -139,8 +155,8 @@ impl Permit {
         Ok(())
     }
 
-    /// Frees the place, and records whether the answer was late.
-    pub(super) fn answered(self, now: Instant) {
+    /// Frees the slot, and records whether the answer was late.
+    fn answered(self, now: Instant) {
         let RequestQueue { limit, may_wait, late_since, .. } = &*self.queue;
         let mut late_since = late_since.lock();
         *late_since = (now - self.since > limit.wait).then(|| late_since.unwrap_or(now));
@@ -149,10 +165,10 @@ impl Permit {
     }
 }
 
-impl Drop for Permit {
+impl Drop for QueueSlot {
     fn drop(&mut self) {
         let before = self.queue.requests.fetch_sub(1, SeqCst);
-        debug_assert!(before > 0, "each permit was counted");
+        debug_assert!(before > 0, "each slot was counted");
     }
 }
 
@@ -164,38 +180,38 @@ mod tests {
 
     const LIMIT: AdmissionLimit = AdmissionLimit { requests: 100, bytes: 1_000, wait: Duration::from_millis(20) };
 
-    fn free_permits(queue: &Arc<RequestQueue>) -> usize {
-        let permits: Vec<Permit> = (0..200).map_while(|_| queue.reserve(1).ok()).collect();
-        permits.len()
+    fn free_slots(queue: &Arc<RequestQueue>) -> usize {
+        let slots: Vec<QueueSlot> = (0..200).map_while(|_| queue.reserve(1).ok()).collect();
+        slots.len()
     }
 
     fn answer(queue: &Arc<RequestQueue>, since: Instant, waited: Duration) {
-        let mut permit = queue.reserve(1).unwrap();
-        permit.since = since;
-        permit.answered(since + waited);
+        let mut slot = queue.reserve(1).unwrap();
+        slot.since = since;
+        slot.answered(since + waited);
     }
 
     #[test]
     fn requests_and_bytes_are_bounded_and_a_refusal_holds_nothing() {
         let queue = RequestQueue::new(LIMIT);
-        assert_eq!(free_permits(&queue), 100);
+        assert_eq!(free_slots(&queue), 100);
         let _small = queue.reserve(240).unwrap();
         let _huge = queue.reserve(5_000).unwrap();
-        assert_eq!(free_permits(&queue), 10);
+        assert_eq!(free_slots(&queue), 10);
         assert_eq!((queue.requests(), queue.bytes(), queue.refused()), (2, 990, 2));
     }
 
     #[test]
-    fn permits_shrink_while_answers_are_late() {
+    fn slots_shrink_while_answers_are_late() {
         for (requests, few) in [(100, FEW), (2, 2)] {
             let queue = RequestQueue::new(AdmissionLimit { requests, ..LIMIT });
             let start = Instant::now();
             answer(&queue, start, 10 * GRACE);
-            assert_eq!(free_permits(&queue), requests, "one stalled commit");
+            assert_eq!(free_slots(&queue), requests, "one stalled commit");
             answer(&queue, start, 11 * GRACE);
-            assert_eq!(free_permits(&queue), few);
+            assert_eq!(free_slots(&queue), few);
             answer(&queue, start + 11 * GRACE, LIMIT.wait);
-            assert_eq!(free_permits(&queue), requests);
+            assert_eq!(free_slots(&queue), requests);
         }
     }
 }

@@ -12,11 +12,12 @@ use causeway_storage::Storage;
 use causeway_util::budget::Account;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::admission::Admission;
 use super::catch_up::CatchUpTracker;
 use super::command::Command;
 use super::committer::Committer;
 use super::disk_reserve::{DiskReserve, SpaceWatch};
-use super::draining::WriteGate;
+use super::draining::Drain;
 use super::findings::{FindingSources, Incidents};
 use super::handle::{ConfiguredMembers, NodeComponents, NodeHandle};
 use super::history::History;
@@ -126,7 +127,7 @@ pub fn start(
         storage: storage.clone(),
         observer: observer.clone(),
         events: components.events.clone(),
-        caches: components.caches.clone(),
+        caches: components.admission.caches.clone(),
         unstored: Default::default(),
     };
     let owner = Owner {
@@ -140,8 +141,8 @@ pub fn start(
         transfer_receiver: components.transfer_receiver.clone(),
         trimming: TrimPolicy::new(options.max_log_bytes),
         catch_up_rates: components.findings.catch_up_rates.clone(),
-        disk_reserve: components.disk_reserve.clone(),
-        caches: components.caches.clone(),
+        disk_reserve: components.admission.disk_reserve.clone(),
+        caches: components.admission.caches.clone(),
         sync_requests: components.views.sync_requests.clone(),
         catch_up,
         removed_nodes,
@@ -156,7 +157,7 @@ pub fn start(
         view,
         state: OwnerState::default(),
     };
-    let space_watch = SpaceWatch::start(components.disk_reserve.clone())?;
+    let space_watch = SpaceWatch::start(components.admission.disk_reserve.clone())?;
     let (ended_sender, ended) = oneshot::channel();
     let writers = Writers { owner: owner.into(), committer, inbox: components.inbox.clone() }.spawn(ended_sender)?;
     Ok(RunningNode {
@@ -197,17 +198,26 @@ fn components(
     let history = Arc::new(History::behind(published.borrow().position));
     let recent_deletes = Arc::new(RecentDeletes::new(published.borrow().vector.clone()));
     let inbox = Arc::new(Inbox::default());
-    let gate = Arc::new(WriteGate::default());
     let messages = Arc::new(MessageOutlet::default());
     let views = Arc::new(Views::new(own, published, inbox.clone(), epoch));
     let transfers = Arc::new(Transfers::new(peers.len()));
     let writes = RequestQueue::new(options.admission);
     let pushes = RequestQueue::new(options.admission);
     let disk_reserve = disk_reserve(options.min_free_bytes, storage.clone(), [&writes, &pushes], transfers.clone());
+    let admission = Arc::new(Admission {
+        views: views.clone(),
+        versions: VersionCheck::new(storage.clone(), views.clone(), addresses.clone()),
+        caches: Arc::new(Caches::new(own, peers.len() + 1, options.replica.caches, views.clone())),
+        disk_reads: DiskReads::new(storage.clone()),
+        account: options.account.clone(),
+        writes,
+        pushes,
+        disk_reserve,
+        is_draining: false.into(),
+    });
     let health = Arc::new(NodeHealth {
         views: views.clone(),
-        gate: gate.clone(),
-        disk_reserve: disk_reserve.clone(),
+        admission: admission.clone(),
         disk_waits: storage.disk().waits().clone(),
         catch_up: catch_up.subscribe(),
         transfers: transfers.clone(),
@@ -217,15 +227,12 @@ fn components(
     });
     let roles = Arc::new(Roles::new(own, peers.len(), views.clone(), health.clone()));
     NodeComponents {
-        versions: VersionCheck::new(storage.clone(), views.clone(), addresses.clone()),
         members: ConfiguredMembers { cluster, own, count: peers.len() + 1, addresses, removed: removed.into() },
         started: wall_now(),
-        account: options.account.clone(),
         ordering: OrderedWrites::new(views.clone(), health.clone(), roles.clone()),
         transfer_receiver: Arc::new(TransferReceiver::new(transfers.clone(), &options.account)),
         events: Arc::new(KeyspaceEvents::new(storage.clone(), views.clone(), messages.clone())),
-        caches: Arc::new(Caches::new(own, peers.len() + 1, options.replica.caches, views.clone())),
-        disk_reads: DiskReads::new(storage.clone()),
+        drain: Drain::default(),
         waiters: Arc::default(),
         tombstones: Arc::default(),
         key_counter: KeyCounter { storage: storage.clone(), views: views.clone() },
@@ -236,10 +243,7 @@ fn components(
         usage: OnceLock::new(),
         inbox,
         storage,
-        writes,
-        pushes,
-        disk_reserve,
-        gate,
+        admission,
         views,
         health,
         roles,
@@ -274,7 +278,7 @@ fn disk_reserve(
     Arc::new(DiskReserve::new(min_free_bytes, move || {
         // If the query for the free space fails, everything is admitted; a commit will then show what is wrong.
         let free = storage.disk_space().map_or(u64::MAX, |space| space.free);
-        let waiting: u64 = waiting.iter().map(|admission| admission.bytes() as u64).sum();
+        let waiting: u64 = waiting.iter().map(|queue| queue.bytes() as u64).sum();
         free.saturating_sub(waiting + transfers.unflushed_bytes())
     }))
 }

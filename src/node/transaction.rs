@@ -14,9 +14,10 @@ use causeway_protocol::types::{Key, KeyStates, OpSettings};
 use causeway_storage::{CountedKeys, Snapshot, StorageError};
 use tokio::sync::oneshot;
 
+use super::admission::{Demand, RequestKind, SubmitError};
 use super::command::Command;
-use super::disk_reserve::{Growth, SpaceDemand};
-use super::handle::{NodeHandle, SubmitError};
+use super::disk_reserve::Growth;
+use super::handle::NodeHandle;
 use super::key_warnings::warn_of_resets;
 use super::permits::Permit;
 
@@ -140,7 +141,8 @@ impl NodeHandle {
                     KeyReader { staged: Some(staged), ..KeyReader::new(node.snapshot()?, staged.cluster_time) };
                 let (result, decided) = decide(&reader)?;
                 let TransactionWrite { write: decided, growth } = decided.into();
-                node.admit(&decided, growth, bytes, permit)?;
+                let kind = RequestKind::Decided { write: &decided, growth, expected: bytes };
+                node.shared.admission.grant(Demand { kind, bytes: decided.size() }, permit)?;
                 write = (!decided.is_empty()).then_some(Write { trace, ..decided });
                 Ok(result)
             };
@@ -148,8 +150,7 @@ impl NodeHandle {
             let _ = decided.send((prepare(), write.is_some(), staged.position));
             Some((write?, report_staged))
         });
-        let permit = self.shared.writes.wait_for_permit(bytes).await;
-        self.health().check_writable()?;
+        let permit = self.shared.admission.admit(Demand { kind: RequestKind::Transaction, bytes }).await?;
         // Without a write, the owner drops the request.
         let written = self.submit(bytes, permit, |request| Command::Transaction(transaction, request))?.await;
         let (result, has_write, position) = decision.try_recv().map_err(|_| SubmitError::Stopping)?;
@@ -168,8 +169,7 @@ impl NodeHandle {
         self.shared.inbox.note_join();
     }
 
-    /// Like [`transact`](Self::transact), but adds one op to the tentative entry. It needs no permit, because only one entry is
-    /// under way.
+    /// Like [`transact`](Self::transact), but adds one op to the tentative entry.
     pub fn transact_on<T, W, E>(
         &self,
         entry: &mut TentativeEntry<'_>,
@@ -187,22 +187,11 @@ impl NodeHandle {
         if write.is_empty() {
             return Ok((result, None));
         }
-        self.versions().check_peers_can_read(&write).map_err(SubmitError::from)?;
-        let demand = SpaceDemand::of_write(&write, growth, write.size());
-        self.shared.disk_reserve.take_for(demand).map_err(SubmitError::from)?;
+        let demand = Demand { kind: RequestKind::Proposed { write: &write, growth }, bytes: write.size() };
+        self.shared.admission.admit_now(demand)?;
         let op = entry.write(Write { trace, ..write }).map_err(SubmitError::from)?;
         op.keys_without_resets.iter().for_each(|key| warn_of_resets(key));
         Ok((result, Some(TransactionOp { dot: op.dot, staged: Instant::now() })))
-    }
-
-    /// Checks a write whose permit was given for `expected` bytes. A short command may rewrite a large value.
-    fn admit(&self, write: &Write, growth: Growth, expected: usize, permit: &mut Permit) -> Result<(), SubmitError> {
-        self.versions().check_peers_can_read(write)?;
-        let bytes = write.size();
-        if bytes > expected {
-            permit.grow(bytes - expected)?;
-        }
-        Ok(self.shared.disk_reserve.take_for(SpaceDemand::of_write(write, growth, bytes))?)
     }
 
     async fn durable_through(&self, position: u64) -> Result<(), SubmitError> {

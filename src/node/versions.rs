@@ -55,7 +55,7 @@ impl VersionCheck {
         let is_settled = |(address, link): (&String, &LinkView)| {
             stored.contains_key(address) || link.protocol.is_some() || link.away_since.is_some()
         };
-        self.views.until(left, |view| addresses.iter().zip(&view.links).all(is_settled)).await;
+        Box::pin(self.views.until(left, |view| addresses.iter().zip(&view.links).all(is_settled))).await;
     }
 
     /// Checks that no peer is known to be too old for the op. The check passes if this node already holds an op of the needed

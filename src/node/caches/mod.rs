@@ -186,7 +186,7 @@ impl Caches {
         let is_freeing = || *self.room.lock() != CacheRoom::Free && self.size.bytes() > 0;
         let adds = |op: &Arc<Op>| op.adding_entries().any(|entry| self.configured.has_key(&entry.key));
         if is_freeing() && ops.iter().any(adds) {
-            self.until(PUSH_PATIENCE, || !is_freeing()).await;
+            Box::pin(self.until(PUSH_PATIENCE, || !is_freeing())).await;
         }
     }
 

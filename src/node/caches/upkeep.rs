@@ -66,7 +66,7 @@ async fn keep_checking_disk(node: &NodeHandle) {
         let asking = node.clone();
         let space = spawn_blocking(move || asking.shared.storage.disk_space()).await;
         let free = if let Ok(Ok(space)) = space { space.free } else { u64::MAX };
-        let spare = free.saturating_sub(node.shared.disk_reserve.min_free());
+        let spare = free.saturating_sub(node.shared.admission.disk_reserve.min_free());
         let headroom = UNDER_WAY_BYTES + node.disk().key_bytes().min(MAX_COMPACTION_BYTES);
         let is_near = spare < headroom + headroom / 4;
         let is_within = spare < headroom;

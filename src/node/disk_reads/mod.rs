@@ -20,7 +20,7 @@ mod wanted;
 use std::pin::pin;
 use std::sync::Arc;
 
-use causeway_protocol::replica::Op;
+use causeway_protocol::replica::{Op, Write};
 use causeway_protocol::types::Key;
 use causeway_storage::{MAX_DISK_WAIT, PARALLEL_READS, ReadSpeed, Snapshot, Storage};
 use futures_util::{StreamExt, stream};
@@ -52,14 +52,13 @@ const MAX_CHECKED_RECORDS: usize = 1_024;
 #[error("the disk does not answer this node's reads in time")]
 pub struct ReadPoolFull;
 
-#[derive(Clone)]
 pub struct DiskReads {
     storage: Arc<dyn Storage>,
     speed: Arc<ReadSpeed>,
-    pool: Arc<ReadPool>,
+    pool: ReadPool,
     /// One permit for each thread of the pool. Requests wait here, where they can give up.
     threads: Arc<Semaphore>,
-    large_loads: Arc<Semaphore>,
+    large_loads: Semaphore,
 }
 
 impl DiskReads {
@@ -67,9 +66,9 @@ impl DiskReads {
         Self {
             speed: storage.disk().read_speed().clone(),
             storage,
-            pool: ReadPool::new(POOL_THREADS).into(),
+            pool: ReadPool::new(POOL_THREADS),
             threads: Semaphore::new(POOL_THREADS).into(),
-            large_loads: Semaphore::new(LARGE_LOADS).into(),
+            large_loads: Semaphore::new(LARGE_LOADS),
         }
     }
 
@@ -116,6 +115,14 @@ impl DiskReads {
         self.load_with(CLIENT_THREADS, list().into_iter().take(MAX_LOADED_RECORDS)).await
     }
 
+    pub(super) async fn load_for_write(&self, write: &Write) -> Result<(), ReadPoolFull> {
+        if !self.are_slow() {
+            return Ok(());
+        }
+        let list = || WantedRecord::of_write(write).take(MAX_LOADED_RECORDS).collect();
+        Box::pin(self.load(write.entries.len(), list)).await
+    }
+
     /// Loads the keys that the node is about to remove or evict. Like the ops of peers, they may use all threads of the pool.
     pub(super) async fn load_for_removal(&self, keys: Vec<Key>) -> Result<(), ReadPoolFull> {
         if !self.are_slow() {
@@ -131,7 +138,7 @@ impl DiskReads {
             return Ok(());
         }
         let records = Vec::from_iter(WantedRecord::of_ops(ops).take(MAX_LOADED_RECORDS));
-        self.load_with(POOL_THREADS, records.into_iter()).await
+        Box::pin(self.load_with(POOL_THREADS, records.into_iter())).await
     }
 
     async fn load_with(&self, threads: usize, records: impl Iterator<Item = WantedRecord>) -> Result<(), ReadPoolFull> {

@@ -29,7 +29,7 @@ pub enum KeyPart {
 
 impl WantedRecord {
     /// Iterates over the keys of a write that names no elements.
-    pub(crate) fn of_write(write: &Write) -> impl Iterator<Item = Self> {
+    pub(super) fn of_write(write: &Write) -> impl Iterator<Item = Self> {
         write.entries.iter().map(|(key, _)| Self { key: key.clone(), part: KeyPart::Nothing })
     }
 

@@ -15,19 +15,18 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 use super::RunnerSlot;
+use crate::admission::{Admission, Demand};
 use crate::command::Command;
-use crate::disk_reserve::{DiskReserve, SpaceDemand};
 use crate::handle::NodeComponents;
 use crate::inbox::Inbox;
-use crate::{DiskReads, NodeHealth, Views};
+use crate::{NodeHealth, Permit, Views};
 
 pub(super) struct NodeHost {
     inbox: Arc<Inbox>,
     storage: Arc<dyn Storage>,
     views: Arc<Views>,
     health: Arc<NodeHealth>,
-    disk_reserve: Arc<DiskReserve>,
-    disk_reads: DiskReads,
+    admission: Arc<Admission>,
     runner: Arc<RunnerSlot>,
     journal: Arc<Mutex<JournalFile>>,
 }
@@ -39,8 +38,7 @@ impl NodeHost {
             storage: node.storage.clone(),
             views: node.views.clone(),
             health: node.health.clone(),
-            disk_reserve: node.disk_reserve.clone(),
-            disk_reads: node.disk_reads.clone(),
+            admission: node.admission.clone(),
             runner: node.ordering.runner.clone(),
             journal: Arc::new(Mutex::new(journal)),
         }
@@ -66,14 +64,11 @@ impl GroupHost for NodeHost {
 
     fn load(&self, ops: Vec<Arc<Op>>) -> BoxFuture<'_, ()> {
         // Committed ops can't be refused. Without a load, the owner reads their records itself.
-        async move { _ = self.disk_reads.load_for_ops(&ops).await }.boxed()
+        async move { _ = self.admission.prepare(Demand::of_committed(&ops), &mut Permit::default()).await }.boxed()
     }
 
     fn deliver(&self, primary: NodeId, ops: Vec<Arc<Op>>) -> bool {
-        let demand = SpaceDemand::of_ops(&ops, ops.iter().map(|op| op.size()).sum());
-        let is_read_only = self.views.latest().read_only;
-        !is_read_only
-            && self.disk_reserve.take_for(demand).is_ok()
+        self.admission.admit_now(Demand::of_committed(&ops)).is_ok()
             && self.inbox.send(Command::Input(Input::Committed { primary, ops })).is_ok()
     }
 

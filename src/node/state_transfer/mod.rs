@@ -12,8 +12,8 @@ pub(super) use receiver::TransferReceiver;
 use receiver::{ChunkSpace, ReceiveAction};
 use tokio::sync::oneshot;
 
+use super::admission::{Demand, RequestKind, SubmitError};
 use super::command::Command;
-use super::disk_reserve::Spender;
 use super::handle::{NodeHandle, PushError};
 
 impl NodeHandle {
@@ -27,16 +27,13 @@ impl NodeHandle {
     async fn take_chunk(self, chunk: TransferChunk, bytes: usize) -> Result<ChunkAnswer, PushError> {
         let push = chunk.push.clone();
         let answer = self.push(push.clone()).await?;
-        if self.view().read_only {
-            return Err(Rejection::ReadOnly.into());
-        }
-        let space = match self.shared.disk_reserve.take(bytes, Spender::PeerState) {
-            Ok(()) if self.health().has_room().is_ok() => ChunkSpace::Ample,
-            Ok(()) => ChunkSpace::InReserve,
-            Err(_) => ChunkSpace::Lacking,
+        let kind = RequestKind::Chunk { is_last: chunk.is_last };
+        let (space, _permit) = match self.shared.admission.admit(Demand { kind, bytes }).await {
+            Ok(permit) if self.health().has_room().is_ok() => (ChunkSpace::Ample, Some(permit)),
+            Ok(permit) => (ChunkSpace::InReserve, Some(permit)),
+            Err(SubmitError::DiskFull(_)) => (ChunkSpace::Lacking, None),
+            Err(refusal) => return Err(refusal.into()),
         };
-        // After the last chunk, the node replays its recent ops on the new state. Any of them may be a large write.
-        let _claim = if chunk.is_last { Some(self.account().claim_for_unknown_write().await) } else { None };
         let shared = self.shared.clone();
         let receiving = tokio::task::spawn_blocking(move || {
             let view = shared.views.latest().clone();

@@ -314,7 +314,8 @@ impl OpenTransfer {
         if !is_last {
             return Ok(false);
         }
-        let make_room = || (StagingPause::begin(&node.inbox, &node.account), node.storage.disk().free_write_buffers());
+        let make_room =
+            || (StagingPause::begin(&node.inbox, &node.admission.account), node.storage.disk().free_write_buffers());
         for _ in 0..MAX_ROUNDS {
             let replayed = self.builder.replay_log(make_room)?;
             if replayed.count <= FEW_OPS.count && replayed.bytes <= FEW_OPS.bytes {

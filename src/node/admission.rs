@@ -1,0 +1,245 @@
+//! Admission: why a write or a push waits, and why it is refused.
+//!
+//! Each request states its [`Demand`], and [`Admission::admit`] returns a [`Permit`] or a refusal. A refusal changes nothing. The
+//! request first [waits](Admission::prepare) for these, in this order:
+//!
+//! | it waits for | who | at most | then |
+//! |---|---|---|---|
+//! | the versions of the peers | a write that needs a newer protocol | 2 s after the start | it goes on |
+//! | room in the [caches](Caches) | a write or a push that adds to a cache | 10 s; a push 0.5 s | [`CacheFull`]; a push goes on |
+//! | the [read pool](DiskReads) | a write and ops, while reads are slow | until the disk counts as stalled | [`ReadPoolFull`] |
+//! | [memory](Account) | a large write, and the last chunk of a state | 2 s | it goes on |
+//! | a slot in the [queue](RequestQueue) | a transaction | no limit | |
+//!
+//! It then [passes](Admission::grant) these checks, in this order:
+//!
+//! | check | who | refusal |
+//! |---|---|---|
+//! | all peers can read the op | each write whose changes are known | [`OlderPeer`] |
+//! | the node is [writable](Admission::check_writable) | clients | [`Draining`], [`NodeRemoved`], read-only, [`DiskReserveReached`] |
+//! | no commit has failed | committed ops, chunks | read-only |
+//! | the queue has a slot, or the slot can grow | clients and pushes, in separate queues | [`Overloaded`] |
+//! | the [disk reserve](DiskReserve) stays free | all that has content | [`DiskReserveReached`] |
+//!
+//! A transaction passes twice: before it runs, and with the write that it has decided on. The owner can't wait in between, so the
+//! caller loads the records, reserves the memory and waits for the caches itself.
+//!
+//! The node's workers write like clients. Two of their writes are never refused, because they only free space: the clean-up of stale
+//! values in caches, and the primary's removal of expired values. Its ops are checked when they are committed.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+
+use causeway_protocol::replica::{Op, Write, WriteError};
+use causeway_protocol::types::OpSize;
+use causeway_util::budget::Account;
+
+use crate::caches::{CacheFull, Caches};
+use crate::disk_reads::{DiskReads, ReadPoolFull};
+use crate::disk_reserve::{DiskReserve, DiskReserveReached, Growth, SpaceDemand, Spender};
+use crate::permits::{Overloaded, Permit, RequestQueue};
+use crate::removed_nodes::NodeRemoved;
+use crate::versions::{OlderPeer, VersionCheck};
+use crate::views::Views;
+
+/// This node takes no client writes because it is being drained. Nothing changed.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("this node is being drained: it takes no more writes, and is about to be stopped; write to another node")]
+pub struct Draining;
+
+#[derive(Debug, thiserror::Error)]
+pub enum SubmitError {
+    #[error(transparent)]
+    Draining(#[from] Draining),
+    #[error(transparent)]
+    Removed(#[from] NodeRemoved),
+    /// The write would use the disk reserve.
+    #[error(transparent)]
+    DiskFull(#[from] DiskReserveReached),
+    #[error(transparent)]
+    Overloaded(#[from] Overloaded),
+    #[error(transparent)]
+    ReadPoolFull(#[from] ReadPoolFull),
+    #[error(transparent)]
+    CacheFull(#[from] CacheFull),
+    #[error(transparent)]
+    Refused(#[from] WriteError),
+    #[error(transparent)]
+    OlderPeer(#[from] OlderPeer),
+    /// The node is stopping. The outcome is unknown if the request was under way.
+    #[error("this node is stopping")]
+    Stopping,
+}
+
+/// What a request asks of the node.
+#[derive(Clone, Copy)]
+pub(crate) struct Demand<'a> {
+    pub(crate) kind: RequestKind<'a>,
+    /// The size of its keys and values. It is an estimate while the changes are not known.
+    pub(crate) bytes: usize,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum RequestKind<'a> {
+    /// A client's write whose body is not read yet.
+    Announced,
+    /// A client's write that does not depend on present values.
+    Write(&'a Write),
+    /// A transaction that has not run yet.
+    Transaction,
+    /// The write of a transaction, whose permit was given for `expected` bytes. A short command may rewrite a large value.
+    Decided { write: &'a Write, growth: Growth, expected: usize },
+    /// A write for the primary's tentative entry. It needs no slot, because only one entry is under way.
+    Proposed { write: &'a Write, growth: Growth },
+    /// The ops of a peer. A push without ops only asks what this node has.
+    Push(&'a [Arc<Op>]),
+    /// Ops that the group has committed. The group limits how many are under way.
+    Committed(&'a [Arc<Op>]),
+    /// A chunk of a peer's state.
+    Chunk { is_last: bool },
+}
+
+impl<'a> Demand<'a> {
+    pub(crate) fn of_push(ops: &'a [Arc<Op>]) -> Self {
+        Self { kind: RequestKind::Push(ops), bytes: ops.iter().map(|op| op.size()).sum() }
+    }
+
+    pub(crate) fn of_committed(ops: &'a [Arc<Op>]) -> Self {
+        Self { kind: RequestKind::Committed(ops), ..Self::of_push(ops) }
+    }
+
+    fn write(self) -> Option<&'a Write> {
+        match self.kind {
+            RequestKind::Write(write) | RequestKind::Decided { write, .. } | RequestKind::Proposed { write, .. } => {
+                Some(write)
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether a client's write enters the node with this demand.
+    fn is_new_write(self) -> bool {
+        matches!(self.kind, RequestKind::Announced | RequestKind::Write(_) | RequestKind::Transaction)
+    }
+
+    fn disk_space(self) -> Option<SpaceDemand> {
+        let Self { kind, bytes } = self;
+        match kind {
+            RequestKind::Announced | RequestKind::Transaction | RequestKind::Push([]) => None,
+            RequestKind::Write(write) => Some(SpaceDemand::new(bytes, Spender::of_write(write))),
+            RequestKind::Decided { write, growth, .. } | RequestKind::Proposed { write, growth } => {
+                Some(SpaceDemand::of_write(write, growth, bytes))
+            }
+            RequestKind::Push(ops) | RequestKind::Committed(ops) => Some(SpaceDemand::of_ops(ops, bytes)),
+            RequestKind::Chunk { .. } => Some(SpaceDemand::new(bytes, Spender::PeerState)),
+        }
+    }
+}
+
+/// All limits on the requests of one node.
+pub(crate) struct Admission {
+    pub(crate) views: Arc<Views>,
+    pub(crate) versions: VersionCheck,
+    pub(crate) caches: Arc<Caches>,
+    pub(crate) disk_reads: DiskReads,
+    pub(crate) account: Arc<Account>,
+    pub(crate) writes: Arc<RequestQueue>,
+    pub(crate) pushes: Arc<RequestQueue>,
+    pub(crate) disk_reserve: Arc<DiskReserve>,
+    pub(crate) is_draining: AtomicBool,
+}
+
+impl Admission {
+    pub(crate) async fn admit(&self, demand: Demand<'_>) -> Result<Permit, SubmitError> {
+        let mut permit = Permit::default();
+        self.prepare(demand, &mut permit).await?;
+        self.grant(demand, &mut permit)?;
+        Ok(permit)
+    }
+
+    /// Like [`admit`](Self::admit), for a caller that can't wait.
+    pub(crate) fn admit_now(&self, demand: Demand<'_>) -> Result<Permit, SubmitError> {
+        let mut permit = Permit::default();
+        self.grant(demand, &mut permit)?;
+        Ok(permit)
+    }
+
+    /// Waits for what the request needs. The rare waits are boxed, because each request pays for the size of this future.
+    pub(crate) async fn prepare(&self, demand: Demand<'_>, permit: &mut Permit) -> Result<(), SubmitError> {
+        match demand.kind {
+            RequestKind::Write(write) => {
+                self.versions.wait_for_versions(write).await;
+                if self.caches.holds_back(write) {
+                    Box::pin(self.caches.until_room()).await?;
+                }
+                self.disk_reads.load_for_write(write).await?;
+                let weight = OpSize { bytes: demand.bytes, keys: write.entries.len(), elements: 0 }.weight();
+                permit.memory = self.account.claim_for_write(weight, demand.bytes).await;
+            }
+            RequestKind::Transaction => {
+                self.check_not_draining()?;
+                permit.slot = Some(self.writes.wait_for_slot(demand.bytes).await);
+            }
+            RequestKind::Push(ops) => {
+                self.caches.pace(ops).await;
+                self.disk_reads.load_for_ops(ops).await?;
+            }
+            RequestKind::Committed(ops) => self.disk_reads.load_for_ops(ops).await?,
+            // After the last chunk, the node replays its recent ops on the new state. Any of them may be a large write.
+            RequestKind::Chunk { is_last: true } => {
+                permit.memory = Some(Box::pin(self.account.claim_for_unknown_write()).await);
+            }
+            RequestKind::Chunk { is_last: false }
+            | RequestKind::Announced
+            | RequestKind::Decided { .. }
+            | RequestKind::Proposed { .. } => {}
+        }
+        Ok(())
+    }
+
+    /// Runs all checks, and adds to the permit what the request takes. Never waits.
+    pub(crate) fn grant(&self, demand: Demand<'_>, permit: &mut Permit) -> Result<(), SubmitError> {
+        let Demand { kind, bytes } = demand;
+        if let Some(write) = demand.write() {
+            self.versions.check_peers_can_read(write)?;
+        }
+        if demand.is_new_write() {
+            self.check_writable()?;
+        }
+        if matches!(kind, RequestKind::Committed(_) | RequestKind::Chunk { .. }) && self.views.latest().read_only {
+            return Err(WriteError::ReadOnly.into());
+        }
+        match (kind, &mut permit.slot) {
+            (RequestKind::Announced | RequestKind::Write(_), slot) => *slot = Some(self.writes.reserve(bytes)?),
+            (RequestKind::Push(_), slot) => *slot = Some(self.pushes.reserve(bytes)?),
+            (RequestKind::Decided { expected, .. }, Some(slot)) if bytes > expected => slot.grow(bytes - expected)?,
+            _ => {}
+        }
+        if demand.is_new_write() {
+            // A drain waits until no write has a slot. The check before the slot keeps refused clients out of that count.
+            // This one ensures that no write follows once the drain has seen an empty queue.
+            self.check_not_draining()?;
+        }
+        // This comes last, because a later refusal would not give the space back.
+        if let Some(space) = demand.disk_space() {
+            self.disk_reserve.take_for(space)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the reason why the node takes no write from clients at all, if there is one. The write may be a delete, so a part
+    /// of the disk reserve counts as free.
+    pub(crate) fn check_writable(&self) -> Result<(), SubmitError> {
+        self.check_not_draining()?;
+        match &**self.views.latest() {
+            view if view.read_only => return Err(WriteError::ReadOnly.into()),
+            view if view.agreed_removals.has_this_node() => return Err(NodeRemoved.into()),
+            _ => {}
+        }
+        Ok(self.disk_reserve.take(0, Spender::Delete)?)
+    }
+
+    pub(crate) fn check_not_draining(&self) -> Result<(), Draining> {
+        if self.is_draining.load(SeqCst) { Err(Draining) } else { Ok(()) }
+    }
+}
