@@ -19,11 +19,9 @@ use causeway_http::HttpOptions;
 use causeway_net::listen::{ExpressThread, Workers};
 use causeway_net::security::guard::PeerGuard;
 use causeway_net::security::secrets;
-use causeway_node::{
-    AdmissionLimit, NodeHandle, NodeOptions, Observer, ObserverPair, RunningNode, keep_removing_expired,
-    keep_removing_tombstones, keep_sweeping,
-};
+use causeway_node::{AdmissionLimit, NodeHandle, NodeOptions, Observer, ObserverPair, RunningNode};
 use causeway_observability::findings::{self, SymptomSources};
+use causeway_observability::metrics::clock::ClockWorker;
 use causeway_observability::metrics::{self, NodeMetrics};
 use causeway_observability::telemetry::{LogFormat, LogQueue, Telemetry, TelemetryError};
 use causeway_protocol::replica::{COMMON_OP_BYTES, CacheSettings, ReplicaOptions, Seed};
@@ -31,7 +29,7 @@ use causeway_protocol::types::RemovalBudgets;
 use causeway_redis::RedisMetrics;
 use causeway_replication::SenderOptions;
 use causeway_storage::{DiskOptions, DiskStorage, OpenError, StoreIdentity};
-use causeway_util::background::{self, watched};
+use causeway_util::background::{self, Worker};
 use causeway_util::budget::Account;
 use futures_util::future::join_all;
 use prometheus::Registry;
@@ -177,7 +175,8 @@ async fn start_and_stop(
     };
     telemetry.attach(running.handle.clone());
     metrics.attach(&registry, running.handle.clone());
-    spawn_upkeep(&running.handle, metrics);
+    ClockWorker::new(metrics).spawn();
+    causeway_node::spawn_workers(&running.handle);
     let listeners = bind(&config).await?;
     let files = secrets::FileGauges::register(&registry);
     let keys = secrets::start(config.secrets.clone(), &config.cluster, &files);
@@ -236,15 +235,7 @@ fn spawn_check_for_findings(
         lost_log_lines: log.lost_lines(),
         lost_spans: telemetry.lost_spans(),
     };
-    tokio::spawn(watched("the check for findings", findings::keep_checking(components.node.clone(), sources)));
-}
-
-fn spawn_upkeep(node: &NodeHandle, metrics: Arc<NodeMetrics>) {
-    tokio::spawn(watched("the check of the clock", metrics::clock::watch(metrics)));
-    tokio::spawn(watched("the removal of expired values", keep_removing_expired(node.clone())));
-    tokio::spawn(watched("the removal of tombstones", keep_removing_tombstones(node.clone())));
-    tokio::spawn(watched("the sweep of removed elements", keep_sweeping(node.clone())));
-    tokio::spawn(watched("the upkeep of caches", causeway_node::keep_caches(node.clone())));
+    findings::spawn_workers(components.node, sources);
 }
 
 /// Starts the thread for role reports and for the consensus group. If these waited behind clients, a busy node would seem cut off.

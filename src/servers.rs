@@ -11,12 +11,12 @@ use causeway_net::listen::{self, ExpressThread, ListenOptions, ListenerEnd, Loca
 use causeway_net::security::guard::PeerGuard;
 use causeway_net::security::tls::ActiveTls;
 use causeway_node::{NodeHandle, ProcessUsage};
-use causeway_observability::metrics::watches::{self, LimitWatch};
+use causeway_observability::metrics::watches::{LimitWatch, LimitWorker};
 use causeway_observability::requests::RequestMetrics;
 use causeway_observability::usage;
 use causeway_redis::scripts::ScriptLimits;
 use causeway_redis::{MasterNames, RedisLimits, RedisMetrics, RedisOptions, RedisServer};
-use causeway_util::background::watched;
+use causeway_util::background::{Worker, watched};
 use causeway_util::budget::Budget;
 use futures_util::FutureExt;
 use prometheus::Registry;
@@ -141,7 +141,7 @@ pub(super) fn serve(
         }
         let options = options("redis", tls.clients(), connections);
         node.events().set_flags(config.event_flags, |_| true);
-        tokio::spawn(watched("the announcer of expired keys", node.events().clone().keep_announcing_expired()));
+        node.events().start_announcing_expired();
         let server = RedisServer::new(node.clone(), redis, &options);
         tokio::spawn(watched("the announcer of the Redis port", server.clone().keep_announcing()));
         // The port serves only once the keys are counted, so that a client's first `INFO` has the counts.
@@ -151,7 +151,7 @@ pub(super) fn serve(
     let options = ListenOptions { express, ..options("clients", tls.clients(), http_connections) };
     servers
         .push(tokio::spawn(watched("the HTTP port", listen::serve(listeners.clients, clients, options, shutdown()))));
-    tokio::spawn(watched("the check of the limits", watches::watch(limits, node.clone())));
+    LimitWorker::new(limits, node.clone()).spawn();
     servers
 }
 

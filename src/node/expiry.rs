@@ -1,4 +1,4 @@
-//! The task that removes expired values. The task only finds the records; the replica checks
+//! The worker that removes expired values. It only finds the records; the replica checks
 //! each again. A removal is a write like any other, so it pauses while the node is drained or overloaded. Like every
 //! delete, it may use the disk reserve. In an ordered database, only the primary removes, through its group.
 //!
@@ -13,8 +13,8 @@ use causeway_protocol::replica::{Write, WriteError};
 use causeway_protocol::types::{
     Change, DatabaseSet, DueGarbage, Key, KeyStates, Name, NameRange, RemovalHorizon, Unreadable,
 };
+use causeway_util::background::{Worker, WorkerState};
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
 
 use super::findings::peers_that_delay_removals;
 use super::{FindingKind, NodeHandle, SubmitError};
@@ -83,25 +83,32 @@ impl GarbageSearch {
     }
 }
 
-/// Removes expired values whenever they are due. Never returns.
-pub async fn keep_removing_expired(node: NodeHandle) {
-    loop {
+pub(crate) struct ExpiryWorker {
+    pub(crate) node: NodeHandle,
+}
+
+impl Worker for ExpiryWorker {
+    const NAME: &str = "the removal of expired values";
+
+    async fn work(&mut self) -> WorkerState {
+        let node = &self.node;
         let mut has_more = false;
         if node.view().removal_horizon.is_some_and(|horizon| horizon.is_forced) {
-            force_removals(&node).await;
+            force_removals(node).await;
         } else {
-            has_more |= remove_expired(&node, Databases::Unordered).await;
+            has_more |= remove_expired(node, Databases::Unordered).await;
             if let Some(proposal) = node.ordering().group().and_then(ConsensusGroup::proposal) {
-                has_more |= remove_expired(&node, Databases::Ordered(&proposal)).await;
+                has_more |= remove_expired(node, Databases::Ordered(&proposal)).await;
             }
         }
-        if !has_more {
-            if !peers_that_delay_removals(&node, &node.view()).is_empty() {
-                // The finding needs the number of live keys, which a node without a Redis port does not count otherwise.
-                let _ = node.key_counter().until_counted().await;
-            }
-            sleep(CHECK_INTERVAL).await;
+        if has_more {
+            return WorkerState::Busy;
         }
+        if !peers_that_delay_removals(node, &node.view()).is_empty() {
+            // The finding needs the number of live keys, which a node without a Redis port does not count otherwise.
+            let _ = node.key_counter().until_counted().await;
+        }
+        WorkerState::Idle(CHECK_INTERVAL)
     }
 }
 

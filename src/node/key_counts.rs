@@ -1,21 +1,21 @@
-//! How many keys the Redis port shows in each database, and the task that keeps these counts ready.
+//! How many keys the Redis port shows in each database, and the worker that keeps these counts ready.
 //!
-//! The task counts all keys after a start and after a state transfer. `DBSIZE` waits for the result, while other commands go on.
+//! The worker counts all keys after a start and after a state transfer. `DBSIZE` waits for the result, while other commands go on.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use causeway_protocol::types::KeyCounts;
 use causeway_storage::{Storage, StorageError};
-use causeway_util::background::watched;
+use causeway_util::background::{Worker, WorkerState};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::views::Views;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// After the task has read all keys, it rests so many times as long.
+/// After the worker has read all keys, it rests so many times as long.
 const REST_FACTOR: u32 = 4;
 const MAX_START_DELAY: Duration = Duration::from_secs(1);
 
@@ -42,22 +42,30 @@ impl KeyCounter {
         counted.unwrap_or_else(|error| Err(StorageError::Engine(error.to_string())))
     }
 
-    /// Starts a task that keeps the counts ready. Returns after the first count, or after a second.
+    /// Starts the worker that keeps the counts ready. Returns after the first count, or after a second.
     pub async fn start(self) {
-        let (counted, first_count) = oneshot::channel::<()>();
-        tokio::spawn(watched("the count of keys", async move {
-            let mut counted = Some(counted);
-            loop {
-                let began = Instant::now();
-                if let Err(error) = self.until_counted().await {
-                    // The store logs a damaged record itself.
-                    tracing::debug!(%error, "the keys were not counted");
-                }
-                drop(counted.take());
-                sleep(CHECK_INTERVAL.max(REST_FACTOR * began.elapsed())).await;
-            }
-        }));
-        // The task only ever closes the channel.
-        let _ = timeout(MAX_START_DELAY, first_count).await;
+        let (first_count, counted) = oneshot::channel();
+        KeyCountWorker { counter: self, first_count: Some(first_count) }.spawn();
+        // The worker only ever closes the channel.
+        let _ = timeout(MAX_START_DELAY, counted).await;
+    }
+}
+
+struct KeyCountWorker {
+    counter: KeyCounter,
+    first_count: Option<oneshot::Sender<()>>,
+}
+
+impl Worker for KeyCountWorker {
+    const NAME: &str = "the count of keys";
+
+    async fn work(&mut self) -> WorkerState {
+        let began = Instant::now();
+        if let Err(error) = self.counter.until_counted().await {
+            // The store logs a damaged record itself.
+            tracing::debug!(%error, "the keys were not counted");
+        }
+        self.first_count = None;
+        WorkerState::Idle(CHECK_INTERVAL.max(REST_FACTOR * began.elapsed()))
     }
 }

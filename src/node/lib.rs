@@ -58,13 +58,14 @@ mod trimming;
 mod versions;
 mod views;
 mod waiters;
+mod workers;
 mod writers;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use admission::{Draining, SubmitError};
 pub use backups::UndoOutcome;
-pub use caches::{CacheFull, Caches, keep_caches};
+pub use caches::{CacheFull, Caches};
 pub use catch_up::{CatchUp, StalledJoin};
 pub use causeway_consensus::{ConsensusGroup, Proposal, RunMode};
 use causeway_protocol::causality::WallMs;
@@ -74,7 +75,6 @@ pub use contacts::{BootId, Contacts, PeerTraffic};
 pub use disk_reads::{DiskReads, KeyPart, MAX_LOADED_RECORDS, POOL_READ_BYTES, ReadPoolFull, WantedRecord};
 pub use disk_reserve::{DiskReserveReached, Growth};
 pub use draining::{DrainProgress, PeerBehind};
-pub use expiry::keep_removing_expired;
 pub use findings::{ConflictWalk, EndedFinding, Finding, FindingKind, Incidents, PastEvents, PrimaryChange, Severity};
 pub use glob::{Glob, PatternTooLong};
 pub use handle::{ConfiguredMembers, NodeHandle, PushError};
@@ -94,12 +94,11 @@ pub use replies::deliver_replies;
 pub use roles::Roles;
 pub use start::{NodeOptions, RunningNode, start};
 pub use state_transfer::{TransferProgress, TransferTotals, Transfers};
-pub use sweeping::keep_sweeping;
-pub use tombstones::keep_removing_tombstones;
 pub use transaction::{KeyReader, TransactionOp, TransactionWrite};
 pub use versions::OlderPeer;
 pub use views::{ContextNotReached, OriginGap, Views};
 pub use waiters::{KeyWaiters, WaitTarget, Waiter};
+pub use workers::spawn_workers;
 pub use writers::TRANSACTION_STACK_BYTES;
 
 /// The time by this machine's clock.

@@ -1,4 +1,4 @@
-//! The task that removes tombstones as soon as their resets are [spent](StableOps). Otherwise [`expiry`](super::expiry) removes them
+//! The worker that removes tombstones as soon as their resets are [spent](StableOps). Otherwise [`expiry`](super::expiry) removes them
 //! after a week.
 //!
 //! Each node queues the tombstones that it writes. The queue is bounded and volatile. If it has
@@ -12,9 +12,9 @@ use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::{Visible, Write, WriteError};
 use causeway_protocol::types::key_name::database_of;
 use causeway_protocol::types::{Address, Change, Name, NameRange, RecordClass, Siblings, StableOps, Unreadable, Value};
+use causeway_util::background::{Worker, WorkerState};
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
 
 use super::{NodeHandle, SubmitError};
 
@@ -88,6 +88,11 @@ impl TombstoneQueue {
         Some((last?, batch.addresses))
     }
 
+    /// Returns the last op whose tombstones are not in the queue, once it is stable.
+    fn take_missed(&self, stable: &StableOps) -> Option<Dot> {
+        self.0.lock().missed.take_if(|op| stable.has(*op))
+    }
+
     fn note_missed(&self, op: Dot) {
         self.0.lock().missed.get_or_insert(op);
     }
@@ -110,27 +115,32 @@ impl TombstoneBatch {
     }
 }
 
-/// Removes the spent tombstones at each [`CHECK_INTERVAL`]. Never returns.
-pub async fn keep_removing_tombstones(node: NodeHandle) {
-    let queue = &node.shared.tombstones;
-    loop {
-        sleep(CHECK_INTERVAL).await;
+pub(crate) struct TombstoneWorker {
+    pub(crate) node: NodeHandle,
+}
+
+impl Worker for TombstoneWorker {
+    const NAME: &str = "the removal of tombstones";
+
+    async fn work(&mut self) -> WorkerState {
+        let node = &self.node;
+        let queue = &node.shared.tombstones;
         let view = node.view();
         let Some(stable) = view.stable_ops.as_ref().filter(|_| node.health().check_writable().is_ok()) else {
-            continue;
+            return WorkerState::Idle(CHECK_INTERVAL);
         };
         while let Some((op, addresses)) = queue.take(stable) {
-            if remove_spent(&node, addresses).await.is_err() {
+            if remove_spent(node, addresses).await.is_err() {
                 queue.note_missed(op);
                 break;
             }
         }
-        let missed = queue.0.lock().missed.take_if(|op| stable.has(*op));
-        if let Some(op) = missed
-            && remove_all_spent(&node, stable).await.is_err()
+        if let Some(op) = queue.take_missed(stable)
+            && remove_all_spent(node, stable).await.is_err()
         {
             queue.note_missed(op);
         }
+        WorkerState::Idle(CHECK_INTERVAL)
     }
 }
 

@@ -53,7 +53,7 @@ pub struct Views {
     epoch: std::time::Instant,
     /// The number of the beat in which the replica last got [`Input::Hurry`].
     hurried_beat: AtomicU64,
-    /// Wakes the task that [syncs](super::caches::keep_caches) the log.
+    /// Wakes the worker that syncs the log.
     pub(super) sync_requests: Arc<Notify>,
 }
 

@@ -1,13 +1,62 @@
-//! Notices the end of a task or a thread that must last as long as the node. A node that kept running without one of them
-//! might acknowledge writes and send them to nobody. So `main` stops the node at the first [`failure`].
+//! Background tasks. A [`Worker`] does its job in rounds; any other task that must last as long as the node runs in [`watched`].
+//!
+//! A node that kept running without one of its tasks or threads might acknowledge writes and send them to nobody. So `main` stops
+//! the node at the first [`failure`].
 
 use std::sync::LazyLock;
 use std::thread;
+use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
 
 /// One sentence for each end. A process runs one node, and a panic has no other way to `main` from every thread.
 static ENDS: LazyLock<watch::Sender<Vec<String>>> = LazyLock::new(watch::Sender::default);
+
+/// A task that works in rounds for as long as the node runs.
+pub trait Worker: Send + Sized + 'static {
+    /// Begins the report of a failure, such as "the removal of tombstones".
+    const NAME: &str;
+    /// The pause before the first round.
+    const START_DELAY: Duration = Duration::ZERO;
+
+    /// Does one round. A round that returns [`WorkerState::Busy`] must have awaited something, or it blocks its thread.
+    fn work(&mut self) -> impl Future<Output = WorkerState> + Send;
+
+    /// Returns the signal that ends the next pause early, if there is one.
+    fn wakeup(&self) -> Option<&Notify> {
+        None
+    }
+
+    /// Runs the worker on the current runtime.
+    fn spawn(self) {
+        tokio::spawn(watched(Self::NAME, run(self)));
+    }
+}
+
+/// The state of a [`Worker`] after a round.
+#[derive(Clone, Copy, Debug)]
+pub enum WorkerState {
+    /// The next round begins at once.
+    Busy,
+    /// The next round begins after this pause.
+    Idle(Duration),
+    /// The worker can't go on, so the node stops.
+    Failed,
+}
+
+async fn run<W: Worker>(mut worker: W) {
+    let mut state = if W::START_DELAY.is_zero() { WorkerState::Busy } else { WorkerState::Idle(W::START_DELAY) };
+    loop {
+        match (state, worker.wakeup()) {
+            (WorkerState::Busy, _) => {}
+            (WorkerState::Idle(pause), None) => sleep(pause).await,
+            (WorkerState::Idle(pause), Some(wakeup)) => _ = timeout(pause, wakeup.notified()).await,
+            (WorkerState::Failed, _) => return,
+        }
+        state = worker.work().await;
+    }
+}
 
 /// Runs a task, and reports when it returns or panics. To drop the task is no failure. `name` begins the report.
 pub async fn watched<T>(name: impl Into<String>, task: impl Future<Output = T>) -> T {
@@ -58,6 +107,29 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
+
+    /// Returns these states, the last one first.
+    struct ScriptedWorker(Vec<WorkerState>, Notify);
+
+    impl Worker for ScriptedWorker {
+        const NAME: &str = "a scripted worker";
+
+        async fn work(&mut self) -> WorkerState {
+            self.1.notify_one();
+            self.0.pop().expect("no round follows a failure")
+        }
+
+        fn wakeup(&self) -> Option<&Notify> {
+            Some(&self.1)
+        }
+    }
+
+    #[tokio::test]
+    async fn wakeup_ends_a_pause_and_a_failure_is_reported() {
+        let states = vec![WorkerState::Failed, WorkerState::Idle(Duration::MAX), WorkerState::Busy];
+        ScriptedWorker(states, Notify::new()).spawn();
+        assert_eq!(failure("a scripted worker").await, "a scripted worker has ended");
+    }
 
     #[tokio::test]
     async fn return_and_panic_are_reported_but_a_drop_is_not() {

@@ -1,4 +1,4 @@
-//! The task that searches the caches for values that may be stale, after a flush or a state transfer. The replica has
+//! The worker that searches the caches for values that may be stale, after a flush or a state transfer. The replica has
 //! [the rule](causeway_protocol::replica::Suspects), and deletes the keys. It does so at a draining or full node, too.
 
 use std::sync::Arc;
@@ -7,9 +7,9 @@ use std::time::Duration;
 use causeway_protocol::replica::{Input, View};
 use causeway_protocol::types::key_name::{DATABASES, database_of};
 use causeway_protocol::types::{Key, Unreadable};
+use causeway_util::background::{Worker, WorkerState};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
 
 use crate::NodeHandle;
 use crate::command::Command;
@@ -27,8 +27,15 @@ struct SearchPage {
     after: Option<Key>,
 }
 
-pub(super) async fn keep_cleaning_up(node: &NodeHandle) {
-    loop {
+pub(super) struct CleanUpWorker {
+    pub(super) node: NodeHandle,
+}
+
+impl Worker for CleanUpWorker {
+    const NAME: &str = "the clean-up of caches";
+
+    async fn work(&mut self) -> WorkerState {
+        let node = &self.node;
         let view = node.view();
         let databases = view.suspect_search(node.members().own).map(|search| Vec::from_iter(search.databases()));
         if let Some(databases) = databases.filter(|_| !view.read_only)
@@ -36,7 +43,7 @@ pub(super) async fn keep_cleaning_up(node: &NodeHandle) {
         {
             node.shared.inbox.feed(Input::Searched(view.suspects.clone()));
         }
-        sleep(CHECK_INTERVAL).await;
+        WorkerState::Idle(CHECK_INTERVAL)
     }
 }
 

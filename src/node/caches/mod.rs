@@ -23,6 +23,7 @@
 mod allowance;
 mod clean_up;
 mod endings;
+mod eviction;
 mod excess;
 mod hand;
 mod recent_reads;
@@ -45,7 +46,7 @@ use tokio::time::timeout;
 use self::allowance::Allowance;
 use self::recent_reads::RecentReads;
 use self::size::CacheSize;
-pub use self::upkeep::keep_caches;
+pub(crate) use self::upkeep::spawn_workers;
 use super::views::Views;
 
 /// How long a client's write waits for room.

@@ -1,13 +1,13 @@
 //! Keyspace notifications. No op holds them: each node derives its own, and only while it has subscribers for them.
 //!
 //! The committer derives the events of each [`commit`]. They wait in a queue until the owner makes their op visible, and
-//! leave just before its messages. A task announces the keys that expire, from a [`schedule`]. Its events join the same
+//! leave just before its messages. A worker announces the keys that expire, from a [`schedule`]. Its events join the same
 //! queue, so the events of a key keep their order.
 //!
 //! A node that may be behind announces only the ends before its [present](causeway_protocol::replica::View::present), because
 //! renewals of the other keys may be on their way.
 //!
-//! The committer and that task also send invalidations to the clients that track keys. Invalidations need no order, so they skip
+//! The committer and that worker also send invalidations to the clients that track keys. Invalidations need no order, so they skip
 //! the queue.
 
 mod commit;
@@ -23,9 +23,9 @@ use causeway_protocol::replica::{Append, Checkpoint, MonoMs};
 use causeway_protocol::types::key_name::{database_of, name_of};
 use causeway_protocol::types::{EventFlags, Key, KeyCause, KeyEvent, Message, Siblings, Unreadable};
 use causeway_storage::{CommitBatch, Snapshot, Storage, StorageError};
+use causeway_util::background::{Worker, WorkerState};
 use parking_lot::Mutex;
 use tokio::task::{JoinHandle, spawn_blocking};
-use tokio::time::sleep;
 
 use self::commit::CommitEvents;
 use self::schedule::{Deadline, ExpirySchedule, MAX_BYTES};
@@ -78,22 +78,9 @@ impl KeyspaceEvents {
         self.flags.fetch_update(SeqCst, SeqCst, replace).is_ok()
     }
 
-    /// Sends the event `expired` whenever it is due. Never returns.
-    pub async fn keep_announcing_expired(self: Arc<Self>) {
-        let mut walk: Option<JoinHandle<()>> = None;
-        loop {
-            // Uses a blocking thread, because a commit may hold the lock of `state` while it reads from the disk.
-            let events = self.clone();
-            let may_walk = walk.as_ref().is_none_or(JoinHandle::is_finished);
-            let round =
-                spawn_blocking(move || (events.announce_expired(), may_walk.then(|| events.begin_walk()).flatten()));
-            let Ok((is_busy, snapshot)) = round.await else { return };
-            if let Some(snapshot) = snapshot {
-                let events = self.clone();
-                walk = Some(spawn_blocking(move || events.walk(&*snapshot)));
-            }
-            sleep(if is_busy { BATCH_PAUSE } else { CHECK_INTERVAL }).await;
-        }
+    /// Starts the worker that sends the event `expired` whenever it is due.
+    pub fn start_announcing_expired(self: &Arc<Self>) {
+        ExpiryAnnouncer { events: self.clone(), walk: None }.spawn();
     }
 
     /// Returns the flags, or none if nobody listens.
@@ -211,6 +198,30 @@ impl KeyspaceEvents {
                 return state.schedule.end_walk();
             }
         }
+    }
+}
+
+struct ExpiryAnnouncer {
+    events: Arc<KeyspaceEvents>,
+    /// The last walk that fills the schedule.
+    walk: Option<JoinHandle<()>>,
+}
+
+impl Worker for ExpiryAnnouncer {
+    const NAME: &str = "the announcer of expired keys";
+
+    async fn work(&mut self) -> WorkerState {
+        // Uses a blocking thread, because a commit may hold the lock of `state` while it reads from the disk.
+        let events = self.events.clone();
+        let may_walk = self.walk.as_ref().is_none_or(JoinHandle::is_finished);
+        let round =
+            spawn_blocking(move || (events.announce_expired(), may_walk.then(|| events.begin_walk()).flatten()));
+        let Ok((is_busy, snapshot)) = round.await else { return WorkerState::Failed };
+        if let Some(snapshot) = snapshot {
+            let events = self.events.clone();
+            self.walk = Some(spawn_blocking(move || events.walk(&*snapshot)));
+        }
+        WorkerState::Idle(if is_busy { BATCH_PAUSE } else { CHECK_INTERVAL })
     }
 }
 

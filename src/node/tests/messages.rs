@@ -61,7 +61,7 @@ fn start_with_sink(flags: &str) -> (TestNode, Arc<RecordingSink>) {
     let sink = Arc::new(RecordingSink { storage, has_subscribers: true.into(), heard: Mutex::default() });
     node.messages().set_sink(sink.clone());
     node.events().set_flags(EventFlags::parse(flags.as_bytes()).unwrap(), |_| true);
-    tokio::spawn(node.events().clone().keep_announcing_expired());
+    node.events().start_announcing_expired();
     (node, sink)
 }
 
@@ -130,8 +130,7 @@ async fn removals_are_silent() {
     node.write(Write::new(vec![ending("old", WallMs(1_000))])).await.unwrap();
     assert_eq!(sink.take(), ["sadd s", "del s", "sadd s", "set old", "expire old", "expired old"]);
     assert!(node.disk().sweeps() > 0);
-    tokio::spawn(keep_removing_expired(node.handle.clone()));
-    tokio::spawn(keep_sweeping(node.handle.clone()));
+    spawn_workers(&node);
     wait_until(|| node.disk().sweeps() == 0 && sink.storage.siblings("old").unwrap().is_empty()).await;
     node.write(write("last", "v")).await.unwrap();
     assert_eq!(sink.take(), ["set last"]);

@@ -6,8 +6,9 @@ mod rules;
 use std::time::Duration;
 
 use causeway_node::NodeHandle;
+use causeway_util::background::{Worker, WorkerState};
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use self::log::FindingLog;
 use self::rules::SymptomRules;
@@ -20,51 +21,72 @@ const INTERVAL: Duration = Duration::from_secs(3);
 const EXTRA_VERDICTS: u32 = 8;
 const EXTRA_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Checks until the future is dropped.
-pub async fn keep_checking(node: NodeHandle, sources: SymptomSources) {
-    tokio::join!(check_regularly(&node, sources), check_around_cuts(&node));
+/// Starts the checks on the current runtime.
+pub fn spawn_workers(node: &NodeHandle, sources: SymptomSources) {
+    let now = Instant::now();
+    let (rules, log) = Default::default();
+    FindingWorker { node: node.clone(), sources, rules, log, started: now }.spawn();
+    PartitionWorker { node: node.clone(), were_away: Vec::new(), verdicts_left: 0, fell_asleep: now }.spawn();
 }
 
-/// With the regular check alone, the history would miss a short partition, and show a long one as up to three seconds too long.
-async fn check_around_cuts(node: &NodeHandle) {
-    let mut were_away = Vec::new();
-    let mut verdicts_left = 0;
-    loop {
-        let fell_asleep = Instant::now();
-        sleep(EXTRA_INTERVAL).await;
-        // The links of a node that was frozen show no change, but its peers have missed it.
-        let was_frozen = fell_asleep.elapsed() > INTERVAL;
-        let are_away = Vec::from_iter(node.view().links.iter().map(|link| link.away_since.is_some()));
-        if was_frozen || are_away.iter().zip(&were_away).any(|(is_away, was_away)| is_away != was_away) {
-            verdicts_left = EXTRA_VERDICTS;
-        }
-        were_away = are_away;
-        if verdicts_left > 0 {
-            verdicts_left -= 1;
-            let inspector = node.inspector();
-            inspector.ask_reachable_peers().await;
-            drop(spawn_blocking(move || inspector.findings()).await);
-        }
-    }
+/// The regular check.
+struct FindingWorker {
+    node: NodeHandle,
+    sources: SymptomSources,
+    rules: SymptomRules,
+    log: FindingLog,
+    started: Instant,
 }
 
-async fn check_regularly(node: &NodeHandle, sources: SymptomSources) {
-    let started = Instant::now();
-    let mut rules = SymptomRules::default();
-    let mut log = FindingLog::default();
-    loop {
-        sleep(INTERVAL).await;
-        rules.apply(node, &sources);
+impl Worker for FindingWorker {
+    const NAME: &str = "the check for findings";
+    const START_DELAY: Duration = INTERVAL;
+
+    async fn work(&mut self) -> WorkerState {
+        let node = &self.node;
+        self.rules.apply(node, &self.sources);
         let inspector = node.inspector();
         // Fetches fresh reports, because a peer's last report may be some seconds old and name a fault that is over. A node whose
         // disk is stalled also needs them, to know whether a peer still serves clients. If the backup seems stale, the follower
         // may have reported a newer horizon to a peer.
-        if log.has_findings() || node.health().disk_stall().is_some() || inspector.is_backup_stale() {
+        if self.log.has_findings() || node.health().disk_stall().is_some() || inspector.is_backup_stale() {
             inspector.ask_reachable_peers().await;
         }
         // An error needs no log line here, because the store logs its own errors.
         if let Ok(Ok(findings)) = spawn_blocking(move || inspector.findings()).await {
-            log.note(findings, started.elapsed() >= START_PATIENCE);
+            self.log.note(findings, self.started.elapsed() >= START_PATIENCE);
         }
+        WorkerState::Idle(INTERVAL)
+    }
+}
+
+/// With the regular check alone, the history would miss a short partition, and show a long one as up to three seconds too long.
+struct PartitionWorker {
+    node: NodeHandle,
+    were_away: Vec<bool>,
+    verdicts_left: u32,
+    fell_asleep: Instant,
+}
+
+impl Worker for PartitionWorker {
+    const NAME: &str = "the check for partitions";
+    const START_DELAY: Duration = EXTRA_INTERVAL;
+
+    async fn work(&mut self) -> WorkerState {
+        // The links of a node that was frozen show no change, but its peers have missed it.
+        let was_frozen = self.fell_asleep.elapsed() > INTERVAL;
+        let are_away = Vec::from_iter(self.node.view().links.iter().map(|link| link.away_since.is_some()));
+        if was_frozen || are_away.iter().zip(&self.were_away).any(|(is_away, was_away)| is_away != was_away) {
+            self.verdicts_left = EXTRA_VERDICTS;
+        }
+        self.were_away = are_away;
+        if self.verdicts_left > 0 {
+            self.verdicts_left -= 1;
+            let inspector = self.node.inspector();
+            inspector.ask_reachable_peers().await;
+            drop(spawn_blocking(move || inspector.findings()).await);
+        }
+        self.fell_asleep = Instant::now();
+        WorkerState::Idle(EXTRA_INTERVAL)
     }
 }

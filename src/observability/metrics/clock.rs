@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use causeway_node::wall_now;
 use causeway_protocol::causality::{MAX_REMOTE_AHEAD_MS, WallMs};
-use tokio::time::{MissedTickBehavior, interval};
+use causeway_util::background::{Worker, WorkerState};
 
 use super::NodeMetrics;
 
@@ -15,14 +15,22 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Time synchronization may set a clock back by so much.
 const NOISE_MS: u64 = 1_000;
 
-/// Watches the clock of a node until the future is dropped.
-pub async fn watch(metrics: Arc<NodeMetrics>) {
-    let mut clock = ClockWatch::default();
-    let mut ticks = interval(INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        ticks.tick().await;
-        match clock.check(WallMs(metrics.newest_own_timestamp.load(Relaxed)), wall_now()) {
+pub struct ClockWorker {
+    metrics: Arc<NodeMetrics>,
+    clock: ClockWatch,
+}
+
+impl ClockWorker {
+    pub fn new(metrics: Arc<NodeMetrics>) -> Self {
+        Self { metrics, clock: ClockWatch::default() }
+    }
+}
+
+impl Worker for ClockWorker {
+    const NAME: &str = "the check of the clock";
+
+    async fn work(&mut self) -> WorkerState {
+        match self.clock.check(WallMs(self.metrics.newest_own_timestamp.load(Relaxed)), wall_now()) {
             Some(ClockChange::Behind { seconds }) => tracing::warn!(
                 seconds,
                 "this node's clock is {seconds} s behind its newest write; was it set back? Until the clock catches \
@@ -31,6 +39,7 @@ pub async fn watch(metrics: Arc<NodeMetrics>) {
             Some(ClockChange::CaughtUp) => tracing::info!("this node's clock has caught up with its newest write"),
             None => {}
         }
+        WorkerState::Idle(INTERVAL)
     }
 }
 

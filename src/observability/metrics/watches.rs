@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use causeway_node::{DiskReserveReached, FindingKind, NodeHandle};
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use causeway_util::background::{Worker, WorkerState};
+use tokio::time::Instant;
 
 /// How often limits are checked.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -19,23 +20,34 @@ pub struct LimitWatch {
     pub refused: Box<dyn Fn() -> u64 + Send>,
 }
 
-/// Watches limits and the disk of a node until the future is dropped.
-pub async fn watch(limits: Vec<LimitWatch>, node: NodeHandle) {
-    // The count begins at 0, so refusals before the first check are included.
-    let mut overloads: Vec<OverloadWatch> = limits.iter().map(|_| OverloadWatch::default()).collect();
-    let mut reserve = DiskReserveWatch::default();
-    let mut was_stalled = false;
-    let mut ticks = interval(INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        ticks.tick().await;
-        // This loop logs a stall, because the check for findings reads from the disk and may hang before it can log anything.
+/// Watches the limits and the disk of a node.
+pub struct LimitWorker {
+    node: NodeHandle,
+    limits: Vec<(LimitWatch, OverloadWatch)>,
+    reserve: DiskReserveWatch,
+    was_stalled: bool,
+}
+
+impl LimitWorker {
+    pub fn new(limits: Vec<LimitWatch>, node: NodeHandle) -> Self {
+        // The count begins at 0, so refusals before the first check are included.
+        let limits = limits.into_iter().map(|limit| (limit, OverloadWatch::default())).collect();
+        Self { node, limits, reserve: DiskReserveWatch::default(), was_stalled: false }
+    }
+}
+
+impl Worker for LimitWorker {
+    const NAME: &str = "the check of the limits";
+
+    async fn work(&mut self) -> WorkerState {
+        let node = &self.node;
+        // This worker logs a stall, because the check for findings reads from the disk and may hang before it can log anything.
         let is_stalled = node.health().disk_stall().is_some();
-        if is_stalled && !was_stalled {
+        if is_stalled && !self.was_stalled {
             tracing::error!("the disk hangs: writes wait until it answers");
         }
-        was_stalled = is_stalled;
-        for (limit, overload) in limits.iter().zip(&mut overloads) {
+        self.was_stalled = is_stalled;
+        for (limit, overload) in &mut self.limits {
             let refused = (limit.refused)();
             if refused > overload.refused {
                 let text = format!("requests were refused, because too many {}", limit.what);
@@ -53,7 +65,8 @@ pub async fn watch(limits: Vec<LimitWatch>, node: NodeHandle) {
                 None => {}
             }
         }
-        reserve.check(node.health().has_room(), Instant::now());
+        self.reserve.check(node.health().has_room(), Instant::now());
+        WorkerState::Idle(INTERVAL)
     }
 }
 
