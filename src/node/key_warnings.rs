@@ -2,12 +2,13 @@
 //! a key can be a secret, such as a session id. Only findings name keys, to clients whose tokens may read them.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::replica::{View, Visible};
 use causeway_protocol::types::Key;
 use causeway_protocol::types::key_name::database_of;
+use causeway_util::throttle::Throttle;
 use parking_lot::Mutex;
 
 use super::apart::{ApartHistory, Overlap};
@@ -16,20 +17,20 @@ use super::{FindingKind, Incidents};
 /// The least time between two log lines about one kind of event.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-#[derive(Default)]
 struct EventCount {
     since_start: u64,
-    last_line: Option<Instant>,
+    lines: Throttle,
 }
 
 impl EventCount {
+    fn new() -> Self {
+        Self { since_start: 0, lines: Throttle::new(LOG_INTERVAL) }
+    }
+
     /// Counts an event. Returns the count if a log line is due.
     fn add(&mut self) -> Option<u64> {
         self.since_start += 1;
-        self.last_line.take_if(|last| last.elapsed() >= LOG_INTERVAL);
-        let is_due = self.last_line.is_none();
-        self.last_line.get_or_insert_with(Instant::now);
-        is_due.then_some(self.since_start)
+        self.lines.allows().then_some(self.since_start)
     }
 }
 
@@ -47,10 +48,10 @@ impl KeyWarnings {
         Self {
             incidents,
             apart,
-            double_pops: EventCount::default(),
-            lost_updates: EventCount::default(),
-            apart_writes: EventCount::default(),
-            concurrent_writes: EventCount::default(),
+            double_pops: EventCount::new(),
+            lost_updates: EventCount::new(),
+            apart_writes: EventCount::new(),
+            concurrent_writes: EventCount::new(),
         }
     }
 
@@ -83,7 +84,7 @@ impl KeyWarnings {
         let op = &*visible.op;
         if visible.from.is_none() {
             if self.apart.lock().record(op, visible.received) {
-                self.apart_writes.last_line = None;
+                self.apart_writes.lines.reset();
             }
             if let Some(count) = self.apart_writes.add() {
                 tracing::info!(count, "this node has written apart: the writes merge when it has a primary again");

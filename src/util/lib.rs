@@ -3,3 +3,4 @@
 pub mod background;
 pub mod budget;
 pub mod text;
+pub mod throttle;

@@ -5,7 +5,6 @@
 //! body only if it is the body that was signed. For each node and reason, refusals are logged once in [`LOG_INTERVAL`]. This
 //! module must not know what the calls do.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,11 +16,10 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ORIGIN, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use causeway_util::throttle::Throttle;
 use futures_util::StreamExt;
 use futures_util::stream;
-use parking_lot::Mutex;
 use prometheus::{IntCounterVec, Registry, register_int_counter_vec_with_registry};
-use tokio::time::Instant;
 
 use super::auth::{
     self, Challenge, RejectReason, RejectedRequest, RequestVerifier, SharedKeyring, VerifiedHead, VerifiedRequest,
@@ -32,9 +30,6 @@ pub const HELLO_CALL: &str = "/replication/v1/hello";
 
 /// After a refusal is logged, the same node and reason are not logged again for this long.
 const LOG_INTERVAL: Duration = Duration::from_secs(600);
-
-/// How many nodes and reasons are remembered. Strangers must not be able to use up memory or fill the log.
-const MAX_LOGGED: usize = 64;
 
 /// The beginning of the `WWW-Authenticate` header, before the reason.
 const SCHEME: &str = "Causeway-Peer reason=";
@@ -47,7 +42,7 @@ struct GuardInner {
     gate: RequestVerifier,
     /// The number of refused requests, by reason.
     refusals: IntCounterVec,
-    logged: Mutex<BTreeMap<(Option<u32>, &'static str), Instant>>,
+    lines: Throttle<(Option<u32>, &'static str)>,
 }
 
 impl PeerGuard {
@@ -62,7 +57,11 @@ impl PeerGuard {
         let refusals = refusals.expect("this is valid, and each node has a registry of its own");
         // Creates the series of each reason now, so that scrapes show 0 before the first refusal.
         RejectReason::ALL.iter().for_each(|why| drop(refusals.with_label_values(&[why.reason()])));
-        Self(Arc::new(GuardInner { gate: RequestVerifier::new(keys, boot), refusals, logged: Mutex::default() }))
+        Self(Arc::new(GuardInner {
+            gate: RequestVerifier::new(keys, boot),
+            refusals,
+            lines: Throttle::new(LOG_INTERVAL),
+        }))
     }
 
     /// Returns the counts of refused requests, by [reason](RejectReason::reason).
@@ -103,13 +102,9 @@ impl PeerGuard {
         if why == RejectReason::OtherChallenge {
             return;
         }
-        let now = Instant::now();
-        let mut logged = self.0.logged.lock();
-        logged.retain(|_, at| now.duration_since(*at) < LOG_INTERVAL);
-        if logged.len() >= MAX_LOGGED || logged.contains_key(&(from, why.reason())) {
+        if !self.0.lines.allows_for((from, why.reason())) {
             return;
         }
-        logged.insert((from, why.reason()), now);
         let unknown = || "an unidentified peer".to_owned();
         let who = from.map_or_else(unknown, |from| format!("a sender that claims to be node {from}"));
         tracing::warn!(from, reason = why.reason(), "refusing a request from {who}: {why}");

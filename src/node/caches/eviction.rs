@@ -30,7 +30,7 @@ pub(super) struct EvictionWorker {
 
 impl EvictionWorker {
     pub(super) fn new(node: NodeHandle) -> Self {
-        Self { node, hand: Hand::default(), excess_log: ExcessLog::default(), is_failing: false }
+        Self { node, hand: Hand::default(), excess_log: ExcessLog::new(), is_failing: false }
     }
 }
 

@@ -1,7 +1,9 @@
 //! Reports large evictions.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use causeway_util::throttle::Throttle;
 
 use crate::{FindingKind, NodeHandle};
 
@@ -9,28 +11,30 @@ use crate::{FindingKind, NodeHandle};
 const EXCESS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Logs when the caches are far over their limit, as when a database has become a cache, and later how many keys were evicted.
-#[derive(Default)]
 pub(super) struct ExcessLog {
-    warned: Option<Instant>,
+    warnings: Throttle,
     /// While the excess lasts, the number of keys that were evicted before it.
     evicted_before: Option<u64>,
 }
 
 impl ExcessLog {
+    pub(super) fn new() -> Self {
+        Self { warnings: Throttle::new(EXCESS_INTERVAL), evicted_before: None }
+    }
+
     pub(super) fn note(&mut self, node: &NodeHandle) {
         let caches = node.caches();
         let bytes = caches.size.bytes();
         let limit = caches.max_bytes();
         let evicted = caches.evicted_keys.load(Relaxed);
-        let may_warn = self.evicted_before.is_none() && self.warned.is_none_or(|at| at.elapsed() > EXCESS_INTERVAL);
-        if may_warn && bytes > limit + limit / 4 {
+        if self.evicted_before.is_none() && bytes > limit + limit / 4 && self.warnings.allows() {
             tracing::warn!(
                 "the caches hold {bytes} bytes, and their limit is {limit} (CAUSEWAY_REDIS_CACHE_MAX_BYTES): about {} % of \
                  their keys are evicted",
                 100 - limit * 100 / bytes
             );
             node.incidents().note(FindingKind::CacheExcess, "the caches were far over their limit", None, 1);
-            *self = Self { warned: Some(Instant::now()), evicted_before: Some(evicted) };
+            self.evicted_before = Some(evicted);
         } else if let Some(before) = self.evicted_before.take_if(|_| bytes <= super::shared_limit(limit)) {
             tracing::info!("the caches are within their limit again: {} keys were evicted", evicted - before);
         }

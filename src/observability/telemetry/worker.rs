@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use causeway_node::PushAttempt;
 use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::replica::{LinkId, OpRange};
 use causeway_util::background::PanicGuard;
+use causeway_util::throttle::Throttle;
 use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider};
 use prometheus::IntCounter;
 
@@ -53,7 +54,7 @@ impl SpanWorker {
             spans: Spans { node, tracer },
             backpressure: ExportBackpressure { provider, health, burst: queue / 4, since: 0 },
             recorded: span_queue.recorded.clone(),
-            lost: LostEvents { count: lost, logged: 0, at: None },
+            lost: LostEvents { count: lost, logged: 0, lines: Throttle::new(LOST_LOG_INTERVAL) },
             peers: BTreeMap::new(),
             links: BTreeMap::new(),
         };
@@ -152,16 +153,16 @@ impl ExportBackpressure {
 /// Logs, but not too often, that events were lost.
 struct LostEvents {
     count: IntCounter,
-    /// How many lost events were logged, and when.
+    /// How many lost events were logged.
     logged: u64,
-    at: Option<Instant>,
+    lines: Throttle,
 }
 
 impl LostEvents {
     fn log(&mut self) {
         let lost = self.count.get() - self.logged;
-        if lost > 0 && self.at.is_none_or(|at| at.elapsed() >= LOST_LOG_INTERVAL) {
-            (self.logged, self.at) = (self.logged + lost, Some(Instant::now()));
+        if lost > 0 && self.lines.allows() {
+            self.logged += lost;
             tracing::warn!(lost, "spans can't keep up with the load: the node dropped {lost} events");
         }
     }

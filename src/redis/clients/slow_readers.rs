@@ -4,10 +4,10 @@
 //! closed. So clients that all want more than there is take turns, however slowly they read.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use causeway_util::budget::Budget;
-use parking_lot::Mutex;
+use causeway_util::throttle::Throttle;
 use tokio::time::sleep;
 
 use super::ClientRegistry;
@@ -25,24 +25,9 @@ pub(crate) struct SlowReaders {
     warnings: Throttle,
 }
 
-/// Remembers when something was last allowed.
-#[derive(Default)]
-struct Throttle(Mutex<Option<Instant>>);
-
-impl Throttle {
-    fn allows(&self, interval: Duration) -> bool {
-        let mut last = self.0.lock();
-        let is_due = last.is_none_or(|last| last.elapsed() >= interval);
-        if is_due {
-            *last = Some(Instant::now());
-        }
-        is_due
-    }
-}
-
 impl SlowReaders {
     pub(crate) fn new(answers: Arc<Budget>) -> Self {
-        Self { answers, searches: Throttle::default(), warnings: Throttle::default() }
+        Self { answers, searches: Throttle::new(SEARCH_INTERVAL), warnings: Throttle::new(LOG_INTERVAL) }
     }
 
     /// Run this beside a client's wait for so many bytes. It never returns.
@@ -57,7 +42,7 @@ impl SlowReaders {
     fn close_one_for(&self, wanted: usize, clients: &ClientRegistry) -> bool {
         let capacity = pipeline_bytes(&self.answers);
         let waiters = self.answers.waiting_buffers();
-        if wanted * waiters > capacity || !self.searches.allows(SEARCH_INTERVAL) {
+        if wanted * waiters > capacity || !self.searches.allows() {
             return false;
         }
         let open = clients.all();
@@ -78,7 +63,7 @@ impl SlowReaders {
     /// Call this when a client that holds so many bytes has neither read nor been read from for a while. If it only reads when it
     /// has sent all, nothing but more memory lets it go on.
     pub(crate) fn relieve_pipeline(&self, held: usize, clients: &ClientRegistry) {
-        if !self.close_one_for(held, clients) && self.warnings.allows(LOG_INTERVAL) {
+        if !self.close_one_for(held, clients) && self.warnings.allows() {
             tracing::warn!(
                 "a Redis client reads no replies, and its pipeline has no more room, so it will be disconnected: send shorter \
                  pipelines, or raise CAUSEWAY_MAX_ANSWERS_BYTES"

@@ -5,13 +5,12 @@ pub(crate) mod memory;
 pub(crate) mod multi_op;
 pub(crate) mod permit;
 
-use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use causeway_node::{FindingKind, Incidents};
 use causeway_protocol::types::KeyspaceLimits;
 use causeway_protocol::types::key_name::stored_key;
-use parking_lot::Mutex;
+use causeway_util::throttle::Throttle;
 use prometheus::IntCounterVec;
 
 use crate::error::{CommandError, LimitRefusal, SETTINGS};
@@ -69,12 +68,12 @@ impl RedisLimits {
 #[derive(Debug)]
 pub(crate) struct RefusalLog {
     counts: IntCounterVec,
-    last_lines: Mutex<BTreeMap<&'static str, Instant>>,
+    lines: Throttle<&'static str>,
 }
 
 impl RefusalLog {
     pub(crate) fn new(counts: IntCounterVec) -> Self {
-        Self { counts, last_lines: Mutex::default() }
+        Self { counts, lines: Throttle::new(LOG_INTERVAL) }
     }
 
     /// Counts a refusal by a limit, notes it as an incident, and logs at most one line per setting and [`LOG_INTERVAL`]. Ignores all
@@ -87,9 +86,7 @@ impl RefusalLog {
         let key = database.zip(key.as_deref()).map(|(database, name)| stored_key(database, name));
         let text = format!("a limit has refused Redis commands ({setting})");
         incidents.note(FindingKind::LimitRefusals, &text, key.as_deref(), 1);
-        let mut last_lines = self.last_lines.lock();
-        if last_lines.get(setting).is_none_or(|last| last.elapsed() >= LOG_INTERVAL) {
-            last_lines.insert(setting, Instant::now());
+        if self.lines.allows_for(setting) {
             let refusals = count.get();
             tracing::warn!(command, database, setting, refusals, "a limit refused a Redis command: {}", error.message);
         }
