@@ -7,7 +7,7 @@ use causeway_protocol::replica::WriteError;
 use causeway_protocol::types::{Interruption, KeyspaceError, Limit};
 use causeway_storage::StorageError;
 
-use crate::retry::RetryReason;
+use crate::retry::{BatchDemand, RetryReason};
 
 pub(crate) const RESULT_SETTING: &str = "CAUSEWAY_MAX_RESULT_BYTES";
 pub(crate) const MEMORY_SETTING: &str = "CAUSEWAY_MEMORY_BYTES";
@@ -159,6 +159,12 @@ impl From<RetryReason> for CommandError {
     }
 }
 
+impl From<BatchDemand> for CommandError {
+    fn from(demand: BatchDemand) -> Self {
+        RetryReason::Resources(demand).into()
+    }
+}
+
 impl From<StorageError> for CommandError {
     fn from(error: StorageError) -> Self {
         KeyspaceError::Unreadable(error.to_string()).into()
@@ -170,8 +176,8 @@ impl From<KeyspaceError> for CommandError {
         match error {
             KeyspaceError::WrongType => coded("WRONGTYPE", "Operation against a key holding the wrong kind of value"),
             KeyspaceError::Unreadable(why) => refusal("ERR", format!("this node can't read its data: {why}")),
-            KeyspaceError::Interrupted(Interruption::Work) => RetryReason::LongPermit.into(),
-            KeyspaceError::Interrupted(Interruption::Memory) => RetryReason::LargePermit.into(),
+            KeyspaceError::Interrupted(Interruption::Work) => BatchDemand::LONG.into(),
+            KeyspaceError::Interrupted(Interruption::Memory) => BatchDemand::LARGE.into(),
             KeyspaceError::Interrupted(Interruption::Time) => {
                 Self { scope: ErrorScope::Deadline, ..coded("ERR", "the time is over") }
             }
@@ -213,7 +219,9 @@ impl From<SubmitError> for CommandError {
     fn from(error: SubmitError) -> Self {
         let message = error.to_string();
         match error {
-            SubmitError::Overloaded(overloaded) => RetryReason::Admission(overloaded.own_bytes).into(),
+            SubmitError::Overloaded(overloaded) => {
+                BatchDemand { op_bytes: overloaded.own_bytes, ..BatchDemand::NONE }.into()
+            }
             // Not `READONLY`: a full node still runs deletes, and libraries would repeat them with the rest of their pipeline.
             SubmitError::DiskFull(_) | SubmitError::CacheFull(_) => {
                 Self { scope: ErrorScope::NoSpace, ..refusal("OOM", message) }

@@ -1,32 +1,75 @@
-//! The reasons why a batch must run again. Only the [executor](crate::exec) acts on them.
+//! The reasons why a batch runs again. A failed attempt has written nothing, and its client never sees the failure.
 
-/// A resource or a change of plan that a batch's next attempt needs. A step is named by its index among those parsed together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RetryReason {
-    /// The batch may write, runs a script, or walks over keys, so it can't run on the thread of its connection. It has not begun yet.
-    OtherPlace,
-    /// Room for so many bytes among the writes that wait for the disk.
-    Admission(usize),
-    /// Room for so many bytes among the replies.
-    Replies(usize),
-    /// Room in the cache databases, because eviction lags or the disk is short of space.
-    CacheSpace,
-    /// The read pool, because reads of files are slow, and a record is not in memory.
+    /// The batch needs resources, which the next attempt waits for in [admission](crate::exec::admission).
+    Resources(BatchDemand),
+    /// A record is not in memory while reads of files are slow, so the batch must run on the node's read pool.
     ReadPool,
-    LongPermit,
-    LargePermit,
-    /// The batch must end before this step, which needs a turn, the primary or the multi-op lock. The earlier steps don't.
-    EndBefore(usize),
-    /// The batch was refused. Its steps must run one by one, so that only those that cause the refusal get it.
-    SingleSteps,
-    /// The transaction at this step has exceeded its time limit. The earlier steps run again, and the transaction gets an error.
-    Discard(usize),
-    /// The batch can't [share its op](crate::exec::shared_op) with other clients.
-    OwnOp,
+    /// The batch must end before the step with this index. With `None`, each step must run alone, in an op of its own.
+    Split(Option<usize>),
     /// The batch may write to an ordered database, or the primary has not accepted it yet.
     Primary,
-    /// The multi-op lock: a command takes several ops in an ordered database, and no other write may come between them.
-    MultiOpLock,
-    /// The batch must wait until another batch releases the multi-op lock.
-    EndOfMultiOp,
+}
+
+/// The resources that a batch needs beyond those of a first attempt.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct BatchDemand {
+    /// The size of the op, for the node's admission of writes.
+    pub(crate) op_bytes: usize,
+    pub(crate) reply_bytes: usize,
+    /// Whether the batch must wait until eviction has made space in the cache databases.
+    pub(crate) needs_cache_space: bool,
+    /// Whether the batch needs a long [permit](crate::limits::permit), for more time.
+    pub(crate) is_long: bool,
+    /// Whether the batch needs the large permit, for more memory.
+    pub(crate) is_large: bool,
+    pub(crate) multi_op: MultiOpMode,
+}
+
+/// How a batch holds the [multi-op lock](crate::limits::multi_op).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum MultiOpMode {
+    #[default]
+    None,
+    /// No multi-op command can run while the batch runs.
+    Shared,
+    /// The batch may run a multi-op command.
+    Exclusive,
+}
+
+impl BatchDemand {
+    pub(crate) const NONE: Self = Self {
+        op_bytes: 0,
+        reply_bytes: 0,
+        needs_cache_space: false,
+        is_long: false,
+        is_large: false,
+        multi_op: MultiOpMode::None,
+    };
+    pub(crate) const LONG: Self = Self { is_long: true, ..Self::NONE };
+    pub(crate) const LARGE: Self = Self { is_large: true, ..Self::NONE };
+
+    /// Returns the smallest demand that covers both.
+    pub(crate) fn union(self, other: Self) -> Self {
+        Self {
+            op_bytes: self.op_bytes.max(other.op_bytes),
+            reply_bytes: self.reply_bytes.max(other.reply_bytes),
+            needs_cache_space: self.needs_cache_space || other.needs_cache_space,
+            is_long: self.is_long || other.is_long,
+            is_large: self.is_large || other.is_large,
+            multi_op: self.multi_op.max(other.multi_op),
+        }
+    }
+}
+
+impl RetryReason {
+    /// Whether the failed step must run without the other steps. They must neither wait for a scarce permit, nor hold it.
+    pub(crate) fn isolates_step(self) -> bool {
+        match self {
+            Self::Resources(demand) => demand.is_long || demand.is_large || demand.multi_op == MultiOpMode::Exclusive,
+            Self::Primary => true,
+            Self::ReadPool | Self::Split(_) => false,
+        }
+    }
 }

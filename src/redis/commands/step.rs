@@ -1,5 +1,7 @@
 //! A *step* is a parsed command or transaction. Each step has exactly one reply.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use super::{CommandSpec, Flag};
 use crate::error::{CommandError, Result};
 use crate::wire::framing::{RawCommand, Words};
@@ -28,11 +30,23 @@ impl Invocation {
     }
 }
 
+/// The commands between `MULTI` and `EXEC`.
+pub(crate) struct QueuedTransaction {
+    commands: Vec<Invocation>,
+    has_timed_out: AtomicBool,
+}
+
+impl From<Vec<Invocation>> for QueuedTransaction {
+    fn from(commands: Vec<Invocation>) -> Self {
+        Self { commands, has_timed_out: false.into() }
+    }
+}
+
 pub(crate) enum Step {
     Command(Invocation),
     Queued,
     /// `EXEC` with its commands, or with the reason why they are discarded.
-    Exec(Result<Vec<Invocation>>),
+    Exec(Result<QueuedTransaction>),
     Fail(CommandError),
 }
 
@@ -40,13 +54,24 @@ impl Step {
     pub(crate) fn commands(&self) -> &[Invocation] {
         match self {
             Self::Command(command) => std::slice::from_ref(command),
-            Self::Exec(Ok(commands)) => commands,
+            Self::Exec(Ok(transaction)) => &transaction.commands,
             _ => &[],
         }
     }
 
     pub(crate) fn has(&self, is_wanted: impl Fn(&CommandSpec) -> bool) -> bool {
         self.commands().iter().any(|command| is_wanted(command.spec))
+    }
+
+    /// Whether the step is a transaction that exceeded its time limit in an earlier attempt. It then gets an error without running.
+    pub(crate) fn has_timed_out(&self) -> bool {
+        matches!(self, Self::Exec(Ok(transaction)) if transaction.has_timed_out.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set_timed_out(&self) {
+        if let Self::Exec(Ok(transaction)) = self {
+            transaction.has_timed_out.store(true, Ordering::Relaxed);
+        }
     }
 
     /// If `error` is a refusal by a limit, attributes it to the step's first command.

@@ -28,7 +28,7 @@ use crate::clients::session::{ClientSession, ReplyMode, SharedSession};
 use crate::commands::{CommandSpec, Invocation, Step};
 use crate::error::{CommandError, ErrorScope, coded, error};
 use crate::exec::Executor;
-use crate::exec::batch::{self, Attempt, BatchResult};
+use crate::exec::batch::{self, BatchResult};
 use crate::exec::telemetry::{BatchTelemetry, record_replies};
 use crate::forwarding::ClientRequester;
 use crate::limits::memory::{CommandMemory, has_pipeline_capacity};
@@ -189,12 +189,11 @@ impl RedisConnection<'_> {
         if let Some(tracking) = &mut self.tracking {
             tracking.before_batch(executor.planned(), &self.session);
         }
-        let mut outcome = match executor.attempt(&self.session) {
-            Attempt::Done(result) => Ok(result),
-            Attempt::Refused(error) => Err(error),
-            Attempt::Retry(reason) => {
+        let mut outcome = match executor.try_inline(&self.session) {
+            Some(outcome) => outcome,
+            None => {
                 let mut requester = ClientRequester::new(self.server, &mut self.socket);
-                executor.finish(reason, &self.session, self.writes.sticky_refusal(), &mut requester).await?
+                executor.finish(&self.session, self.writes.sticky_refusal(), &mut requester).await?
             }
         };
         let own_op = outcome.as_ref().ok().and_then(|result| result.dot);

@@ -188,7 +188,7 @@ impl Pipeline {
             Some(_) if spec.has(Flag::Begins) => return misplaced(spec, "calls can not be nested"),
             Some(_) if spec.has(Flag::NotInMulti) => return misplaced(spec, "inside MULTI is not allowed"),
             Some(_) if spec.has(Flag::Discards) => self.transaction = None,
-            Some(_) if spec.has(Flag::Commits) => return Step::Exec(self.take_transaction()),
+            Some(_) if spec.has(Flag::Commits) => return Step::Exec(self.take_transaction().map(Into::into)),
             Some(OpenTransaction { commands: None, .. }) => return Step::Queued,
             Some(OpenTransaction { commands: Some(commands), size, memory_bytes, slots }) => {
                 slots.add(slot);

@@ -1,15 +1,36 @@
-//! The waits of a batch for resources.
+//! Admission: all that a batch waits for before it runs.
+//!
+//! A batch acquires its resources in the order of this table, which prevents deadlocks. It holds none between two attempts,
+//! except for an exclusive multi-op lock.
+//!
+//! | a batch waits for | if | limit | beyond the limit |
+//! |---|---|---|---|
+//! | memory for replies | its replies did not fit | the budget for responses | it waits; the node closes slow readers |
+//! | the read pool, to load its records | reads of files are slow | the queue of the pool | `ERR` |
+//! | space in the caches | eviction lags behind its write | the wait for eviction | `OOM` |
+//! | the multi-op lock | it has a multi-op command, or met one | 250 ms | the forwarder sends it again |
+//! | the key count | it has `DBSIZE` | 4 scans at a time | it waits |
+//! | the large permit | an op, a reply or a script needs much memory | 1 at a time | it waits |
+//! | a thread of its own | it scans keys, or is a long read | 4 of each at a time | it waits |
+//! | the permit for a long script | a script needs more than 2 ms | 1 at a time, and 1 for proposed batches | `BUSY` after 10 time limits |
+//! | the pub/sub dispatcher | it writes while messages queue up | 256 KiB | it waits |
+//!
+//! The client's node reserves the memory for replies even if the batch runs at the primary. So the [requester](super::Requester)
+//! calls [`wait_for_reply_memory`]. [`Executor::admit`] does the rest. A write then passes the node's own admission.
 
-use causeway_protocol::replica::Write;
-use causeway_protocol::types::key_name::database_of;
+use causeway_node::{MAX_LOADED_RECORDS, SubmitError, WantedRecord};
+use causeway_protocol::types::Key;
+use causeway_protocol::types::key_name::stored_key;
+use tokio::sync::OwnedRwLockReadGuard;
 
-use super::batch::{BatchOrder, CommandBatch};
-use crate::commands::CommandSpec;
+use super::batch::BatchOrder;
+use super::{Executor, Place};
+use crate::commands::{CommandSpec, Flag, Step};
+use crate::error::Result;
 use crate::limits::memory::{ALLOWANCE_BYTES, ReplyMemory};
-use crate::limits::multi_op::{MultiOpLock, MultiOpRight};
-use crate::retry::RetryReason;
+use crate::limits::permit::{BatchPermit, large_permit_bytes};
+use crate::retry::{MultiOpMode, RetryReason};
 use crate::server::ServerState;
-use crate::server::forwarding::Forwarding;
 
 /// Waits until replies of this size fit the memory budget.
 pub(crate) async fn wait_for_reply_memory(server: &ServerState, bytes: usize) -> ReplyMemory {
@@ -25,30 +46,90 @@ pub(crate) async fn wait_for_reply_memory(server: &ServerState, bytes: usize) ->
     ReplyMemory::reserved(lease, bytes)
 }
 
-impl Forwarding {
-    pub(crate) fn multi_op_lock(&self, order: BatchOrder) -> &MultiOpLock {
-        if order == BatchOrder::Proposed { &self.proposed_multi_op } else { &self.multi_op }
-    }
+impl Executor<'_> {
+    /// Waits for all that the planned batch demands, and returns its permit or a refusal.
+    ///
+    /// Most batches wait for nothing. Each wait is boxed, so that it does not enlarge the future of every connection.
+    pub(super) async fn admit(&mut self, place: Place, database: usize) -> Result<BatchPermit> {
+        let server = &**self.server;
+        let ServerState { node, permits, broker, options, .. } = server;
+        let demand = self.plan.demand;
+        let mut permit = BatchPermit::default();
+        permit.is_long = demand.is_long;
 
-    /// Fails if a batch that has run on the owner would come between the ops of another command, or would let others come between its own.
-    pub(crate) fn check_multi_op(&self, batch: &CommandBatch, write: Option<&Write>) -> Result<(), RetryReason> {
-        let is_local = batch.order == BatchOrder::Local;
-        if batch.multi_op == MultiOpRight::Exclusive || (is_local && !self.writes_standalone(batch, write)) {
-            Ok(())
-        } else if batch.result.session.is_partly_written() {
-            Err(if is_local { RetryReason::Primary } else { RetryReason::MultiOpLock })
-        } else if batch.multi_op == MultiOpRight::None && self.multi_op_lock(batch.order).is_taken() {
-            Err(RetryReason::EndOfMultiOp)
-        } else {
-            Ok(())
+        if place != Place::Inline && node.disk_reads().are_slow() {
+            Box::pin(self.preload(place, database)).await?;
         }
+        if demand.needs_cache_space {
+            Box::pin(node.caches().until_room()).await.map_err(SubmitError::from)?;
+        }
+        if demand.multi_op != MultiOpMode::None && self.multi_op_lock.is_none() {
+            permit.shared_lock = Box::pin(self.lock_multi_op(demand.multi_op)).await?;
+        }
+        permit.multi_op = if self.multi_op_lock.is_some() { MultiOpMode::Exclusive } else { demand.multi_op };
+        if place != Place::Inline && self.has(|spec| spec.has(Flag::CountsKeys)) {
+            Box::pin(count_keys(server)).await?;
+            permit.has_key_count = true;
+        }
+        if demand.is_large {
+            let bytes = large_permit_bytes(&options.limits, place == Place::Writer);
+            Box::pin(permits.wait_for_large(&mut permit, bytes)).await;
+        }
+        if place == Place::Pool && self.may_read_long() && !self.has(CommandSpec::is_about_scripts) {
+            Box::pin(permits.wait_for_reader(&mut permit)).await;
+        } else if demand.is_long {
+            let is_proposed = place == Place::Writer && self.order() == BatchOrder::Proposed;
+            Box::pin(permits.wait_for_long_script(&mut permit, options.limits.scripts.time, is_proposed)).await?;
+            // The script may call `DBSIZE`, which needs the count. If counting fails, that command reports the error.
+            let _ = Box::pin(node.key_counter().until_counted()).await;
+        }
+        if place == Place::Writer && !broker.has_capacity() {
+            Box::pin(broker.until_capacity()).await;
+        }
+        Ok(permit)
     }
 
-    /// Whether a local batch may write to an ordered database of a node without peers.
-    fn writes_standalone(&self, batch: &CommandBatch, write: Option<&Write>) -> bool {
-        let written = write.iter().flat_map(|write| &write.entries).map(|(key, _)| database_of(key));
-        self.standalone.databases != 0
-            && batch.steps[batch.range.clone()].iter().any(|step| step.has(CommandSpec::writes_keys))
-            && written.chain([batch.result.session.database]).any(|database| self.standalone.has(database))
+    /// Lets the read pool load the records that the batch names, unless an earlier batch of these steps has done so. Skips a
+    /// plain read of a single record, which gains nothing from a separate load.
+    async fn preload(&mut self, place: Place, database: usize) -> Result<()> {
+        let steps = self.plan.take_unloaded(&self.steps, database);
+        let delays_others = place == Place::Writer || self.has(CommandSpec::is_about_scripts);
+        let commands = || self.steps[steps.clone()].iter().flat_map(Step::commands);
+        let list = || {
+            let mut records = Vec::new();
+            for command in commands() {
+                let parts = command.spec.wanted_parts(command.args());
+                let keys = command.keys().map(|name| Key::from(stored_key(database, name)));
+                let wanted = keys.flat_map(|key| {
+                    parts.iter().map(move |part| WantedRecord { key: key.clone(), part: part.clone() })
+                });
+                records.extend(wanted.take(MAX_LOADED_RECORDS - records.len()));
+            }
+            if records.len() > 1 || delays_others { records } else { Vec::new() }
+        };
+        let arguments = commands().map(|command| command.args().len()).sum();
+        let loaded = self.server.node.disk_reads().load(arguments, list).await;
+        Ok(loaded.inspect_err(|_| self.plan.forget_loaded()).map_err(SubmitError::from)?)
     }
+
+    /// Takes the multi-op lock. Returns a shared guard, or keeps an exclusive one in the executor.
+    async fn lock_multi_op(&mut self, mode: MultiOpMode) -> Result<Option<OwnedRwLockReadGuard<()>>> {
+        // After a timeout, retry through the forwarder, which notices if the client disconnects. Split a local batch first,
+        // because the forwarder may be unable to take its first step.
+        let must_split = self.mode.is_none() && self.plan.range.len() > 1;
+        let timed_out = if must_split { RetryReason::Split(None) } else { RetryReason::Primary };
+        let lock = self.order().multi_op_lock(self.server);
+        if mode == MultiOpMode::Shared {
+            return Ok(Some(lock.lock_shared().await.ok_or(timed_out)?));
+        }
+        self.multi_op_lock = Some(lock.lock_exclusive().await.ok_or(timed_out)?);
+        Ok(None)
+    }
+}
+
+/// Counting may have to read all keys. It happens before the batch runs, so that other writes don't wait for it.
+async fn count_keys(server: &ServerState) -> Result<()> {
+    let mut scan = BatchPermit::default();
+    server.permits.wait_for_reader(&mut scan).await;
+    Ok(server.node.key_counter().until_counted().await?)
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use causeway_node::{KeyReader, POOL_READ_BYTES, RunMode, TransactionOp, TransactionWrite};
+use causeway_node::{KeyReader, RunMode, TransactionOp, TransactionWrite};
 use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::Write;
 use causeway_protocol::types::key_name::database_of;
@@ -18,9 +18,9 @@ use crate::clients::session::SharedSession;
 use crate::commands::{CommandSpec, Step};
 use crate::error::{CommandError, ErrorScope, Result, refusal};
 use crate::limits::memory::ReplyMemory;
-use crate::limits::multi_op::MultiOpRight;
+use crate::limits::multi_op::MultiOpLock;
 use crate::limits::permit::{BatchPermit, BatchSupervisor};
-use crate::retry::RetryReason;
+use crate::retry::{BatchDemand, MultiOpMode, RetryReason};
 use crate::server::ServerState;
 use crate::wire::reply::ReplyBuffer;
 
@@ -34,28 +34,17 @@ pub(crate) enum Attempt {
 }
 
 impl Attempt {
-    /// Decides whether a failed batch is refused or runs again. `steps` is the number of its steps.
+    /// Decides whether a failed batch is refused or runs again. `steps` is the number of its steps. A refused batch of several
+    /// steps is split, so that only the steps that cause the refusal get it.
     pub(crate) fn failed(error: CommandError, steps: usize) -> Self {
         match error.scope {
             ErrorScope::Retry(reason) => Self::Retry(reason),
             ErrorScope::Batch | ErrorScope::Unwritable | ErrorScope::NoSpace if steps > 1 => {
-                Self::Retry(RetryReason::SingleSteps)
+                Self::Retry(RetryReason::Split(None))
             }
             _ => Self::Refused(error),
         }
     }
-}
-
-/// The kind of snapshot on which a batch reads.
-#[derive(Clone, Copy)]
-pub(crate) enum ReadSource {
-    /// Reads only the records that are in memory.
-    Memory,
-    /// Reads as much from files as the read pool allows.
-    Pool,
-    Unlimited,
-    /// Like `Unlimited`, and also knows the number of its keys.
-    Counted,
 }
 
 /// One attempt: its steps, what it has waited for, and its result so far.
@@ -67,16 +56,11 @@ pub(crate) struct CommandBatch {
     /// See [`BatchSupervisor::write_refusal`].
     pub(crate) write_refusal: Option<Box<CommandError>>,
     pub(crate) order: BatchOrder,
-    pub(crate) multi_op: MultiOpRight,
-    /// The index of the transaction that exceeded its time limit in an earlier attempt.
-    pub(crate) overdue: Option<usize>,
     pub(crate) result: BatchResult,
     /// See [`Keyspace::is_light`].
     pub(crate) is_light: bool,
     /// See [`BatchSupervisor::is_loading`].
     is_loading: bool,
-    /// See [`StepRunner::over_limit`].
-    over_limit: Option<RetryReason>,
     /// The time of the last step. The slow log gets it later, because it includes the staging of the op.
     last_step: Option<StepTime>,
 }
@@ -101,6 +85,10 @@ impl BatchOrder {
             Some(RunMode::Direct) => Self::WithoutQuorum,
             Some(RunMode::Unordered) => Self::Unordered,
         }
+    }
+
+    pub(super) fn multi_op_lock(self, server: &ServerState) -> &MultiOpLock {
+        if self == Self::Proposed { &server.forwarding.proposed_multi_op } else { &server.forwarding.multi_op }
     }
 }
 
@@ -158,37 +146,37 @@ impl CommandBatch {
             permit: BatchPermit::default(),
             write_refusal: None,
             order: BatchOrder::Local,
-            multi_op: MultiOpRight::None,
-            overdue: None,
             result,
             is_light: true,
             is_loading: server.node.health().is_loading(),
-            over_limit: None,
             last_step: None,
         }
     }
 
-    /// Runs the batch on a snapshot.
-    pub(crate) fn read(&mut self, source: ReadSource) -> Result<()> {
+    /// Runs the batch on a snapshot. `limit` is the most bytes that it may read from files.
+    pub(crate) fn read(&mut self, limit: Option<usize>) -> Result<()> {
         let node = &self.server.node;
-        let (reader, over_limit) = match source {
-            ReadSource::Memory => (node.limited_reader(0)?, Some(RetryReason::ReadPool)),
-            ReadSource::Pool => (node.limited_reader(POOL_READ_BYTES)?, Some(RetryReason::LongPermit)),
-            ReadSource::Unlimited => (node.reader()?, None),
-            ReadSource::Counted => (node.counted_reader()?, None),
+        let reader = match limit {
+            Some(bytes) => node.limited_reader(bytes)?,
+            None if self.permit.has_key_count => node.counted_reader()?,
+            None => node.reader()?,
         };
-        self.over_limit = over_limit;
         // Nothing would store a write on a snapshot, so the client must not get an acknowledgement for one.
-        reader.with_records(|records| self.run(&reader, records))?.map_or(Ok(()), |_| Err(bug()))
+        reader.with_records(|records| self.run(&reader, records, limit))?.map_or(Ok(()), |_| Err(bug()))
     }
 
     /// Runs the batch in a transaction of the node, and returns the write of that transaction.
     pub(crate) fn write(&mut self, reader: &KeyReader<'_>) -> Result<TransactionWrite> {
-        let write = reader.with_records(|records| self.run(reader, records))?;
+        let write = reader.with_records(|records| self.run(reader, records, None))?;
         Ok(write.unwrap_or_else(|| Write::new(Vec::new()).into()))
     }
 
-    fn run(&mut self, reader: &KeyReader<'_>, records: &dyn KeyStates) -> Result<Option<TransactionWrite>> {
+    fn run(
+        &mut self,
+        reader: &KeyReader<'_>,
+        records: &dyn KeyStates,
+        read_limit: Option<usize>,
+    ) -> Result<Option<TransactionWrite>> {
         let server = &*self.server;
         let limits = &server.options.limits;
         let is_ordered = self.order != BatchOrder::Local;
@@ -211,15 +199,14 @@ impl CommandBatch {
             supervisor: &supervisor,
             guards_order: !is_ordered && !self.is_loading && server.forwarding.is_on(),
             next: self.range.start,
-            overdue: self.overdue,
-            over_limit: self.over_limit,
+            read_limit,
         };
         // On a writer thread, a panic would end the node.
         let ran = catch_unwind(AssertUnwindSafe(|| runner.steps(&self.steps[..self.range.end])));
         let finished = self.range.start..runner.next;
         self.permit.record_run(began);
         let ran = ran.unwrap_or_else(|_| Err(bug()));
-        self.last_step = Some(ran.map_err(|error| for_next_attempt(error, finished.clone()))?);
+        self.last_step = Some(ran.map_err(|error| self.split_at_failure(error, &finished))?);
         self.result.finished = finished.len();
 
         let mut write = None;
@@ -228,12 +215,51 @@ impl CommandBatch {
             write = Some(TransactionWrite { write: self.write_of(keys)?, growth: supervisor.growth.get() });
         }
         if op.is_some() {
-            let checked = server.forwarding.check_multi_op(self, write.as_ref().map(|it| &it.write));
-            checked.map_err(|reason| for_next_attempt(reason.into(), finished))?;
+            let checked = self.check_multi_op(write.as_ref().map(|it| &it.write));
+            checked.map_err(|error| self.split_at_failure(error, &finished))?;
         }
         let Lookups { hits, misses } = stats.finish();
         server.node.caches().note_lookups(self.result.session.database, hits, misses);
         Ok(write.filter(|it| !it.write.is_empty()))
+    }
+
+    /// Splits the batch at the step after the `finished` ones, if that step's error must not affect the earlier steps.
+    fn split_at_failure(&self, error: CommandError, finished: &Range<usize>) -> CommandError {
+        match error.scope {
+            ErrorScope::Retry(reason) if reason.isolates_step() && !finished.is_empty() => {
+                RetryReason::Split(Some(finished.end)).into()
+            }
+            ErrorScope::Deadline => {
+                self.steps[finished.end].set_timed_out();
+                RetryReason::Split(Some(finished.end + 1)).into()
+            }
+            _ => error,
+        }
+    }
+
+    /// Fails if the batch's write would come between the ops of a multi-op command, or if the batch has begun such a command
+    /// without the [lock](crate::limits::multi_op).
+    fn check_multi_op(&self, write: Option<&Write>) -> Result<()> {
+        let is_local = self.order == BatchOrder::Local;
+        let needs_lock = |multi_op| Err(BatchDemand { multi_op, ..BatchDemand::NONE }.into());
+        if self.permit.multi_op == MultiOpMode::Exclusive || (is_local && !self.writes_standalone(write)) {
+            Ok(())
+        } else if self.result.session.is_partly_written() {
+            if is_local { Err(RetryReason::Primary.into()) } else { needs_lock(MultiOpMode::Exclusive) }
+        } else if self.permit.multi_op == MultiOpMode::None && self.order.multi_op_lock(&self.server).is_taken() {
+            needs_lock(MultiOpMode::Shared)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether a local batch may write to an ordered database of a node without peers.
+    fn writes_standalone(&self, write: Option<&Write>) -> bool {
+        let standalone = self.server.forwarding.standalone;
+        let written = write.iter().flat_map(|write| &write.entries).map(|(key, _)| database_of(key));
+        standalone.databases != 0
+            && self.steps[self.range.clone()].iter().any(|step| step.has(CommandSpec::writes_keys))
+            && written.chain([self.result.session.database]).any(|database| standalone.has(database))
     }
 
     fn write_of(&self, mut keys: Keyspace<'_>) -> Result<Write> {
@@ -241,7 +267,7 @@ impl CommandBatch {
         let known_siblings = keys.take_known_siblings();
         let mut write = Write { messages, known_siblings, may_skip_sync: true, ..Write::new(keys.into_changes()?) };
         if self.server.node.caches().holds_back(&write) {
-            return Err(RetryReason::CacheSpace.into());
+            return Err(BatchDemand { needs_cache_space: true, ..BatchDemand::NONE }.into());
         }
         write.is_ordered = matches!(self.order, BatchOrder::Proposed | BatchOrder::WithoutQuorum)
             && write.entries.iter().any(|(key, _)| self.server.forwarding.settings.has(database_of(key)));
@@ -263,17 +289,6 @@ impl CommandBatch {
             record_if_slow(&self.server, &self.result.session, &self.steps[index], ended - began);
         }
         self.result
-    }
-}
-
-/// Tells the next attempt where to end, if the error is about the step after the `finished` ones.
-fn for_next_attempt(error: CommandError, finished: Range<usize>) -> CommandError {
-    match error.scope {
-        ErrorScope::Retry(
-            RetryReason::LongPermit | RetryReason::LargePermit | RetryReason::Primary | RetryReason::MultiOpLock,
-        ) if !finished.is_empty() => RetryReason::EndBefore(finished.end).into(),
-        ErrorScope::Deadline => RetryReason::Discard(finished.end).into(),
-        _ => error,
     }
 }
 

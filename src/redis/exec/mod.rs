@@ -1,17 +1,15 @@
-//! The executor runs a connection's next batch, and acquires the resources that the batch needs.
+//! Runs batches of commands.
 //!
-//! The needs of a batch become known only while it runs. So the executor makes [attempts](Attempt), and an attempt that lacks
-//! something writes nothing. A connection makes the [first attempt](Executor::attempt) by a plain call, and most reads end
-//! there. All other batches enter [one loop](Executor::finish), at the client's node and at the primary: the [`Plan`] notes
-//! the [`RetryReason`], the executor waits for all that the plan lists, and the batch runs again.
+//! What a batch needs becomes known only while it runs. So the [`Executor`] makes [attempts](Attempt), and an attempt that lacks
+//! something writes nothing. Each attempt passes [`admission`], and then runs at one of three [places](Place). If it fails with
+//! a [`RetryReason`], the executor changes the [`Plan`] and tries again. The client's node and the primary use the same loop,
+//! [`Executor::finish`]. Most reads never enter it, because they finish in [`Executor::try_inline`].
 //!
 //! The first attempt gets little memory. A read or a script also gets little time. Any other write runs to its end while other
-//! writes wait, but an `EXEC` has a time limit.
+//! writes wait, but an `EXEC` has a time limit. While reads of files are slow, an inline attempt reads only from memory.
 //!
-//! While reads of files are slow, the first attempt reads only from memory, and the read pool does the rest.
-//!
-//! In two cases, a batch may or may not be written. After a failed commit, the client gets an error. If the primary's
-//! answer is lost, the batch is *in doubt*, and the connection closes without a reply.
+//! In two cases, the outcome of a write is unknown. After a failed commit, the client gets an error. If the primary's
+//! response is lost, the batch is *in doubt*, and the connection closes without a reply.
 
 pub(crate) mod admission;
 pub(crate) mod batch;
@@ -27,21 +25,17 @@ pub(crate) mod telemetry;
 use std::sync::Arc;
 
 use causeway_net::security::auth::Scope;
-use causeway_node::{MAX_LOADED_RECORDS, RunMode, SubmitError, WantedRecord};
-use causeway_protocol::types::Key;
-use causeway_protocol::types::key_name::stored_key;
-use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard};
+use causeway_node::{POOL_READ_BYTES, RunMode, SubmitError};
+use tokio::sync::OwnedRwLockWriteGuard;
 use tokio::task::spawn_blocking;
 
-use self::batch::{Attempt, BatchOrder, BatchResult, CommandBatch, ReadSource, bug};
+use self::batch::{Attempt, BatchOrder, BatchResult, CommandBatch, bug};
 use self::plan::Plan;
 use crate::clients::session::SharedSession;
 use crate::commands::{Access, CommandSpec, Flag, Step};
 use crate::error::{CommandError, ErrorScope, Result};
 use crate::limits::memory::ReplyMemory;
-use crate::limits::multi_op::MultiOpRight;
-use crate::limits::permit::{BatchPermit, large_permit_bytes};
-use crate::retry::RetryReason;
+use crate::retry::{BatchDemand, RetryReason};
 use crate::server::ServerState;
 
 /// An idle connection keeps room for so many steps.
@@ -63,14 +57,10 @@ pub(crate) trait Requester {
 /// Where a batch runs.
 #[derive(Clone, Copy, PartialEq)]
 enum Place {
-    /// On a snapshot, on the present thread.
-    Here,
-    /// On a snapshot, on the node's read pool.
+    /// On a snapshot, on the thread that serves the connection.
+    Inline,
+    /// On a snapshot, on a background thread.
     Pool,
-    /// On a snapshot, on a thread of its own.
-    Reader,
-    /// On a snapshot, on the thread for scripts that can't write.
-    ScriptThread,
     /// In a transaction of the node.
     Writer,
 }
@@ -124,32 +114,28 @@ impl<'a> Executor<'a> {
         if error.scope == ErrorScope::OutcomeUnknown && !self.plan.is_forwarded { steps } else { &steps[..1] }
     }
 
-    /// Makes the first attempt of a batch, without a wait.
-    pub(crate) fn attempt(&mut self, session: &SharedSession) -> Attempt {
-        if self.plan.is_forwarded || self.place(session) != Place::Here {
-            return Attempt::Retry(RetryReason::OtherPlace);
+    /// Makes the first attempt of a batch that can run inline. Returns `None` if the caller must [`finish`](Self::finish) the batch.
+    pub(crate) fn try_inline(&mut self, session: &SharedSession) -> Option<Result<BatchResult>> {
+        if self.plan.is_forwarded || self.place(session) != Place::Inline {
+            return None;
         }
         let mut batch = self.batch(session, ReplyMemory::default());
-        match batch.read(self.source_here()) {
-            Ok(()) => Attempt::Done(batch.end()),
-            Err(error) => Attempt::failed(error, self.plan.range.len()),
+        match batch.read(self.inline_read_limit()) {
+            Ok(()) => Some(Ok(batch.end())),
+            Err(error) => self.conclude(Attempt::failed(error, self.plan.range.len()), true),
         }
     }
 
-    /// Makes attempts until the batch is done and durable, or [refused](Self::refused_steps). No write runs if there is a
-    /// `sticky_refusal`.
+    /// Makes attempts until the batch is done and durable, or [refused](Self::refused_steps). If there is a `sticky_refusal`,
+    /// each write gets that error instead of running.
     pub(crate) async fn finish<R: Requester>(
         &mut self,
-        mut reason: RetryReason,
         session: &SharedSession,
         sticky_refusal: Option<&CommandError>,
         requester: &mut R,
     ) -> Result<Result<BatchResult>, R::End> {
+        let mut is_first = true;
         loop {
-            if reason == RetryReason::MultiOpLock && !Box::pin(self.take_multi_op_lock()).await {
-                reason = RetryReason::Primary;
-            }
-            self.plan.provide(reason, &self.steps, self.server);
             let attempt = match sticky_refusal.filter(|_| self.has(|spec| spec.access.writes())) {
                 Some(refusal) => Attempt::failed(refusal.clone(), self.plan.range.len()),
                 None if self.plan.is_forwarded => {
@@ -157,20 +143,38 @@ impl<'a> Executor<'a> {
                     Box::pin(requester.forward(steps, &mut self.plan, session)).await?
                 }
                 None => {
-                    let reply_memory = requester.reserve_replies(self.plan.reply_bytes).await?;
+                    let reply_memory = requester.reserve_replies(self.plan.demand.reply_bytes).await?;
                     let batch = Box::new(self.batch(session, reply_memory));
-                    match self.wait_and_run(batch).await {
+                    match self.admit_and_run(batch, is_first).await {
                         Ok(batch) => Attempt::Done(batch.end()),
                         Err(error) => Attempt::failed(error, self.plan.range.len()),
                     }
                 }
             };
-            match attempt {
-                Attempt::Done(result) => return Ok(Ok(result)),
-                Attempt::Refused(error) => return Ok(Err(error)),
-                Attempt::Retry(next) => reason = next,
+            if let Some(outcome) = self.conclude(attempt, is_first) {
+                return Ok(outcome);
+            }
+            is_first = false;
+        }
+    }
+
+    /// Returns the outcome of the batch, or plans its next attempt and returns `None`.
+    fn conclude(&mut self, attempt: Attempt, is_first: bool) -> Option<Result<BatchResult>> {
+        let reason = match attempt {
+            Attempt::Done(result) => return Some(Ok(result)),
+            Attempt::Refused(error) => return Some(Err(error)),
+            Attempt::Retry(reason) => reason,
+        };
+        self.plan.retry(reason);
+        if reason == RetryReason::Resources(BatchDemand::LONG) && self.has(CommandSpec::is_about_scripts) {
+            // A quick script runs out of time if its thread loses the CPU. Try it once more before it queues behind slow scripts.
+            if is_first && self.server.permits.runs_long_script() {
+                self.plan.demand.is_long = false;
+            } else {
+                self.server.options.metrics.slow_scripts.inc();
             }
         }
+        None
     }
 
     fn order(&self) -> BatchOrder {
@@ -185,26 +189,35 @@ impl<'a> Executor<'a> {
         let mut result = BatchResult { reply_memory, ..BatchResult::empty(session.clone()) };
         result.replies.bytes = std::mem::take(&mut self.spare_bytes);
         let mut batch = CommandBatch::new(self.server, &self.steps, self.plan.range.clone(), result);
-        batch.overdue = self.plan.hints.overdue;
         batch.order = self.order();
         batch
     }
 
     fn place(&self, session: &SharedSession) -> Place {
         if !session.is_authenticated {
-            Place::Here
-        } else if self.has(|spec| matches!(spec.access, Access::Write | Access::Update)) {
+            Place::Inline
+        } else if self.has_plain_write() {
             Place::Writer
         } else if self.has(CommandSpec::is_about_scripts) {
             let may_write = session.has(Scope::Write) && self.has(|spec| spec.access == Access::Script);
-            if may_write { Place::Writer } else { Place::ScriptThread }
-        } else if self.plan.is_long || self.has(|spec| spec.has(Flag::Walks)) {
-            Place::Reader
-        } else if self.plan.needs_pool || (self.server.node.disk_reads().are_slow() && self.must_not_miss()) {
+            if may_write { Place::Writer } else { Place::Pool }
+        } else if self.may_read_long()
+            || self.plan.uses_read_pool
+            || (self.server.node.disk_reads().are_slow() && self.must_not_miss())
+        {
             Place::Pool
         } else {
-            Place::Here
+            Place::Inline
         }
+    }
+
+    /// Whether the batch has a command that writes, and that is not a script.
+    fn has_plain_write(&self) -> bool {
+        self.has(|spec| matches!(spec.access, Access::Write | Access::Update))
+    }
+
+    fn may_read_long(&self) -> bool {
+        self.plan.demand.is_long || self.has(|spec| spec.has(Flag::Walks))
     }
 
     /// Whether the batch has both a read and a command that should not run twice. If the read missed in memory, the whole batch
@@ -213,138 +226,52 @@ impl<'a> Executor<'a> {
         self.has(CommandSpec::may_change_server) && self.has(|spec| spec.access == Access::Read)
     }
 
-    fn source_here(&self) -> ReadSource {
-        if self.server.node.disk_reads().are_slow() { ReadSource::Memory } else { ReadSource::Unlimited }
+    fn inline_read_limit(&self) -> Option<usize> {
+        self.server.node.disk_reads().are_slow().then_some(0)
     }
 
-    /// Lets the read pool load the records that the batch names, unless an earlier batch of these steps has done so. Skips that for a
-    /// read of a single record, which gains nothing from a separate load.
-    async fn load(&mut self, place: Place, database: usize) -> Result<()> {
-        let steps = self.plan.take_unloaded(&self.steps, database);
-        let commands = || self.steps[steps.clone()].iter().flat_map(Step::commands);
-        let list = || {
-            let mut records = Vec::new();
-            for command in commands() {
-                let parts = command.spec.wanted_parts(command.args());
-                let keys = command.keys().map(|name| Key::from(stored_key(database, name)));
-                let wanted = keys.flat_map(|key| {
-                    parts.iter().map(move |part| WantedRecord { key: key.clone(), part: part.clone() })
-                });
-                records.extend(wanted.take(MAX_LOADED_RECORDS - records.len()));
-            }
-            if records.len() > 1 || matches!(place, Place::Writer | Place::ScriptThread) { records } else { Vec::new() }
-        };
-        let arguments = commands().map(|command| command.args().len()).sum();
-        let loaded = self.server.node.disk_reads().load(arguments, list).await;
-        Ok(loaded.inspect_err(|_| self.plan.forget_loaded()).map_err(SubmitError::from)?)
-    }
-
-    /// Returns the batch when all that it has read or written is durable.
-    async fn wait_and_run(&mut self, mut batch: Box<CommandBatch>) -> Result<Box<CommandBatch>> {
+    /// Makes one attempt at this node. Returns the batch when all that it has read or written is durable.
+    async fn admit_and_run(&mut self, mut batch: Box<CommandBatch>, is_first: bool) -> Result<Box<CommandBatch>> {
         let mut place = self.place(&batch.result.session);
-        // A script may turn out to only read, which a node does even if it takes no writes.
+        // A node that takes no writes still runs scripts, on a snapshot, because a script may only read.
         if place == Place::Writer
-            && !self.has(|spec| matches!(spec.access, Access::Write | Access::Update))
+            && !self.has_plain_write()
             && let Err(refusal) = self.server.node.health().check_writable()
         {
             batch.write_refusal = Some(Box::new(refusal.into()));
-            place = Place::ScriptThread;
+            place = Place::Pool;
         }
-        if place != Place::Here && self.server.node.disk_reads().are_slow() {
-            Box::pin(self.load(place, batch.result.session.database)).await?;
+        batch.permit = self.admit(place, batch.result.session.database).await?;
+        match place {
+            Place::Inline => batch.read(self.inline_read_limit()).map(|()| batch),
+            Place::Pool => Box::pin(self.read_in_background(batch)).await,
+            Place::Writer => self.write(batch, is_first).await,
         }
-        let counts_keys = place != Place::Here && self.has(|spec| spec.has(Flag::CountsKeys));
-        let mut _shared_lock = None;
-        if self.multi_op_lock.is_some() {
-            batch.multi_op = MultiOpRight::Exclusive;
-        }
-        if self.plan.waits() || place == Place::Reader || counts_keys {
-            _shared_lock = Box::pin(self.wait_for_plan(&mut batch, place, counts_keys)).await?;
-        }
-        let source = match place {
-            Place::Here => self.source_here(),
-            _ if counts_keys => ReadSource::Counted,
-            Place::Pool => ReadSource::Pool,
-            _ => ReadSource::Unlimited,
+    }
+
+    /// Scripts share one thread, which bounds the memory of their interpreters. A long read gets a thread of its own, so that it
+    /// does not delay the short reads of the read pool.
+    async fn read_in_background(&self, batch: Box<CommandBatch>) -> Result<Box<CommandBatch>> {
+        let has_own_thread = batch.permit.reader.is_some();
+        let read = |mut batch: Box<CommandBatch>, limit| batch.read(limit).map(|()| batch);
+        let outcome = if self.has(CommandSpec::is_about_scripts) {
+            self.server.scripts.thread.run(move || read(batch, None)).await
+        } else if has_own_thread {
+            spawn_blocking(move || read(batch, None)).await.ok()
+        } else {
+            let pool = self.server.node.disk_reads();
+            pool.run(move || read(batch, Some(POOL_READ_BYTES))).await.map_err(SubmitError::from)?
         };
-        let read = move |mut batch: Box<CommandBatch>| batch.read(source).map(|()| batch);
-        let run = match place {
-            Place::Here => Some(read(batch)),
-            Place::Pool => {
-                Box::pin(self.server.node.disk_reads().run(move || read(batch))).await.map_err(SubmitError::from)?
-            }
-            Place::Reader => spawn_blocking(move || read(batch)).await.ok(),
-            Place::ScriptThread => Box::pin(self.server.scripts.thread.run(move || read(batch))).await,
-            Place::Writer => Some(self.write(batch).await),
-        };
-        run.ok_or_else(bug)?
+        outcome.ok_or_else(bug)?
     }
 
-    /// Takes the lock for a command of several ops. Returns `false` if another executor holds it for too long.
-    async fn take_multi_op_lock(&mut self) -> bool {
-        self.multi_op_lock = self.server.forwarding.multi_op_lock(self.order()).take().await;
-        self.multi_op_lock.is_some()
-    }
-
-    /// Waits for all that the plan lists. If that includes the multi-op lock, returns a guard that keeps commands of several ops waiting.
-    async fn wait_for_plan(
-        &self,
-        batch: &mut CommandBatch,
-        place: Place,
-        counts_keys: bool,
-    ) -> Result<Option<OwnedRwLockReadGuard<()>>> {
-        if self.plan.awaits_caches {
-            self.server.node.caches().until_room().await.map_err(SubmitError::from)?;
-        }
-        let mut shared_lock = None;
-        if self.plan.awaits_multi_op && batch.multi_op == MultiOpRight::None {
-            // After a timeout, retry through the forwarder, which notices if the client disconnects. Split a local batch
-            // first, because the forwarder may be unable to take its first step.
-            let has_local_steps = self.mode.is_none() && self.plan.range.len() > 1;
-            let reason = if has_local_steps { RetryReason::SingleSteps } else { RetryReason::Primary };
-            shared_lock = Some(self.server.forwarding.multi_op_lock(batch.order).until_free().await.ok_or(reason)?);
-            batch.multi_op = MultiOpRight::Shared;
-        }
-        batch.permit = self.wait_for_permit(place, counts_keys).await?;
-        Ok(shared_lock)
-    }
-
-    async fn wait_for_permit(&self, place: Place, counts_keys: bool) -> Result<BatchPermit> {
-        let ServerState { node, permits, options, .. } = &**self.server;
-        let mut permit = BatchPermit::default();
-        if counts_keys {
-            // Counting may have to read all keys. Do it before the batch runs, so that other writes don't wait for it.
-            let mut counting = BatchPermit::default();
-            permits.wait_for_reader(&mut counting).await;
-            node.key_counter().until_counted().await?;
-        }
-        permit.is_long = self.plan.is_long;
-        if self.plan.is_large {
-            permits.wait_for_large(&mut permit, large_permit_bytes(&options.limits, place == Place::Writer)).await;
-        }
-        if place == Place::Reader {
-            permits.wait_for_reader(&mut permit).await;
-        } else if self.plan.is_long {
-            let is_proposed = place == Place::Writer && self.order() == BatchOrder::Proposed;
-            permits.wait_for_long_script(&mut permit, options.limits.scripts.time, is_proposed).await?;
-            // The script may call `DBSIZE`, which needs the count. If counting fails, that command reports the error.
-            let _ = node.key_counter().until_counted().await;
-        }
-        Ok(permit)
-    }
-
-    async fn write(&self, batch: Box<CommandBatch>) -> Result<Box<CommandBatch>> {
-        if !self.server.broker.has_capacity() {
-            Box::pin(self.server.broker.until_capacity()).await;
-        }
+    async fn write(&self, batch: Box<CommandBatch>, is_first: bool) -> Result<Box<CommandBatch>> {
         if let Some(RunMode::Proposed(proposal)) = &self.mode {
             return Box::pin(proposed::write_to_entry(proposal, batch, self.plan.clone())).await;
         }
-        // An op continues only one trace.
-        let may_share = self.mode.is_none()
-            && self.plan.trace.is_none()
-            && !self.plan.is_repeated
-            && !batch.result.session.needs_own_op();
+        // A traced batch shares no op, because an op continues only one trace.
+        let may_share =
+            is_first && self.mode.is_none() && self.plan.trace.is_none() && !batch.result.session.needs_own_op();
         match may_share.then(|| shared_op::joining_key(self.server, self.planned())).flatten() {
             Some(key) => shared_op::join(self.server, key, batch).await,
             None => Box::pin(self.write_own_op(batch)).await,
@@ -352,7 +279,7 @@ impl<'a> Executor<'a> {
     }
 
     async fn write_own_op(&self, mut batch: Box<CommandBatch>) -> Result<Box<CommandBatch>> {
-        let bytes = self.plan.op_bytes.max(self.planned().iter().map(Step::memory_bytes).sum());
+        let bytes = self.plan.demand.op_bytes.max(self.planned().iter().map(Step::memory_bytes).sum());
         let transaction = self
             .server
             .node

@@ -8,34 +8,24 @@ use causeway_protocol::replica::TraceContext;
 use super::batch;
 use crate::clients::session::ClientSession;
 use crate::commands::{CommandSpec, Step};
-use crate::retry::RetryReason;
+use crate::retry::{BatchDemand, RetryReason};
 use crate::server::ServerState;
 
 #[derive(Clone, Default)]
 pub(crate) struct Plan {
     pub(crate) range: Range<usize>,
     pub(crate) trace: Option<TraceContext>,
-    pub(crate) op_bytes: usize,
-    pub(crate) reply_bytes: usize,
-    pub(crate) awaits_caches: bool,
-    pub(crate) awaits_multi_op: bool,
-    pub(crate) needs_pool: bool,
-    pub(crate) is_long: bool,
-    pub(crate) is_large: bool,
+    pub(crate) demand: BatchDemand,
+    pub(crate) uses_read_pool: bool,
     pub(crate) is_forwarded: bool,
-    /// Whether an earlier attempt of this batch has lacked something. Such a batch shares no op with other clients.
-    pub(crate) is_repeated: bool,
-    has_had_second_chance: bool,
-    pub(crate) hints: RetryHints,
+    hints: RetryHints,
 }
 
 /// Facts about the steps that earlier attempts have revealed. Unlike the rest of the plan, they carry over to later batches.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct RetryHints {
+struct RetryHints {
     /// Each step before this index runs as a batch of its own.
     unbatched_until: usize,
-    /// The index of the transaction that has exceeded its time limit.
-    pub(crate) overdue: Option<usize>,
     /// The most steps to forward at once. If replies are large, the primary runs only a few steps, and the others must be sent again.
     window: Option<usize>,
     /// The read pool has loaded the records of the steps before this index, in this database.
@@ -45,8 +35,7 @@ pub(crate) struct RetryHints {
 impl Plan {
     /// Returns the steps that can be one batch.
     pub(crate) fn batch_at(&self, first: usize, steps: &[Step]) -> Range<usize> {
-        let end = first + if first < self.hints.unbatched_until { 1 } else { batch::length(&steps[first..]) };
-        first..self.hints.overdue.filter(|step| (first..end).contains(step)).map_or(end, |step| step + 1)
+        first..first + if first < self.hints.unbatched_until { 1 } else { batch::length(&steps[first..]) }
     }
 
     /// Plans the first attempt of a batch.
@@ -59,11 +48,6 @@ impl Plan {
 
     pub(crate) fn clear_hints(&mut self) {
         self.hints = RetryHints::default();
-    }
-
-    /// Whether the attempt must first wait for something, wherever it runs.
-    pub(crate) fn waits(&self) -> bool {
-        self.awaits_caches || self.awaits_multi_op || self.is_long || self.is_large
     }
 
     /// Returns the planned steps whose records the read pool should load next, and counts them as loaded. A batch may finish only
@@ -95,37 +79,24 @@ impl Plan {
         *window = if finished < sent { Some(2 * (finished + 1)) } else { window.map(|steps| steps.max(2 * sent)) };
     }
 
-    /// Plans the next attempt so that it meets `need`. A step that needs another turn, or the primary, becomes a batch of its own.
-    pub(crate) fn provide(&mut self, reason: RetryReason, steps: &[Step], server: &ServerState) {
-        let first = self.range.start;
-        self.is_repeated |= reason != RetryReason::OtherPlace;
+    /// Changes the plan so that the next attempt does not fail for the same reason.
+    pub(crate) fn retry(&mut self, reason: RetryReason) {
+        let first_step = self.range.start..self.range.start + 1;
         match reason {
-            RetryReason::OtherPlace | RetryReason::OwnOp | RetryReason::MultiOpLock => {}
-            RetryReason::Admission(bytes) => self.op_bytes = bytes,
-            RetryReason::Replies(bytes) => self.reply_bytes = bytes,
-            RetryReason::CacheSpace => self.awaits_caches = true,
-            RetryReason::ReadPool => self.needs_pool = true,
-            RetryReason::EndOfMultiOp => self.awaits_multi_op = true,
-            RetryReason::EndBefore(step) => self.range.end = step,
-            RetryReason::SingleSteps => {
-                self.hints.unbatched_until = self.range.end;
-                self.begin(first..first + 1, false);
-            }
-            RetryReason::Discard(step) => (self.hints.overdue, self.range.end) = (Some(step), step + 1),
-            RetryReason::Primary if self.is_forwarded => {}
-            RetryReason::Primary => self.begin(first..first + 1, true),
-            RetryReason::LargePermit => (self.is_large, self.range.end) = (true, first + 1),
-            RetryReason::LongPermit => {
-                self.range.end = first + 1;
-                let is_script = steps[first].has(CommandSpec::is_about_scripts);
-                // A quick script runs out of time if its thread loses the CPU. Try it once more before it queues behind slow scripts.
-                if is_script && !self.has_had_second_chance && server.permits.runs_long_script() {
-                    self.has_had_second_chance = true;
-                } else {
-                    server.options.metrics.slow_scripts.inc_by(is_script.into());
-                    self.is_long = true;
+            RetryReason::Resources(demand) => {
+                self.demand = self.demand.union(demand);
+                if reason.isolates_step() {
+                    self.range = first_step;
                 }
             }
+            RetryReason::ReadPool => self.uses_read_pool = true,
+            RetryReason::Split(Some(end)) => self.range.end = end,
+            RetryReason::Split(None) => {
+                self.hints.unbatched_until = self.hints.unbatched_until.max(self.range.end);
+                self.begin(first_step, false);
+            }
+            RetryReason::Primary if self.is_forwarded => {}
+            RetryReason::Primary => self.begin(first_step, true),
         }
     }
 }

@@ -24,7 +24,7 @@ use super::outcome::outcome_of;
 use super::plan::Plan;
 use super::step_runner::TIME_SLICE;
 use super::telemetry::CommitSpan;
-use crate::commands::{CommandSpec, Flag};
+use crate::commands::{CommandSpec, Flag, Step};
 use crate::error::Result;
 use crate::limits::memory::{ALLOWANCE_BYTES, ReplyMemory};
 use crate::limits::permit::BatchPermit;
@@ -41,11 +41,11 @@ pub(crate) async fn write_to_entry(
     plan: Plan,
 ) -> Result<Box<CommandBatch>> {
     let parent = plan.trace.filter(|_| batch.server.options.sampler.is_some());
-    let large_permit = plan.is_large.then(|| Arc::new(Mutex::new(take(&mut batch.permit.large))));
+    let large_permit = plan.demand.is_large.then(|| Arc::new(Mutex::new(take(&mut batch.permit.large))));
     let kept_permit = large_permit.clone();
     let mut proposing = pin!(proposal.run(move |entry| {
         batch.permit.large = kept_permit.map(|large| take(&mut *large.lock())).unwrap_or_default();
-        match run(entry, &mut batch, plan) {
+        match run(entry, &mut batch, &plan) {
             Ok(outcome) => {
                 // Only one entry is under way, which bounds the memory. Local databases must not wait for its commit.
                 batch.permit = BatchPermit::default();
@@ -71,18 +71,18 @@ pub(crate) async fn write_to_entry(
 }
 
 /// Returns the outcome of the forwarded batch, if it ends here.
-fn run(entry: &mut TentativeEntry<'_>, first: &mut CommandBatch, mut plan: Plan) -> Result<Option<BatchOutcome>> {
+fn run(entry: &mut TentativeEntry<'_>, first: &mut CommandBatch, plan: &Plan) -> Result<Option<BatchOutcome>> {
     let began = Instant::now();
     let continues_command = first.result.session.is_partly_written();
-    write(entry, first, &plan)?;
+    write(entry, first, plan)?;
     if continues_command || first.result.session.is_partly_written() {
         return Ok(None);
     }
-    while let Some(mut next) = next_batch(first, &plan, began) {
-        match write(entry, &mut next, &plan).map_err(|error| Attempt::failed(error, 1)) {
+    while let Some(mut next) = next_batch(first, plan, began) {
+        match write(entry, &mut next, plan).map_err(|error| Attempt::failed(error, 1)) {
             Ok(()) => first.result.append(next.end()),
-            // Discard the overdue transaction now. The next batch would run it again, up to the same time limit.
-            Err(Attempt::Retry(reason @ RetryReason::Discard(_))) => plan.provide(reason, &first.steps, &first.server),
+            // Answer a transaction that has timed out now. The next batch would run it again, up to the same time limit.
+            Err(Attempt::Retry(RetryReason::Split(Some(end)))) if first.steps[end - 1].has_timed_out() => {}
             Err(_) => break,
         }
     }
@@ -102,8 +102,8 @@ fn write(entry: &mut TentativeEntry<'_>, batch: &mut CommandBatch, plan: &Plan) 
 /// Returns a batch of the steps after those that `first` has finished, if they can join the same tentative entry.
 fn next_batch(first: &CommandBatch, plan: &Plan, began: Instant) -> Option<CommandBatch> {
     let total = &first.result;
-    // Go on past the time slice until an overdue transaction has its error: the next batch would not know that it is overdue.
-    let is_late = began.elapsed() >= TIME_SLICE && plan.hints.overdue < Some(total.finished);
+    // Go on past the time slice until a transaction that has timed out has its error: the next batch would not know of the timeout.
+    let is_late = began.elapsed() >= TIME_SLICE && !first.steps[total.finished..].iter().any(Step::has_timed_out);
     if total.finished == first.steps.len() || total.session.unfinished.is_some() || is_late {
         return None;
     }
@@ -118,6 +118,5 @@ fn next_batch(first: &CommandBatch, plan: &Plan, began: Instant) -> Option<Comma
         BatchResult { reply_memory: ReplyMemory::prepaid(reply_bytes), ..BatchResult::empty(total.session.clone()) };
     let mut next = CommandBatch::new(&first.server, &first.steps, range, result);
     next.order = BatchOrder::Proposed;
-    next.overdue = plan.hints.overdue;
     Some(next)
 }

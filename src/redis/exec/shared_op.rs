@@ -127,7 +127,7 @@ async fn transact(node: NodeHandle, members: SharedMembers) {
             }
         }
         Err(error) => {
-            let error = if error.scope == ErrorScope::OutcomeUnknown { error } else { RetryReason::OwnOp.into() };
+            let error = if error.scope == ErrorScope::OutcomeUnknown { error } else { RetryReason::Split(None).into() };
             senders.into_iter().for_each(|sender| drop(sender.send(Err(error.clone()))));
         }
     }
@@ -142,13 +142,13 @@ fn run(batches: Vec<MovedBatch>, reader: &KeyReader<'_>) -> (Vec<Result<(MovedBa
     let mut is_late = false;
     let run_one = |mut batch: MovedBatch| {
         if is_late {
-            return Err(RetryReason::OwnOp.into());
+            return Err(RetryReason::Split(None).into());
         }
         let outcome = batch.write(reader);
         is_late = Instant::now() > slice_end;
         let TransactionWrite { write, growth } = outcome?;
         if !batch.is_light && !is_alone {
-            return Err(RetryReason::OwnOp.into());
+            return Err(RetryReason::Split(None).into());
         }
         debug_assert!(write.messages.is_empty(), "a command for a key publishes nothing");
         let has_written = !write.is_empty();

@@ -15,7 +15,7 @@ use crate::commands::{Call, CommandSpec, Invocation, Step};
 use crate::error::{CommandError, ErrorScope, Result, refusal};
 use crate::limits::memory::ALLOWANCE_BYTES;
 use crate::limits::permit::{BatchSupervisor, SHORT_WORK};
-use crate::retry::RetryReason;
+use crate::retry::{BatchDemand, RetryReason};
 use crate::server::ServerState;
 use crate::wire::reply::Reply;
 
@@ -40,24 +40,23 @@ pub(crate) struct StepRunner<'r, 'a> {
     pub(crate) guards_order: bool,
     /// The first step without a reply.
     pub(crate) next: usize,
-    pub(crate) overdue: Option<usize>,
-    /// Set if the snapshot is limited: what the batch needs if a step exceeds that limit.
-    pub(crate) over_limit: Option<RetryReason>,
+    /// The most bytes that the snapshot may read from files, if it is limited.
+    pub(crate) read_limit: Option<usize>,
 }
 
 impl StepRunner<'_, '_> {
-    /// Runs steps until all are done, a command stays unfinished, or the batch reaches its size limit, [`TIME_SLICE`] or a flush.
-    /// Returns the timing of the last step that ran.
+    /// Runs the steps, and returns the timing of the last one that ran. Stops early at the size limit of a batch, at the end of
+    /// the [`TIME_SLICE`], at a flush, at an unfinished command, and after a transaction that has timed out.
     pub(crate) fn steps(&mut self, steps: &[Step]) -> Result<StepTime> {
         let first_began = self.stats.clock();
         loop {
             let index = self.next;
             let began = self.stats.clock();
             let result = self.step(&steps[index]);
-            if let Some(reason) = self.over_limit
+            if let Some(limit) = self.read_limit
                 && self.reader.snapshot.is_over_limit()
             {
-                return Err(reason.into());
+                return Err(if limit == 0 { RetryReason::ReadPool.into() } else { BatchDemand::LONG.into() });
             }
             let ended = self.stats.clock();
             match &result {
@@ -69,7 +68,7 @@ impl StepRunner<'_, '_> {
             // A flush shares no op with other steps, so that `causeway undo` can tell its deletes from theirs.
             let meets_flush = || steps[index..].iter().take(2).any(|step| step.has(CommandSpec::flushes));
             let is_over = self.next == steps.len() || self.is_large() || ended - first_began > TIME_SLICE;
-            if result.is_ok() && (is_over || meets_flush()) {
+            if result.is_ok() && (is_over || steps[index].has_timed_out() || meets_flush()) {
                 return Ok(StepTime { index, began, ended });
             }
             record_if_slow(self.server, &self.result.session, &steps[index], ended - began);
@@ -115,7 +114,7 @@ impl StepRunner<'_, '_> {
     fn timed_transaction(&mut self, step: &Step) -> Result<()> {
         let began = self.stats.clock();
         let limit = self.server.options.limits.transaction_time();
-        if self.overdue == Some(self.next) {
+        if step.has_timed_out() {
             let message = format!("Transaction discarded because it ran for {limit:?}: split it");
             let error = step.attribute(refusal("EXECABORT", message).by_limit("CAUSEWAY_MAX_SCRIPT_MS"));
             self.result.replies.push_error(&error.in_database(self.result.session.database));

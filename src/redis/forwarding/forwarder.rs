@@ -17,7 +17,7 @@ use crate::exec::admission::wait_for_reply_memory;
 use crate::exec::batch::{Attempt, BatchResult};
 use crate::exec::plan::Plan;
 use crate::limits::memory::{ALLOWANCE_BYTES, ReplyMemory};
-use crate::retry::RetryReason;
+use crate::retry::{BatchDemand, RetryReason};
 use crate::server::ServerState;
 use crate::socket::Socket;
 
@@ -53,6 +53,12 @@ impl Requester for ClientRequester<'_, '_> {
     }
 
     async fn forward(&mut self, steps: &[Step], plan: &mut Plan, session: &SharedSession) -> io::Result<Attempt> {
+        if self.forwarder.is_none()
+            && let Some(UnfinishedCommand::Pop(pop)) = &session.unfinished
+            && !blocking::may_fetch(self.server, pop).await
+        {
+            return Ok(Attempt::Done(BatchResult::empty(session.clone())));
+        }
         let forwarder = self.forwarder.get_or_insert_with(|| Box::new(Forwarder::new(&steps[0], session)));
         forwarder.attempt(self.server, self.socket, steps, plan, session).await
     }
@@ -88,20 +94,16 @@ impl Forwarder {
         if let Some(error) = changes_connection(&steps[0]) {
             return Ok(refused(error));
         }
-        if let (false, Some(UnfinishedCommand::Pop(pop))) = (plan.is_repeated, &session.unfinished)
-            && !blocking::may_fetch(server, pop).await
-        {
-            return Ok(Attempt::Done(BatchResult::empty(session.clone())));
-        }
         let prepaid =
             server.forwarding.prepaid_batches.try_acquire().ok().filter(|_| server.options.answers.is_half_free());
-        let reply_bytes = plan.reply_bytes.max(if prepaid.is_some() { PREPAID_REPLY_BYTES } else { MIN_REPLY_BYTES });
+        let reply_bytes =
+            plan.demand.reply_bytes.max(if prepaid.is_some() { PREPAID_REPLY_BYTES } else { MIN_REPLY_BYTES });
         let mut reply_memory = ReplyMemory::default();
-        if plan.reply_bytes > 0 {
+        if plan.demand.reply_bytes > 0 {
             socket.until_reply_capacity().await?;
             tokio::select! {
                 () = cancellation.until_given_up(socket) => {}
-                memory = wait_for_reply_memory(server, plan.reply_bytes) => reply_memory = memory,
+                memory = wait_for_reply_memory(server, plan.demand.reply_bytes) => reply_memory = memory,
             }
         }
         // Encoding may compile a script, which can take long. So encode before opening the ordered write.
@@ -137,7 +139,10 @@ impl Forwarder {
                 Attempt::Retry(RetryReason::Primary)
             }
             // The replies of a transaction grow with each command. Doubling the room saves many round trips.
-            BatchOutcome::NeedsReplyRoom(bytes) => Attempt::Retry(RetryReason::Replies(bytes.max(2 * reply_bytes))),
+            BatchOutcome::NeedsReplyRoom(bytes) => {
+                let demand = BatchDemand { reply_bytes: bytes.max(2 * reply_bytes), ..BatchDemand::NONE };
+                Attempt::Retry(RetryReason::Resources(demand))
+            }
         })
     }
 

@@ -145,6 +145,8 @@ fn decode_step(step: ForwardedStep) -> Option<Step> {
     Some(match step {
         ForwardedStep::Command(command) => decode(command)?.map_or_else(Step::Fail, Step::Command),
         ForwardedStep::Queued => Step::Queued,
-        ForwardedStep::Exec(commands) => Step::Exec(commands.into_iter().map(decode).collect::<Option<_>>()?),
+        ForwardedStep::Exec(commands) => {
+            Step::Exec(commands.into_iter().map(decode).collect::<Option<Result<Vec<_>, _>>>()?.map(Into::into))
+        }
     })
 }

@@ -17,7 +17,6 @@ use crate::exec::plan::Plan;
 use crate::exec::telemetry::BatchTelemetry;
 use crate::exec::{Executor, Requester};
 use crate::limits::memory::ReplyMemory;
-use crate::retry::RetryReason;
 use crate::server::ServerState;
 
 /// The client's node as the primary sees it. It has reserved `reply_bytes` for the replies. The primary returns the batch to
@@ -77,7 +76,7 @@ async fn run_first_steps(
         executor.plan.begin(range, false);
         // The client's node can't resume a half-done command, so the primary must not decline one.
         let may_decline = !total.session.is_partly_written();
-        match executor.finish(RetryReason::OtherPlace, &total.session, None, &mut requester).await {
+        match executor.finish(&total.session, None, &mut requester).await {
             Ok(Ok(result)) => total.append(result),
             Ok(Err(error)) if error.scope == ErrorScope::OutcomeUnknown => return BatchOutcome::InDoubt,
             Ok(Err(error)) if may_decline && is_for_next_primary(server, &error) => return BatchOutcome::Declined,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use causeway_util::budget::{Budget, Lease, ORDINARY_BYTES};
 
 use crate::error::Result;
-use crate::retry::RetryReason;
+use crate::retry::BatchDemand;
 
 pub(crate) const ALLOWANCE_BYTES: usize = 16 << 10;
 
@@ -94,12 +94,12 @@ impl ReplyMemory {
             return Ok(());
         }
         if self.is_prepaid {
-            return Err(RetryReason::Replies(bytes).into());
+            return Err(BatchDemand { reply_bytes: bytes, ..BatchDemand::NONE }.into());
         }
         let lease = self.lease.get_or_insert_with(|| answers.lease(ALLOWANCE_BYTES));
         if !lease.try_take(bytes) && !lease.try_overdraw(bytes) {
             // The batch runs again. If it had some room already, twice as much spares it many such rounds.
-            return Err(RetryReason::Replies(bytes.max(2 * self.bytes)).into());
+            return Err(BatchDemand { reply_bytes: bytes.max(2 * self.bytes), ..BatchDemand::NONE }.into());
         }
         self.bytes = bytes;
         Ok(())

@@ -16,28 +16,18 @@ use tokio::time::timeout;
 
 const LOCK_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// How a batch holds the multi-op lock.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum MultiOpRight {
-    None,
-    /// No command of several ops can run while the batch does.
-    Shared,
-    /// The batch may run a command of several ops.
-    Exclusive,
-}
-
 #[derive(Default)]
 pub(crate) struct MultiOpLock(Arc<RwLock<()>>);
 
 impl MultiOpLock {
     /// Takes the lock exclusively. Returns `None` after [`LOCK_TIMEOUT`].
-    pub(crate) async fn take(&self) -> Option<OwnedRwLockWriteGuard<()>> {
+    pub(crate) async fn lock_exclusive(&self) -> Option<OwnedRwLockWriteGuard<()>> {
         timeout(LOCK_TIMEOUT, self.0.clone().write_owned()).await.ok()
     }
 
     /// Takes the lock in shared mode. Returns `None` after [`LOCK_TIMEOUT`]. The next command of several ops waits for the guard,
     /// so a series of such commands can't starve other writes.
-    pub(crate) async fn until_free(&self) -> Option<OwnedRwLockReadGuard<()>> {
+    pub(crate) async fn lock_shared(&self) -> Option<OwnedRwLockReadGuard<()>> {
         timeout(LOCK_TIMEOUT, self.0.clone().read_owned()).await.ok()
     }
 

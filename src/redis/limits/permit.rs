@@ -21,12 +21,12 @@ use std::time::{Duration, Instant};
 use causeway_node::{ConsensusGroup, Growth, OrderedSettings};
 use causeway_protocol::types::{Interruption, KeyspaceError, Limit, OpSize, Supervisor};
 use causeway_util::budget::{Account, Claim, ORDINARY_BYTES, WRITE_FACTOR};
-use tokio::sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Mutex, OwnedMutexGuard, OwnedRwLockReadGuard, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep_until, timeout};
 
 use super::RedisLimits;
 use crate::error::{CommandError, RESULT_SETTING, Result, refusal, within};
-use crate::retry::RetryReason;
+use crate::retry::{BatchDemand, MultiOpMode, RetryReason};
 
 /// The most units of work of a read in a short turn. The limit is low, because each long read first does this much work on a
 /// serving thread, and many can begin at once.
@@ -62,7 +62,13 @@ pub(crate) struct PermitQueues {
 #[derive(Default)]
 pub(crate) struct BatchPermit {
     pub(crate) is_long: bool,
-    reader: Option<OwnedSemaphorePermit>,
+    /// Whether the node has counted its keys for the batch.
+    pub(crate) has_key_count: bool,
+    pub(crate) multi_op: MultiOpMode,
+    /// The guard for [`MultiOpMode::Shared`]. The executor keeps an exclusive guard, because that spans several batches.
+    pub(crate) shared_lock: Option<OwnedRwLockReadGuard<()>>,
+    /// The right to read on a thread of its own.
+    pub(crate) reader: Option<OwnedSemaphorePermit>,
     script: Option<LongScriptPermit>,
     pub(crate) large: OnceCell<(OwnedMutexGuard<()>, Claim)>,
 }
@@ -206,7 +212,7 @@ impl<'a> BatchSupervisor<'a> {
     }
 
     pub(crate) fn require_long(&self) -> Result<()> {
-        if self.is_long() { Ok(()) } else { Err(RetryReason::LongPermit.into()) }
+        if self.is_long() { Ok(()) } else { Err(BatchDemand::LONG.into()) }
     }
 
     /// Tries to make the turn large without waiting. Returns whether the turn is large afterwards.
@@ -235,14 +241,14 @@ impl<'a> BatchSupervisor<'a> {
             within(bytes, result_bytes, "bytes in a reply", RESULT_SETTING)?;
         }
         if bytes > SHORT_REPLY_BYTES && self.max_work.get().is_some() {
-            return Err(RetryReason::LongPermit.into());
+            return Err(BatchDemand::LONG.into());
         }
         self.check_memory(bytes)
     }
 
     /// Checks whether a command may hold so many bytes in this turn. The caller must bound them.
     pub(crate) fn check_memory(&self, bytes: usize) -> Result<()> {
-        if bytes <= ORDINARY_BYTES || self.become_large() { Ok(()) } else { Err(RetryReason::LargePermit.into()) }
+        if bytes <= ORDINARY_BYTES || self.become_large() { Ok(()) } else { Err(BatchDemand::LARGE.into()) }
     }
 }
 

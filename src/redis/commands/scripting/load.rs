@@ -6,7 +6,7 @@ use super::run::limit_error;
 use crate::commands::Call;
 use crate::error::{NO_SETTING, Result, over_limit};
 use crate::limits::permit::BatchPermit;
-use crate::retry::RetryReason;
+use crate::retry::BatchDemand;
 use crate::scripts::cache::{Script, sha_of};
 use crate::scripts::compiler::MAX_SOURCE_BYTES;
 use crate::scripts::limits::StopReason;
@@ -32,7 +32,7 @@ pub(crate) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
     }
     let max_memory_bytes = call.server.options.limits.scripts.memory_bytes;
     if source.len() > MAX_ORDINARY_SOURCE_BYTES && call.supervisor.take_script_memory() < max_memory_bytes {
-        return Err(RetryReason::LargePermit.into());
+        return Err(BatchDemand::LARGE.into());
     }
     if call.transaction.is_some_and(|began| began.elapsed() > call.supervisor.script_time()) {
         return Err(limit_error(call, StopReason::Time));

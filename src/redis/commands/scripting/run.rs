@@ -10,7 +10,7 @@ use super::first_hit::{ScriptCounters, count_first_hit};
 use crate::commands::slots::ScriptSlots;
 use crate::commands::{self, Call, Flag};
 use crate::error::{CommandError, ErrorScope, RESULT_SETTING, Result, error, over_limit, refusal, within};
-use crate::retry::RetryReason;
+use crate::retry::BatchDemand;
 use crate::scripts::cache::{Script, Shebang};
 use crate::scripts::conversions::{ResultEncoder, error_to_lua, reply_to_lua, with_word};
 use crate::scripts::interpreter::{Interpreter, LoadedScript};
@@ -59,7 +59,7 @@ pub(crate) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: b
     };
     if reason == StopReason::Memory && memory_bytes < call.server.options.limits.scripts.memory_bytes {
         call.supervisor.require_long()?;
-        return Err(RetryReason::LargePermit.into());
+        return Err(BatchDemand::LARGE.into());
     }
     Err(limit_error(call, reason))
 }
