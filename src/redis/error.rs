@@ -40,12 +40,12 @@ pub(crate) struct CommandError {
     pub(crate) limit: Option<Box<LimitRefusal>>,
 }
 
-/// What an error applies to.
+/// How far an error reaches, and whether anything was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ErrorScope {
     /// The command changed nothing, and the other commands of its transaction run, as in Redis.
     Command,
-    /// A refusal: nothing of the batch is written. It may occur in the middle of a command.
+    /// The node refuses the batch, and writes nothing of it. This can happen in the middle of a command.
     Batch,
     /// Like `Batch`, because this node takes no writes. Another node might.
     Unwritable,
@@ -53,17 +53,17 @@ pub(crate) enum ErrorScope {
     NoSpace,
     /// The batch may or may not have been written.
     OutcomeUnknown,
-    /// The attempt [needs](crate::exec::batch::Attempt::Retry) something. The error ends the running command, and no client sees it.
+    /// The batch must run again. The error ends the running command, and no client sees it.
     Retry(RetryReason),
     /// A script or a transaction has exceeded its time limit. The code that runs it replaces this error with a specific one.
     Deadline,
-    /// Nothing has run, because the connection ends.
+    /// The batch has not run, because the connection is closing.
     Abandoned,
     /// The steps may have run at a primary that has not answered. The connection ends without a reply.
     InDoubt,
 }
 
-/// What the log and the finding say about a refusal by a limit.
+/// The details of a refusal by a limit, for the log and the finding.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LimitRefusal {
     pub(crate) setting: &'static str,
@@ -79,7 +79,7 @@ impl CommandError {
         Self { limit: Some(LimitRefusal { setting, command: None, key: None, database: None }.into()), ..self }
     }
 
-    /// Names the command that a limit has refused, unless a command inside of it is named already.
+    /// Names the command that a limit has refused, unless the error already names one, such as a command of a script.
     pub(crate) fn of_command(mut self, command: &'static str, key: Option<&[u8]>) -> Self {
         if let Some(limit) = self.limit.as_mut().filter(|limit| limit.command.is_none()) {
             limit.command = Some(command);
@@ -123,7 +123,7 @@ pub(crate) fn refusal(code: &'static str, message: impl Into<Cow<'static, str>>)
     CommandError { code, message: message.into(), scope: ErrorScope::Batch, limit: None }
 }
 
-/// Refuses an amount over a limit that `setting` sets.
+/// Fails if `amount` exceeds `limit`. `what` names the unit, and `setting` the setting that configures the limit.
 pub(crate) fn within(amount: usize, limit: usize, what: &str, setting: &'static str) -> Result<()> {
     if amount <= limit { Ok(()) } else { Err(over_limit(limit, what, setting)) }
 }
@@ -136,7 +136,7 @@ pub(crate) fn wrong_arity(command: &str) -> CommandError {
     format!("wrong number of arguments for '{command}' command").into()
 }
 
-/// Returns the beginning of a client's bytes, for a message.
+/// Returns the first 128 bytes of a client's input as text, for an error message.
 pub(crate) fn shown(bytes: &[u8]) -> Cow<'_, str> {
     String::from_utf8_lossy(&bytes[..bytes.len().min(128)])
 }

@@ -1,4 +1,4 @@
-//! The Redis protocol: a second way to the same keys. `docs/redis/overview.md` describes it for users.
+//! The Redis protocol, which serves the same keys as HTTP. `docs/redis/overview.md` describes it for users.
 //!
 //! Each module imports only those above it in this table.
 //!
@@ -27,8 +27,8 @@
 //!
 //! Invariants:
 //! - A reply is sent only when all that its command read or wrote is durable, or stored in a cache.
-//! - A command writes only to its keyspace and to a copy of its session, so a batch can be refused or run again. The few others
-//!   (`SCRIPT`, `CLIENT KILL`, …) do no harm if they run twice.
+//! - A command writes only to its keyspace and to a copy of its session, so a batch can be refused or run again. The
+//!   few other commands (`SCRIPT`, `CLIENT KILL`, …) do no harm if they run twice.
 //! - No long read runs on a thread that serves connections, nor on a writer unless its transaction writes.
 //! - Memory is bounded ([`limits::memory`]). Load makes a connection wait, but not for long behind [slow readers](clients::slow_readers).
 //! - If a reply makes a library send a pipeline again, no write of that pipeline has run (`connection/client_retries.rs`).
@@ -89,7 +89,7 @@ impl RedisServer {
         Self(state)
     }
 
-    /// Tells Sentinel clients of each change, until the node has ended.
+    /// Notifies Sentinel clients of each change of roles, until the node stops.
     pub async fn keep_announcing(self) {
         sentinel::keep_announcing(self.0).await;
     }

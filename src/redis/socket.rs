@@ -1,7 +1,7 @@
-//! The bytes of a connection, in both directions.
+//! Buffered reads and writes of one connection.
 //!
-//! Many libraries send a whole pipeline before they read a reply. So the socket goes on reading while replies wait, as long
-//! as the budget has room. An idle connection holds only two short buffers.
+//! Many libraries send a whole pipeline before they read a reply. So the socket keeps reading while replies wait, as
+//! long as the memory budget allows. An idle connection holds only two short buffers.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -24,7 +24,7 @@ use crate::server::ServerState;
 use crate::wire::byte_queue::ByteQueue;
 
 const READ_BYTES: usize = 64 << 10;
-/// After so many bytes of a large reply, the other connections of the thread get their turn.
+/// After writing this many bytes of a large reply, the task yields to the other connections of its thread.
 const WRITE_BYTES: usize = 128 << 10;
 /// If neither side reads for this long, the node suspects a deadlock: the client may read only after it has sent its whole pipeline.
 const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,7 +44,7 @@ pub(crate) struct Socket<'a> {
     client: &'a ClientEntry,
     pub(crate) input: ByteQueue,
     pub(crate) output: ByteQueue,
-    /// Whether the stream, with its TLS layer, has passed on all that was written.
+    /// Whether the stream, with its TLS layer, has flushed all that was written to it.
     is_flushed: bool,
     /// Whether the client will send nothing more.
     pub(crate) has_ended: bool,
@@ -130,7 +130,7 @@ impl<'a> Socket<'a> {
         self.is_trusted && has_pipeline_capacity(&self.input.lease.budget)
     }
 
-    /// Writes and reads until a condition holds. Can be cancelled without loss.
+    /// Writes and reads until a condition holds. Is cancel safe.
     pub(crate) async fn until(&mut self, condition: impl Fn(&Self) -> bool) -> io::Result<()> {
         let mut capacity = None;
         poll_fn(|context| {
@@ -143,7 +143,7 @@ impl<'a> Socket<'a> {
         .await
     }
 
-    /// Polls for [`until`](Self::until). Between polls, `room` keeps the future that waits for memory to read ahead.
+    /// Polls for [`until`](Self::until). Between polls, `capacity` keeps the future that waits for memory to read ahead.
     fn poll_until(
         &mut self,
         context: &mut Context<'_>,

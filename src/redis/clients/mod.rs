@@ -44,7 +44,7 @@ pub(crate) struct ClientEntry {
     unblocker: Mutex<Option<oneshot::Sender<Unblocking>>>,
 }
 
-/// How `CLIENT UNBLOCK` ends a wait.
+/// How `CLIENT UNBLOCK` ends the wait of a blocked connection.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Unblocking {
     Timeout,
@@ -77,7 +77,7 @@ pub(crate) struct ClientBuffers {
     pub(crate) output: usize,
     /// The part of the output that counts against the budget which all clients share.
     pub(crate) charged_output: usize,
-    /// The number of pieces of the output.
+    /// The number of chunks in the output queue.
     pub(crate) output_chunks: usize,
 }
 
@@ -123,7 +123,7 @@ impl ClientRegistry {
         self.open.lock().values().cloned().collect()
     }
 
-    /// Ends a connection without a further command or reply.
+    /// Closes a connection at once, without a further command or reply.
     pub(crate) fn kill(&self, client: &ClientEntry) {
         self.open.lock().remove(&client.id);
         client.is_killed.store(true, Ordering::Release);
@@ -167,7 +167,7 @@ impl ClientEntry {
         self.task.register(context.waker());
     }
 
-    /// Makes the connection end after the request under way.
+    /// Makes the connection close after its current request.
     pub(crate) fn close(&self) {
         self.is_closing.store(true, Ordering::Release);
         self.task.wake();
@@ -184,7 +184,7 @@ impl ClientEntry {
         )
     }
 
-    /// Waits, unless another client [unblocks](Self::unblock) this one.
+    /// Marks the connection as blocked while `wait` runs. Fails if another client [unblocks](Self::unblock) it first.
     pub(crate) async fn blocked<T>(&self, wait: impl Future<Output = T>) -> Result<T, Unblocking> {
         let (unblocker, mut unblocked) = oneshot::channel();
         *self.unblocker.lock() = Some(unblocker);
@@ -200,7 +200,7 @@ impl ClientEntry {
         unblocked.try_recv().map_or(result, Err)
     }
 
-    /// Returns whether the connection was blocked.
+    /// Ends the wait of a blocked connection. Returns `false` if the connection was not blocked.
     pub(crate) fn unblock(&self, how: Unblocking) -> bool {
         self.unblocker.lock().take().is_some_and(|unblocker| unblocker.send(how).is_ok())
     }
@@ -209,7 +209,8 @@ impl ClientEntry {
 impl Drop for Registration<'_> {
     fn drop(&mut self) {
         self.registry.kill(&self.entry);
-        // The entry may outlive the connection, as the target of a redirect. It must keep neither notices nor another entry.
+        // The entry may outlive the connection, as the target of a redirect. It must not keep notices or another entry
+        // alive.
         self.entry.notices.take();
         self.entry.activity().session = SharedSession::default();
     }

@@ -1,7 +1,8 @@
-//! Notices: what a connection sends unasked, except the messages of channels. Notices are the invalidations of
-//! [tracking](crate::tracking), and the lines of [`MONITOR`](crate::connection::monitor).
+//! A *notice* is an invalidation of [tracking](crate::tracking), or a line of [`MONITOR`](super::monitors). The node
+//! sends notices without a request, like pub/sub messages, but they take another path.
 //!
-//! Any thread may add one to a connection's queue. The connection's socket takes them when its client has read the earlier bytes.
+//! Any thread may add a notice to a connection's queue. The connection's socket takes the notices once its client has
+//! read the earlier output.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,10 +19,10 @@ use crate::wire::reply::{Reply, ReplyBuffer, Resp};
 const INVALIDATIONS: &str = "__redis__:invalidate";
 
 pub(crate) enum Notice {
-    /// The names of keys, and the token that may hear of them.
+    /// The names of changed keys, and the token that may read them.
     Invalidation(Vec<Arc<[u8]>>, Option<Arc<Grant>>),
     InvalidationOfAll,
-    /// The connection with this id has ended, so it can't take this one's invalidations.
+    /// The connection with this id was the target of this connection's invalidations, and has closed.
     BrokenRedirect(u64),
     Command(Arc<str>),
 }
@@ -38,7 +39,8 @@ impl Notice {
     }
 }
 
-/// Encodes notices for a connection's present session. Its token may differ from the one for which they were made.
+/// Encodes notices for a connection's current session. The session's token may have changed since the notices were
+/// queued.
 pub(crate) fn encode(notices: Vec<Notice>, session: &ClientSession) -> Vec<u8> {
     let mut to = ReplyBuffer::new();
     for notice in notices {
@@ -83,7 +85,7 @@ impl NoticeQueue {
         !self.has_notices.load(Ordering::Acquire)
     }
 
-    /// Returns `false` if the budget has no room. The queue is then empty.
+    /// Appends a notice. If the budget is exhausted, drops all queued notices and returns `false`.
     pub(crate) fn push(&self, notice: Notice, budget: &Arc<Budget>) -> bool {
         let mut content = self.content.lock();
         let (notices, lease) = content.get_or_insert_with(|| (Vec::new(), budget.lease(0)));
@@ -97,7 +99,7 @@ impl NoticeQueue {
         fits
     }
 
-    /// Empties the queue, and returns its notices. The caller must keep the lease until they are sent.
+    /// Empties the queue, and returns its notices. The caller must keep the reservation until they are sent.
     pub(crate) fn take(&self) -> Option<(Vec<Notice>, Lease)> {
         let mut content = self.content.lock();
         self.has_notices.store(false, Ordering::Release);

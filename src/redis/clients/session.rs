@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::tracking_options::TrackingOptions;
 use crate::wire::reply::Resp;
 
-/// A session that is copied when it is changed. So a batch that is refused leaves no trace, and most batches copy nothing.
+/// A copy-on-write session. A refused batch leaves the connection's session unchanged, and most batches copy nothing.
 #[derive(Clone, Default)]
 pub(crate) struct SharedSession(Arc<ClientSession>);
 
@@ -57,7 +57,8 @@ pub(crate) struct ClientSession {
     /// `None` before `AUTH`, and on a node without tokens.
     pub(crate) grant: Option<Arc<Grant>>,
     pub(crate) watched: Option<Arc<Watchlist>>,
-    /// Whether the client has asked for the debugger of scripts, whose writes Redis would undo.
+    /// Whether the client has sent `SCRIPT DEBUG`. It then expects the writes of its scripts to be undone, so the node
+    /// runs none.
     pub(crate) wants_debugger: bool,
     /// The ops for which `WAIT` waits: the op of the last write. If that write changed nothing, all ops that it could read.
     pub(crate) last_write: Arc<[Dot]>,
@@ -71,7 +72,7 @@ pub(crate) struct ClientSession {
     /// Whether `CLIENT CACHING` applies to the next command or transaction.
     pub(crate) has_chosen_caching: bool,
     pub(crate) is_monitor: bool,
-    /// Set by `CLIENT NO-TOUCH`: the client's reads keep no key in a cache.
+    /// Set by `CLIENT NO-TOUCH`: the client's reads don't count as uses for eviction.
     pub(crate) has_no_touch: bool,
     /// Set by `CLIENT NO-EVICT`, but only reported. The node still closes a slow reader, because other clients wait for its memory.
     pub(crate) has_no_evict: bool,
@@ -85,7 +86,7 @@ pub(crate) enum ReplyMode {
     #[default]
     On,
     Off,
-    /// Neither `CLIENT REPLY SKIP` gets a reply, nor the command after it.
+    /// Skips the replies to `CLIENT REPLY SKIP` itself and to the next command.
     SkipTwo,
     SkipOne,
 }
@@ -93,13 +94,14 @@ pub(crate) enum ReplyMode {
 /// The state of a command that has no reply yet. Its batch ends with it, and the next batch calls it again.
 #[derive(Clone)]
 pub(crate) enum UnfinishedCommand {
-    /// A flush that takes several ops; with the last key that it has passed.
+    /// A flush that takes several ops. Holds the last key that it has visited.
     Flush(Key),
-    /// A flush of several ops has written the last one, and lacks only its reply.
+    /// A flush that has written the last of several ops, and has only its reply left.
     Flushed,
-    /// A removal that takes several ops; with the spans that are left, and how many elements it has removed.
+    /// A removal of elements that takes several ops. Holds the remaining spans, and the number of elements removed so
+    /// far.
     Removal(Arc<[Span]>, u64),
-    /// A command for a consumer group that takes several ops; with how many pending entries it has removed.
+    /// A command for a consumer group that takes several ops. Holds the number of pending entries removed so far.
     GroupChange(usize),
     Pop(Arc<BlockedPop>),
 }
@@ -122,7 +124,7 @@ pub(crate) struct ClientLibrary {
 #[derive(Clone, Default)]
 pub(crate) struct Watchlist {
     pub(crate) keys: BTreeMap<Key, KeyVersion>,
-    /// Those of the keys that had no value.
+    /// The watched keys that had no value at `WATCH`.
     pub(crate) absent: Vec<AbsentKeys>,
     pub(crate) memory_bytes: usize,
     pub(crate) lease: Option<Arc<Lease>>,
@@ -153,7 +155,7 @@ impl ClientSession {
         matches!(self.unfinished, Some(Flush(_) | Flushed | Removal(..) | GroupChange(_)))
     }
 
-    /// Whether the connection must be able to tell its own writes by their dot.
+    /// Whether the connection must recognize its own writes by their dot, as tracking with `NOLOOP` does.
     pub(crate) fn needs_own_op(&self) -> bool {
         self.tracking.as_ref().is_some_and(|options| options.skips_own_writes)
     }
@@ -162,7 +164,7 @@ impl ClientSession {
         self.reply_mode == ReplyMode::SkipOne
     }
 
-    /// Notes the end of a batch whose replies the client does not get.
+    /// Advances `CLIENT REPLY SKIP` after a batch whose replies were suppressed.
     pub(crate) fn record_skipped_replies(&mut self) {
         match self.reply_mode {
             ReplyMode::SkipTwo => self.reply_mode = ReplyMode::SkipOne,

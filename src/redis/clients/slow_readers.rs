@@ -1,7 +1,9 @@
-//! Closes a client whose unread replies keep modest clients from the memory for theirs.
+//! Disconnects a slow reader: a client whose unread replies use up the memory that other clients need for their
+//! replies.
 //!
-//! The connections that hold such memory or wait for it have equal *shares*. Only one that is within its share can have another
-//! closed. So clients that all want more than there is take turns, however slowly they read.
+//! All connections that hold or await memory for replies have an equal *share* of it. A waiting connection can get
+//! another one disconnected only if it asks for no more than its share. So if all clients want more than their share,
+//! they are served one after the other, however slowly they read.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,9 +15,10 @@ use tokio::time::sleep;
 use super::ClientRegistry;
 use crate::limits::memory::pipeline_bytes;
 
-/// If a reply has no room for so long, other clients are slow to read theirs.
+/// If a reply waits for memory for this long, the node assumes that other clients read too slowly.
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(1);
-/// A search looks at all connections, and thousands may ask for one.
+/// The minimum time between two searches for a slow reader. A search visits all connections, and thousands may ask for
+/// one.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -30,7 +33,8 @@ impl SlowReaders {
         Self { answers, searches: Throttle::new(SEARCH_INTERVAL), warnings: Throttle::new(LOG_INTERVAL) }
     }
 
-    /// Run this beside a client's wait for so many bytes. It never returns.
+    /// Disconnects slow readers periodically, and never returns. Run it concurrently with a client's wait for `wanted`
+    /// bytes.
     pub(crate) async fn keep_closing_for(&self, wanted: usize, clients: &ClientRegistry) {
         loop {
             sleep(MEMORY_TIMEOUT).await;
@@ -38,7 +42,8 @@ impl SlowReaders {
         }
     }
 
-    /// Closes the connection that holds the most, for a client that wants so many bytes in all. Returns whether it did.
+    /// Disconnects the client that holds the most memory, for a client that wants `wanted` bytes in total. Returns
+    /// whether it found one.
     fn close_one_for(&self, wanted: usize, clients: &ClientRegistry) -> bool {
         let capacity = pipeline_bytes(&self.answers);
         let waiters = self.answers.waiting_buffers();
@@ -60,8 +65,8 @@ impl SlowReaders {
         true
     }
 
-    /// Call this when a client that holds so many bytes has neither read nor been read from for a while. If it only reads when it
-    /// has sent all, nothing but more memory lets it go on.
+    /// Tries to free memory for a deadlocked pipeline, whose unread replies take `held` bytes. If a client reads only
+    /// after it has sent its whole pipeline, and the node has stopped reading, only more memory lets it continue.
     pub(crate) fn relieve_pipeline(&self, held: usize, clients: &ClientRegistry) {
         if !self.close_one_for(held, clients) && self.warnings.allows() {
             tracing::warn!(
@@ -72,7 +77,8 @@ impl SlowReaders {
     }
 }
 
-/// Returns the index of the most bytes in `held`, if they are above a share of `room`, and `wanted` is not.
+/// Returns the index of the largest entry of `held`, if that entry exceeds one share of `capacity`, and `wanted` does
+/// not.
 fn greediest(held: &[usize], waiters: usize, wanted: usize, capacity: usize) -> Option<usize> {
     let share = capacity.checked_div(waiters + held.iter().filter(|bytes| **bytes > 0).count())?;
     (0..held.len()).max_by_key(|index| held[*index]).filter(|index| wanted <= share && held[*index] > share)

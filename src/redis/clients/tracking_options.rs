@@ -31,7 +31,7 @@ pub(crate) struct TrackingOptions {
     pub(crate) prefixes: BTreeSet<KeyName>,
     pub(crate) _prefix_memory: Lease,
     pub(crate) redirect: Option<Arc<ClientEntry>>,
-    /// Whether the client wants to hear nothing of its own writes.
+    /// Whether the client has chosen `NOLOOP`, and so gets no invalidations for its own writes.
     pub(crate) skips_own_writes: bool,
 }
 

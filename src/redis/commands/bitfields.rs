@@ -1,4 +1,4 @@
-//! `BITFIELD`: whole numbers of any width, at any [bit](super::bits) of a string.
+//! `BITFIELD`: integers of any width, at any [bit](super::bits) of a string.
 
 use super::Call;
 use super::bits::{self, bit, set_bit};
@@ -57,7 +57,7 @@ impl BitField {
         self.wrap(offsets.fold(0, |number, offset| number << 1 | i128::from(bit(bytes, offset))))
     }
 
-    /// Returns what the field holds afterwards; `None` if the rule refuses the number.
+    /// Writes the field, and returns its new value. Returns `None` if the number overflows and the rule is `FAIL`.
     fn write(self, bytes: &mut [u8], number: i128, rule: OverflowRule) -> Option<i64> {
         let nearest = number.clamp(self.least(), self.least() + (1 << self.width) - 1);
         let written = match rule {

@@ -10,17 +10,17 @@ use crate::error::{CommandError, NOT_AN_INTEGER, Result, SYNTAX, error};
 use crate::wire::numbers::integer;
 use crate::wire::reply::Reply;
 
-/// The bits of Redis' largest string. The node's own limit has another error.
+/// The number of bits in Redis' largest string. The node's own size limit gives a different error.
 const MAX_BITS: usize = 1 << 32;
 const BAD_OFFSET: CommandError = error("bit offset is not an integer or out of range");
 
-/// Parses the offset of a bit, in units of so many bits.
+/// Parses the offset of a bit, in units of `unit` bits.
 pub(super) fn offset(text: &[u8], unit: usize) -> Result<usize> {
     let count = integer(text).and_then(|count| usize::try_from(count).ok());
     count.and_then(|count| count.checked_mul(unit)).filter(|offset| *offset < MAX_BITS).ok_or(BAD_OFFSET)
 }
 
-/// The bits after the end are 0.
+/// Returns the bit at an offset. Bits beyond the end are 0.
 pub(super) fn bit(bytes: &[u8], offset: usize) -> bool {
     bytes.get(offset / 8).is_some_and(|byte| byte & (0x80 >> (offset % 8)) != 0)
 }
@@ -31,7 +31,7 @@ pub(super) fn set_bit(bytes: &mut [u8], offset: usize, is_set: bool) {
     }
 }
 
-/// Lets `change` work on a key's string, after that has grown to at least so many bits. Writes it unless it stays the same.
+/// Pads a key's string to at least `bits` bits, and lets `change` modify it. Writes the string only if it has changed.
 pub(super) fn edit<T>(call: &mut Call, key: &str, bits: usize, change: impl FnOnce(&mut [u8]) -> T) -> Result<T> {
     let old = call.keys.string(key)?;
     let before = bytes_of(old.as_ref());
@@ -71,7 +71,7 @@ fn index(word: Option<&[u8]>, default: i64) -> Result<i64> {
     word.map_or(Some(default), integer).ok_or(NOT_AN_INTEGER)
 }
 
-/// Returns the bits of `BYTE` or `BIT`.
+/// Returns the size in bits of the unit `BYTE` or `BIT`.
 fn unit(word: Option<&[u8]>) -> Result<usize> {
     match word.map(<[u8]>::to_ascii_lowercase).as_deref() {
         None | Some(b"byte") => Ok(8),
@@ -106,7 +106,7 @@ pub(super) fn bitcount(call: &mut Call) -> Result<Reply> {
     Ok(count_ones(bytes, first % 8, last - first / 8 * 8).into())
 }
 
-/// Counts from an offset in the first byte to one in the last.
+/// Counts the set bits, from the bit offset `first` in the first byte to the bit offset `last` in the last byte.
 fn count_ones(bytes: &[u8], first: usize, last: usize) -> usize {
     let (words, rest) = bytes.as_chunks();
     let words = words.iter().map(|word| u64::from_ne_bytes(*word)).chain(rest.iter().map(|byte| u64::from(*byte)));
@@ -161,7 +161,8 @@ pub(super) fn bitop(call: &mut Call) -> Result<Reply> {
     }
 }
 
-/// Each byte of the result begins as `neutral`. Shorter strings count as padded with zeros. Only one is in memory at a time.
+/// Each byte of the result begins as `neutral`. Shorter strings count as padded with zeros. Only one source string is
+/// in memory at a time.
 fn combine(call: &mut Call, neutral: u8, operation: impl Fn(u8, u8) -> u8) -> Result<Reply> {
     let target = call.key()?;
     let mut result = Vec::new();

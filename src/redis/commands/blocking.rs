@@ -1,5 +1,5 @@
-//! Pops from the first of several keys, which may wait for an element. A command that finds none leaves a [`BlockedPop`] in
-//! the session. The connection waits for its turn, and calls the command again.
+//! Pops from the first of several keys, which may wait for an element. A command that finds none leaves a
+//! [`BlockedPop`] in the session. The connection waits until the waiter is woken, and calls the command again.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -18,9 +18,9 @@ use crate::wire::framing::Words;
 use crate::wire::numbers::{double, integer};
 use crate::wire::reply::Reply;
 
-/// The memory of a key that a client waits for, without its text.
+/// The memory overhead of a key that a client waits for.
 const WAITED_KEY_BYTES: usize = 1_024;
-/// Stands for no timeout.
+/// The timeout of a client that waits without a limit.
 const LONGEST_WAIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Where the arguments of a blocking command have its timeout.
@@ -71,7 +71,7 @@ impl BlockedPop {
     }
 }
 
-/// Parses a timeout in seconds. With 0, a client waits for ever.
+/// Parses a timeout in seconds. With 0, a client waits forever.
 pub(super) fn timeout(text: &[u8]) -> Result<Duration> {
     let millis = (double(text).ok_or(error("timeout is not a float or out of range"))? * 1_000.0).ceil();
     match millis {
@@ -82,7 +82,7 @@ pub(super) fn timeout(text: &[u8]) -> Result<Duration> {
     }
 }
 
-/// Like [`timeout`], for a whole number of milliseconds.
+/// Like [`timeout`], for an integer of milliseconds.
 pub(super) fn timeout_in_millis(text: &[u8]) -> Result<Duration> {
     match integer(text).ok_or(error("timeout is not an integer or out of range"))? {
         ..0 => Err(error("timeout is negative")),
@@ -123,7 +123,7 @@ pub(super) fn take_first(
     let queues = timeout.is_some() && call.supervisor.queues_waiters;
     for key in keys {
         let has_elements = match call.keys.collection(key, kind) {
-            // A client that waits already goes on waiting if its key gets another type.
+            // A client that is already blocked keeps waiting if its key changes type.
             Err(KeyspaceError::WrongType) if waiter.is_some() => false,
             found => found?.is_some(),
         };

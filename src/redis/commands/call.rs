@@ -1,4 +1,4 @@
-//! What a command works with: its arguments, its connection's session, and the keys.
+//! The context of a running command: its arguments, its connection's session, and the keys.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub(crate) struct Call<'a, 'k> {
     pub(crate) args: Words<'a>,
     pub(crate) session: &'a mut SharedSession,
     pub(crate) keys: &'a mut Keyspace<'k>,
-    /// The reader for walks over many keys. It does not see the changes of this batch.
+    /// The reader for scans over many keys. It does not see the changes of this batch.
     pub(crate) reader: &'a KeyReader<'a>,
     pub(crate) server: &'a ServerState,
     /// When `EXEC` or the script began, if the command is part of one.
@@ -46,7 +46,7 @@ impl<'a> Call<'a, '_> {
         number.ok_or_else(|| format!("value is out of range, value must between {min} and {max}").into())
     }
 
-    /// Takes a whole number that is at least `least`. Any other argument fails with the message `problem`.
+    /// Takes an integer that is at least `least`. Any other argument fails with the message `problem`.
     pub(crate) fn at_least(&mut self, least: u64, problem: &'static str) -> Result<u64> {
         let number = integer(self.bytes()?).and_then(|number| u64::try_from(number).ok());
         number.filter(|number| *number >= least).ok_or(error(problem))
@@ -73,7 +73,7 @@ impl<'a> Call<'a, '_> {
         self.supervisor.check_database(database).map(|()| database)
     }
 
-    /// Takes a key, and returns it as the store has it.
+    /// Takes a key, checks that the token covers it, and returns its stored form, which includes the database.
     pub(crate) fn key(&mut self) -> Result<Cow<'a, str>> {
         let name = self.bytes()?;
         self.key_in(self.session.database, name)

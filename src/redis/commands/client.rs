@@ -95,7 +95,7 @@ fn kill_by_filters(call: &mut Call) -> Result<Reply> {
     Ok(kill(call, clients).into())
 }
 
-/// Returns the number of connections that end.
+/// Closes these connections, and returns their number.
 fn kill(call: &mut Call, mut clients: Vec<Arc<ClientEntry>>) -> usize {
     clients.retain(|client| may_manage(call, client));
     for client in &clients {
@@ -150,7 +150,7 @@ pub(super) fn take_name(call: &mut Call) -> Result<Option<Arc<str>>> {
     Ok((!name.is_empty()).then(|| String::from_utf8_lossy(name).into()))
 }
 
-/// `CLIENT SETINFO`. Accepts any value, because libraries send the command while they connect. Replaces blanks and line
+/// `CLIENT SETINFO`. Accepts any value, because libraries send the command while they connect. Replaces spaces and line
 /// breaks, which would forge fields of `CLIENT LIST`.
 fn set_library(call: &mut Call) -> Result<()> {
     let attribute = call.option();
@@ -186,7 +186,7 @@ fn describe(call: &Call, command: &'static str, entries: impl IntoIterator<Item 
     for entry in entries {
         let mut activity = entry.activity().clone();
         if entry.id == call.session.id {
-            // Earlier commands of this batch are not in the entry yet.
+            // The registry does not show the effects of this batch's earlier commands yet.
             (activity.session, activity.command) = (call.session.clone(), Some(command));
         }
         if sees_all || activity.session.grant == call.session.grant {

@@ -1,4 +1,5 @@
-//! The commands of Redis Cluster. They answer from the map alone, in which each shard is a master without replicas.
+//! The commands of Redis Cluster. They answer only from the shard map, in which each shard is a master without
+//! replicas.
 
 use causeway_net::shards::{ALL_SLOTS, Shard, Sharding, slot_of};
 
@@ -9,7 +10,8 @@ use crate::scripts;
 use crate::server::ServerState;
 use crate::wire::reply::{OK, Reply};
 
-/// Fails if the cluster is no shard. The error must have this exact text, because `valkey-cli` stops after any other.
+/// Fails if the cluster is not a shard. The error must have this exact text, because `valkey-cli` stops after any
+/// other.
 fn sharding(server: &ServerState) -> Result<&Sharding> {
     server.options.sharding.as_deref().ok_or(error("This instance has cluster support disabled"))
 }

@@ -17,7 +17,7 @@ use crate::wire::reply::{OK, Reply};
 const EVENTS: &str = "notify-keyspace-events";
 const SLOW_THRESHOLD: &str = "slowlog-log-slower-than";
 
-/// Those of a Redis that behaves like the node.
+/// The values that these parameters would have in a Redis that behaves like the node.
 const FIXED_PARAMETERS: [(&str, &str); 5] =
     [("appendfsync", "always"), ("appendonly", "yes"), ("databases", "16"), ("save", ""), ("timeout", "0")];
 
@@ -30,7 +30,8 @@ pub(super) fn config(call: &mut Call) -> Result<Reply> {
     }
 }
 
-/// Returns `maxmemory` and its policy. They are those of the client's database, because libraries for queues warn of any eviction.
+/// Returns `maxmemory` and its policy. Both describe only the client's database, because job queue libraries warn if
+/// eviction is on.
 pub(super) fn eviction(call: &Call) -> (u64, &'static str) {
     let caches = call.server.node.caches();
     if caches.configured().has(call.session.database) { (caches.max_bytes(), "allkeys-lru") } else { (0, "noeviction") }
@@ -55,7 +56,7 @@ fn get(call: &Call) -> Reply {
     };
     Reply::map(settings(call).filter_map(|(name, value)| {
         let pattern = call.args.clone().find(|pattern| matches(pattern, name))?;
-        // A client finds a setting under its own spelling.
+        // Reply with the client's spelling of the name, under which the client looks the value up.
         let name = if pattern.eq_ignore_ascii_case(name.as_bytes()) { pattern } else { name.as_bytes() };
         Some((name, Reply::from(&*value)))
     }))
@@ -77,7 +78,8 @@ fn set(call: &mut Call) -> Result<Reply> {
     }
     let flags = values.remove(EVENTS).map(parse_events).transpose()?;
     let threshold = values.remove(SLOW_THRESHOLD).map(parse_threshold).transpose()?;
-    // A refused transaction could not take the change back. Otherwise the command is a batch of its own.
+    // A transaction that is refused later could not undo the change. Outside a transaction, the command is a batch of
+    // its own.
     if call.transaction.is_some() {
         return Err(error("CONFIG SET is not allowed in a transaction"));
     }
@@ -101,7 +103,8 @@ fn parse_threshold(micros: &[u8]) -> Result<i64> {
     integer(micros).ok_or_else(|| failure(SLOW_THRESHOLD.as_bytes(), "argument couldn't be parsed into an integer"))
 }
 
-/// Any reader may turn events on, because programs do that before they subscribe. Turning them off would harm other programs.
+/// Any client with the scope `read` may turn keyspace events on, because applications do that before they subscribe.
+/// Turning them off would harm other applications.
 fn set_events(call: &Call, flags: EventFlags) -> Result<()> {
     let is_admin = call.session.has(Scope::Admin);
     if !is_admin {

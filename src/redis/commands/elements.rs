@@ -81,7 +81,7 @@ pub(super) fn scan(call: &mut Call, kind: CollectionType) -> Result<Reply> {
         return Ok(Reply::array(["0".into(), Reply::Array(Vec::new())]));
     }
     let options = ScanOptions::take(call, false)?;
-    // Redis returns a small collection in one page, whatever `COUNT` says, and some programs rely on that.
+    // Redis returns a small collection in one page, whatever `COUNT` says, and some applications rely on that.
     let is_small = call.keys.is_at_most(&key, kind, MAX_SORTED_ELEMENTS)?;
     let mut range = NameRange::with_prefix(kind, &options.pattern.prefix());
     match call.server.cursors.find(cursor).and_then(|name| Name::from_bytes(&name)) {

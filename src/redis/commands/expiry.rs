@@ -8,7 +8,7 @@ use crate::error::{CommandError, NOT_AN_INTEGER, Result, error, shown};
 use crate::wire::numbers::integer;
 use crate::wire::reply::Reply;
 
-/// How a command counts time.
+/// The unit and the origin of a command's time argument.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) struct TimeForm {
     unit_ms: i64,

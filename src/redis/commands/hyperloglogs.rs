@@ -40,7 +40,7 @@ pub(super) fn pfadd(call: &mut Call) -> Result<Reply> {
         call.keys.count_read(element.len())?;
         has_changed |= value.add(element)?;
     }
-    // An element that changes no register must outlast a concurrent delete, too.
+    // Write even if no register has changed, so that the added elements survive a concurrent delete.
     if has_changed || call.args.len() > 0 {
         call.keys.update_hyperloglog(&key, old.as_ref(), &value, has_changed)?;
     }

@@ -1,4 +1,4 @@
-//! `INFO`, with the fields of Redis for which the node has a true value. As with `/metrics`, the measurements need the
+//! `INFO`, with the fields of Redis for which the node has a real value. As with `/metrics`, the measurements need the
 //! scope `status`. Libraries call it whenever they connect, so it reads nothing from the disk.
 //!
 //! `blocked_clients` counts the connections in `WAIT`, a blocking pop or a blocking read of a stream. `keyspace_hits` and

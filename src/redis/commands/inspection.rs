@@ -8,9 +8,9 @@ use crate::error::{Result, SYNTAX};
 use crate::wire::numbers::integer;
 use crate::wire::reply::Reply;
 
-/// About what a record stores besides its name and its value.
+/// The approximate overhead of a record, in addition to its name and its value.
 const RECORD_BYTES: usize = 48;
-/// The default is that of Redis.
+/// The default of `SAMPLES`, as in Redis.
 const DEFAULT_SAMPLES: usize = 5;
 const MAX_SAMPLES: usize = 512;
 
@@ -50,7 +50,7 @@ pub(super) fn memory(call: &mut Call) -> Result<Reply> {
     Ok((RECORD_BYTES + key.len() + content).into())
 }
 
-/// Names the encoding that Redis would choose if it got the key's present value.
+/// Names the encoding that Redis would choose if it got the key's current value.
 pub(super) fn object(call: &mut Call) -> Result<Reply> {
     let subcommand = call.bytes()?;
     if !subcommand.eq_ignore_ascii_case(b"encoding") || call.args.len() != 1 {

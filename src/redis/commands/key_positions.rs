@@ -23,15 +23,15 @@ pub(super) enum KeyPositions {
     KeyAndGeoStore,
     /// The second argument, unless the first is `HELP`.
     AfterSubcommand,
-    /// Keys and values take turns.
+    /// Keys and values alternate.
     Pairs,
     /// The argument with this index says how many keys follow it.
     Counted(usize),
-    /// A key, a number, and so many more keys.
+    /// A key, a count, and that many more keys.
     KeyAndCounted,
     /// The first half of the arguments after `STREAMS`, if their number is even.
     AfterStreams,
-    /// The first argument is a shard channel. That is no key, but `COMMAND INFO` shows it as one.
+    /// The first argument is a shard channel. A channel is not a key, but `COMMAND INFO` shows it as one.
     Channel,
     /// All arguments are shard channels.
     Channels,
@@ -61,7 +61,7 @@ impl KeyPositions {
         !matches!(self, Self::NoKeys | Self::Channel | Self::Channels)
     }
 
-    /// Whether the fixed positions don't tell all keys.
+    /// Whether the command may have keys beyond the fixed positions. Redis calls these `movablekeys`.
     pub(super) fn are_movable(self) -> bool {
         self.count_index().is_some()
             || matches!(self, Self::KeyAndPatterns | Self::KeyAndStore | Self::KeyAndGeoStore | Self::AfterStreams)

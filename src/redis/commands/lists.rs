@@ -19,7 +19,7 @@ fn length(call: &Call, key: &str) -> Result<Reply> {
     Ok(call.keys.len(key, List)?.cast_signed().into())
 }
 
-/// Returns the end from which a count with this sign begins.
+/// Returns the end of the list at which a search starts: the last element for a negative count, and else the first.
 fn end_of_sign(count: i64) -> End {
     if count < 0 { End::Last } else { End::First }
 }

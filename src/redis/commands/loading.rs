@@ -1,4 +1,5 @@
-//! What a loading node serves: its caches, messages, and reads of the strings that it has. Any other reply could be wrong.
+//! Restricts the commands of a node that is still loading its data. It serves cache databases, pub/sub, and reads of
+//! the strings that it already has. Any other reply could be wrong.
 
 use causeway_protocol::types::key_name::DATABASES;
 
@@ -26,7 +27,7 @@ pub(crate) fn check_database(call: &Call, database: usize) -> Result<()> {
     if !call.supervisor.is_loading || node.caches().configured().has(database) {
         return Ok(());
     }
-    // If the loading has just ended, the batch still has the state from before.
+    // Loading may have ended just now, but the batch's snapshot is older.
     let message = node.health().check_loaded().map_or_else(|loading| loading.to_string(), |()| "try again".to_owned());
     Err(refusal("LOADING", message))
 }

@@ -69,7 +69,8 @@ impl CommandSpec {
     }
 }
 
-/// The commands of a table by their first letter. Few of one letter have the same length, so a look-up compares few bytes.
+/// The commands of a table by their first letter. Few commands share both their first letter and their length, so a
+/// lookup compares few bytes.
 struct CommandIndex([Vec<&'static CommandSpec>; 32]);
 
 impl CommandIndex {

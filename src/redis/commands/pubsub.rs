@@ -1,5 +1,5 @@
-//! Publishing, and questions about subscriptions. For `SUBSCRIBE` and its kin, these functions only check the arguments:
-//! the [connection](crate::pubsub::Subscriber) carries them out.
+//! `PUBLISH`, and the commands that list subscriptions. For `SUBSCRIBE` and related commands, these functions only
+//! check the arguments. The connection then changes the subscriptions (`connection/subscriber.rs`).
 
 use causeway_node::Glob;
 use causeway_protocol::types::Message;
@@ -88,7 +88,8 @@ fn numbers(call: &mut Call, topic: Topic) -> Result<Reply> {
     Ok(Reply::Array(items))
 }
 
-/// Returns the beginning of a name that is text. The prefixes of tokens are text, so the rest does not matter to them.
+/// Returns the longest prefix of a name that is valid UTF-8. The prefixes of tokens are text, so the rest does not
+/// matter to them.
 fn text_of(name: &[u8]) -> &str {
     name.utf8_chunks().next().map_or("", |chunk| chunk.valid())
 }

@@ -1,14 +1,14 @@
 //! The node's role, for `ROLE`, `HELLO` and the section `Replication` of `INFO`.
 //!
-//! A node that is [serving](ServiceState::Serving) is a master, unless it takes no ordered writes because it is cut off or far behind.
-//! Any other node calls itself a replica whose master is unknown, because load balancers look for `role:master`. Libraries
-//! that were given the node's address ignore the role, so their reads go on. `loading:1` would lock them out: ioredis sends no
-//! command while a server is loading.
+//! A node that is [serving](ServiceState::Serving) is a master, unless it takes no ordered writes because it is
+//! partitioned or far behind. Any other node calls itself a replica whose master is unknown, because load balancers
+//! look for `role:master`. Libraries that were given the node's address ignore the role, so their reads keep working.
+//! `loading:1` would lock them out: ioredis sends no command while a server is loading.
 //!
 //! A node of a shard always calls itself a master, as in its `CLUSTER NODES`. If it called itself a replica, StackExchange.Redis
 //! would refuse all writes to its slots for a minute.
 //!
-//! Peers are not listed as replicas. Lettuce would read at them, and miss its own writes.
+//! Peers are not listed as replicas. Lettuce would read from them, and miss its own writes.
 
 use causeway_node::{NodeHandle, SentinelDemand, ServiceState};
 
@@ -25,8 +25,9 @@ fn offset(node: &NodeHandle) -> i64 {
     node.view().position.cast_signed()
 }
 
-/// A read-only node that Sentinel clients are sent to is a master, too, because their libraries check the role.
-/// A stalled node stays a master unless a peer serves, because shared storage can stall all nodes at once.
+/// Whether the node reports itself as a master. A read-only node that Sentinel clients are sent to is a master, too,
+/// because their libraries check the role. A stalled node stays a master unless a peer serves, because shared storage
+/// can stall all nodes at once.
 fn is_master(call: &Call, state: ServiceState) -> bool {
     let node = &call.server.node;
     if call.server.options.sharding.is_some() {

@@ -50,7 +50,7 @@ struct KeyWalk<'a> {
     /// `None` for all databases.
     database: Option<usize>,
     stored: StoredKeys<'a>,
-    /// The next of the stored keys, if it was read already.
+    /// The next stored key, if the walk has read ahead.
     ahead: Option<(Key, Siblings)>,
     /// The stored siblings of the key that the walk has just returned. `None` if that key is not live, or may differ from the
     /// snapshot.
@@ -247,8 +247,8 @@ pub(super) fn randomkey(call: &mut Call) -> Result<Reply> {
     Ok(fastrand::choice(choices).as_deref().map(name_of).as_deref().into())
 }
 
-/// Follows random branches of the stored keys with a prefix, and returns the key at their end. That is likelier to be a key that
-/// shares its prefix with few others.
+/// Follows random branches of the stored keys with a prefix, and returns the key at their end. The choice is biased
+/// towards keys that share their prefix with few others.
 fn descend_at_random(call: &Call, prefix: &str) -> Result<Option<Key>> {
     let first_after = |prefix: &str, after: Option<&str>| -> Result<Option<Key>> {
         call.keys.count_read(0)?;

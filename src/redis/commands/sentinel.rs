@@ -1,4 +1,4 @@
-//! `SENTINEL`: the questions with which libraries find their node. [`crate::server::sentinel`] tells them of changes.
+//! `SENTINEL`: the queries with which libraries find their node. [`crate::server::sentinel`] notifies them of changes.
 
 use std::time::Duration;
 
@@ -20,11 +20,11 @@ const NO_SUCH_NAME: CommandError = error(
 const NO_ADDRESS: CommandError = error("No such master with that name: 'primary' needs CAUSEWAY_REDIS_ADVERTISE");
 /// Only some libraries ask their next Sentinel after this code. Lettuce, Jedis and rueidis don't.
 const UNKNOWN: CommandError = coded("IDONTKNOW", "this node knows no serving node for that name");
-/// A serving node soon knows a primary. It must not answer [`UNKNOWN`]: Predis forgets each Sentinel that does.
+/// A serving node will soon know a primary, so it must not answer [`UNKNOWN`]: Predis forgets each Sentinel that does.
 const NO_PRIMARY_YET: CommandError = error("there is no primary yet: ask again in a second");
 
-/// If the command asks for the primary, waits briefly until the node knows its first one. Otherwise, a program that starts
-/// together with the nodes would end with an error.
+/// If the command asks for the primary, waits briefly until the node knows its first one. Otherwise, an application
+/// that starts together with the nodes would end with an error.
 pub(crate) async fn wait_for_primary(server: &ServerState, mut command: Words<'_>) {
     const PRIMARY_TIMEOUT: Duration = Duration::from_secs(3);
     let name = command.nth(2).and_then(|name| server.options.master_names.find(name));
@@ -60,7 +60,8 @@ pub(super) fn sentinel(call: &mut Call) -> Result<Reply> {
         (b"masters" | b"primaries", 0) => {
             Ok(Reply::array(names.all().iter().filter_map(|name| describe(call, name).ok())))
         }
-        // A program that read at another node could miss its own writes. Libraries read at the master instead.
+        // List no replicas: an application that read from another node could miss its own writes. Libraries read at the
+        // master instead.
         (b"replicas" | b"slaves", 1) => name().map(|_| Reply::Array(Vec::new())),
         (b"sentinels", 1) => name().map(|_| {
             let directory = call.server.node.roles().directory(SentinelDemand::None);
@@ -92,7 +93,7 @@ fn look_up(call: &Call, kind: MasterKind) -> Result<(Master, Directory)> {
         if !names_itself && !node.view().links.is_empty() {
             return Err(UNKNOWN);
         }
-        // Fall back on the address at which the connection arrived. It is wrong behind a published port or a proxy.
+        // Fall back to the address at which the connection arrived. It is wrong behind a published port or a proxy.
         directory.own = Some(ClientAddress { host: local.ip().to_canonical().to_string(), port: local.port() });
     }
     let master = kind.master(&directory).ok_or(if directory.is_available { NO_PRIMARY_YET } else { UNKNOWN })?;

@@ -1,5 +1,5 @@
-//! Refuses commands for the keys of other shards, with the errors of Redis Cluster. The [pipeline](crate::connection::pipeline) checks each
-//! command before it is queued, run or forwarded. A script's commands are checked while it runs.
+//! Refuses commands for the keys of other shards, with the errors of Redis Cluster. The connection's pipeline checks
+//! each command before it is queued, run or forwarded. A script's commands are checked while it runs.
 
 use causeway_net::shards::{Shard, Sharding, hash_tag, slot_of};
 

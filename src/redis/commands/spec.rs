@@ -94,7 +94,7 @@ pub(super) enum Group {
     Server,
 }
 
-/// What a command does with keys. This decides which scopes it needs.
+/// How a command uses keys. This decides which scopes it needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
     /// Uses no keys, and is allowed before `AUTH`.
@@ -129,7 +129,7 @@ impl Access {
 pub(crate) enum Flag {
     /// Needs a batch of its own, which sees the writes before it and their dots.
     Alone,
-    /// A read that needs a thread of its own, because the store may skip many deleted records each time the walk advances.
+    /// A scan over keys. It needs a thread of its own, because the store may skip many deleted records at each advance.
     Walks,
     /// Needs the exact number of keys.
     CountsKeys,
@@ -335,8 +335,8 @@ impl CommandSpec {
         self.access != Access::Open && !self.has(Flag::NotInScripts) && !self.is_about_scripts()
     }
 
-    /// Whether the command needs a batch of its own. A walk does, because it takes long. A command such as `SELECT` does,
-    /// because the commands after it rely on it even if a write before it fails.
+    /// Whether the command needs a batch of its own. A scan over keys does, because it takes long. A command such as
+    /// `SELECT` does, because the commands after it rely on it even if a write before it fails.
     pub(crate) fn runs_alone(&self) -> bool {
         self.has(Flag::Alone) || self.has(Flag::Walks) || self.group == Group::Connection
     }

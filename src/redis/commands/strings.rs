@@ -37,9 +37,9 @@ enum ExpiryOption {
 }
 
 impl<'a> StringOptions<'a> {
-    /// `is_set` tells `SET` from `GETEX`.
+    /// Takes the options of `SET` if `is_set`, and else those of `GETEX`.
     fn take(call: &mut Call<'a, '_>, is_set: bool) -> Result<Self> {
-        /// An option may be repeated, but excludes its alternatives.
+        /// Stores the choice of an option. An option may be repeated, but fails if an alternative was chosen before.
         fn choose<T: Copy + PartialEq>(slot: &mut Option<T>, choice: T) -> Result<()> {
             if *slot.get_or_insert(choice) == choice { Ok(()) } else { Err(SYNTAX) }
         }

@@ -45,7 +45,7 @@ impl<'a> TrackingRequest<'a> {
         Ok(request)
     }
 
-    /// `present` is the mode of a client that tracks already.
+    /// Returns the requested mode. `current` is the client's mode if it is already tracking.
     fn mode(&self, current: Option<TrackingMode>) -> Result<TrackingMode> {
         use TrackingMode::{Broadcast, OptIn, OptOut, Reads};
         if !self.is_broadcast && !self.prefixes.is_empty() {
@@ -72,7 +72,8 @@ impl<'a> TrackingRequest<'a> {
     }
 }
 
-/// Takes the id after `REDIRECT`, and returns its connection. One that the client may not manage is reported as missing.
+/// Takes the id after `REDIRECT`, and returns its connection. A connection that the client may not manage is reported
+/// as missing.
 fn take_target(call: &mut Call) -> Result<Arc<ClientEntry>> {
     let target = call.server.clients.find(call.integer()?.cast_unsigned());
     let target = target.filter(|target| call.may_manage(target.activity().session.grant.as_ref()));

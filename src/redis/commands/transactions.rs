@@ -1,5 +1,5 @@
-//! Transactions. The [pipeline](crate::connection::pipeline) queues the commands of a transaction, and the
-//! [batch](crate::exec::batch) runs them.
+//! Transactions. The connection's pipeline queues the commands of a transaction, and the [batch](crate::exec::batch)
+//! runs them.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::Call;
 use crate::error::{Result, error, within};
 use crate::wire::reply::{OK, Reply};
 
-/// The memory of a watched key, without its text and its siblings.
+/// The memory overhead of a watched key, in addition to its name and its version.
 const WATCH_BYTES: usize = 96;
 
 pub(super) fn exec(_: &mut Call) -> Result<Reply> {

@@ -36,7 +36,8 @@ use crate::server::ServerState;
 use crate::socket::{ClientStream, Socket};
 use crate::wire::reply::{Reply, ReplyBuffer};
 
-/// How long a closing connection goes on with a pipeline that has written. The listener waits a little longer.
+/// How long a closing connection keeps serving a pipeline that has already written something. The listener waits a
+/// little longer.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(2);
 
 const LOST_TOKEN: &str = "the token was removed or changed: connect again";
@@ -217,7 +218,7 @@ impl RedisConnection<'_> {
         Ok(finished)
     }
 
-    /// Takes the session of a batch that is done, and the memory of its replies.
+    /// Takes over the session of a finished batch, and the reservation for its replies.
     fn apply_result(&mut self, steps: &[Step], result: &mut BatchResult) {
         std::mem::swap(&mut self.session, &mut result.session);
         if let Some(dot) = result.dot {

@@ -11,7 +11,7 @@ use crate::clients::notices::Notice;
 use crate::commands::{Access, Flag, Invocation, Step};
 use crate::server::ServerState;
 
-/// A line shows so many bytes of a command.
+/// The most bytes of a command that a line shows.
 const MAX_SHOWN_BYTES: usize = 16 << 10;
 const REDACTED: &[u8] = b"(redacted)";
 

@@ -1,4 +1,4 @@
-//! Turns a connection's bytes into steps, each of which has one reply. Holds back the commands between `MULTI` and `EXEC`.
+//! Turns a connection's bytes into steps, each of which has one reply. Queues the commands between `MULTI` and `EXEC`.
 
 use std::sync::Arc;
 
@@ -46,7 +46,8 @@ pub(crate) struct Pipeline {
     sharding: Option<Arc<Sharding>>,
     missing: Arc<MissingNames>,
     last_command: Option<&'static str>,
-    /// Set by the connection while it [only listens](crate::clients::session::ClientSession::is_in_subscriber_mode).
+    /// Set by the connection while it is
+    /// [in subscriber mode](crate::clients::session::ClientSession::is_in_subscriber_mode).
     pub(crate) is_in_subscriber_mode: bool,
     /// Whether the connection ends after the steps that were returned.
     pub(crate) has_ended: bool,
@@ -120,7 +121,7 @@ impl Pipeline {
         }
     }
 
-    /// Notes the state of the pipeline for `CLIENT LIST`.
+    /// Records the state of the pipeline for `CLIENT LIST`.
     pub(crate) fn describe(&self, activity: &mut ClientActivity) {
         let open = self.transaction.as_ref();
         activity.command = self.last_command;

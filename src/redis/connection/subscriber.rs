@@ -1,4 +1,4 @@
-//! The side of a connection that has subscribed: it changes its subscriptions, and moves messages to its socket.
+//! The pub/sub state of one connection: changes its subscriptions, and moves messages from its mailbox to its socket.
 
 use std::io;
 use std::sync::Arc;
@@ -27,8 +27,8 @@ impl<'a> Subscriber<'a> {
         Self { server, mailbox: Mailbox::new(session.id), grant: session.grant.clone() }
     }
 
-    /// Carries out a command such as `SUBSCRIBE` or `PUNSUBSCRIBE`, whose arguments were checked. Sends the messages from
-    /// before it, and returns its replies.
+    /// Runs a command such as `SUBSCRIBE` or `PUNSUBSCRIBE`, whose arguments were checked. Sends the messages that
+    /// precede the change, and returns the command's replies.
     pub(crate) async fn change(
         &self,
         command @ Invocation { spec, .. }: &Invocation,
@@ -66,7 +66,7 @@ impl<'a> Subscriber<'a> {
         Ok(replies)
     }
 
-    /// Returns when no other client sees the subscriptions any more.
+    /// Ends all subscriptions, and returns when other clients no longer see them.
     pub(crate) async fn end(self) {
         let broker = &self.server.broker;
         drop(self);
@@ -100,7 +100,7 @@ impl<'a> Subscriber<'a> {
         socket.is_inside_message = is_inside_message;
     }
 
-    /// Sends messages as they arrive, until the client sends something or ends. Can be cancelled without loss.
+    /// Sends messages as they arrive, until the client sends something or ends. Is cancel safe.
     pub(crate) async fn send_until_input(&self, socket: &mut Socket<'_>, session: &ClientSession) -> io::Result<()> {
         while !socket.has_input().await? && !socket.has_ended {
             if self.waiting(session)?.is_some() && socket.output.is_empty() {

@@ -21,7 +21,7 @@ pub(crate) struct Tracking<'a> {
 }
 
 impl<'a> Tracking<'a> {
-    /// Begins, changes or ends the tracking of a connection, as its session says.
+    /// Starts, changes or stops the tracking of a connection, to match its session.
     pub(crate) fn update(
         current: &mut Option<Self>,
         server: &'a ServerState,
@@ -49,7 +49,8 @@ impl<'a> Tracking<'a> {
         }
     }
 
-    /// Enters the keys of the next batch in the table, and begins to hold back invalidations. `steps` has all that the batch may run.
+    /// Adds the keys of the next batch to the table, and starts to defer invalidations. `steps` are all steps that the
+    /// batch may run.
     pub(crate) fn before_batch(&mut self, steps: &[Step], session: &ClientSession) {
         *self.tracker.deferred.lock() = Some(DeferredInvalidations::default());
         let mut has_chosen = session.has_chosen_caching;
@@ -70,7 +71,7 @@ impl<'a> Tracking<'a> {
         }
     }
 
-    /// Passes on the invalidations that must precede the replies of these steps, which have written the op `own`.
+    /// Sends the invalidations that must precede the replies of these steps, which have written the op `own`.
     pub(crate) async fn before_replies(&mut self, steps: &[Step], own: Option<Dot>) {
         let node = &self.server.node;
         if let Ok(position) = node.snapshot().map(|snapshot| snapshot.position()) {
@@ -117,8 +118,8 @@ impl<'a> Tracking<'a> {
         self.forget_reads(&forgotten);
     }
 
-    /// Removes the client as a reader of names for which it has stayed one. The caller must not hold the tracker's lock,
-    /// because the table takes that lock under its own.
+    /// Removes the client as a reader of these names, if it had [stayed a reader](Tracker::stays_reader) during the
+    /// batch. The caller must not hold the tracker's lock, because the table takes that lock under its own.
     fn forget_reads(&self, names: &[KeyName]) {
         if self.tracker.stays_reader() {
             names.iter().for_each(|name| self.server.tracking.forget_read(self.tracker.id(), name));

@@ -1,4 +1,5 @@
-//! What a connection waits for between its batches: commands, memory, and what a blocking command asks for.
+//! The waits of a connection between its batches: for input, for memory, and for the events that blocking commands
+//! await.
 
 use std::io;
 use std::pin::pin;
@@ -14,8 +15,8 @@ use crate::commands::{CommandSpec, Flag, Invocation, Step, wait_for_peers, wait_
 use crate::error::{CommandError, coded};
 use crate::limits::memory::ALLOWANCE_BYTES;
 
-/// How long a client may take to authenticate, or to go on while its unfinished commands exceed their allowance. Other
-/// connections may be idle for ever, as pools expect.
+/// How long a client may take to authenticate, or to send more while its incomplete commands exceed their allowance.
+/// Other connections may be idle forever, as connection pools expect.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 const UNBLOCKED: CommandError = coded("UNBLOCKED", "client unblocked via CLIENT UNBLOCK");
@@ -26,7 +27,7 @@ pub(super) enum Wakeup {
     Ready,
     Timeout,
     Failure(CommandError),
-    /// The client has gone or lost its token, or the node closes the connection.
+    /// The client has disconnected or lost its token, or the node closes the connection.
     End,
 }
 
@@ -35,8 +36,8 @@ fn waits_for_peers(spec: &CommandSpec) -> bool {
 }
 
 impl RedisConnection<'_> {
-    /// Waits until input arrives or ends, and then for the memory to parse it. Returns `false` if the client has stalled. Can
-    /// be cancelled without loss.
+    /// Waits until input arrives or ends, and then for the memory to parse it. Returns `false` if the client has
+    /// stalled. Is cancel safe.
     pub(super) async fn until_commands(&mut self) -> io::Result<bool> {
         self.socket.is_trusted = self.session.is_authenticated;
         self.count_memory(&[]);
@@ -82,7 +83,7 @@ impl RedisConnection<'_> {
             || step.has(waits)
     }
 
-    /// Sends the earlier messages and replies, and waits for what the step asks for.
+    /// Sends the earlier messages and replies, and waits until the step can run or has timed out.
     pub(super) async fn wait_before(&mut self, step: &Step) -> io::Result<Wakeup> {
         self.send_messages().await?;
         let client = self.client;
@@ -145,7 +146,7 @@ impl RedisConnection<'_> {
                 }
                 self.socket.until(|socket| socket.has_ended).await
             });
-            // The socket comes first, so that a client that has gone takes no element.
+            // The socket comes first, so that a client that has disconnected takes no element.
             tokio::select! {
                 biased;
                 gone = client.unless_closing(until_gone) => gone.transpose().map(|_| Wakeup::End),

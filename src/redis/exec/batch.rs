@@ -29,7 +29,7 @@ pub(crate) enum Attempt {
     Done(BatchResult),
     /// The batch has changed nothing, unless the [scope](ErrorScope) of the error says that the outcome is unknown or in doubt.
     Refused(CommandError),
-    /// The batch has changed nothing. It runs again when the executor has met the need.
+    /// The batch has changed nothing. It runs again.
     Retry(RetryReason),
 }
 
@@ -47,7 +47,7 @@ impl Attempt {
     }
 }
 
-/// One attempt: its steps, what it has waited for, and its result so far.
+/// One attempt: its steps, its permit, and its result so far.
 pub(crate) struct CommandBatch {
     pub(crate) server: Arc<ServerState>,
     pub(crate) steps: Arc<Vec<Step>>,
@@ -71,7 +71,8 @@ pub(crate) enum BatchOrder {
     Local,
     /// The batch runs at the primary, on the group's tentative entry.
     Proposed,
-    /// The batch writes *apart*: without Raft, at the node that takes the ordered writes of a side that has no primary.
+    /// The batch writes without a quorum, and so without Raft. It runs at the node that a partition without a primary
+    /// has chosen for its ordered writes.
     WithoutQuorum,
     /// The batch was meant for the primary, but the nodes don't agree on having one.
     Unordered,
@@ -132,7 +133,7 @@ pub(crate) fn length(steps: &[Step]) -> usize {
 }
 
 impl CommandBatch {
-    /// Returns a local batch in a short turn. `result` has the session, and the room for the replies.
+    /// Returns a local batch with a short permit. `result` has the session, and the memory for the replies.
     pub(crate) fn new(
         server: &Arc<ServerState>,
         steps: &Arc<Vec<Step>>,
@@ -283,7 +284,7 @@ impl CommandBatch {
         }
     }
 
-    /// Passes the last step to the slow log, releases the permits of the turn, and returns the result.
+    /// Passes the last step to the slow log, releases the permit, and returns the result.
     pub(crate) fn end(self) -> BatchResult {
         if let Some(StepTime { index, began, ended }) = self.last_step {
             record_if_slow(&self.server, &self.result.session, &self.steps[index], ended - began);

@@ -38,7 +38,7 @@ use crate::limits::memory::ReplyMemory;
 use crate::retry::{BatchDemand, RetryReason};
 use crate::server::ServerState;
 
-/// An idle connection keeps room for so many steps.
+/// The capacity for steps that an idle connection keeps.
 const KEPT_STEPS: usize = 4;
 
 /// The source of the steps: a connection or, at the primary, the client's node. It provides memory for replies, and forwards steps.
@@ -46,7 +46,8 @@ pub(crate) trait Requester {
     /// The reason why the requester stops the attempts: an I/O error, or an outcome that goes back to the client's node.
     type End;
 
-    /// Returns room for replies of so many bytes. The first attempts ask for 0.
+    /// Reserves `bytes` of memory for replies. An attempt asks for 0 until the batch's replies have turned out not to
+    /// fit.
     async fn reserve_replies(&mut self, bytes: usize) -> Result<ReplyMemory, Self::End>;
 
     /// Makes an attempt at the primary.

@@ -1,4 +1,4 @@
-//! The plan for a batch's next attempt: which steps it runs, where, and with what.
+//! The plan for a batch's next attempt: its steps, where it runs, and the resources that it waits for.
 
 use std::ops::Range;
 
@@ -21,7 +21,8 @@ pub(crate) struct Plan {
     hints: RetryHints,
 }
 
-/// Facts about the steps that earlier attempts have revealed. Unlike the rest of the plan, they carry over to later batches.
+/// What earlier attempts have revealed about the steps. Unlike the rest of the plan, these hints carry over to later
+/// batches.
 #[derive(Clone, Copy, Default)]
 struct RetryHints {
     /// Each step before this index runs as a batch of its own.
@@ -72,7 +73,7 @@ impl Plan {
         self.hints.loaded = None;
     }
 
-    /// Notes how many of the steps the primary has finished.
+    /// Adapts the number of steps to forward at once, after the primary has `finished` this many.
     pub(crate) fn adapt_window(&mut self, finished: usize) {
         let sent = self.range.len();
         let window = &mut self.hints.window;

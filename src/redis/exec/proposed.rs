@@ -30,7 +30,8 @@ use crate::limits::memory::{ALLOWANCE_BYTES, ReplyMemory};
 use crate::limits::permit::BatchPermit;
 use crate::retry::RetryReason;
 
-/// A batch waits for a tentative entry for as long as the primary is cut off. After this time, the batch releases its large turn.
+/// A batch waits for a tentative entry for as long as the primary is partitioned. After this time, the batch releases
+/// its large permit.
 const LARGE_PERMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs the batch on the next tentative entry, and returns when that entry is applied. If the entry carries the replies, the
@@ -47,7 +48,8 @@ pub(crate) async fn write_to_entry(
         batch.permit.large = kept_permit.map(|large| take(&mut *large.lock())).unwrap_or_default();
         match run(entry, &mut batch, &plan) {
             Ok(outcome) => {
-                // Only one entry is under way, which bounds the memory. Local databases must not wait for its commit.
+                // Release the permit: only one entry is in flight, which bounds the memory. Other databases must not
+                // wait for its commit.
                 batch.permit = BatchPermit::default();
                 let needs_entry = outcome.is_some() || batch.result.dot.is_some();
                 let commit = parent.filter(|_| needs_entry).map(|parent| CommitSpan::begin(parent, batch.result.dot));
@@ -70,7 +72,8 @@ pub(crate) async fn write_to_entry(
     Ok(batch)
 }
 
-/// Returns the outcome of the forwarded batch, if it ends here.
+/// Runs the batch, and the following ones that can join the entry. Returns the outcome of the forwarded batch, unless a
+/// multi-op command continues in a later entry.
 fn run(entry: &mut TentativeEntry<'_>, first: &mut CommandBatch, plan: &Plan) -> Result<Option<BatchOutcome>> {
     let began = Instant::now();
     let continues_command = first.result.session.is_partly_written();
@@ -102,7 +105,8 @@ fn write(entry: &mut TentativeEntry<'_>, batch: &mut CommandBatch, plan: &Plan) 
 /// Returns a batch of the steps after those that `first` has finished, if they can join the same tentative entry.
 fn next_batch(first: &CommandBatch, plan: &Plan, began: Instant) -> Option<CommandBatch> {
     let total = &first.result;
-    // Go on past the time slice until a transaction that has timed out has its error: the next batch would not know of the timeout.
+    // Continue past the time slice until a transaction that has timed out has its error: the next batch would not know
+    // of the timeout.
     let is_late = began.elapsed() >= TIME_SLICE && !first.steps[total.finished..].iter().any(Step::has_timed_out);
     if total.finished == first.steps.len() || total.session.unfinished.is_some() || is_late {
         return None;

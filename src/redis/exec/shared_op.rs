@@ -1,4 +1,5 @@
-//! Shared ops: short writes of several clients become one transaction of the node, and so one op.
+//! Shared ops, a form of group commit: short writes of several clients become one transaction of the node, and so one
+//! op.
 //!
 //! Most of the cost of a short write is overhead per op, at this node and at its peers. While the disk is busy, a transaction
 //! waits in the node's inbox anyway. So until the transaction runs, further batches of the same thread join it. Joining delays no

@@ -17,7 +17,7 @@ pub(super) fn record_if_slow(server: &ServerState, session: &ClientSession, step
     }
 }
 
-/// Leaves out the arguments of the commands that may have a password.
+/// Returns the words of a command, without its arguments if they may contain a password.
 fn public_words(command: &Invocation) -> impl Iterator<Item = &[u8]> {
     command.raw.words().take(if command.spec.access == Access::Open { 1 } else { usize::MAX })
 }

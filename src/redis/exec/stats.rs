@@ -11,7 +11,7 @@ use crate::server::stats::ServerStats;
 pub(crate) struct BatchStats<'a> {
     totals: &'a ServerStats,
     clock: Instant,
-    /// The index of the command that runs, and when its first call in a row began.
+    /// The index of the command that runs, and when the first of its consecutive calls began.
     running: Option<(usize, Instant)>,
     lookups: Lookups,
 }
@@ -44,7 +44,7 @@ impl<'a> BatchStats<'a> {
         self.clock = Instant::now();
     }
 
-    /// Adds the counts to the totals, and returns the lookups. A batch that was refused midway does not get here.
+    /// Adds the counts to the totals, and returns the lookups. The counts of a failed attempt are dropped instead.
     pub(crate) fn finish(&self) -> Lookups {
         self.add_time();
         self.totals.hits.add(self.lookups.hits);

@@ -14,7 +14,8 @@ use crate::error::{CommandError, Result};
 use crate::exec::batch::{BatchResult, bug};
 use crate::server::ServerState;
 
-/// Returns whether this node has an element for a waiter that was woken. If so, the next waiter gets its turn.
+/// Returns whether this node has an element for a waiter that was woken. If so, the next waiter in the queue may look
+/// for one, too.
 pub(super) async fn may_fetch(server: &ServerState, pop: &Arc<BlockedPop>) -> bool {
     let limits = server.options.limits.of_keyspace();
     let asked = pop.clone();
@@ -23,7 +24,7 @@ pub(super) async fn may_fetch(server: &ServerState, pop: &Arc<BlockedPop>) -> bo
         let found = reader.with_records(|records| has_element(&Keyspace::new(records, limits, reader.now), &asked))?;
         Ok::<_, CommandError>((found, Write::new(Vec::new())))
     });
-    // After an error, the attempt gets a reply for the client.
+    // After an error, make the attempt anyway: it produces the reply for the client.
     let may_fetch = !matches!(found.await, Ok((false, _)));
     if may_fetch {
         pop.waiter.set_fetching(true);
@@ -51,7 +52,7 @@ fn has_more_than(keys: &Keyspace, key: &str, awaited: &WaitTarget, count: usize)
         },
         WaitTarget::Delivery(name) => {
             let at = GroupName { key, name };
-            // Without its group, the client fetches an error.
+            // If the consumer group is gone, the client must ask the primary, which returns the error.
             let Some(group) = keys.group(at)? else { return Ok(true) };
             Ok(keys.most_undelivered(at, &group)? > count as u64)
         }
@@ -59,7 +60,8 @@ fn has_more_than(keys: &Keyspace, key: &str, awaited: &WaitTarget, count: usize)
     }
 }
 
-/// Lets the next step wait if it has found nothing. A command that has waited before keeps its place and its deadline.
+/// Blocks the session if the primary found nothing for the next step. A command that has waited before keeps its place
+/// and its deadline.
 pub(super) fn after_attempt(server: &ServerState, result: &mut BatchResult, awaited: Option<AwaitedKeys>) {
     let mut earlier = result.session.take_blocked();
     if let Some(served) = earlier.take_if(|_| result.finished > 0) {
@@ -68,7 +70,8 @@ pub(super) fn after_attempt(server: &ServerState, result: &mut BatchResult, awai
     let Some(awaited) = awaited else { return };
     match earlier.map_or_else(|| block(server, awaited), Ok) {
         Ok(pop) => {
-            // This also wakes it if it has the turn, because an element may have arrived since the attempt.
+            // This also wakes the waiter if it is first in its queue, because an element may have arrived since the
+            // attempt.
             pop.waiter.set_fetching(false);
             result.session.unfinished = Some(UnfinishedCommand::Pop(pop));
         }

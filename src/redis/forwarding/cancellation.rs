@@ -1,12 +1,13 @@
 //! Decides when the node cancels an ordered write that has not reached the primary yet.
 //!
-//! A client that has timed out must take no job and no lock, and may have sent its commands again. But the end of its input
-//! looks like that of a client which closes as soon as it has sent, as `nc` does, and Redis runs the writes of such a client.
+//! The write of a client that has timed out should not run: it could take a job or a lock that the client never learns
+//! of, and the client may have sent it again. But such a client looks like one that closes its side right after
+//! sending, as `nc` does, and Redis runs the writes of those.
 //!
-//! | the write waits | it ends |
+//! | the write waits | the node cancels it |
 //! |---|---|
-//! | for a primary, or after one has declined it | with the input, with the connection, or at the timeout of a blocking command that has found nothing before |
-//! | for a bundle, or for room for its replies | if its client *gives up*: the input ends after a silence |
+//! | for a primary, or after one has declined it | when the input ends, when the connection closes, or at the timeout of a blocking command that has found nothing before |
+//! | for a bundle, or for memory for its replies | if its client *gives up*: it waits silently for a while, and then closes its side |
 //!
 //! A *bundle* is one request that carries several batches to the primary.
 
@@ -72,7 +73,7 @@ impl WriteCancellation {
         self.awaits_reply && socket.has_ended && socket.input.is_empty()
     }
 
-    /// Drives the socket until the client has given up. Can be cancelled without loss.
+    /// Drives the socket until the client has given up. Is cancel safe.
     pub(super) async fn until_given_up(&mut self, socket: &mut Socket<'_>) {
         if timeout_at(self.began + SILENCE, until_input(socket)).await.is_err() {
             self.awaits_reply = true;

@@ -1,4 +1,4 @@
-//! The side of the client's node: takes steps to the primary, and turns the outcome into an [`Attempt`].
+//! Forwarding at the client's node: sends steps to the primary, and turns the outcome into an [`Attempt`].
 
 use std::io;
 use std::pin::pin;
@@ -21,12 +21,14 @@ use crate::retry::{BatchDemand, RetryReason};
 use crate::server::ServerState;
 use crate::socket::Socket;
 
-/// Every batch has room for replies of this size.
+/// Every forwarded batch may have replies of this size without a reservation.
 const MIN_REPLY_BYTES: usize = 2 * ALLOWANCE_BYTES;
-/// The room for the replies of a batch that holds one of the [`PREPAID_BATCHES`](crate::server::forwarding::PREPAID_BATCHES) permits.
+/// The size limit for the replies of a batch that holds one of the
+/// [`PREPAID_BATCHES`](crate::server::forwarding::PREPAID_BATCHES) permits.
 const PREPAID_REPLY_BYTES: usize = 256 << 10;
 
-/// A connection that waits for one batch, local or forwarded. It keeps reading and writing while it waits for room or for the primary.
+/// A connection that waits for one batch, local or forwarded. It keeps reading and writing while it waits for memory or
+/// for the primary.
 pub(crate) struct ClientRequester<'c, 'a> {
     server: &'a ServerState,
     socket: &'c mut Socket<'a>,
@@ -64,7 +66,7 @@ impl Requester for ClientRequester<'_, '_> {
     }
 }
 
-/// Takes steps to the primary. At least the first one runs, unless it blocks or is cancelled ([`super::cancellation`]).
+/// Sends steps to the primary. At least the first one runs, unless it blocks or is cancelled ([`super::cancellation`]).
 struct Forwarder {
     cancellation: WriteCancellation,
     missing_scripts: Vec<ByteVec>,
@@ -138,7 +140,7 @@ impl Forwarder {
                 *missing_scripts = scripts;
                 Attempt::Retry(RetryReason::Primary)
             }
-            // The replies of a transaction grow with each command. Doubling the room saves many round trips.
+            // The replies of a transaction grow with each command. Doubling the reservation saves many round trips.
             BatchOutcome::NeedsReplyRoom(bytes) => {
                 let demand = BatchDemand { reply_bytes: bytes.max(2 * reply_bytes), ..BatchDemand::NONE };
                 Attempt::Retry(RetryReason::Resources(demand))

@@ -1,7 +1,7 @@
 //! Turns steps and their session into a [`ForwardedBatch`], and back.
 //!
-//! The cache of the client's node decides which scripts exist, as for a local database. So that node learns the script of
-//! each `EVAL`, and gives the primary the texts that it lacks.
+//! The cache of the client's node decides which scripts exist, as for any other database. So that node caches the
+//! script of each `EVAL`, and sends the primary the sources that the primary lacks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ fn script_of(command: &Invocation) -> Option<ScriptReference<'_>> {
     }
 }
 
-/// Returns a batch without a trace, and without room for replies. `lacking` names the scripts that the primary has asked for.
+/// Encodes a batch, without a trace or memory for replies. `missing` names the scripts that the primary has asked for.
 pub(super) async fn encode(
     server: &ServerState,
     steps: &[Step],
@@ -45,7 +45,8 @@ pub(super) async fn encode(
     let may_use_scripts = session.has(Scope::Read) || session.has(Scope::Write);
     let brings_script = |command| !matches!(script_of(command), None | Some(ScriptReference::Sha(_)));
     for step in steps {
-        // End the batch here. If this node learned a later script now, a retry of the earlier `EVALSHA` could wrongly find it.
+        // End the batch here. If this node cached a later script now, a retry of the earlier `EVALSHA` could wrongly
+        // find it.
         if has_unknown_script && step.commands().iter().any(brings_script) {
             break;
         }
@@ -128,7 +129,7 @@ pub(super) fn decode(batch: ForwardedBatch) -> Option<(Vec<Step>, ClientSession)
         database: Some(batch.database.into()).filter(|database| *database < DATABASES.len())?,
         is_authenticated: true,
         grant: batch.rights.map(|rights| Grant::of_peer(rights.name, &rights.scopes, rights.prefixes).into()),
-        // Even an empty list shows afterwards whether a step has ended the watch.
+        // Always set a watchlist, even an empty one: if it is gone afterwards, a step has ended the watch.
         watched: Some(Arc::new(Watchlist { keys, absent: batch.absent.unwrap_or_default(), ..Watchlist::default() })),
         wants_debugger: batch.wants_debugger,
         ..ClientSession::default()

@@ -19,8 +19,8 @@ use crate::exec::{Executor, Requester};
 use crate::limits::memory::ReplyMemory;
 use crate::server::ServerState;
 
-/// The client's node as the primary sees it. It has reserved `reply_bytes` for the replies. The primary returns the batch to
-/// that node if the batch needs more room, or must be forwarded again.
+/// The client's node as the primary sees it. It has reserved `reply_bytes` for the replies. The primary returns the
+/// batch to that node if the batch needs more memory, or must be forwarded again.
 struct PeerRequester {
     reply_bytes: usize,
 }
@@ -71,10 +71,10 @@ async fn run_first_steps(
 ) -> BatchOutcome {
     let mut total = BatchResult::empty(session);
     let mut range = executor.plan.batch_at(0, &executor.steps);
-    // A command of several ops takes a batch for each.
+    // A multi-op command takes one batch for each op.
     loop {
         executor.plan.begin(range, false);
-        // The client's node can't resume a half-done command, so the primary must not decline one.
+        // The client's node can't resume a partly written command, so the primary must not decline one.
         let may_decline = !total.session.is_partly_written();
         match executor.finish(&total.session, None, &mut requester).await {
             Ok(Ok(result)) => total.append(result),
@@ -86,7 +86,8 @@ async fn run_first_steps(
                 let error = CommandError { code, ..error };
                 total.append(BatchResult::refusal(executor.refused_steps(&error), &error, total.session.clone()));
             }
-            // Only `XREADGROUP` can need more room when it is half done. Its earlier ops have delivered nothing, so it may begin again.
+            // Only `XREADGROUP` can need more memory when it is partly written. Its earlier ops have delivered nothing,
+            // so it may begin again.
             Err(BatchOutcome::NeedsReplyRoom(_)) if total.finished > 0 => break,
             Err(outcome) => {
                 let has_run = !may_decline || total.finished > 0;

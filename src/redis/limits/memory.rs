@@ -1,8 +1,8 @@
-//! How commands and replies use their [budgets](causeway_util::budget).
+//! Counts the memory of commands and replies against their [budgets](causeway_util::budget).
 //!
-//! Each buffer has an *allowance*: bytes that don't count against the budget. So ordinary clients go on however much memory
-//! others hold. Long pipelines may use three quarters of a budget; the rest stays for single commands and replies. Without
-//! room, a connection waits.
+//! Each buffer has an *allowance*: bytes that don't count against the budget. So ordinary clients keep working however
+//! much memory others use. Long pipelines may use three quarters of a budget; the rest is kept for single commands and
+//! replies. If a budget is exhausted, the connection waits.
 
 use std::sync::Arc;
 
@@ -35,7 +35,8 @@ pub(crate) fn compact(bytes: Vec<u8>) -> Vec<u8> {
 /// The memory of a connection's commands, from their first byte until they have run.
 pub(crate) struct CommandMemory {
     lease: Lease,
-    /// The size for which the budget had room. The commands may have grown since, because they are counted afterwards.
+    /// The size that the budget has admitted. The commands may have grown since, because they are counted after
+    /// parsing.
     admitted_bytes: usize,
 }
 
@@ -48,13 +49,13 @@ impl CommandMemory {
         self.lease.is_within_allowance()
     }
 
-    /// Counts what the commands take now.
+    /// Counts the current size of the commands, even if that exceeds the budget.
     pub(crate) fn resize(&mut self, bytes: usize) {
         self.lease.resize(bytes);
         self.admitted_bytes = self.admitted_bytes.min(bytes);
     }
 
-    /// Returns whether the commands may grow to this size and be parsed further, and counts it if so.
+    /// Tries to reserve `bytes` for the commands. The connection may parse more input only if this returns `true`.
     pub(crate) fn admit(&mut self, bytes: usize) -> bool {
         let has_capacity = bytes <= self.admitted_bytes || self.lease.try_take(bytes);
         if has_capacity {
@@ -63,7 +64,7 @@ impl CommandMemory {
         has_capacity
     }
 
-    /// Like [`admit`](Self::admit), but waits for the room.
+    /// Like [`admit`](Self::admit), but waits for the memory.
     pub(crate) async fn wait_for(&mut self, bytes: usize) {
         self.lease.take(bytes).await;
         self.admitted_bytes = bytes;
@@ -88,7 +89,7 @@ impl ReplyMemory {
         Self { lease: Some(lease), bytes, is_prepaid: false }
     }
 
-    /// Makes room for replies of this size, if that needs no wait.
+    /// Reserves memory for replies of this size. If that would need a wait, fails so that the batch is retried.
     pub(crate) fn grow_to(&mut self, bytes: usize, answers: &Arc<Budget>) -> Result<()> {
         if bytes <= self.bytes.max(2 * ALLOWANCE_BYTES) {
             return Ok(());
@@ -98,14 +99,15 @@ impl ReplyMemory {
         }
         let lease = self.lease.get_or_insert_with(|| answers.lease(ALLOWANCE_BYTES));
         if !lease.try_take(bytes) && !lease.try_overdraw(bytes) {
-            // The batch runs again. If it had some room already, twice as much spares it many such rounds.
+            // The batch runs again. Doubling its reservation avoids many more retries.
             return Err(BatchDemand { reply_bytes: bytes.max(2 * self.bytes), ..BatchDemand::NONE }.into());
         }
         self.bytes = bytes;
         Ok(())
     }
 
-    /// Takes a lease that must last until the replies are sent. The socket counts all others itself.
+    /// Takes the reservation if it is large, and so must last until the replies are sent. The socket counts smaller
+    /// replies itself.
     pub(crate) fn take_large_lease(&mut self) -> Option<Lease> {
         self.lease.take_if(|lease| lease.is_overdraft() || self.bytes > ORDINARY_BYTES)
     }

@@ -1,5 +1,5 @@
-//! The limits of the Redis port, and the record of their refusals. Many libraries hide an error and try again for ever, so
-//! the node must tell its operator.
+//! The limits of the Redis port, and the log of the commands that they refuse. Many libraries hide an error and retry
+//! forever, so the node must tell its operator.
 
 pub(crate) mod memory;
 pub(crate) mod multi_op;
@@ -22,22 +22,22 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug)]
 pub struct RedisLimits {
-    /// Bytes of a written key.
+    /// The maximum size of a key that a command writes.
     pub key_bytes: usize,
-    /// Bytes of a written value, and of the name or the value of an element.
+    /// The maximum size of a value that a command writes, and of an element's name or value.
     pub value_bytes: usize,
-    /// Bytes of a command, and of the commands of a transaction.
+    /// The maximum size of a command, and of all commands of a transaction together.
     pub request_bytes: usize,
-    /// Keys of a command, and of an op.
+    /// The maximum number of keys in a command, and in an op.
     pub entries: usize,
-    /// Bytes of an op, and of a reply without its last value.
+    /// The maximum size of an op, and of a reply without its last value.
     pub result_bytes: usize,
     pub scripts: ScriptLimits,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct ScriptLimits {
-    /// Of a script, or of all scripts of a transaction.
+    /// The time limit of a script. The scripts of a transaction share it.
     pub time: Duration,
     pub memory_bytes: usize,
 }
@@ -53,7 +53,8 @@ impl RedisLimits {
         self.scripts.time.max(MIN_TRANSACTION_TIME)
     }
 
-    /// Returns the most units of work of a command that writes. All other writes wait for it, for some seconds at this limit.
+    /// Returns the maximum units of work of a command that writes. A command at this limit delays all other writes by
+    /// some seconds.
     pub(crate) fn write_work(&self) -> usize {
         (self.result_bytes / 16).max(MIN_WRITE_WORK)
     }
@@ -76,8 +77,8 @@ impl RefusalLog {
         Self { counts, lines: Throttle::new(LOG_INTERVAL) }
     }
 
-    /// Counts a refusal by a limit, notes it as an incident, and logs at most one line per setting and [`LOG_INTERVAL`]. Ignores all
-    /// other errors.
+    /// Counts a refusal by a limit, records it as an incident, and logs at most one line per setting and
+    /// [`LOG_INTERVAL`]. Ignores all other errors.
     pub(crate) fn record(&self, error: &CommandError, incidents: &Incidents) {
         let Some(LimitRefusal { setting, command, key, database }) = error.limit.as_deref() else { return };
         debug_assert!(SETTINGS.contains(setting), "{setting}");

@@ -1,12 +1,12 @@
 //! The *multi-op lock* keeps other ordered writes from running between the ops of one command, such as `FLUSHDB`.
 //!
-//! The node learns only while a command runs that it needs several ops. The executor then drops the attempt, takes the lock,
-//! and runs the command again. Other batches only check the lock, on the node's owner thread, where all writes run one after
-//! the other. If the lock is taken, the executor drops their attempt and waits. A waiting batch holds no [turn](crate::limits::permit),
-//! so it can't block the command that has the lock.
+//! The node learns only while a command runs that it needs several ops. The executor then drops the attempt, takes the
+//! lock, and runs the command again. Other batches only check the lock, on the node's owner thread, where all writes
+//! run one after the other. If the lock is taken, the executor drops their attempt and waits. A waiting batch holds no
+//! [permit](super::permit), so it can't block the command that has the lock.
 //!
-//! After a moment, a waiting batch goes back to its client's node, which sends it again. Its client may have gone by then, or the node
-//! may have another primary.
+//! After a timeout, a waiting batch goes back to its client's node, which sends it again. That node then notices if the
+//! client has disconnected, or if another node has become the primary.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,8 +25,8 @@ impl MultiOpLock {
         timeout(LOCK_TIMEOUT, self.0.clone().write_owned()).await.ok()
     }
 
-    /// Takes the lock in shared mode. Returns `None` after [`LOCK_TIMEOUT`]. The next command of several ops waits for the guard,
-    /// so a series of such commands can't starve other writes.
+    /// Takes the lock in shared mode. Returns `None` after [`LOCK_TIMEOUT`]. The next multi-op command waits for the
+    /// guard, so a series of such commands can't starve other writes.
     pub(crate) async fn lock_shared(&self) -> Option<OwnedRwLockReadGuard<()>> {
         timeout(LOCK_TIMEOUT, self.0.clone().read_owned()).await.ok()
     }

@@ -1,16 +1,17 @@
-//! A *turn* is a batch's permission to use a certain amount of time and memory.
+//! A *permit* allows a batch to use a certain amount of time and memory.
 //!
-//! A batch begins in a *short* turn, which delays no other client. A batch that needs more is dropped, and the
-//! [executor](crate::exec) runs it again in a turn that it may have to wait for:
+//! A batch begins with a *short* permit, which never waits and delays no other client. If the batch needs more, the
+//! executor drops the attempt, waits in [admission](crate::exec::admission) for a long or a large permit, and runs the
+//! batch again:
 //!
-//! | turn | allows | at a time |
+//! | permit | allows | at a time |
 //! |---|---|---|
 //! | long, for a read | any amount of work and bytes, on a snapshot and a thread of its own | 4 |
 //! | long, for a script | the whole time limit | 1, and 1 for proposed batches |
 //! | large | a write, a reply and a script's memory up to their limits | 1 |
 //!
-//! A turn can be both long and large. It becomes large without a new attempt if no other turn is large, and the
-//! [account](Account) has the memory. Long pushes of peers take large turns, too.
+//! A permit can be both long and large. It becomes large without a retry if no other batch has the large permit, and
+//! the [memory pool](Account) has enough memory. Large pushes from peers take the large permit, too.
 //!
 //! The keyspace counts the *work* of a read in units, such as one lookup.
 
@@ -28,37 +29,38 @@ use super::RedisLimits;
 use crate::error::{CommandError, RESULT_SETTING, Result, refusal, within};
 use crate::retry::{BatchDemand, MultiOpMode, RetryReason};
 
-/// The most units of work of a read in a short turn. The limit is low, because each long read first does this much work on a
-/// serving thread, and many can begin at once.
+/// The maximum units of work of a read with a short permit. The limit is low, because each long read first does this
+/// much work on a serving thread, and many can begin at once.
 pub(crate) const SHORT_WORK: u64 = 1_024;
-/// A read whose reply exceeds this size needs a long turn to go on.
+/// A read whose reply exceeds this size needs a long permit to continue.
 const SHORT_REPLY_BYTES: usize = 2 << 20;
-/// The time of a script in a short turn. A rate limiter needs a hundredth of it.
+/// The time limit of a script with a short permit. A typical rate limiter needs a hundredth of it.
 const SHORT_SCRIPT: Duration = Duration::from_millis(2);
-/// The memory of a script without a large turn.
+/// The memory limit of a script without the large permit.
 const ORDINARY_SCRIPT_BYTES: usize = 12 << 20;
 
-/// How many long reads run at once, and how many scans in short turns.
+/// How many long reads run at once. As many scans with short permits may run beside them.
 const READERS: usize = 4;
-/// If a script runs for longer than this, the next long script waits for the excess, so that other work can go on. A peer's
+/// If a script runs for longer than this, the next long script waits for the excess, so that other work can run. A peer's
 /// push needs the node's owner thread before and after its commit, and should wait for only one slow script.
 const MAX_RUN_WITHOUT_PAUSE: Duration = Duration::from_millis(100);
-/// A script waits for its long turn at most so many times the time limit.
+/// A script waits for its long permit for at most this multiple of the time limit.
 const WAIT_FACTOR: u32 = 10;
 
-/// The queues for turns.
+/// The queues in which batches wait for long and large permits.
 pub(crate) struct PermitQueues {
     scans: Arc<Semaphore>,
     long_reads: Arc<Semaphore>,
     /// The queue of long scripts. Holds the time at which the next script may begin.
     long_script: Arc<Mutex<Option<Instant>>>,
-    /// A separate queue for the scripts of proposed batches. These scripts wait while their primary is cut off, and must not
-    /// block scripts in local databases.
+    /// A separate queue for the scripts of proposed batches. These scripts wait while their primary is partitioned, and
+    /// must not block scripts in other databases.
     long_proposed_script: Arc<Mutex<Option<Instant>>>,
     account: Arc<Account>,
 }
 
-/// The permits that a batch has acquired for its turn. The batch keeps them until its write is durable.
+/// All that admission has granted to a batch. The batch keeps it until its write is durable. The default is a short
+/// permit.
 #[derive(Default)]
 pub(crate) struct BatchPermit {
     pub(crate) is_long: bool,
@@ -80,8 +82,8 @@ struct LongScriptPermit {
 }
 
 impl BatchPermit {
-    /// Records how long a script has run, which decides the pause before the next one. A wait for the disk or for a majority
-    /// does not count. A freeze of the process counts only up to the time limit.
+    /// Records how long a script has run, which decides the pause before the next one. A wait for the disk or for a
+    /// quorum does not count. A freeze of the process counts only up to the time limit.
     pub(crate) fn record_run(&self, began: Instant) {
         if let Some(script) = &self.script {
             script.ran_for.set(began.elapsed().min(script.limit));
@@ -105,7 +107,8 @@ impl PermitQueues {
         self.long_script.try_lock().is_err() || self.long_proposed_script.try_lock().is_err()
     }
 
-    /// Waits for the large turn and its memory. Call it before the other waits: a fixed order of acquisition prevents deadlocks.
+    /// Waits for the large permit and its memory. Call it before the other `wait_for_` methods: a fixed order prevents
+    /// deadlocks.
     pub(crate) async fn wait_for_large(&self, permit: &mut BatchPermit, bytes: usize) {
         permit.large = (self.account.large_turn().lock_owned().await, self.account.claim(bytes).await).into();
     }
@@ -138,12 +141,13 @@ impl PermitQueues {
     }
 }
 
-/// Returns the memory of a large turn. A reply is in memory twice: as values, and encoded.
+/// Returns the memory that the large permit reserves. A reply is in memory twice: as values, and encoded.
 pub(crate) fn large_permit_bytes(limits: &RedisLimits, may_write: bool) -> usize {
     (limits.result_bytes * if may_write { WRITE_FACTOR } else { 2 }).max(limits.scripts.memory_bytes)
 }
 
-/// The turn of a running batch.
+/// Keeps a running batch within its permit and the limits. Commands and the keyspace ask it before they use more time
+/// or memory.
 pub(crate) struct BatchSupervisor<'a> {
     permits: &'a PermitQueues,
     limits: &'a RedisLimits,
@@ -154,9 +158,10 @@ pub(crate) struct BatchSupervisor<'a> {
     largest_of_members: OnceCell<usize>,
     /// Why the node takes no writes, if scripts run on a snapshot for that reason.
     pub(crate) write_refusal: Option<&'a CommandError>,
-    /// Once the keyspace has counted more units of work than this, the running read needs a long turn.
+    /// Once the keyspace has counted more units of work than this, the running read needs a long permit.
     pub(crate) max_work: Cell<Option<u64>>,
-    /// The units of work that the keyspace had counted when the running step began, if that step holds up the node's other writes.
+    /// The units of work that the keyspace had counted when the running step began, if that step delays the node's
+    /// other writes.
     pub(crate) work_before_write: Cell<Option<u64>>,
     /// When the running script or transaction must end.
     pub(crate) deadline: Cell<Option<Instant>>,
@@ -164,11 +169,11 @@ pub(crate) struct BatchSupervisor<'a> {
     pub(crate) runs_script: Cell<bool>,
     /// How the commands that have run so far can make the data grow.
     pub(crate) growth: Cell<Growth>,
-    /// Has the databases that the running step may use only at the primary.
+    /// The databases that the running step may use only at the primary.
     pub(crate) primary_only: Cell<OrderedSettings>,
     /// Whether blocking commands enter this node's queues of waiters. Forwarded commands wait at their client's node instead.
     pub(crate) queues_waiters: bool,
-    /// Whether the node was loading when the batch took its state.
+    /// Whether the node was still loading its data before the batch took its snapshot.
     pub(crate) is_loading: bool,
 }
 
@@ -215,7 +220,7 @@ impl<'a> BatchSupervisor<'a> {
         if self.is_long() { Ok(()) } else { Err(BatchDemand::LONG.into()) }
     }
 
-    /// Tries to make the turn large without waiting. Returns whether the turn is large afterwards.
+    /// Tries to take the large permit without waiting. Returns whether the batch has it afterwards.
     fn become_large(&self) -> bool {
         let own = &self.permit.large;
         let take = || self.permits.take_large(large_permit_bytes(self.limits, self.may_write));
@@ -232,7 +237,7 @@ impl<'a> BatchSupervisor<'a> {
         if self.is_long() && self.become_large() { limit } else { limit.min(ORDINARY_SCRIPT_BYTES) }
     }
 
-    /// Checks whether a reply that has so many bytes may grow.
+    /// Fails if a reply that already has `bytes` must not grow, because of a limit or because the permit is too small.
     pub(crate) fn check_reply(&self, bytes: usize) -> Result<()> {
         let RedisLimits { result_bytes, scripts, .. } = *self.limits;
         if self.runs_script.get() && scripts.memory_bytes > result_bytes {
@@ -246,7 +251,8 @@ impl<'a> BatchSupervisor<'a> {
         self.check_memory(bytes)
     }
 
-    /// Checks whether a command may hold so many bytes in this turn. The caller must bound them.
+    /// Fails if a command needs the large permit to use `bytes` of memory, and can't get it now. The caller must
+    /// enforce an upper limit.
     pub(crate) fn check_memory(&self, bytes: usize) -> Result<()> {
         if bytes <= ORDINARY_BYTES || self.become_large() { Ok(()) } else { Err(BatchDemand::LARGE.into()) }
     }

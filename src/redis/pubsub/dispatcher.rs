@@ -13,17 +13,17 @@ use super::mailbox::{Delivery, Mailbox, MessageRun};
 use super::registry::{Name, Registry, Topic};
 use super::{BrokerState, memory_bytes};
 
-/// The messages of consecutive ops are delivered together, up to about this size. A run then costs a subscriber little
-/// more than one message.
+/// The messages of consecutive ops are delivered together, up to about this size. Such a [`MessageRun`] costs a
+/// subscriber little more than one message.
 const RUN_BYTES: usize = 64 << 10;
 
 pub(crate) enum Job {
-    /// With their lease in the broker's queue.
+    /// Delivers messages. The reservation counts them in the broker's queue.
     Deliver(Vec<Message>, Lease),
     /// Disconnects the subscribers of messages that can't be delivered.
     Skip(Vec<Message>, Lease),
     Change(SubscriptionChange, oneshot::Sender<Result<ChangeOutcome, SubscriptionLimit>>),
-    /// Is dropped when all earlier jobs are done.
+    /// A barrier: the dispatcher drops the sender when all earlier jobs are done.
     Mark(oneshot::Sender<()>),
     /// Ends the subscriptions of the connection with this id.
     Leave(u64),
@@ -35,7 +35,7 @@ pub(crate) struct SubscriptionChange {
     pub(crate) mailbox: Arc<Mailbox>,
     pub(crate) topic: Topic,
     pub(crate) subscribes: bool,
-    /// If empty, all that the connection has.
+    /// An empty list stands for all of the connection's subscriptions of this topic.
     pub(crate) names: Vec<Name>,
 }
 
@@ -46,12 +46,12 @@ pub(crate) struct ChangeOutcome {
     pub(crate) last_run: u64,
 }
 
-/// Subscriptions may take so many bytes.
+/// The error for a subscription that exceeds the memory limit. Holds that limit in bytes.
 pub(crate) struct SubscriptionLimit(pub(crate) usize);
 
 pub(super) struct Dispatcher {
     shared: Arc<BrokerState>,
-    /// Counts the runs that some mailbox has. The subscriptions share its limit.
+    /// Counts the memory of the messages that wait in mailboxes. The subscriptions share its limit.
     unread: Arc<Budget>,
     last_run: u64,
     dropped: IntCounterVec,
@@ -93,7 +93,7 @@ impl Dispatcher {
             drop(registry);
             return messages.chunks(1).for_each(|message| self.deliver(message));
         }
-        // A mailbox may have twice the room that it needs.
+        // A mailbox's queue may have twice the capacity that it needs.
         let places = audiences.iter().map(|(_, audience)| 2 * audience.len() * size_of::<Delivery>());
         let mut _memory = self.unread.lease(0);
         _memory.resize(messages.iter().map(memory_bytes).chain(places).sum());

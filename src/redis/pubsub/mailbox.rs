@@ -1,4 +1,4 @@
-//! The messages that a subscriber has not been sent yet. All mailboxes share one copy of each.
+//! The messages that a subscriber has not been sent yet. All mailboxes share one copy of each message.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use crate::wire::reply::{ReplyBuffer, Resp};
 
 /// Consecutive messages of one channel.
 pub(super) struct MessageRun {
-    /// Counts up over all runs of the node.
+    /// The sequence number of the run among all runs of the node.
     pub(super) number: u64,
-    /// At least one.
+    /// Never empty.
     pub(super) messages: Vec<Message>,
-    /// Counts the messages, and their places in all mailboxes.
+    /// Reserves the memory of the messages, and of their entries in all mailboxes.
     pub(super) _memory: Lease,
 }
 
@@ -38,7 +38,7 @@ pub(crate) struct Mailbox {
 #[derive(Default)]
 struct MailboxContent {
     deliveries: VecDeque<Delivery>,
-    /// The next message of the first delivery, and how much of its payload was taken.
+    /// The index of the next message in the first delivery, and how many bytes of its payload were already sent.
     message: usize,
     offset: usize,
     is_closed: bool,
@@ -80,7 +80,8 @@ impl Mailbox {
         }
     }
 
-    /// Takes the next few KiB of the runs up to a number, encoded. Also returns whether they end inside a message.
+    /// Encodes and removes the next few KiB of messages, from runs up to the number `through`. Also returns whether the
+    /// bytes end in the middle of a message.
     pub(crate) fn take(&self, through: u64, resp: Resp) -> (Vec<u8>, bool) {
         let mut guard = self.content.lock();
         let mut output = ReplyBuffer::new();

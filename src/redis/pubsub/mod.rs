@@ -1,4 +1,4 @@
-//! Publish and subscribe. `docs/redis/messages.md` describes them for users.
+//! Pub/sub. `docs/redis/messages.md` describes it for users.
 //!
 //! A message travels in an op, and the node hands it to the [`Broker`] when that op is visible. The broker's own thread,
 //! the [`dispatcher`], finds the subscriptions in the [`registry`], and puts the message into the [`mailbox`] of each.
@@ -58,7 +58,8 @@ struct BrokerState {
 }
 
 impl Broker {
-    /// `max_bytes` is the limit for subscriptions and unread messages. `dropped` counts subscribers by a reason.
+    /// `max_bytes` is the limit for subscriptions and unread messages. `dropped` counts the disconnected subscribers by
+    /// reason.
     pub(crate) fn start(max_bytes: usize, tracking: Arc<TrackingTable>, dropped: IntCounterVec) -> Arc<Self> {
         let (jobs, taken) = mpsc::channel();
         let shared = Arc::<BrokerState>::default();

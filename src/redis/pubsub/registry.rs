@@ -1,4 +1,4 @@
-//! Who has subscribed to what.
+//! The subscriptions of all connections, indexed by name and by connection.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ pub(super) type Name = Arc<[u8]>;
 /// Mailboxes by the id of their connection.
 pub(super) type Audience = BTreeMap<u64, Arc<Mailbox>>;
 
-/// What the name of a subscription stands for. Each kind has its own names.
+/// The kind of a subscription. Each kind has a separate namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Topic {
     Channel,
@@ -43,7 +43,7 @@ impl Topic {
 
 #[derive(Default)]
 pub(crate) struct Registry {
-    /// By topic.
+    /// Indexed by [`Topic`].
     audiences: [HashMap<Name, Audience>; 3],
     /// By the id of the connection. Each has at least one subscription.
     subscribers: BTreeMap<u64, Subscriptions>,
@@ -54,7 +54,7 @@ pub(crate) struct Registry {
 
 struct Subscriptions {
     mailbox: Arc<Mailbox>,
-    /// By topic.
+    /// Indexed by [`Topic`].
     names: [BTreeSet<Name>; 3],
 }
 

@@ -1,8 +1,8 @@
 //! Compiled scripts, by the SHA-1 of their text.
 //!
-//! A client that has sent `SCRIPT LOAD` may rely on `EVALSHA`, also in a transaction, where it can't repair a `NOSCRIPT`. So
-//! these scripts have a large cache of their own. It never refuses one: a program that loads a new text for each call would
-//! then stop all others.
+//! A client that has sent `SCRIPT LOAD` may rely on `EVALSHA`, also in a transaction, where it can't recover from
+//! `NOSCRIPT`. So these scripts have a large cache of their own. That cache evicts instead of refusing a script:
+//! otherwise, an application that loads a new script for each call would break all other applications.
 
 use std::sync::{Arc, Once};
 
@@ -37,7 +37,7 @@ pub(crate) struct Script {
     pub(crate) incremented: IncrementedKeys,
 }
 
-/// The flags of a script's first line that have an effect.
+/// The flags of a script's shebang line (`#!lua flags=…`) that affect this server.
 #[derive(Clone, Copy)]
 pub(crate) struct Shebang {
     pub(crate) writes: bool,

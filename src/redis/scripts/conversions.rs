@@ -10,12 +10,13 @@ use crate::wire::reply::{Reply, ReplyBuffer, Resp};
 
 /// A table at this depth of a result becomes an error. Tables may contain themselves.
 const MAX_DEPTH: usize = 128;
-/// The encoder reads the clock once for so many values.
+/// The encoder reads the clock once for this many values.
 const VALUES_PER_CLOCK_READING: usize = 256;
-/// The error codes that the metrics know. Any other code of a script counts as `ERR`.
+/// The error codes that have a label in the metrics. Any other code of a script counts as `ERR`.
 const COUNTED_CODES: [&str; 2] = ["ERR", "WRONGTYPE"];
 
-/// Calls `take` with a value as an argument of a command. Returns `None` if it can't be one.
+/// Converts a Lua value to a command's argument, and passes it to `take`. Returns `None` unless the value is a string
+/// or a number.
 pub(crate) fn with_word<T>(value: &Value, take: impl FnOnce(&[u8]) -> T) -> Option<T> {
     Some(match value {
         Value::String(text) => take(&text.as_bytes()),
@@ -139,7 +140,7 @@ impl ResultEncoder {
         match (value, self.script, self.client) {
             (Value::String(text), ..) => self.buffer.string(b'$', &text.as_bytes()),
             (Value::Integer(number), ..) => self.buffer.number(b':', *number),
-            // Redis truncates with a cast of C, which gives the least integer for all that is out of range.
+            // Redis truncates with a C cast, which gives `i64::MIN` for every number out of range.
             (Value::Number(number), ..) if number.abs() < i64::MAX as f64 => self.buffer.number(b':', *number as i64),
             (Value::Number(_), ..) => self.buffer.number(b':', i64::MIN),
             (Value::Boolean(truth), Resp::Three, Resp::Three) => {
@@ -214,7 +215,7 @@ fn is_line_break(byte: u8) -> bool {
     matches!(byte, b'\r' | b'\n')
 }
 
-/// Replaces line breaks with blanks. A line break would end the reply, and let the script forge the next one.
+/// Replaces line breaks with spaces. A line break would end the reply, and let the script forge the next one.
 fn one_line(text: &LuaString) -> Vec<u8> {
     text.as_bytes().iter().map(|byte| if is_line_break(*byte) { b' ' } else { *byte }).collect()
 }

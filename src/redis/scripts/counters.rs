@@ -2,7 +2,7 @@
 
 use super::compiler::lexer::{Lexeme, LexemeKind, Lexer, with_plain_line_breaks};
 
-/// Those of the first 64 `KEYS` that a script increments, as bits.
+/// A bitmap of the entries among the first 64 `KEYS` that a script increments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct IncrementedKeys(u64);
 
@@ -24,8 +24,8 @@ impl IncrementedKeys {
     }
 }
 
-/// Returns a script in lower case, without blanks and comments. A string literal that is one word loses its quotes, and any
-/// other becomes `?`. So `f("INCR", 'a, b') -- c` becomes `f(incr,?)`.
+/// Returns a script in lower case, without spaces and comments. A string literal that is one word loses its quotes, and
+/// any other becomes `?`. So `f("INCR", 'a, b') -- c` becomes `f(incr,?)`.
 fn bare_code(source: &[u8]) -> String {
     let source = with_plain_line_breaks(source);
     let mut lexer = Lexer::new(&source);

@@ -2,10 +2,10 @@
 
 use std::io::Write;
 
-/// Lua 5.1 prints so many digits.
+/// The number of significant digits that Lua 5.1 prints.
 pub(super) const LUA_DIGITS: usize = 14;
 
-/// Reads a text that is one number.
+/// Parses a text that consists of exactly one number.
 pub(super) fn parse(text: &[u8]) -> Option<f64> {
     let (number, length) = parse_prefix(text)?;
     (length == text.len()).then_some(number)
@@ -52,7 +52,7 @@ fn parse_hexadecimal(text: &[u8]) -> Option<(f64, usize)> {
             exponent += 4.0;
         }
     }
-    // The whole power can be out of range although the result is not.
+    // The power of two alone can overflow even if the result does not.
     let exponent = exponent.clamp(-2_000.0, 2_000.0) as i32;
     let number = mantissa as f64 * 2_f64.powi(exponent / 2) * 2_f64.powi(exponent - exponent / 2);
     Some((number, digits.len() + suffix.len()))

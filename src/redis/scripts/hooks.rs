@@ -14,7 +14,7 @@ use super::limits::{check_time, collect_if_short};
 
 /// The time of an instruction is bounded, because the memory of a script is limited.
 const INSTRUCTIONS_PER_CHECK: u8 = 16;
-/// An interrupt checks all limits when the size of the heap has changed by so much.
+/// An interrupt checks all limits when the size of the heap has changed by this much.
 const HEAP_BYTES_PER_CHECK: usize = 4 << 10;
 
 type InterruptHook = unsafe extern "C-unwind" fn(*mut ffi::lua_State, c_int);
@@ -27,7 +27,7 @@ thread_local! {
     static FULL_CHECK: Cell<Option<InterruptHook>> = const { Cell::new(None) };
 }
 
-/// Applies to all code that the state runs from now on, and to its new coroutines.
+/// Installs the hooks. They apply to all code that the state runs from now on, and to its new coroutines.
 pub(super) fn watch(lua: &Lua) -> Result<()> {
     lua.set_interrupt(|lua| check_time().and_then(|()| collect_if_short(lua)).map(|()| VmState::Continue));
     // SAFETY: mlua passes a valid state. The calls only set fields of it, and leave its stack alone.
@@ -66,8 +66,8 @@ unsafe extern "C-unwind" fn count_instruction(state: *mut ffi::lua_State, _: *mu
     let instructions = INSTRUCTIONS.get().wrapping_add(1);
     INSTRUCTIONS.set(instructions);
     if instructions.is_multiple_of(INSTRUCTIONS_PER_CHECK) && check_time().is_err() {
-        // SAFETY: Luau gives a hook room on the stack, and lets it raise an error. This frame owns nothing that unwinding
-        // would have to drop. The limits remember why the script ends, so the error needs no text.
+        // SAFETY: Luau gives a hook free slots on the stack, and lets it raise an error. This frame owns nothing that
+        // unwinding would have to drop. The limits remember why the script ends, so the error needs no text.
         unsafe {
             ffi::lua_pushnil(state);
             ffi::lua_error(state)

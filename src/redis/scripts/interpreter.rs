@@ -12,9 +12,10 @@ use super::cache::{Script, Sha, sha_of};
 use super::{hooks, libraries};
 use crate::wire::REDIS_VERSION;
 
-/// An interpreter that holds more between two scripts is dropped, with the scripts that it has loaded.
+/// An interpreter that uses more memory than this between two scripts is dropped, with the scripts that it has loaded.
 const MAX_IDLE_BYTES: usize = 2 << 20;
-/// The size of the heap at which a collection of garbage ends, in percent of the live data. Garbage counts towards the limit.
+/// The size of the heap at which a garbage collection cycle ends, in percent of the live data. Garbage counts towards
+/// the limit.
 const HEAP_GOAL: i32 = 150;
 const COLLECTOR_SPEED: i32 = 400;
 
@@ -38,7 +39,8 @@ pub(crate) struct LoadedScript {
 }
 
 impl Interpreter {
-    /// Takes the interpreter of this thread. After a panic nobody [puts it back](Self::put_back), so the next is a new one.
+    /// Takes the interpreter of this thread. After a panic, nobody [puts it back](Self::put_back), so the next script
+    /// gets a new interpreter.
     pub(crate) fn take() -> Result<Box<Self>> {
         IDLE.take().map_or_else(Self::new, Ok)
     }
@@ -97,7 +99,7 @@ fn log(_: &Lua, (is_notable, text): (bool, LuaString)) -> Result<()> {
     Ok(())
 }
 
-/// Makes a table read-only, and all tables that it leads to.
+/// Makes a table read-only, and all tables that are reachable from it.
 fn freeze(table: &Table) -> Result<()> {
     if table.is_readonly() {
         return Ok(());

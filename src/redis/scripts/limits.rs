@@ -16,12 +16,12 @@ pub(crate) enum StopReason {
 
 thread_local! {
     static DEADLINE: Cell<Option<Instant>> = const { Cell::new(None) };
-    /// The size of the heap at which all garbage is collected, and the size that it must not pass.
+    /// The size of the heap at which all garbage is collected, and the size that the heap must not exceed.
     static HEAP_BYTES: Cell<(usize, usize)> = const { Cell::new((usize::MAX, usize::MAX)) };
     static STOP: Cell<Option<StopReason>> = const { Cell::new(None) };
 }
 
-/// Sets the limits. The memory that the interpreter has already does not count.
+/// Sets the limits. The memory that the interpreter already uses does not count.
 pub(crate) fn begin(lua: &Lua, deadline: Instant, memory_bytes: usize) -> Result<()> {
     DEADLINE.set(Some(deadline));
     let used = lua.used_memory();
@@ -29,8 +29,8 @@ pub(crate) fn begin(lua: &Lua, deadline: Instant, memory_bytes: usize) -> Result
     lua.set_memory_limit(used + memory_bytes).map(drop)
 }
 
-/// Collects all garbage when the script has used half of the room that it had left. Luau's own collector falls behind large
-/// strings, and an allocation over the limit fails without a collection.
+/// Collects all garbage when the script has used half of the memory that it had left. Luau's own collector falls behind
+/// large strings, and an allocation over the limit fails without a collection.
 pub(crate) fn collect_if_short(lua: &Lua) -> Result<()> {
     let (threshold, limit) = HEAP_BYTES.get();
     if lua.used_memory() > threshold {
@@ -60,7 +60,7 @@ pub(crate) fn check_time() -> Result<()> {
     if is_late || STOP.get().is_some() { Err(stop(StopReason::Time)) } else { Ok(()) }
 }
 
-/// Stops the script unless it has so much time left.
+/// Stops the script unless it has at least `time` left.
 pub(crate) fn require_time(time: Duration) -> Result<()> {
     let is_short = DEADLINE.get().is_some_and(|deadline| Instant::now() + time > deadline);
     if is_short { Err(stop(StopReason::Time)) } else { Ok(()) }
@@ -71,8 +71,8 @@ pub(crate) fn max_heap_bytes() -> usize {
     limit
 }
 
-/// Takes an error that Lua has caught, and stops the script if it is about memory. An error of a Rust function becomes
-/// its text.
+/// Inspects an error that Lua has caught. Stops the script if it is an out-of-memory error. Converts an error of a Rust
+/// function into a string.
 pub(crate) fn check_caught(lua: &Lua, (error, lacks_memory): (Value, bool)) -> Result<Value> {
     check_time()?;
     if lacks_memory {

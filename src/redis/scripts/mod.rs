@@ -4,11 +4,11 @@
 //! [`thread`] for scripts that can't write. Its commands work on the batch's keyspace (`commands/scripting`), and [`conversions`] turn
 //! their replies into Lua values, and the script's result into a reply.
 //!
-//! All other writes wait for a script. So a script first gets a short trial. If it needs more, its batch is dropped, and runs
-//! again in a long [turn](crate::limits::permit), which one script has at a time.
+//! All other writes wait for a script. So a script first runs with a short time limit. If it needs more, its batch runs
+//! again with a long [permit](crate::limits::permit), which only one script has at a time.
 //!
 //! Invariants:
-//! - A script that passes its [`limits`], or whose command is refused, writes nothing. It can't catch that.
+//! - A script that exceeds its [`limits`], or whose command is refused, writes nothing. It can't catch these errors.
 //! - A script can change nothing that the next script sees, except keys.
 //! - The threads of the runtime run no Lua, and compile none.
 
@@ -28,7 +28,7 @@ pub(crate) use self::cache::sha_of;
 use self::thread::ScriptThread;
 pub use crate::limits::ScriptLimits;
 
-/// What the scripts of a server share.
+/// The cache and the thread that all scripts of a server share.
 #[derive(Default)]
 pub(crate) struct Scripts {
     pub(crate) cache: ScriptCache,

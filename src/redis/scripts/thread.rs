@@ -1,4 +1,5 @@
-//! The thread for batches whose scripts can't write. Writes don't wait for it, and it works while the node takes none.
+//! The thread for batches whose scripts can't write. Writes don't wait for this thread, and it keeps working while the
+//! node refuses writes.
 
 use std::sync::{OnceLock, mpsc};
 use std::thread;
@@ -9,7 +10,7 @@ use tokio::sync::oneshot;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Starts with its first job, and ends when it is dropped. Each connection has at most one job in the queue.
+/// The thread starts with its first job, and ends when it is dropped. Each connection has at most one job in the queue.
 #[derive(Default)]
 pub(crate) struct ScriptThread(OnceLock<mpsc::Sender<Job>>);
 

@@ -1,5 +1,6 @@
-//! The cursors of scans. A scan continues after a key or an element, but libraries need a number, so the node remembers its bytes for each
-//! number that it gave out. Connections share the numbers, because a pool may continue a scan on another one.
+//! The cursors of scans. A scan continues after a key or an element, but libraries need a number, so the node maps each
+//! number that it gives out to that key or element. Connections share the numbers, because a connection pool may
+//! continue a scan on another connection.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -7,18 +8,19 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// Beyond this, the oldest cursors are forgotten.
+/// The memory limit of all cursors. Beyond it, the node drops the oldest ones.
 const MAX_BYTES: usize = 8 << 20;
 const CURSOR_BYTES: usize = 48;
 
-/// Cursors count through these numbers, and then begin again. Lua turns a number with more than 14 digits into text with an exponent.
+/// Cursors are consecutive numbers in this range, and wrap around. Lua turns a number with more than 14 digits into
+/// text with an exponent.
 const NUMBERS: Range<u64> = 1 << 32..10_u64.pow(14);
 const NUMBER_COUNT: u64 = NUMBERS.end - NUMBERS.start;
 
 pub(crate) struct ScanCursors(Mutex<CursorQueue>);
 
 struct CursorQueue {
-    /// The place of the first key's cursor among the [`NUMBERS`].
+    /// The offset of the first key's cursor within the [`NUMBERS`].
     first: u64,
     keys: VecDeque<Arc<[u8]>>,
     bytes: usize,

@@ -5,7 +5,8 @@ use tokio::sync::Semaphore;
 
 use crate::limits::multi_op::MultiOpLock;
 
-/// So many batches at a time have room for larger replies in advance, which spares them a second round trip.
+/// This many forwarded batches at a time may have larger replies from their first attempt, which saves them a second
+/// round trip.
 pub(crate) const PREPAID_BATCHES: usize = 128;
 
 pub(crate) struct Forwarding {
@@ -16,7 +17,8 @@ pub(crate) struct Forwarding {
     pub(crate) standalone: OrderedSettings,
     pub(crate) prepaid_batches: Semaphore,
     pub(crate) multi_op: MultiOpLock,
-    /// A separate lock for proposed batches. They wait while their primary is cut off, and must not block writes that bypass Raft.
+    /// A separate lock for proposed batches. They wait while their primary is partitioned, and must not block writes
+    /// that bypass Raft.
     pub(crate) proposed_multi_op: MultiOpLock,
 }
 

@@ -66,7 +66,7 @@ impl RedisMetrics {
         }
     }
 
-    /// Returns the number of all commands since the start.
+    /// Returns the number of commands that the node has run since it started.
     pub fn calls(&self) -> u64 {
         self.command_series.iter().filter_map(OnceLock::get).map(IntCounter::get).sum()
     }

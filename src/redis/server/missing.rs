@@ -1,5 +1,5 @@
-//! Logs the commands and the Sentinel names that clients ask for and the node lacks. Many programs hide that error, or repeat
-//! their work after it. Words that can't be names are ignored, because they may be data.
+//! Logs the commands and the Sentinel names that clients ask for and the node lacks. Many applications hide that error,
+//! or retry after it. Words that can't be names are ignored, because they may be data.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ pub(crate) struct MissingNames {
 }
 
 impl MissingNames {
-    /// Logs a missing command once. `words` has its name, and may have a subcommand.
+    /// Logs an unknown command once. `words` are its name and an optional subcommand.
     pub(crate) fn record_command(&self, words: &[&[u8]]) {
         if !words.iter().all(|word| is_name(word, u8::is_ascii_alphabetic)) {
             return;

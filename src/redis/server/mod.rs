@@ -51,7 +51,7 @@ pub struct RedisOptions {
     pub port: u16,
     /// Whether the port is only a Sentinel: it has no keys, and no messages but the node's own.
     pub only_sentinel: bool,
-    /// `None` if the cluster is no shard.
+    /// `None` if the cluster is not a shard.
     pub sharding: Option<Arc<Sharding>>,
     pub master_names: MasterNames,
     pub clients: ClientAccess,
@@ -117,7 +117,7 @@ impl ServerState {
         }
     }
 
-    /// Returns the mode for `INFO` and `HELLO`.
+    /// Returns the server mode for `INFO` and `HELLO`.
     pub(crate) fn mode(&self) -> &'static str {
         match self.options {
             RedisOptions { only_sentinel: true, .. } => "sentinel",
@@ -126,7 +126,8 @@ impl ServerState {
         }
     }
 
-    /// Counts memory that a connection keeps between commands. `purpose` completes the error message "there is no room …".
+    /// Reserves memory that a connection keeps between commands. `purpose` completes the error message "there is no
+    /// room …".
     pub(crate) fn lease(&self, bytes: usize, purpose: &str) -> error::Result<Lease> {
         let mut lease = self.options.bodies.lease(ALLOWANCE_BYTES);
         lease.resize(bytes);

@@ -1,4 +1,5 @@
-//! Tells Sentinel clients of a change, as Redis Sentinel does: with messages, and by closing their connections.
+//! Notifies Sentinel clients of a change of roles, as Redis Sentinel does: with messages, and by closing their
+//! connections.
 //!
 //! | library | asks | learns of a switch by |
 //! |---|---|---|
@@ -23,7 +24,7 @@ use tokio::time::timeout;
 
 use super::ServerState;
 
-/// How soon a change of the node's own state is noticed.
+/// The interval at which the node's own state is polled.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The channels of a Sentinel: those in Redis' documentation, and others to which libraries listen. Any token may
@@ -128,7 +129,7 @@ impl MasterKind {
     }
 }
 
-/// Follows the node's directory until the node has ended.
+/// Watches the node's directory, and announces each change, until the node stops.
 pub(crate) async fn keep_announcing(server: Arc<ServerState>) {
     let mut changes = server.node.roles().watch_directory();
     let mut before = server.node.roles().directory(SentinelDemand::None);

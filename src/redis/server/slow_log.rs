@@ -1,4 +1,5 @@
-//! The slow log: the last commands that ran for long. As in Redis, the wait for the disk or for a turn does not count.
+//! The slow log: the last commands that ran for long. As in Redis, the wait for the disk or for a permit does not
+//! count.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ pub(crate) const MAX_ENTRIES: usize = 128;
 const THRESHOLD_MICROS: i64 = 10_000;
 
 pub(crate) struct SlowLog {
-    /// If it is negative, nothing is logged.
+    /// A negative threshold turns the log off.
     pub(crate) threshold_micros: AtomicI64,
     next_id: AtomicI64,
     /// The newest first.
@@ -58,7 +59,7 @@ impl SlowLog {
         }));
     }
 
-    /// Returns the newest first.
+    /// Returns the entries, newest first.
     pub(crate) fn entries(&self) -> Vec<Arc<SlowEntry>> {
         self.entries.lock().iter().cloned().collect()
     }

@@ -7,12 +7,15 @@
 //!
 //! The table may take half of `CAUSEWAY_MAX_PUBSUB_BYTES`, and unread notices may take as much again.
 //!
-//! A read and a write can meet in any order, so a connection does this around each batch:
+//! A read can race with a write, so a connection does this around each batch:
 //!
-//! 1. It enters the batch's keys in the table, and lets its tracker hold the invalidations. No write after the read is missed.
+//! 1. It adds the batch's keys to the table, and lets its tracker defer invalidations. So it misses no write after the
+//!    read.
 //! 2. It runs the batch, and waits until the node has reported all commits that the batch could see.
-//! 3. It sends the invalidations of the keys that the batch has not read. So no reply shows a write whose causes the client still has in their old state.
-//! 4. It sends the replies, and then the invalidations of the keys that it has read, because a reply may be older than these.
+//! 3. It sends the invalidations of the keys that the batch has not read. So the client never sees a write while it
+//!    still caches stale copies of keys that the write depends on.
+//! 4. It sends the replies, and then the invalidations of the keys that it has read, because a reply may be older than
+//!    these invalidations.
 
 mod prefixes;
 mod table;

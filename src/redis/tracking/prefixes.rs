@@ -5,7 +5,7 @@ use std::ops::Bound;
 
 use crate::clients::tracking_options::KeyName;
 
-/// Has the ids of the connections for each prefix.
+/// Maps each prefix to the ids of the connections that track it.
 #[derive(Default)]
 pub(super) struct PrefixIndex(BTreeMap<KeyName, Vec<u64>>);
 

@@ -16,10 +16,10 @@ use super::prefixes::PrefixIndex;
 use super::tracker::Tracker;
 use crate::clients::tracking_options::{KeyName, TrackingMode};
 
-/// The memory of a key without its name, and that of each reader.
+/// The memory overhead of a tracked key, and of each of its readers.
 const KEY_BYTES: usize = 128;
 const READER_BYTES: usize = 16;
-/// The memory of a prefix without its text, and how much of a client's prefixes does not count.
+/// The memory overhead of a prefix, and the bytes of a client's prefixes that don't count against the budget.
 const PREFIX_BYTES: usize = 192;
 const PREFIX_ALLOWANCE_BYTES: usize = 1 << 10;
 
@@ -36,7 +36,7 @@ struct TableContent {
     /// By the id of their connection.
     trackers: HashMap<u64, Arc<Tracker>>,
     prefixes: PrefixIndex,
-    /// The ids of the connections that have read a key since its last change, in order. Some may have ended.
+    /// The ids of the connections that have read a key since its last change, sorted. Some may have closed.
     readers: IndexMap<KeyName, Vec<u64>>,
     bytes: usize,
 }
@@ -112,7 +112,7 @@ impl TrackingTable {
         }
     }
 
-    /// Returns `None` if there is no room for a client's prefixes.
+    /// Reserves memory for a client's prefixes. Returns `None` if the budget is exhausted.
     pub(crate) fn lease_for<'p>(&self, prefixes: impl Iterator<Item = &'p KeyName>) -> Option<Lease> {
         let mut lease = self.prefix_memory.lease(PREFIX_ALLOWANCE_BYTES);
         lease.resize(prefixes.map(|prefix| PREFIX_BYTES + prefix.len()).sum());
@@ -147,7 +147,8 @@ impl TrackingTable {
         }
     }
 
-    /// Notes that a connection is about to read a key. If the table is full, it invalidates random keys, as Redis does.
+    /// Records that a connection is about to read a key. If the table is full, it invalidates random keys, as Redis
+    /// does.
     pub(crate) fn record_read(&self, id: u64, name: &[u8]) {
         let content = &mut *self.content.lock();
         content.add_reader(id, name);

@@ -1,4 +1,4 @@
-//! The tracking of one connection.
+//! Delivers the invalidations of one connection.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use crate::clients::ClientEntry;
 use crate::clients::notices::Notice;
 use crate::clients::tracking_options::{KeyName, TrackingMode, TrackingOptions};
 
-/// The most bytes of names that a tracker holds back during one batch. Above that, it invalidates all keys instead. Each name
-/// counts as its length plus 64 bytes.
+/// The most bytes of names that a tracker defers during one batch. Above that, it invalidates all keys instead. Each
+/// name counts as its length plus 64 bytes.
 const MAX_DEFERRED_BYTES: usize = 512 << 10;
 
 /// Turns changes of keys into invalidations for one connection. The table calls it, on any thread.
@@ -21,7 +21,7 @@ pub(crate) struct Tracker {
     pub(crate) options: Arc<TrackingOptions>,
     pub(crate) grant: Option<Arc<Grant>>,
     pub(crate) budget: Arc<Budget>,
-    /// The invalidations that are held back while the connection runs a batch; `None` between batches.
+    /// The invalidations that are deferred while the connection runs a batch; `None` between batches.
     pub(crate) deferred: Mutex<Option<DeferredInvalidations>>,
 }
 
@@ -38,7 +38,7 @@ impl Tracker {
         self.client.id
     }
 
-    /// Whether the client's token allows it to hear of a stored key.
+    /// Whether the client's token may read the key, which is given in its stored form.
     pub(super) fn may_read(&self, key: &str) -> bool {
         self.grant.as_ref().is_none_or(|grant| grant.has(Scope::Read) && grant.is_for(key))
     }
@@ -49,8 +49,8 @@ impl Tracker {
         self.options.skips_own_writes && self.options.mode != TrackingMode::Broadcast
     }
 
-    /// Sends an invalidation, or holds it back during a batch. Returns the names of which the client [stays a
-    /// reader](Self::stays_reader).
+    /// Sends an invalidation, or defers it during a batch. Returns the names of which the client
+    /// [stays a reader](Self::stays_reader).
     pub(super) fn invalidate(&self, names: Vec<KeyName>, writer: Option<Dot>) -> Vec<KeyName> {
         let mut deferred = self.deferred.lock();
         let Some(deferred) = &mut *deferred else {

@@ -1,4 +1,4 @@
-//! The bytes that a connection has not parsed or not sent yet, with the leases that count them.
+//! The bytes that a connection has not parsed or not sent yet, with their memory reservations.
 
 use std::collections::VecDeque;
 
@@ -6,7 +6,7 @@ use causeway_util::budget::Lease;
 
 use crate::limits::memory::{ALLOWANCE_BYTES, compact};
 
-/// Shorter chunks are joined, which saves system calls and bounds their number.
+/// Shorter chunks are merged, which saves system calls and bounds the number of chunks.
 const MIN_CHUNK_BYTES: usize = 4 << 10;
 /// The largest buffer that an empty queue keeps for its next use.
 const SPARE_BYTES: usize = 512;
@@ -14,14 +14,14 @@ const SPARE_BYTES: usize = 512;
 pub(crate) struct ByteQueue {
     /// No chunk is empty.
     chunks: VecDeque<Vec<u8>>,
-    /// How much of the first chunk was taken.
+    /// The number of bytes already consumed from the first chunk.
     offset: usize,
-    /// The total length of the chunks, including the part of the first one that was taken.
+    /// The total length of the chunks, including the consumed part of the first one.
     pub(crate) bytes: usize,
     pub(crate) lease: Lease,
-    /// Counts a part of the bytes in place of `lease`, until the queue is empty.
+    /// The reservation of a large reply. It covers that reply instead of `lease`, until the queue is empty.
     pub(crate) large_lease: Option<Lease>,
-    /// The notices among the bytes go on counting in their own budget.
+    /// The reservation for queued notices, which have a budget of their own.
     notice_lease: Option<Lease>,
     spare: Vec<u8>,
 }
@@ -64,7 +64,7 @@ impl ByteQueue {
         self.chunks.len()
     }
 
-    /// Returns an empty buffer, which may have room from an earlier use.
+    /// Returns an empty buffer, which may have capacity from an earlier use.
     pub(crate) fn take_spare(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.spare)
     }
@@ -76,7 +76,7 @@ impl ByteQueue {
         self.push(chunk);
     }
 
-    /// Appends encoded notices. `lease` comes from their queue, and goes on counting them until they are sent.
+    /// Appends encoded notices. `lease` comes from their queue, and keeps counting them until they are sent.
     pub(crate) fn push_notices(&mut self, encoded: Vec<u8>, mut lease: Lease) {
         let earlier = self.notice_lease.as_ref().map_or(0, Lease::counted);
         lease.resize(earlier + encoded.len());
@@ -92,13 +92,13 @@ impl ByteQueue {
             Some(last) if last.len() + chunk.len() <= MIN_CHUNK_BYTES => last.extend(chunk),
             // A short chunk at the front usually leaves at once, so compacting it is not worth a copy.
             None if chunk.capacity() <= 2 * ALLOWANCE_BYTES => self.chunks.push_back(chunk),
-            // The lease has counted the spare capacity.
+            // The reservation already covers the spare capacity.
             _ if self.large_lease.is_some() => self.chunks.push_back(chunk),
             _ => self.chunks.push_back(compact(chunk)),
         }
     }
 
-    /// Returns some of the next bytes; none only if the queue is empty.
+    /// Returns the unconsumed bytes of the first chunk. The result is empty only if the queue is empty.
     pub(crate) fn front(&self) -> &[u8] {
         self.chunks.front().map_or(&[], |chunk| &chunk[self.offset..])
     }

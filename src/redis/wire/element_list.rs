@@ -1,4 +1,4 @@
-//! The elements of a reply, or of a result that a command stores. They lie in one buffer, so that a million of them take
+//! The elements of a reply, or of a result that a command stores. They share one buffer, so that a million of them take
 //! about as much memory as their encoding.
 
 use std::hash::BuildHasher;
@@ -30,7 +30,7 @@ impl ReplySize {
     }
 }
 
-/// What a list keeps of each element.
+/// The parts of each element that an [`ElementList`] stores.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Columns {
     Names,
@@ -228,7 +228,7 @@ impl ElementList {
         self.offsets.sort_unstable_by_key(|member| (member.value(&self.bytes), member.name(&self.bytes)));
     }
 
-    /// Gives a small set of whole numbers the order that it has in Redis.
+    /// Sorts a small set of integers numerically, as Redis does.
     pub(crate) fn sort_numbers(&mut self) {
         if self.len() <= MAX_SORTED_ELEMENTS && self.names().all(|name| integer(name).is_some()) {
             self.offsets.sort_by_cached_key(|member| integer(member.name(&self.bytes)));

@@ -1,4 +1,4 @@
-//! Cuts bytes into requests: arrays of bulk strings, or inline commands as people type them.
+//! Parses bytes into requests: arrays of bulk strings, or inline commands as people type them.
 //!
 //! The parser looks at each byte once, however the bytes are split, and skips a command that is too large without keeping
 //! it. The decoder of the crate `redis-protocol` does neither, and recurses into nested arrays without a limit; the tests
@@ -12,23 +12,24 @@ use crate::limits::memory::{ALLOWANCE_BYTES, compact};
 const MAX_LINE_BYTES: usize = 64 << 10;
 /// Redis closes the connection of a client that sends a larger command.
 const MAX_SKIPPED_BYTES: usize = 1 << 30;
-/// A large word gets its room only when the client has sent so much of its command. A length alone takes no memory.
+/// The parser allocates the buffer for a large word only after this many bytes of the command have arrived. So a client
+/// can't make it allocate by sending only a length.
 const FIRST_BYTES: usize = ALLOWANCE_BYTES / 2;
 const LENGTH_BYTES: usize = size_of::<u32>();
 /// Most requests fit, so their buffer never grows.
 const USUAL_BYTES: usize = 128;
 /// How many words the parser keeps of a command that is too large. They include its first key.
 const BEGINNING_WORDS: usize = 8;
-/// Room for the options that may follow a value.
+/// Extra capacity for the options that may follow a value.
 const OPTION_BYTES: usize = 32;
 
 pub(crate) enum Request {
     Command(RawCommand),
-    /// A command over the limit, which was read to its end and dropped; with its first few words.
+    /// The first few words of a command over the size limit. The parser has read and dropped the rest.
     TooLarge(RawCommand),
 }
 
-/// The size of the commands that a parser takes.
+/// The maximum size of a command.
 #[derive(Clone, Copy)]
 pub(crate) struct SizeLimit {
     pub(crate) bytes: usize,
@@ -90,7 +91,7 @@ impl RawCommand {
         self.bytes.len().max(USUAL_BYTES) + 2 * size_of::<Self>()
     }
 
-    /// Returns the words that tell which command this is, shortened.
+    /// Returns a copy of the first few words, truncated. They identify the command and its first key.
     fn beginning(&self) -> Self {
         let mut beginning = Self::default();
         for word in self.words().take(BEGINNING_WORDS) {
@@ -133,7 +134,7 @@ pub(crate) struct Parser {
     command: RawCommand,
     /// The beginning of a line whose end has not arrived.
     line: Vec<u8>,
-    /// Words of the array that have not begun.
+    /// The number of words of the array whose header has not arrived yet.
     missing_words: usize,
     /// Bytes of the current word that have not arrived, with the line break after it.
     missing_bytes: usize,
@@ -183,7 +184,8 @@ impl Parser {
         self.line.len() + if bytes.len() >= FIRST_BYTES { bytes.capacity() } else { bytes.len() }
     }
 
-    /// Takes the next words of an array for as long as they are short, whole and valid. Returns whether there was one.
+    /// The fast path: consumes words of an array while they are short, complete and valid. Returns whether it consumed
+    /// any.
     fn take_short_words(&mut self, input: &mut &[u8], limit: SizeLimit) -> bool {
         let before = self.missing_words;
         while self.missing_words > 0
@@ -210,7 +212,7 @@ impl Parser {
         }
         let bytes = &mut self.command.bytes;
         if bytes.len() + wanted > bytes.capacity() {
-            // A word gets its room at once: each reallocation would leave a freed buffer with the allocator.
+            // Allocate for the whole word at once: each reallocation would leave a freed buffer with the allocator.
             bytes.reserve(wanted + OPTION_BYTES);
         }
         bytes.extend_from_slice(piece);
@@ -288,7 +290,7 @@ impl Parser {
     }
 }
 
-/// Splits a bulk string of less than 100 bytes from the bytes after it.
+/// Returns a leading bulk string of less than 100 bytes, and the input after it.
 fn split_short_word(input: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = match input {
         [b'$', ones @ b'0'..=b'9', b'\r', b'\n', rest @ ..] => (ones - b'0', rest),
@@ -305,7 +307,8 @@ fn protocol_error(problem: &str) -> CommandError {
     format!("Protocol error: {problem}").into()
 }
 
-/// Splits a line at blanks, except inside quotes. `None`: a quote is not closed, or a word continues after it.
+/// Splits a line at spaces, except inside quotes. Returns `None` if a quote is not closed, or a word continues after
+/// it.
 fn split_inline(line: &[u8]) -> Option<RawCommand> {
     let mut command = RawCommand::default();
     let mut rest = line.trim_ascii_start();

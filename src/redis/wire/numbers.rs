@@ -5,7 +5,7 @@ pub(crate) use causeway_protocol::types::whole_number as integer;
 
 use crate::error::{Result, error};
 
-/// Returns the fewest digits that stand for a number, with an exponent where Redis has one.
+/// Formats a number with the fewest digits that identify it. Uses an exponent where Redis does.
 pub(crate) fn double_text(number: f64) -> String {
     const LARGEST_INTEGER: f64 = (i64::MAX / 2) as f64;
     if number.fract() == 0.0 && (1.0..=LARGEST_INTEGER).contains(&number.abs()) {
@@ -26,13 +26,13 @@ pub(crate) fn coordinate_text(degrees: f64) -> String {
     format!("{degrees:.17}").trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// Parses a number as C's `strtod` does, except in hexadecimal. NaN is no number.
+/// Parses a number as C's `strtod` does, except in hexadecimal. Rejects NaN.
 pub(crate) fn lenient_double(bytes: &[u8]) -> Option<f64> {
     let text = std::str::from_utf8(bytes).ok()?;
     if text.is_empty() { Some(0.0) } else { text.trim_ascii_start().parse().ok().filter(|it: &f64| !it.is_nan()) }
 }
 
-/// Like [`lenient_double`], but refuses blanks, and digits that round to infinity or to 0.
+/// Like [`lenient_double`], but refuses spaces, and digits that round to infinity or to 0.
 pub(crate) fn double(bytes: &[u8]) -> Option<f64> {
     let number = lenient_double(bytes).filter(|_| bytes.first().is_some_and(|first| !first.is_ascii_whitespace()))?;
     let has_digits = || bytes.iter().take_while(|it| !b"eE".contains(it)).any(|it| (b'1'..=b'9').contains(it));

@@ -26,7 +26,7 @@ pub(crate) enum Reply {
     /// A double that is printed with up to 17 decimals.
     Coordinate(f64),
     Bulk(Arc<[u8]>),
-    /// Text for people.
+    /// A verbatim string of RESP3: text that clients show as it is.
     Verbatim(String),
     Null,
     NullArray,

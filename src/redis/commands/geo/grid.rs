@@ -1,7 +1,8 @@
 //! Points on the earth, and the grid that gives each a score.
 //!
-//! The grid has 2²⁶ columns and rows. A score takes its bits from the column and the row in turns. So a [`GridCell`] of a coarser grid
-//! is a range of scores, and a search reads at most nine such ranges. The numbers are those of Redis, so scores can be copied.
+//! The grid has 2²⁶ columns and rows. A score takes its bits alternately from the column and the row. So a [`GridCell`]
+//! of a coarser grid is a range of scores, and a search reads at most nine such ranges. The numbers are those of Redis,
+//! so scores can be copied.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -138,7 +139,7 @@ impl Area {
         };
         let Point { longitude, latitude } = self.center;
         let north = (along / EARTH_RADIUS_METERS).to_degrees();
-        // A meter has the most degrees at the edge that is nearer to a pole.
+        // A meter spans the most degrees of longitude at the edge that is nearer to a pole.
         let east = (across / EARTH_RADIUS_METERS / (latitude.abs() + north).to_radians().cos()).to_degrees();
         [-1.0, 1.0].map(|sign| Point { longitude: longitude + sign * east, latitude: latitude + sign * north })
     }

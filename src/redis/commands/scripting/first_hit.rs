@@ -1,8 +1,9 @@
-//! The first hit of a rate limiter.
+//! Stores the first hit of a rate limiter as an increment.
 //!
-//! Some limiters begin a window with `SET key 1`, and continue it with `INCR key`. Of concurrent values only the newest is
-//! shown, so first hits at several nodes would count once. Therefore, if a script's code increments `KEYS[n]` and that key
-//! has no value, the script's `SET` of 1 is stored as an increment. On one node, the replies are the same.
+//! Some limiters begin a window with `SET key 1`, and continue it with `INCR key`. A read shows only the newest of
+//! concurrent values, so first hits at several nodes would count once. Therefore, if a script's code increments
+//! `KEYS[n]` and that key has no value, the script's `SET` of 1 is stored as an increment. On one node, the replies are
+//! the same.
 
 use std::borrow::Cow;
 use std::iter::Take;

@@ -12,12 +12,12 @@ use crate::scripts::compiler::MAX_SOURCE_BYTES;
 use crate::scripts::limits::StopReason;
 use crate::server::ServerState;
 
-/// A longer script needs a long turn to be compiled.
+/// A longer script needs a long permit to be compiled.
 const MAX_SHORT_SOURCE_BYTES: usize = 8 << 10;
-/// A longer script also needs a large turn, because the compiler can take 170 times as much memory as the text.
+/// A longer script also needs the large permit, because the compiler can take 170 times as much memory as the text.
 const MAX_ORDINARY_SOURCE_BYTES: usize = 64 << 10;
 
-/// Returns the script with this text. The cache keeps it while it has room.
+/// Returns the script with this text. Compiles and caches it if the cache lacks it.
 pub(crate) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
     if source.len() > MAX_SOURCE_BYTES {
         return Err(over_limit(MAX_SOURCE_BYTES, "bytes in a script", NO_SETTING));
@@ -42,7 +42,7 @@ pub(crate) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
     Ok(script)
 }
 
-/// Puts a script into the cache, outside of a batch. An invalid one is left out: the command that runs it gets the error.
+/// Compiles and caches a script outside of a batch. Ignores an invalid script: the command that runs it gets the error.
 pub(crate) async fn precompile(server: &ServerState, source: &[u8], pins: bool) {
     if source.len() > MAX_SOURCE_BYTES {
         return;

@@ -76,7 +76,7 @@ pub(super) fn script(call: &mut Call) -> Result<Reply> {
     }
 }
 
-/// A token that can neither read nor write has no use for scripts.
+/// Refuses a token that can neither read nor write.
 fn require_keys(call: &Call) -> Result<()> {
     if call.session.has(Scope::Write) { Ok(()) } else { call.require(Scope::Read) }
 }

@@ -76,8 +76,8 @@ fn slots_of(call: &Call, script: &Script, keys: usize) -> Result<ScriptSlots> {
     }
 }
 
-/// Returns the error for a script that has exceeded a limit. In a short turn, the error only asks for a long turn. So the
-/// metric counts a stopped script once, even if its batch runs several times.
+/// Returns the error for a script that has exceeded a limit. With a short permit, the error only asks for a retry with
+/// a long permit. So the metric counts a stopped script once, even if its batch runs several times.
 pub(super) fn limit_error(call: &Call, reason: StopReason) -> CommandError {
     if let Err(shortage) = call.supervisor.require_long() {
         return shortage;
@@ -206,7 +206,7 @@ impl ScriptRun<'_, '_, '_> {
             self.growth.get_or_insert(Growth::AfterRemoval);
         }
         if spec.has(Flag::CountsKeys) {
-            // Before a long turn, the node makes sure that the keys are counted.
+            // Admission counts the keys before it grants a long permit.
             supervisor.require_long()?;
         }
         if session.resp != resp {

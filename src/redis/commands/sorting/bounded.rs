@@ -1,5 +1,5 @@
-//! Sorts more elements than its memory holds. Each *pass* reads all elements, and keeps the first of those that no earlier
-//! pass has kept. One pass is enough if the elements up to the last wanted rank fit.
+//! A multi-pass sort for more elements than fit into memory. Each *pass* reads all elements, and keeps the smallest of
+//! those that no earlier pass has kept. One pass is enough if the elements up to the last wanted rank fit.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -8,10 +8,10 @@ use crate::error::Result;
 use crate::limits::permit::BatchSupervisor;
 use crate::wire::element_list::{Columns, ELEMENT_BYTES, ElementList};
 
-/// A pass collects at least so many elements before it drops some.
+/// A pass collects at least this many elements before it drops some.
 const MIN_COLLECTED: usize = 1_024;
 
-/// A place in the order. A list may have many equal elements there.
+/// A position in the sort order. A list may have many equal elements at that position.
 struct SortBound {
     name: Vec<u8>,
     weight: Vec<u8>,
@@ -52,7 +52,8 @@ impl BoundedSort {
         }
     }
 
-    /// If not, the caller must offer all elements, and then end the pass.
+    /// Whether the sort has found all wanted elements. If not, the caller must offer all elements, and then end the
+    /// pass.
     pub(super) fn is_done(&self) -> bool {
         self.is_done
     }

@@ -7,7 +7,7 @@ use crate::commands::Call;
 use crate::error::{NO_SUCH_KEY, Result, SYNTAX, error, wrong_arity};
 use crate::wire::reply::{OK, Reply};
 
-/// Redis stores so many entries in a block, and a trim with `~` takes only whole blocks.
+/// Redis stores this many entries in a block, and a trim with `~` takes only whole blocks.
 pub(super) const BLOCK_ENTRIES: u64 = 100;
 const DEFAULT_LIMIT: u64 = 100 * BLOCK_ENTRIES;
 
@@ -30,7 +30,7 @@ fn take_unsigned(call: &mut Call, problem: &'static str) -> Result<u64> {
 }
 
 impl TrimOptions {
-    /// Takes the arguments of an option. Returns `false` if the word is no option of a trim.
+    /// Takes the arguments of an option. Returns `false` if the word is not a trim option.
     fn take(&mut self, call: &mut Call, word: &[u8]) -> Result<bool> {
         let is = |option: &str| call.args.len() > 0 && word.eq_ignore_ascii_case(option.as_bytes());
         if is("limit") {

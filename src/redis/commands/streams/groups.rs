@@ -77,7 +77,8 @@ fn create(call: &mut Call, at: GroupName, start: GroupStart, entries_read: Optio
     if call.keys.group(at)?.is_some() {
         return Err(coded("BUSYGROUP", "Consumer Group name already exists"));
     }
-    // A read or a claim may have outlived a concurrent removal of its group.
+    // Clear leftover records first: a read or a claim may have survived a concurrent removal of an earlier group of
+    // this name.
     if clear(call, at)? {
         call.keys.start_group(at, start, entries_read)?;
     }
@@ -88,7 +89,7 @@ fn destroy(call: &mut Call, at: GroupName) -> Result<Reply> {
     Ok((call.keys.group(at)?.is_some() && clear(call, at)?).into())
 }
 
-/// Removes the records of a group. Returns `false` if the command must go on in another op.
+/// Removes the records of a group. Returns `false` if the command must continue in another op.
 fn clear(call: &mut Call, at: GroupName) -> Result<bool> {
     let is_gone = call.keys.destroy_group(at, records_per_op(call))?;
     call.session.unfinished = (!is_gone).then_some(UnfinishedCommand::GroupChange(0));

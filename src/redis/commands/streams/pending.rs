@@ -12,7 +12,7 @@ use crate::wire::element_list::{Columns, ElementList, ReplySize};
 use crate::wire::numbers::integer;
 use crate::wire::reply::Reply;
 
-/// As in Redis, `XAUTOCLAIM` looks at so many pending entries for each that it may claim.
+/// As in Redis, `XAUTOCLAIM` looks at this many pending entries for each that it may claim.
 const ATTEMPTS_PER_CLAIM: usize = 10;
 const DEFAULT_CLAIMS: usize = 100;
 const MAX_CLAIMS: i64 = i64::MAX / 16;
@@ -78,7 +78,7 @@ fn summary(call: &Call, at: GroupName) -> Result<Reply> {
     Ok(Reply::array([total.cast_signed().into(), first.into(), last.into(), consumers]))
 }
 
-/// What `XCLAIM` or `XAUTOCLAIM` asks for, and what it has found so far.
+/// The arguments of `XCLAIM` or `XAUTOCLAIM`, and its results so far.
 struct EntryClaim<'a> {
     at: GroupName<'a>,
     consumer: &'a [u8],
@@ -99,7 +99,7 @@ fn take_number(call: &mut Call, what: &str) -> Result<i64> {
 }
 
 impl<'a> EntryClaim<'a> {
-    /// Takes the consumer and the least idle time.
+    /// Takes the consumer and the minimum idle time.
     fn take<'c: 'a>(call: &mut Call<'c, '_>, at: GroupName<'a>) -> Result<Self> {
         Ok(Self {
             at,
@@ -191,7 +191,7 @@ pub(in crate::commands) fn xautoclaim(call: &mut Call) -> Result<Reply> {
     }
     group_of_key(call, at, "")?;
     create_consumer(call, at, claim.consumer)?;
-    // Look at no more entries than suit one op. The client continues from the cursor in the reply.
+    // Look at no more entries than fit one op. The client continues from the cursor in the reply.
     let attempts = (count * ATTEMPTS_PER_CLAIM).min(super::records_per_op(call));
     let pending = call.keys.pending_entries(at, None, start..=StreamId::MAX)?.take(attempts + 1);
     let mut ids = pending.map(|pending| Ok(pending?.0)).collect::<Result<Vec<_>>>()?.into_iter();

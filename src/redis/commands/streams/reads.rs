@@ -205,7 +205,7 @@ impl StreamRead<'_> {
         }
     }
 
-    /// Delivers as many new entries as suit one op. Returns whether the group may have more.
+    /// Delivers as many new entries as fit one op. Returns whether the group may have more.
     fn deliver(&self, call: &mut Call, at: GroupName, to: &mut ElementList) -> Result<bool> {
         let share = |all: usize| all.div_ceil(self.keys.len());
         let records = share(records_per_op(call));

@@ -1,4 +1,4 @@
-//! Splits Lua 5.1 into tokens, and spells each as Luau needs it.
+//! Splits Lua 5.1 into tokens, and rewrites each token in a form that Luau accepts.
 
 use std::borrow::Cow;
 

@@ -30,13 +30,14 @@ use super::libraries::compiler;
 pub(crate) const MAX_SOURCE_BYTES: usize = 1 << 20;
 const TIME_PER_BYTE: Duration = Duration::from_nanos(250);
 
-/// With their arguments as locals, scripts can share read-only globals.
+/// Makes `KEYS` and `ARGV` locals, so that all scripts can share one read-only table of globals.
 const PREAMBLE: &[u8] = b"local KEYS, ARGV = ...; ";
 
-/// An error begins with the number of its line.
+/// An error is a message that begins with its line number.
 type Result<T> = std::result::Result<T, String>;
 
-/// Estimates the time that compiling takes. It can't be interrupted.
+/// Estimates how long compiling takes. The caller must check the time limit first, because the compiler can't be
+/// interrupted.
 pub(crate) fn expected_time(source: &[u8]) -> Duration {
     TIME_PER_BYTE * source.len() as u32
 }
@@ -53,8 +54,8 @@ pub(crate) fn compile_chunk(source: &[u8]) -> Result<Vec<u8>> {
 }
 
 fn compile_luau(code: &[u8]) -> Result<Vec<u8>> {
-    // Folding of constants can make a thousand times as much bytecode as text, and its calls of built-in functions don't
-    // check the time.
+    // Don't optimize. Constant folding can make the bytecode a thousand times as large as the source, and optimized
+    // calls of built-in functions don't check the time limit.
     compiler().set_optimization_level(0).compile(code).map_err(|error| match error {
         mlua::Error::SyntaxError { message, .. } => message,
         other => other.to_string(),

@@ -12,9 +12,11 @@ use super::{MAX_SOURCE_BYTES, Result};
 
 /// Lua 5.1's limit for nested blocks and expressions.
 const MAX_DEPTH: usize = 200;
-/// Luau's compiler takes up to 50 times as much memory. Only a source of little else than `..` or `#` grows to this size.
+/// The size limit of the translated code. Luau's compiler needs up to 50 times as much memory. Only a source that
+/// consists mostly of `..` or `#` grows to this size.
 const MAX_OUTPUT_BYTES: usize = 4 * MAX_SOURCE_BYTES;
-/// Each link of a chain can take one of the 255 registers of a function, of which 200 may be locals.
+/// The length of the pieces into which a long [chain of operators](expressions) is split. Each link can take one of a
+/// function's 255 registers, of which 200 may be locals.
 const LINKS_PER_PIECE: usize = 16;
 
 pub(super) fn translate(source: &[u8]) -> Result<Vec<u8>> {

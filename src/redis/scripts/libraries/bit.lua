@@ -39,7 +39,7 @@ for name, operation in shifts do
   end
 end
 
--- A negative number of digits asks for capitals.
+-- A negative number of digits selects upper case.
 function bit.tohex(value, digits)
   local bits = tobit("tohex", 1, value) % 2 ^ 32
   digits = if digits == nil then 8 else tobit("tohex", 2, digits)

@@ -6,9 +6,9 @@ use rmp::encode::{self, ByteBuf};
 use super::native::{MAX_NESTING, MAX_VALUES, ScriptMeter};
 use super::stack::{CallStack, NativeFunction, Result, StackTable, StackValue};
 
-/// A table that lies deeper is packed as nil, so a table may contain itself.
+/// A table that is nested deeper is packed as nil. This also ends the recursion if a table contains itself.
 const MAX_PACKED_DEPTH: usize = 16;
-/// The input may lie about a length, so a table gets room for at most so many entries in advance.
+/// The input may lie about a length, so the unpacker preallocates at most this many entries of a table.
 const MAX_RESERVED_ENTRIES: usize = 32;
 
 static FUNCTIONS: [NativeFunction<()>; 4] = [
@@ -38,7 +38,7 @@ fn pack(stack: &mut CallStack) -> Result<()> {
 struct LuaPacker<'a> {
     stack: &'a CallStack<'a>,
     meter: ScriptMeter,
-    /// A write to it can't fail.
+    /// Writes to this buffer can't fail.
     output: ByteBuf,
 }
 

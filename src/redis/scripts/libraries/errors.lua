@@ -1,9 +1,9 @@
--- The functions that raise and catch errors. None of them catches the end of a script at a limit.
+-- The functions that raise and catch errors. None of them can catch the error that stops a script at a limit.
 local support, globals = ...
 local check_caught, state = support.check_caught, support.state
 
--- Luau tells of a failed allocation only by these texts. The second hides an error whose handler had no memory.
--- A script may raise the same texts, so `state.raised` holds such a text on its way from `error` to the next catcher.
+-- Luau reports a failed allocation only by these texts. The second hides an error whose handler had no memory. A script
+-- may raise the same texts, so `state.raised` holds such a text on its way from `error` to the next catcher.
 local IS_ABOUT_MEMORY = { ["not enough memory"] = true, ["error in error handling"] = true }
 
 function globals.error(problem, level)
@@ -84,5 +84,5 @@ function globals.coroutine.wrap(body)
   end
 end
 
--- Only the code that runs a script gets this one, whose handler sees the stack of the error.
+-- Only the driver of scripts gets the original `xpcall`, whose handler sees the stack at the error.
 support.raw_xpcall = xpcall

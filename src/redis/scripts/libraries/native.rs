@@ -1,4 +1,4 @@
-//! What the libraries in Rust share: the checks of arguments, and the [`ScriptMeter`] that keeps them within the limits.
+//! Helpers for the libraries in Rust: checks of arguments, and the [`ScriptMeter`] that keeps them within the limits.
 
 use std::borrow::Cow;
 
@@ -11,7 +11,7 @@ pub(super) const MAX_VALUES: usize = 8_000;
 /// Bounds the recursion into tables. Redis needs about two values of its stack for a level.
 pub(super) const MAX_NESTING: usize = MAX_VALUES / 2;
 
-/// The meter checks the limits after so many bytes.
+/// The meter checks the limits after this many bytes.
 const BYTES_PER_CHECK: usize = 16 << 10;
 /// Each operation that the meter counts adds at least this many bytes. One operation can take milliseconds, if a large table grows.
 const CALL_BYTES: usize = BYTES_PER_CHECK / 32;

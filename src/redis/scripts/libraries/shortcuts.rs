@@ -1,12 +1,12 @@
-//! The arguments for which the most used functions of Luau give the results of Lua 5.1. With these, a call skips its
-//! replacement in `standard.lua`, which would take several times as long.
+//! Fast paths for the most used library functions. For some arguments, Luau's built-in function gives the same result
+//! as Lua 5.1. A call with such arguments skips the replacement in `standard.lua`, which takes several times as long.
 
 use mlua::{Error, Function, Lua, Result};
 
 use super::native::MAX_VALUES;
 use super::stack::{CallStack, StackValue, create_shortcut};
 
-/// A plain search in a text of up to so many bytes is quick with any pattern.
+/// A plain search in a text of up to this many bytes is fast with any pattern.
 const MAX_SEARCHED_BYTES: usize = 4 << 10;
 
 /// Returns a function that calls `builtin` if it can, and otherwise `replacement`.

@@ -6,10 +6,10 @@
 //! The stack of a call holds its arguments, then the values that it has pushed, then the entries that it is visiting.
 //! - A [`StackValue`] lives no longer than its slot, so the collector can't free what it refers to. No function removes an
 //!   argument, and a visit lends its entry only to a closure.
-//! - A visit borrows the [`CallStack`], and a push needs it mutably. So they don't mix.
-//! - Each function makes room before it adds a slot, and runs no Lua code.
-//! - Luau raises an error, such as for a failed allocation, as a C++ exception. It unwinds the frames of Rust and drops their
-//!   values, because all functions at the border are `C-unwind`, and nothing between them catches panics.
+//! - A visit borrows the [`CallStack`], and a push needs it mutably. So no push can happen during a visit.
+//! - Each function grows the stack before it adds a slot, and runs no Lua code.
+//! - Luau raises an error, such as for a failed allocation, as a C++ exception. It unwinds the frames of Rust and drops
+//!   their values, because all functions at the FFI boundary are `C-unwind`, and nothing between them catches panics.
 #![allow(unsafe_code)]
 
 use std::cell::Cell;
@@ -202,7 +202,7 @@ impl<'s> CallStack<'s> {
 
 /// Writing.
 impl CallStack<'_> {
-    /// Makes room for a value, which the caller must push to the returned state.
+    /// Grows the stack by one slot for a value, which the caller must push to the returned state.
     fn claim_slot(&mut self) -> *mut ffi::lua_State {
         // SAFETY: the state is valid.
         unsafe { ffi::lua_rawcheckstack(self.state, 1) };
@@ -211,33 +211,33 @@ impl CallStack<'_> {
     }
 
     pub(super) fn push_nil(&mut self) {
-        // SAFETY: the stack has room.
+        // SAFETY: the stack has a free slot.
         unsafe { ffi::lua_pushnil(self.claim_slot()) }
     }
 
     pub(super) fn push_null(&mut self) {
-        // SAFETY: the stack has room.
+        // SAFETY: the stack has a free slot.
         unsafe { ffi::lua_pushlightuserdata(self.claim_slot(), ptr::null_mut()) }
     }
 
     pub(super) fn push_boolean(&mut self, truth: bool) {
-        // SAFETY: the stack has room.
+        // SAFETY: the stack has a free slot.
         unsafe { ffi::lua_pushboolean(self.claim_slot(), truth.into()) }
     }
 
     pub(super) fn push_number(&mut self, number: f64) {
-        // SAFETY: the stack has room.
+        // SAFETY: the stack has a free slot.
         unsafe { ffi::lua_pushnumber(self.claim_slot(), number) }
     }
 
     pub(super) fn push_string(&mut self, text: &[u8]) {
-        // SAFETY: the stack has room, and Luau copies the bytes.
+        // SAFETY: the stack has a free slot, and Luau copies the bytes.
         unsafe { ffi::lua_pushlstring_(self.claim_slot(), text.as_ptr().cast(), text.len()) }
     }
 
-    /// Pushes an empty table with room for so many entries.
+    /// Pushes an empty table with the given capacities.
     pub(super) fn push_table(&mut self, items: u16, pairs: u16) {
-        // SAFETY: the stack has room.
+        // SAFETY: the stack has a free slot.
         unsafe { ffi::lua_createtable(self.claim_slot(), items.into(), pairs.into()) }
     }
 

@@ -39,7 +39,7 @@ local function is_small(value)
   return type(value) == "number" and value < INT_END and value > -INT_END
 end
 
--- Converts as Redis does on x86-64, where NaN and all numbers beyond 64 bits become the least integer.
+-- Converts as Redis does on x86-64, where NaN and all numbers beyond 64 bits become the minimum 64-bit integer.
 local function long_argument(name, position, value, default)
   local integer = integer_argument(name, position, value, default)
   return if math.abs(integer) < 2 ^ 63 then integer else -2 ^ 63
@@ -71,7 +71,7 @@ function globals.string.sub(text, first, last)
   return string.sub(text, position_argument("sub", 2, first), position_argument("sub", 3, last, -1))
 end
 
--- The three arguments of `string.byte` lie on the stack, too.
+-- The three arguments of `string.byte` count towards the size of the stack, too.
 local function checked_slice(...)
   if select("#", ...) + 3 > support.MAX_VALUES then
     fail("stack overflow (string slice too long)")
@@ -105,7 +105,7 @@ local function table_argument(name, value)
   end
 end
 
--- Tells whether Luau and Lua 5.1 may print a value differently.
+-- Returns whether Luau and Lua 5.1 may print a value differently.
 local function prints_differently(value)
   return type(value) == "number" and (value % 1 ~= 0 or value >= 1e14 or value <= -1e14)
 end
@@ -224,7 +224,7 @@ function globals.math.random(...)
 end
 
 -- One iteration of a search can compare each byte of the text with each byte of a set such as `[a-z]`, or of a plain
--- pattern. So many comparisons take some tenths of a second.
+-- pattern. This many comparisons take some tenths of a second.
 local MAX_COMPARISONS = 2 ^ 27
 
 local function is_costly(text, pattern)
@@ -237,7 +237,7 @@ local function check_sets(text, pattern)
   end
 end
 
--- Short patterns that were translated lately.
+-- A cache of the translations of short patterns.
 local translations, translation_count = {}, 0
 local MAX_TRANSLATIONS, MAX_REMEMBERED_BYTES = 256, 128
 

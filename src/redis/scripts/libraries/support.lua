@@ -1,5 +1,5 @@
--- What the libraries share: errors, checks of arguments, and output.
--- Their code calls `string.find(text)`, never `text:find()`, which would be the function that scripts get.
+-- Helpers for the libraries in Lua: errors, checks of arguments, and output. Their code calls `string.find(text)`,
+-- never `text:find()`, which would be the function that scripts get.
 local support = ...
 
 -- Raises an error at the line of the script that called the library.

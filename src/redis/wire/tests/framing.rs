@@ -83,7 +83,7 @@ fn redis_protocol_crate_accepts_unsafe_input() {
         assert_eq!(decode(announced).unwrap(), None);
         assert!(is_refused(announced, "length"));
     }
-    // It recurses for each level, so many more would overflow the stack.
+    // It recurses for each level, this many more would overflow the stack.
     let nested = "*1\r\n".repeat(150) + ":1\r\n";
     assert!(decode(nested.as_bytes()).unwrap().is_some());
     assert!(is_refused(nested.as_bytes(), "expected '$'"));

@@ -125,7 +125,7 @@ async fn large_write_that_waits_for_a_majority_keeps_no_local_one_waiting() {
     const LARGE: &str = "MULTI; SETRANGE a 6000000 x; SETRANGE b 6000000 x; SETRANGE c 6000000 x; EXEC";
     let nodes = OrderedNodes::linked(&[ORDERED, MAJORITY, ("CAUSEWAY_MAX_SCRIPT_MS", "3000")]).await;
     let [mut local, mut large, mut small] = [nodes.primary; 3].map(|node| nodes.client(node));
-    // A long script has the large turn, so the large write gets it only while the small one waits for its commit.
+    // A long script has the large permit, so the large write gets it only while the small one waits for its commit.
     local.call("SELECT 1");
     local.send(b"EVAL_RO 'while true do end' 0\r\n");
     let api = nodes.cluster.api(nodes.primary);

@@ -7,7 +7,7 @@ use crate::scripts::decimal::{parse_prefix, parse_word};
 use crate::scripts::libraries::native::{MAX_NESTING, ScriptMeter};
 use crate::scripts::libraries::stack::{CallStack, Result};
 
-/// An object begins with room for so many pairs, which saves it from growing three times.
+/// The initial capacity of an object's table, which avoids three reallocations.
 const RESERVED_PAIRS: u16 = 4;
 const UNICODE_ESCAPE_BYTES: usize = r"\u0000".len();
 
@@ -32,7 +32,7 @@ struct JsonDecoder<'a, 's> {
 }
 
 impl JsonDecoder<'_, '_> {
-    /// Skips blanks, and returns the first byte of the next token.
+    /// Skips spaces, and returns the first byte of the next token.
     fn peek(&mut self) -> Option<u8> {
         while let Some(b' ' | b'\t' | b'\n' | b'\r') = self.text.get(self.at) {
             self.at += 1;
@@ -178,7 +178,7 @@ fn punctuation_name(byte: Option<&u8>) -> &'static str {
     }
 }
 
-/// Tells whether the text begins like a number that `strtod` has, but JSON has not.
+/// Returns whether the text begins like a number that `strtod` has, but JSON has not.
 fn is_extended_number(text: &[u8]) -> bool {
     let unsigned = text.strip_prefix(b"-").unwrap_or(text);
     text.starts_with(b"+")

@@ -31,7 +31,7 @@ struct JsonSettings {
     encode_max_depth: usize,
     decode_max_depth: usize,
     encode_number_precision: usize,
-    /// Changes nothing.
+    /// Scripts can set and read this option, but it has no effect.
     encode_keep_buffer: bool,
     encode_invalid_numbers: InvalidNumbers,
     decode_invalid_numbers: bool,
