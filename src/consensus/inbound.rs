@@ -113,7 +113,13 @@ async fn append(member: &RaftMember, call: AppendCall) -> Option<GroupAnswer> {
 fn reuses_an_id(member: &MemberState, entry: &GroupEntry) -> bool {
     let log = member.journal.log.lock();
     match log.get(entry.id) {
-        Some(stored) => stored != entry,
+        Some(stored) => match (stored.writes(), entry.writes()) {
+            // Either copy may have dropped its ops.
+            (Some(stored), Some(sent)) => {
+                stored.vector_after() != sent.vector_after() || stored.outcomes != sent.outcomes
+            }
+            _ => stored != entry,
+        },
         None => log.has(entry.id) && entry.writes().is_some_and(|writes| member.open.awaits_any(&writes.outcomes)),
     }
 }

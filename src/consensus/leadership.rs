@@ -16,19 +16,18 @@ use crate::context::{GroupContext, HOLD};
 use crate::host::RunMode;
 use crate::proposal::{EntryJob, Proposal};
 
-/// While batches of so many bytes wait or run, the primary declines further bundles.
-const MAX_RUNNING_BYTES: usize = 128 << 20;
 /// How long replies wait for the client's node.
 const KEPT_FOR: Duration = Duration::from_secs(30);
 
 pub(crate) struct Leadership {
     pub(crate) term: u64,
     /// Whether the primary takes batches: a majority answers, and no handover has begun. Otherwise a batch could only end in doubt.
-    pub(crate) is_open: AtomicBool,
+    pub(crate) is_open: Arc<AtomicBool>,
     context: Arc<GroupContext>,
     jobs: mpsc::UnboundedSender<EntryJob>,
     /// The bundles that the primary has taken in this term, by sender.
     taken: Mutex<BTreeMap<u64, TakenBundles>>,
+    /// The bytes of the batches that wait or run. At a quarter of the account, the primary declines further bundles.
     running_bytes: Arc<AtomicUsize>,
 }
 
@@ -50,7 +49,7 @@ impl Leadership {
         let ProposalBundle { first, settled_before, vector, batches, .. } = bundle;
         // A client must not write on a state that lacks what it has read.
         if timeout(HOLD, self.context.until_has(&vector)).await.is_err()
-            || self.running_bytes.load(Ordering::Relaxed) >= MAX_RUNNING_BYTES
+            || self.running_bytes.load(Ordering::Relaxed) >= self.context.options.account.size() / 4
         {
             return GroupAnswer::Declined;
         }
@@ -84,7 +83,7 @@ impl Leadership {
     }
 
     pub(crate) fn proposal(&self, batch: Option<BatchId>) -> Proposal {
-        Proposal::new(batch, self.jobs.clone())
+        Proposal::new(batch, self.jobs.clone(), self.is_open.clone())
     }
 }
 

@@ -9,13 +9,19 @@
 //!
 //! The store has the ops of the applied entries, so a new file of the journal leaves them out. Memory keeps them for a while,
 //! because a follower that skips entries can't tell its clients what has become of their batches.
+//!
+//! Such a follower needs only the outcomes, because replication can bring it the ops. So all but the latest applied entries turn
+//! their ops into dependencies. A follower then takes such an entry only when it has the ops on its disk.
 
 use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 
 use causeway_protocol::format::group::journal::JournalRecord;
-use causeway_protocol::format::group::{Ballot, EntryWrites, GroupEntry, GroupEntryId, GroupSnapshot, VoterId};
+use causeway_protocol::format::group::{
+    Ballot, EntryWrites, GroupEntry, GroupEntryId, GroupPayload, GroupSnapshot, SharedWrites, VoterId,
+};
 
 /// A node accepts no more entries while its unapplied entries have this many bytes.
 pub(crate) const MAX_UNAPPLIED_BYTES: usize = 8 << 20;
@@ -36,6 +42,8 @@ pub(crate) struct GroupLog {
     pub(crate) new_bytes: usize,
     /// The journal has the entries before this index.
     written_before: u64,
+    /// The entries before this index have dropped their ops.
+    has_ops_from: u64,
 }
 
 /// Returns the error for a change that would leave a gap in the log, or undo an applied entry. Raft asks for such a change only
@@ -78,6 +86,7 @@ impl GroupLog {
             offsets,
             new_bytes: 0,
             written_before: 0,
+            has_ops_from: 0,
         }
     }
 
@@ -141,6 +150,24 @@ impl GroupLog {
             self.offsets.pop_front();
         }
         self.purged = self.purged.max(Some(through));
+    }
+
+    /// Drops the ops of the oldest applied entries, until the other applied entries have at most `max_bytes`.
+    pub(crate) fn drop_old_ops(&mut self, max_bytes: usize) {
+        let applied_end = self.end_offset() - self.unapplied_bytes();
+        for place in self.place(self.has_ops_from)..self.place(next_index(self.applied.last)) {
+            if applied_end - self.offsets[place] <= max_bytes {
+                return;
+            }
+            let entry = &mut self.entries[place];
+            if let GroupPayload::Writes(SharedWrites(writes)) = &mut entry.payload {
+                let EntryWrites { primary, ref outcomes, .. } = **writes;
+                let vector = writes.vector_after();
+                *writes =
+                    Arc::new(EntryWrites { primary, vector, outcomes: outcomes.clone(), ..EntryWrites::default() });
+            }
+            self.has_ops_from = entry.id.index + 1;
+        }
     }
 
     /// Whether the next record can follow those in the file. It can't if entries were dropped before they were written.

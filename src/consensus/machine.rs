@@ -16,9 +16,9 @@ use futures_util::{Stream, TryStreamExt};
 use openraft::RaftSnapshotBuilder;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, StoredMembershipOf};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-use crate::context::{GroupContext, compute};
+use crate::context::{GroupContext, compute, disk_timeout};
 use crate::log::{contradiction, next_index};
 use crate::raft::{self, RaftSnapshot, RaftTypes};
 use crate::state::MemberState;
@@ -33,6 +33,12 @@ pub(crate) struct StateMachine(pub(crate) Arc<MemberState>);
 /// whether the host has accepted the ops.
 async fn deliver(context: &GroupContext, entries: &[GroupEntry], note_taken: impl Fn(bool)) -> Result<(), FormatError> {
     let Some(last) = entries.iter().rev().find_map(GroupEntry::writes) else { return Ok(()) };
+    let mut lock = None;
+    if let Some(bytes) = longest_op_of_peers(context, entries).filter(|bytes| *bytes > Op::LONG_ENCODING_BYTES) {
+        // A push may be decoding the same op, which takes much memory.
+        note_taken(true);
+        lock = Some((context.options.account.large_turn().lock_owned().await, Instant::now() + disk_timeout(bytes)));
+    }
     let mut lacking = Vec::new();
     let durable = context.durable();
     for entry in entries {
@@ -52,7 +58,16 @@ async fn deliver(context: &GroupContext, entries: &[GroupEntry], note_taken: imp
         if timeout(REDELIVERY, context.until_has(&wanted)).await.is_ok() {
             return Ok(());
         }
+        // The ops may wait for disk space or for a state transfer. Other large work must not wait as long.
+        lock.take_if(|(_, deadline)| *deadline < Instant::now());
     }
+}
+
+/// Leaves out the entries of this node as the primary: their batches hold the lock for large work until they are applied.
+fn longest_op_of_peers(context: &GroupContext, entries: &[GroupEntry]) -> Option<usize> {
+    let of_peers =
+        entries.iter().filter_map(GroupEntry::writes).filter(|writes| writes.primary != context.options.node);
+    of_peers.flat_map(|writes| &writes.ops).map(|op| op.len()).max()
 }
 
 /// Applies entries that may not be committed, up to the first that does not continue the group's ops in the store.
@@ -86,6 +101,7 @@ impl StateMachine {
                 log.applied.members_since = Some(entry.id);
             }
         }
+        log.drop_old_ops(member.context.options.log_bytes / 4);
         drop(log);
         member.open.note_entry(entry.id.term, entry.writes().map_or(&[], |writes| &writes.outcomes));
         if begins_term || matches!(entry.payload, GroupPayload::Members(_)) {

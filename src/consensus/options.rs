@@ -17,7 +17,8 @@ pub struct GroupOptions {
     pub removed: BTreeSet<NodeId>,
     /// Whether a node that is cut off refuses writes.
     pub needs_majority: bool,
-    /// A period ends after this time, or after `log_bytes` of new entries. The log keeps the entries of one to two periods.
+    /// A period ends after this time, or after `log_bytes` of new entries. The log keeps the entries of one to two periods,
+    /// but their ops only for the last quarter of `log_bytes`.
     pub log_period: Duration,
     pub log_bytes: usize,
     /// Committed ops claim their memory here.

@@ -6,9 +6,11 @@
 use std::io;
 use std::sync::Arc;
 
-use causeway_protocol::causality::{NodeId, VersionVector};
+use causeway_protocol::causality::{Incarnation, NodeId, Origin, VersionVector};
 use causeway_protocol::format::forwarding::{BatchOutcome, ForwardedBatch};
-use causeway_protocol::format::group::{GroupEntry, GroupEntryId, GroupPayload};
+use causeway_protocol::format::group::{
+    BatchId, EntryWrites, GroupEntry, GroupEntryId, GroupPayload, LoggedOutcome, SharedWrites,
+};
 use causeway_protocol::replica::{Op, View};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, Stream, TryStreamExt, stream};
@@ -48,6 +50,32 @@ fn log_counts_its_unapplied_bytes() {
     assert_unapplied(&log, 3);
     assert_unapplied(&GroupLog::new(log.take_record(true)), 3);
     assert!(log.append(blank(8)).is_err() && log.truncate_after(Some(id(2))).is_err());
+}
+
+#[test]
+fn old_applied_entries_depend_on_their_ops_and_keep_their_outcomes() {
+    let dot = |index| Origin { node: NodeId::GROUP, incarnation: Incarnation(1) }.dot(index + 1);
+    let entry = |index| {
+        let outcomes = vec![(BatchId { sender: 1, number: index }, LoggedOutcome::HalfDone)];
+        let ops = vec![vec![0; 1_000].into()];
+        let writes = EntryWrites { ops, last_op: Some(dot(index)), outcomes, ..EntryWrites::default() };
+        GroupEntry { payload: GroupPayload::Writes(SharedWrites(writes.into())), ..blank(index) }
+    };
+    let size = entry(0).size();
+    let mut log = GroupLog::new(joining(GROUP, voter(0), voter(0)));
+    (0..5).for_each(|index| log.append(entry(index)).unwrap());
+    log.applied.last = Some(entry(3).id);
+    for (max_bytes, first_with_ops) in [(4 * size, 0), (2 * size, 2), (2 * size - 1, 3), (0, 4)] {
+        log.drop_old_ops(max_bytes);
+        assert_eq!(log.unapplied_bytes(), size);
+        assert!(log.range(first_with_ops..5).cloned().eq((first_with_ops..5).map(entry)));
+        for old in log.range(0..first_with_ops) {
+            let writes = old.writes().unwrap();
+            assert!(writes.ops.is_empty() && writes.last_op.is_none());
+            assert_eq!(Vec::from_iter(writes.vector.entries()), [dot(old.id.index)]);
+            assert_eq!(writes.outcomes, entry(old.id.index).writes().unwrap().outcomes);
+        }
+    }
 }
 
 struct NewMember;

@@ -6,6 +6,7 @@
 //! | a batch waits for | if | limit | beyond the limit |
 //! |---|---|---|---|
 //! | memory for replies | its replies did not fit | the budget for responses | it waits; the node closes slow readers |
+//! | earlier batches to return from the primary | it goes there, and has over 16 KiB | this node's share of the primary's memory | it waits |
 //! | the read pool, to load its records | reads of files are slow | the queue of the pool | `ERR` |
 //! | space in the caches | eviction lags behind its write | the wait for eviction | `OOM` |
 //! | the multi-op lock | it has a multi-op command, or met one | 250 ms | the forwarder sends it again |
@@ -15,12 +16,13 @@
 //! | the permit for a long script | a script needs more than 2 ms | 1 at a time, and 1 for proposed batches | `BUSY` after 10 time limits |
 //! | the pub/sub dispatcher | it writes while messages queue up | 256 KiB | it waits |
 //!
-//! The client's node reserves the memory for replies even if the batch runs at the primary. So the [requester](super::Requester)
-//! calls [`wait_for_reply_memory`]. [`Executor::admit`] does the rest. A write then passes the node's own admission.
+//! The first two waits are at the client's node, even if the batch runs at the primary. So the [requester](super::Requester) calls
+//! [`wait_for_reply_memory`] and [`wait_to_forward`]. [`Executor::admit`] does the rest. A write then passes the node's own admission.
 
 use causeway_node::{MAX_LOADED_RECORDS, SubmitError, WantedRecord};
 use causeway_protocol::types::Key;
 use causeway_protocol::types::key_name::stored_key;
+use causeway_util::budget::Lease;
 use tokio::sync::OwnedRwLockReadGuard;
 
 use super::batch::BatchOrder;
@@ -44,6 +46,13 @@ pub(crate) async fn wait_for_reply_memory(server: &ServerState, bytes: usize) ->
         }
     }
     ReplyMemory::reserved(lease, bytes)
+}
+
+/// Waits until the primary has memory for these steps. Keep the result until they have an outcome.
+pub(crate) async fn wait_to_forward(server: &ServerState, steps: &[Step]) -> Lease {
+    let mut lease = server.forwarding.in_flight.lease(ALLOWANCE_BYTES);
+    lease.take(steps.iter().map(Step::memory_bytes).sum()).await;
+    lease
 }
 
 impl Executor<'_> {

@@ -27,12 +27,19 @@ use super::telemetry::CommitSpan;
 use crate::commands::{CommandSpec, Flag, Step};
 use crate::error::Result;
 use crate::limits::memory::{ALLOWANCE_BYTES, ReplyMemory};
-use crate::limits::permit::BatchPermit;
+use crate::limits::permit::LargePermit;
 use crate::retry::RetryReason;
 
-/// A batch waits for a tentative entry for as long as the primary is partitioned. After this time, the batch releases
-/// its large permit.
+/// How often a batch checks whether it must release its large permit.
 const LARGE_PERMIT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The large permit of a batch that waits for its entry. Other work needs that permit, and the wait can last as long as a partition.
+/// So the batch releases the permit if it does not run soon. After its run, the permit covers the memory of the entry, and the
+/// batch releases it early only if the primary stops taking batches.
+struct ParkedPermit {
+    large: LargePermit,
+    has_run: bool,
+}
 
 /// Runs the batch on the next tentative entry, and returns when that entry is applied. If the entry carries the replies, the
 /// result has none.
@@ -42,15 +49,14 @@ pub(crate) async fn write_to_entry(
     plan: Plan,
 ) -> Result<Box<CommandBatch>> {
     let parent = plan.trace.filter(|_| batch.server.options.sampler.is_some());
-    let large_permit = plan.demand.is_large.then(|| Arc::new(Mutex::new(take(&mut batch.permit.large))));
-    let kept_permit = large_permit.clone();
+    let parked = Arc::new(Mutex::new(ParkedPermit { large: take(&mut batch.permit.large), has_run: false }));
+    let shared = parked.clone();
     let mut proposing = pin!(proposal.run(move |entry| {
-        batch.permit.large = kept_permit.map(|large| take(&mut *large.lock())).unwrap_or_default();
+        batch.permit.large = take(&mut shared.lock().large);
         match run(entry, &mut batch, &plan) {
             Ok(outcome) => {
-                // Release the permit: only one entry is in flight, which bounds the memory. Other databases must not
-                // wait for its commit.
-                batch.permit = BatchPermit::default();
+                // The other permits end here, because active-active databases must not wait for the commit.
+                *shared.lock() = ParkedPermit { large: take(&mut batch.permit).large, has_run: true };
                 let needs_entry = outcome.is_some() || batch.result.dot.is_some();
                 let commit = parent.filter(|_| needs_entry).map(|parent| CommitSpan::begin(parent, batch.result.dot));
                 (Ok((batch, commit)), outcome)
@@ -58,14 +64,14 @@ pub(crate) async fn write_to_entry(
             Err(error) => (Err(error), None),
         }
     }));
-    let mut applied = None;
-    if let Some(large) = large_permit {
-        applied = timeout(LARGE_PERMIT_TIMEOUT, &mut proposing).await.ok();
-        large.lock().take();
-    }
-    let applied = match applied {
-        Some(applied) => applied,
-        None => proposing.await,
+    let applied = loop {
+        if let Ok(applied) = timeout(LARGE_PERMIT_TIMEOUT, &mut proposing).await {
+            break applied;
+        }
+        let mut parked = parked.lock();
+        if !(parked.has_run && proposal.is_term_open()) {
+            parked.large.take();
+        }
     };
     let (batch, commit) = applied.unwrap_or_else(|| Err(SubmitError::Stopping.into()))?;
     commit.into_iter().for_each(CommitSpan::end);

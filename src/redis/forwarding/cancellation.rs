@@ -7,7 +7,7 @@
 //! | the write waits | the node cancels it |
 //! |---|---|
 //! | for a primary, or after one has declined it | when the input ends, when the connection closes, or at the timeout of a blocking command that has found nothing before |
-//! | for a bundle, or for memory for its replies | if its client *gives up*: it waits silently for a while, and then closes its side |
+//! | for a bundle, or for memory | if its client *gives up*: it waits silently for a while, and then closes its side |
 //!
 //! A *bundle* is one request that carries several batches to the primary.
 

@@ -13,7 +13,7 @@ use crate::clients::session::{SharedSession, UnfinishedCommand};
 use crate::commands::Step;
 use crate::error::{ABANDONED, CommandError, IN_DOUBT, refusal};
 use crate::exec::Requester;
-use crate::exec::admission::wait_for_reply_memory;
+use crate::exec::admission::{wait_for_reply_memory, wait_to_forward};
 use crate::exec::batch::{Attempt, BatchResult};
 use crate::exec::plan::Plan;
 use crate::limits::memory::{ALLOWANCE_BYTES, ReplyMemory};
@@ -108,6 +108,11 @@ impl Forwarder {
                 memory = wait_for_reply_memory(server, plan.demand.reply_bytes) => reply_memory = memory,
             }
         }
+        let _in_flight = tokio::select! {
+            biased;
+            lease = wait_to_forward(server, steps) => lease,
+            () = cancellation.until_given_up(socket) => return Ok(Attempt::Refused(ABANDONED)),
+        };
         // Encoding may compile a script, which can take long. So encode before opening the ordered write.
         let mut batch = message::encode(server, steps, session, missing_scripts).await;
         if cancellation.has_given_up(socket) {

@@ -72,8 +72,10 @@ pub(crate) struct BatchPermit {
     /// The right to read on a thread of its own.
     pub(crate) reader: Option<OwnedSemaphorePermit>,
     script: Option<LongScriptPermit>,
-    pub(crate) large: OnceCell<(OwnedMutexGuard<()>, Claim)>,
+    pub(crate) large: LargePermit,
 }
+
+pub(crate) type LargePermit = OnceCell<(OwnedMutexGuard<()>, Claim)>;
 
 struct LongScriptPermit {
     next: OwnedMutexGuard<Option<Instant>>,

@@ -1,6 +1,9 @@
 //! The shared state for ordered databases: which writes go to the primary, and the locks and permits for them.
 
+use std::sync::Arc;
+
 use causeway_node::{NodeHandle, OrderedSettings};
+use causeway_util::budget::Budget;
 use tokio::sync::Semaphore;
 
 use crate::limits::multi_op::MultiOpLock;
@@ -16,6 +19,9 @@ pub(crate) struct Forwarding {
     /// [multi-op lock](crate::limits::multi_op).
     pub(crate) standalone: OrderedSettings,
     pub(crate) prepaid_batches: Semaphore,
+    /// Limits the bytes of this node's batches that have no outcome yet. The primary holds a copy of each, so all nodes
+    /// together get an eighth of the account.
+    pub(crate) in_flight: Arc<Budget>,
     pub(crate) multi_op: MultiOpLock,
     /// A separate lock for proposed batches. They wait while their primary is partitioned, and must not block writes
     /// that bypass Raft.
@@ -30,6 +36,7 @@ impl Forwarding {
             settings: ordered.filter(|_| is_shared).unwrap_or_default(),
             standalone: ordered.filter(|_| !is_shared).unwrap_or_default(),
             prepaid_batches: Semaphore::new(PREPAID_BATCHES),
+            in_flight: Budget::new(node.account().size() / 8 / node.members().count),
             multi_op: MultiOpLock::default(),
             proposed_multi_op: MultiOpLock::default(),
         }

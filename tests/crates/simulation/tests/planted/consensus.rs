@@ -12,6 +12,7 @@ const INBOUND: &str = "src/consensus/inbound.rs";
 const JOURNAL: &str = "src/consensus/journal.rs";
 const LEADERSHIP: &str = "src/consensus/leadership.rs";
 const LIFECYCLE: &str = "src/consensus/lifecycle.rs";
+const LOG: &str = "src/consensus/log.rs";
 const MACHINE: &str = "src/consensus/machine.rs";
 const MEMBER: &str = "src/consensus/member.rs";
 const MEMBERSHIP: &str = "src/consensus/rules/membership.rs";
@@ -57,6 +58,7 @@ const FAULTS_BUGS: &[Bug] = &[
     bug("ops-of-a-term-share-an-id", TENTATIVE).replace("position: «self.writer.ops»", "0"),
     // Dependencies.
     bug("entry-taken-without-its-dependencies", INBOUND).replace("«has_dependencies(writes, before, view)»", "true"),
+    bug("old-entry-forgets-its-ops", LOG).replace("let vector = «writes.vector_after()»", "writes.vector.clone()"),
     bug("primary-lacks-the-dependencies", PROPOSER).replace("«context.until_on_disk(&writes.vector).await»", "()"),
     bug("snapshot-taken-without-its-ops", INBOUND)
         .replace("«timeout(HOLD, member.state.context.until_on_disk(&snapshot.vector)).await.ok()?»", "()"),
