@@ -141,16 +141,16 @@ impl GroupContext {
         &self,
         target: NodeId,
         address: &str,
-        request: Bytes,
+        request: Vec<Bytes>,
         timeout: Duration,
     ) -> Result<GroupAnswer, CallFailure> {
         let path = self.peers.lock().path_to(target);
         let answer = match path {
             CallPath::Direct => self.send(target, address, request, timeout).await,
             CallPath::Through(relay) => {
+                let request = request.concat();
                 let bytes = request.len();
-                let call =
-                    RelayCall { target, timeout_ms: timeout.as_millis() as u64, request: Vec::from(request).into() };
+                let call = RelayCall { target, timeout_ms: timeout.as_millis() as u64, request: request.into() };
                 let [from, to] = [self.options.node, relay].map(|node| VoterId { node, ..VoterId::default() });
                 let request = GroupRequest { from, to, group: None, call: GroupCall::Relay(call) };
                 self.send(relay, "", encode(request, bytes).await, timeout).await
@@ -169,7 +169,7 @@ impl GroupContext {
             return calls::encode_answer(&GroupAnswer::RelayNotDelivered);
         }
         self.has_relayed.store(true, Ordering::Relaxed);
-        match self.send(target, "", Vec::from(request).into(), Duration::from_millis(timeout_ms)).await {
+        match self.send(target, "", vec![Vec::from(request).into()], Duration::from_millis(timeout_ms)).await {
             Ok(answer) => answer,
             Err(CallFailure::NotDelivered) => calls::encode_answer(&GroupAnswer::RelayNotDelivered),
             Err(CallFailure::Unanswered) => calls::encode_answer(&GroupAnswer::RelayUnanswered),
@@ -177,7 +177,13 @@ impl GroupContext {
     }
 
     /// Calls a node at its URL in this node's list, or else at `address`.
-    async fn send(&self, to: NodeId, address: &str, request: Bytes, timeout: Duration) -> Result<Vec<u8>, CallFailure> {
+    async fn send(
+        &self,
+        to: NodeId,
+        address: &str,
+        request: Vec<Bytes>,
+        timeout: Duration,
+    ) -> Result<Vec<u8>, CallFailure> {
         let url = self.peers.lock().link_to(to).map_or(address, |link| &self.options.peers[link.0].1);
         self.network.get().ok_or(CallFailure::NotDelivered)?.call(url, request, timeout).await
     }
@@ -191,8 +197,8 @@ async fn decode(answer: Vec<u8>) -> Result<GroupAnswer, CallFailure> {
     }
 }
 
-pub(crate) async fn encode(request: GroupRequest, bytes: usize) -> Bytes {
-    compute(bytes, move || calls::encode_request(&request)).await.into()
+pub(crate) async fn encode(request: GroupRequest, bytes: usize) -> Vec<Bytes> {
+    compute(bytes, move || calls::encode_request(&request)).await
 }
 
 /// Runs `work`. If it handles more than [`MAX_INLINE_BYTES`], it runs on a blocking thread.

@@ -73,16 +73,22 @@ pub enum RunMode {
     Unordered,
 }
 
+/// A record of the journal, in pieces.
 pub enum JournalWrite {
-    Append(Vec<u8>),
+    Append(Vec<Bytes>),
     /// Replaces the whole file atomically.
-    Replace(Vec<u8>),
+    Replace(Vec<Bytes>),
 }
 
 pub trait GroupNetwork: Send + Sync + 'static {
-    /// Brings a request to [`ConsensusGroup::answer`](crate::ConsensusGroup::answer) of the node at `url`, at most once, and
-    /// returns the answer. Fails if nothing moves for `timeout`. Calls may overtake each other.
-    fn call(&self, url: &str, request: Bytes, timeout: Duration) -> BoxFuture<'static, Result<Vec<u8>, CallFailure>>;
+    /// Brings the pieces of a request to [`ConsensusGroup::answer`](crate::ConsensusGroup::answer) of the node at `url`, at most
+    /// once, and returns the answer. Fails if nothing moves for `timeout`. Calls may overtake each other.
+    fn call(
+        &self,
+        url: &str,
+        request: Vec<Bytes>,
+        timeout: Duration,
+    ) -> BoxFuture<'static, Result<Vec<u8>, CallFailure>>;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,6 +13,7 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use causeway_protocol::format::group::GroupEntry;
 use causeway_protocol::format::group::journal::{self, JournalRecord};
 use openraft::storage::{IOFlushed, RaftLogStorage};
@@ -135,9 +136,10 @@ impl Journal {
         };
         let size = record.entries.iter().map(GroupEntry::size).sum();
         self.writer.lock().deadline.get_or_insert(Instant::now() + disk_timeout(size));
-        let bytes = compute(size, move || journal::encode(&record)).await;
-        *room = if begins_file { MAX_GROWTH_BYTES.max(bytes.len()) } else { room.saturating_sub(bytes.len()) };
-        host.write_journal(if begins_file { JournalWrite::Replace(bytes) } else { JournalWrite::Append(bytes) }).await
+        let pieces = compute(size, move || journal::encode(&record)).await;
+        let bytes = pieces.iter().map(Bytes::len).sum();
+        *room = if begins_file { MAX_GROWTH_BYTES.max(bytes) } else { room.saturating_sub(bytes) };
+        host.write_journal(if begins_file { JournalWrite::Replace(pieces) } else { JournalWrite::Append(pieces) }).await
     }
 }
 

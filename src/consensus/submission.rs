@@ -175,12 +175,12 @@ async fn send_bundle(
 }
 
 /// Sends a bundle until the primary accepts it. If the node gives up, the error is the outcome of all batches in the bundle.
-async fn send_until_taken(member: &RaftMember, leader: LeaderId, request: Bytes) -> Result<(), BatchOutcome> {
+async fn send_until_taken(member: &RaftMember, leader: LeaderId, request: Vec<Bytes>) -> Result<(), BatchOutcome> {
     let context = &member.state.context;
     let address = member.address_of(leader.voter);
+    let timeout = disk_timeout(request.iter().map(Bytes::len).sum());
     for attempt in 0..MAX_ATTEMPTS {
-        let answer =
-            context.call_encoded(leader.voter.node, &address, request.clone(), disk_timeout(request.len())).await;
+        let answer = context.call_encoded(leader.voter.node, &address, request.clone(), timeout).await;
         if answer == Err(CallFailure::Unanswered) {
             *member.unanswered.lock() = Some((leader, Instant::now()));
         }

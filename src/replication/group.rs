@@ -47,7 +47,12 @@ impl GroupCalls {
 }
 
 impl GroupNetwork for GroupCalls {
-    fn call(&self, url: &str, request: Bytes, timeout: Duration) -> BoxFuture<'static, Result<Vec<u8>, CallFailure>> {
+    fn call(
+        &self,
+        url: &str,
+        request: Vec<Bytes>,
+        timeout: Duration,
+    ) -> BoxFuture<'static, Result<Vec<u8>, CallFailure>> {
         let transport = self.transport(url);
         let calling = async move {
             transport.group(request, timeout).await.map_err(|failure| {

@@ -391,10 +391,7 @@ fn is_receiving_state(node: &NodeHandle, link: LinkId) -> bool {
 
 fn encode(push: &Push, ops: &[StoredOp]) -> CallBody {
     match ops {
-        [large] if large.bytes.len() > MAX_COPIED_BYTES => {
-            let [before, after] = message::encode_push_around(push, &large.bytes);
-            CallBody(vec![before.into(), large.bytes.clone(), after.into()])
-        }
+        [large] if large.bytes.len() > MAX_COPIED_BYTES => CallBody(message::encode_push_sharing(push, &large.bytes)),
         _ => message::encode_push(push, &Vec::from_iter(ops.iter().map(|op| &op.bytes))).into(),
     }
 }

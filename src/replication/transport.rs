@@ -96,8 +96,8 @@ impl Transport {
         self.exchange(ROLE_CALL, request.into(), stall_timeout, role::decode).await
     }
 
-    pub(super) async fn group(&self, request: Bytes, stall_timeout: Duration) -> Result<Vec<u8>, PushFailure> {
-        self.exchange_bytes(GROUP_CALL, request.into(), stall_timeout).await
+    pub(super) async fn group(&self, request: Vec<Bytes>, stall_timeout: Duration) -> Result<Vec<u8>, PushFailure> {
+        self.exchange_bytes(GROUP_CALL, CallBody(request), stall_timeout).await
     }
 
     /// Asks for a node report. Each request uses a new connection, because the address may have passed to another node since the last.

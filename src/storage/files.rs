@@ -136,20 +136,24 @@ fn check_found(path: &Path, is_found: io::Result<bool>) -> io::Result<()> {
 /// Creates a file with these bytes atomically: writes it under the name `unfinished`, then renames it. Returns it open
 /// for reading and writing.
 pub(super) fn create(directory: &Path, unfinished: &str, path: &Path, bytes: &[u8]) -> io::Result<File> {
-    create_with_mode(directory, unfinished, path, bytes, USUAL_MODE)
+    create_with_mode(directory, unfinished, path, &[bytes], USUAL_MODE)
 }
 
-/// Like [`create`], with at most these permissions.
+/// Like [`create`], for content in pieces, and with at most these permissions.
 pub(super) fn create_with_mode(
     directory: &Path,
     unfinished: &str,
     path: &Path,
-    bytes: &[u8],
+    pieces: &[impl AsRef<[u8]>],
     mode: u32,
 ) -> io::Result<File> {
     let unfinished = directory.join(unfinished);
     let mut file = open_empty(&unfinished, mode & USUAL_MODE)?;
-    file.write_all(bytes).and_then(|()| file.sync_all()).at(&unfinished)?;
+    pieces
+        .iter()
+        .try_for_each(|piece| file.write_all(piece.as_ref()))
+        .and_then(|()| file.sync_all())
+        .at(&unfinished)?;
     fs::rename(&unfinished, path).at(path)?;
     sync_dir(directory)?;
     Ok(file)

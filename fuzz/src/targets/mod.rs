@@ -74,7 +74,7 @@ pub fn push(input: &[u8]) {
     match kind {
         0 => same(&sealed(rest), message::decode_answer, message::encode_answer),
         1 => same(&sealed(rest), message::decode_rejection, message::encode_rejection),
-        247 => same(&sealed(rest), calls::decode_request, calls::encode_request),
+        247 => same(&sealed(rest), calls::decode_request, |request| calls::encode_request(request).concat()),
         248 => same(&sealed(rest), calls::decode_answer, calls::encode_answer),
         251 => same(&sealed(rest), role::decode, role::encode),
         252 => same(&sealed(rest), state_transfer::decode_answer, state_transfer::encode_answer),

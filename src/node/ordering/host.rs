@@ -96,8 +96,8 @@ impl GroupHost for NodeHost {
     fn write_journal(&self, write: JournalWrite) -> BoxFuture<'static, io::Result<()>> {
         let journal = self.journal.clone();
         let writing = spawn_blocking(move || match write {
-            JournalWrite::Append(bytes) => journal.lock().append(bytes),
-            JournalWrite::Replace(bytes) => journal.lock().replace(&bytes),
+            JournalWrite::Append(pieces) => journal.lock().append(&pieces),
+            JournalWrite::Replace(pieces) => journal.lock().replace(&pieces),
         });
         writing.map(|written| written.map_err(io::Error::other)?).boxed()
     }

@@ -1,7 +1,9 @@
 //! Helpers of several formats: CBOR in a frame, lists that are encoded without a copy, dots and version vectors.
 
+use std::collections::VecDeque;
 use std::convert::Infallible;
 
+use bytes::{BufMut, Bytes, BytesMut};
 use minicbor::decode::{self, Decoder};
 use minicbor::encode::{self, Encoder, Write};
 use minicbor::{Decode, Encode};
@@ -26,29 +28,36 @@ pub(super) fn seal_with_room<T: Encode<()>>(version: u8, more_bytes: usize, valu
     })
 }
 
-/// Like [`seal`], for a value that borrows `inner` once. Returns the frame's bytes before and after `inner`, which is not copied.
-pub(super) fn seal_around<T: Encode<()>>(version: u8, value: &T, inner: &[u8]) -> [Vec<u8>; 2] {
-    let mut around = Surroundings { inner, before: vec![version], after: None };
-    minicbor::encode(value, &mut around).expect("writing to memory can't fail");
-    let mut after = around.after.expect("the encoder writes borrowed bytes in one piece");
-    after.extend(frame::checksum(&[&around.before, inner, &after]));
-    [around.before, after]
+/// Like [`seal`], but returns the frame in pieces. `shared` has large byte strings of the value, in their order. Each of them becomes
+/// a piece, and is not copied.
+pub(super) fn seal_sharing<T: Encode<()>>(version: u8, value: &T, shared: Vec<Bytes>) -> Vec<Bytes> {
+    let own_bytes = length(value) - shared.iter().map(Bytes::len).sum::<usize>();
+    let copied = BytesMut::with_capacity(size_of_val(&version) + own_bytes + frame::CHECKSUM_BYTES);
+    let mut writer = SharingWriter { shared: shared.into(), pieces: Vec::new(), copied };
+    writer.copied.put_u8(version);
+    minicbor::encode(value, &mut writer).expect("writing to memory can't fail");
+    let SharingWriter { shared, mut pieces, mut copied } = writer;
+    debug_assert!(shared.is_empty(), "the encoder writes each byte string in one call");
+    copied.extend(frame::checksum(pieces.iter().map(|piece| &piece[..]).chain([&copied[..]])));
+    pieces.push(copied.freeze());
+    pieces
 }
 
-struct Surroundings<'a> {
-    inner: &'a [u8],
-    before: Vec<u8>,
-    after: Option<Vec<u8>>,
+struct SharingWriter {
+    /// The byte strings that the encoder has not reached yet.
+    shared: VecDeque<Bytes>,
+    pieces: Vec<Bytes>,
+    /// The bytes since the last piece.
+    copied: BytesMut,
 }
 
-impl Write for Surroundings<'_> {
+impl Write for SharingWriter {
     type Error = Infallible;
 
     fn write_all(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
-        match &mut self.after {
-            Some(after) => after.extend_from_slice(bytes),
-            None if std::ptr::eq(bytes, self.inner) => self.after = Some(Vec::new()),
-            None => self.before.extend_from_slice(bytes),
+        match self.shared.pop_front_if(|next| std::ptr::eq(bytes, &next[..])) {
+            Some(shared) => self.pieces.extend([self.copied.split().freeze(), shared]),
+            None => self.copied.extend_from_slice(bytes),
         }
         Ok(())
     }

@@ -21,12 +21,12 @@ pub(super) fn seal_with_room(version: u8, more_bytes: usize, write: impl FnOnce(
     let mut bytes = Vec::with_capacity(USUAL_BYTES + more_bytes);
     bytes.push(version);
     write(&mut bytes);
-    bytes.extend(checksum(&[&bytes]));
+    bytes.extend(checksum([&bytes[..]]));
     bytes
 }
 
 /// Returns the checksum that ends a frame. The frame's other bytes are the concatenation of `pieces`.
-pub(super) fn checksum(pieces: &[&[u8]]) -> [u8; CHECKSUM_BYTES] {
+pub(super) fn checksum<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> [u8; CHECKSUM_BYTES] {
     let mut hasher = crc32fast::Hasher::new();
     for piece in pieces {
         hasher.update(piece);

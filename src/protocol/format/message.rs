@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use minicbor::bytes::ByteSlice;
 use minicbor::{Decode, Encode};
 
@@ -139,9 +140,9 @@ pub fn encode_push(push: &Push, ops: &[impl AsRef<[u8]>]) -> Vec<u8> {
     dto::seal(VERSION, &write_push(push, ops))
 }
 
-/// Returns the bytes before and after the only op of a push. The op is not copied, so the pushes to all peers can share it.
-pub fn encode_push_around(push: &Push, op: &[u8]) -> [Vec<u8>; 2] {
-    dto::seal_around(VERSION, &write_push(push, &[op]), op)
+/// Encodes a push of one op, in pieces. The op is not copied, so the pushes to all peers share it.
+pub fn encode_push_sharing(push: &Push, op: &Bytes) -> Vec<Bytes> {
+    dto::seal_sharing(VERSION, &write_push(push, &[op]), vec![op.clone()])
 }
 
 /// Decodes a push, and checks each of its ops.

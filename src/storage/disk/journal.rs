@@ -5,6 +5,8 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::directory::LockedDirectory;
 use super::{DiskStorage, STORE};
 use crate::files::{self, FileResult};
@@ -104,8 +106,8 @@ impl JournalFile {
         fs::exists(&path).at(&path)
     }
 
-    /// Replaces the file atomically and durably.
-    pub fn replace(&mut self, bytes: &[u8]) -> io::Result<()> {
+    /// Replaces the file by the pieces, atomically and durably.
+    pub fn replace(&mut self, pieces: &[Bytes]) -> io::Result<()> {
         let waits = self.directory.waits.clone();
         let _wait = waits.begin();
         self.open = None;
@@ -116,23 +118,27 @@ impl JournalFile {
         // The journal contains clients' values, so it gets the permissions of the store's directory.
         let store = directory.join(STORE);
         let mode = fs::metadata(&store).at(&store)?.mode();
-        let file = files::create_with_mode(directory, UNFINISHED_JOURNAL, &directory.join(JOURNAL), bytes, mode)?;
-        self.open = Some(OpenJournal { file, end: bytes.len() as u64, length: bytes.len() as u64 });
+        let file = files::create_with_mode(directory, UNFINISHED_JOURNAL, &directory.join(JOURNAL), pieces, mode)?;
+        let end = pieces.iter().map(|piece| piece.len() as u64).sum();
+        self.open = Some(OpenJournal { file, end, length: end });
         Ok(())
     }
 
     /// Appends durably to the file that [`replace`](Self::replace) has made.
-    pub fn append(&mut self, mut bytes: Vec<u8>) -> io::Result<()> {
+    pub fn append(&mut self, pieces: &[Bytes]) -> io::Result<()> {
         let _wait = self.directory.waits.begin();
         let path = self.directory.path().join(JOURNAL);
-        let OpenJournal { file, end, length } = self.open.take().ok_or(io::ErrorKind::NotFound).at(&path)?;
-        let new_end = end + bytes.len() as u64;
-        let new_length = if new_end <= length { length } else { new_end + GROWTH_BYTES };
-        if new_length > length {
-            bytes.resize((new_length - end) as usize, 0);
+        let OpenJournal { file, mut end, mut length } = self.open.take().ok_or(io::ErrorKind::NotFound).at(&path)?;
+        for piece in pieces {
+            file.write_all_at(piece, end).at(&path)?;
+            end += piece.len() as u64;
         }
-        file.write_all_at(&bytes, end).and_then(|()| file.sync_data()).at(&path)?;
-        self.open = Some(OpenJournal { file, end: new_end, length: new_length });
+        if end > length {
+            file.write_all_at(&vec![0; GROWTH_BYTES as usize], end).at(&path)?;
+            length = end + GROWTH_BYTES;
+        }
+        file.sync_data().at(&path)?;
+        self.open = Some(OpenJournal { file, end, length });
         Ok(())
     }
 }

@@ -1,10 +1,11 @@
 //! The calls between the members of a consensus group, and their answers. The first five are those of Raft.
 
+use bytes::Bytes;
 use minicbor::bytes::ByteVec;
 use minicbor::encode::Write;
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
-use super::{Ballot, BatchId, GroupEntry, GroupEntryId, GroupSnapshot, VoterId};
+use super::{Ballot, BatchId, GroupEntry, GroupEntryId, GroupSnapshot, VoterId, long_ops};
 use crate::causality::{NodeId, VersionVector};
 use crate::format::forwarding::{BatchOutcome, ForwardedBatch};
 use crate::format::{FormatError, dto};
@@ -182,8 +183,10 @@ pub enum GroupAnswer {
     RelayUnanswered,
 }
 
-pub fn encode_request(request: &GroupRequest) -> Vec<u8> {
-    dto::seal_with_room(VERSION, dto::length(request), request)
+/// Returns the request in pieces. Long ops are not copied, so the calls to all members share them with the log.
+pub fn encode_request(request: &GroupRequest) -> Vec<Bytes> {
+    let entries = if let GroupCall::Append(call) = &request.call { &call.entries[..] } else { &[] };
+    dto::seal_sharing(VERSION, request, long_ops(entries))
 }
 
 pub fn decode_request(bytes: &[u8]) -> Result<GroupRequest, FormatError> {

@@ -4,9 +4,10 @@
 //! `[length of the frame: u32][the same with all bits inverted][frame]`, with the lowest bytes first. The first record comes
 //! with the file, by a rename. A crash can tear only the last one.
 
+use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
-use super::{Ballot, GroupEntry, GroupSnapshot, VoterId};
+use super::{Ballot, GroupEntry, GroupSnapshot, VoterId, long_ops};
 use crate::format::{FormatError, dto};
 
 const WHAT: &str = "record of the group's journal";
@@ -38,10 +39,14 @@ pub struct JournalRecord {
     pub entries: Vec<GroupEntry>,
 }
 
-pub fn encode(record: &JournalRecord) -> Vec<u8> {
-    let frame = dto::seal_with_room(VERSION, dto::length(record), record);
-    let length = u32::try_from(frame.len()).expect("no setting allows an entry of 4 GiB");
-    [&length.to_le_bytes()[..], &(!length).to_le_bytes(), &frame].concat()
+/// Returns the record in pieces. Long ops are not copied.
+pub fn encode(record: &JournalRecord) -> Vec<Bytes> {
+    let mut pieces = dto::seal_sharing(VERSION, record, long_ops(&record.entries));
+    let length = pieces.iter().map(Bytes::len).sum::<usize>();
+    let length = u32::try_from(length).expect("no setting allows an entry of 4 GiB");
+    // The header joins the first piece, so that most records take one system call.
+    pieces[0] = [&length.to_le_bytes()[..], &(!length).to_le_bytes(), &pieces[0]].concat().into();
+    pieces
 }
 
 /// Returns the last record, with the entries of all.

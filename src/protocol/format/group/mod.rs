@@ -8,6 +8,7 @@ pub mod reports;
 use std::fmt;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use minicbor::bytes::ByteVec;
 use minicbor::decode::{self, Decoder};
 use minicbor::encode::{self, Encoder, Write};
@@ -15,6 +16,9 @@ use minicbor::{Decode, Encode};
 
 use super::forwarding::BatchOutcome;
 use crate::causality::{Dot, NodeId, VersionVector};
+
+/// The encodings of a call and of a journal record don't copy a longer op.
+const MAX_COPIED_BYTES: usize = 64 << 10;
 
 /// A node with one journal. A node that has lost its journal is another voter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
@@ -149,6 +153,28 @@ impl<C> Encode<C> for SharedWrites {
 impl<'b, C> Decode<'b, C> for SharedWrites {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
         Ok(Self(Arc::new(from.decode_with(context)?)))
+    }
+}
+
+/// Returns the ops of the entries that are too long to copy.
+fn long_ops(entries: &[GroupEntry]) -> Vec<Bytes> {
+    let mut long = Vec::new();
+    for entry in entries {
+        let GroupPayload::Writes(SharedWrites(writes)) = &entry.payload else { continue };
+        let indexes = (0..writes.ops.len()).filter(|index| writes.ops[*index].len() > MAX_COPIED_BYTES);
+        long.extend(indexes.map(|index| Bytes::from_owner(OpInEntry { writes: writes.clone(), index })));
+    }
+    long
+}
+
+struct OpInEntry {
+    writes: Arc<EntryWrites>,
+    index: usize,
+}
+
+impl AsRef<[u8]> for OpInEntry {
+    fn as_ref(&self) -> &[u8] {
+        &self.writes.ops[self.index]
     }
 }
 

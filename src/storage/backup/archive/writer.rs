@@ -242,7 +242,7 @@ impl ArchiveWriter {
         let number = self.archive.last_number() + 1;
         let path = self.archive.path(number, OPS);
         let bytes = OpFileFrame::Head(head.clone()).encode();
-        let file = files::create_with_mode(&self.archive.directory, UNFINISHED_OPS, &path, &bytes, PRIVATE)
+        let file = files::create_with_mode(&self.archive.directory, UNFINISHED_OPS, &path, &[&bytes], PRIVATE)
             // After an error, the writer keeps appending to the previous file, so the new file must not exist.
             .inspect_err(|_| _ = fs::remove_file(&path))
             .map_err(BackupError::file(&self.archive.directory))?;

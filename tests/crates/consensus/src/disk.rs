@@ -142,9 +142,10 @@ impl Files {
     }
 
     fn write(&mut self, write: JournalWrite) {
-        let (JournalWrite::Append(bytes) | JournalWrite::Replace(bytes)) = &write;
-        recorder::digest(bytes);
-        let record = journal::decode(bytes).expect("a write is one whole record");
+        let (JournalWrite::Append(pieces) | JournalWrite::Replace(pieces)) = &write;
+        let bytes = pieces.concat();
+        recorder::digest(&bytes);
+        let record = journal::decode(&bytes).expect("a write is one whole record");
         self.term = record.ballot.map_or(0, |ballot| ballot.term);
         let after_applied = record.applied.last.map_or(0, |last| last.index + 1);
         self.next_index = after_applied.max(record.first + record.entries.len() as u64);
@@ -155,16 +156,17 @@ impl Files {
             self.voters = voters;
         }
         match write {
-            JournalWrite::Append(bytes) => self.journal.as_mut().expect("the first write makes the file").extend(bytes),
-            JournalWrite::Replace(bytes) => self.journal = Some(bytes),
+            JournalWrite::Append(_) => self.journal.as_mut().expect("the first write makes the file").extend(bytes),
+            JournalWrite::Replace(_) => self.journal = Some(bytes),
         }
     }
 
     fn interrupt(&mut self, write: JournalWrite) {
         match (fastrand::u32(..4), write, &mut self.journal) {
             (0, write, _) => self.write(write),
-            (1 | 2, JournalWrite::Append(mut bytes), Some(file)) => {
+            (1 | 2, JournalWrite::Append(pieces), Some(file)) => {
                 count("journal torn");
+                let mut bytes = pieces.concat();
                 // Any part of the record may be missing, and the file may have its new length all the same.
                 let place = fastrand::usize(..bytes.len());
                 match fastrand::u32(..3) {

@@ -252,8 +252,8 @@ impl Process {
 
     /// Nor may a journal count on ops that the store lacks. Only the group's own ops can be in earlier entries instead.
     fn check_dependencies(&self, write: &JournalWrite) {
-        let (JournalWrite::Append(bytes) | JournalWrite::Replace(bytes)) = write;
-        let Ok(record) = journal::decode(bytes) else { return };
+        let (JournalWrite::Append(pieces) | JournalWrite::Replace(pieces)) = write;
+        let Ok(record) = journal::decode(&pieces.concat()) else { return };
         let read = record.entries.iter().filter_map(GroupEntry::writes).flat_map(|writes| writes.vector.entries());
         let mut needed = read.filter(|dot| dot.origin.node != NodeId::GROUP).chain(record.applied.vector.entries());
         let view = self.views.borrow();
@@ -378,9 +378,15 @@ impl GroupHost for SimulatedHost {
 }
 
 impl GroupNetwork for SimulatedHost {
-    fn call(&self, url: &str, request: Bytes, timeout: Duration) -> BoxFuture<'static, Result<Vec<u8>, CallFailure>> {
+    fn call(
+        &self,
+        url: &str,
+        request: Vec<Bytes>,
+        timeout: Duration,
+    ) -> BoxFuture<'static, Result<Vec<u8>, CallFailure>> {
         let process = self.process();
         let Ok(to) = url.parse() else { return sleep(1).map(|()| Err(CallFailure::NotDelivered)).boxed() };
+        let request = Bytes::from(request.concat());
         recorder::digest(&request);
         let message = Message { from: process.node, to, kind: MessageKind::Request, bytes: request.len() };
         process.network.clone().call(message, timeout, |peer| peer.answer(request).boxed()).boxed()

@@ -30,7 +30,7 @@ async fn journal_that_raft_refuses_stays_and_its_node_serves_the_rest() {
     record.first = record.applied.last.unwrap().index + 1;
     record.entries =
         vec![GroupEntry { id: GroupEntryId { term: 0, index: record.first }, payload: GroupPayload::Blank }];
-    let refused = journal::encode(&record);
+    let refused = journal::encode(&record).concat();
     fs::write(&path, &refused).unwrap();
 
     bed.run(&[0]).await;

@@ -51,6 +51,14 @@ macro_rules! golden {
     };
 }
 
+fn write_journal_record(record: &journal::JournalRecord) -> Vec<u8> {
+    journal::encode(record).concat()
+}
+
+fn write_group_request(request: &calls::GroupRequest) -> Vec<u8> {
+    calls::encode_request(request).concat()
+}
+
 fn stored_siblings_of(bytes: &[u8]) -> Result<Siblings, FormatError> {
     KeyRecord::decode(bytes).map(|record| record.siblings)
 }
@@ -127,7 +135,7 @@ golden!(
 );
 golden!(invalidations, "protocol7", added::invalidations(), op::encode, op::decode);
 golden!(counter_with_archive, "directory11", added::counter_with_archive(), siblings::encode, siblings::decode);
-golden!(journal_record, "directory10", sixth::journal_record(), journal::encode, journal::decode);
+golden!(journal_record, "directory10", sixth::journal_record(), write_journal_record, journal::decode);
 golden!(op_with_elements, "protocol4", new::op_with_elements(), op::encode, op::decode);
 golden!(op_with_ranked_types, "protocol4", new::op_with_ranked_types(), op::encode, op::decode);
 golden!(op_with_messages, "protocol4", new::op_with_messages(), op::encode, op::decode);
@@ -165,7 +173,7 @@ golden!(identity_with_cluster_id, "protocol8", ninth::identity_with_cluster_id()
 golden!(answer_with_cluster_id, "protocol8", ninth::answer_with_cluster_id(), encode_answer, decode_answer);
 golden!(answer_without_cluster_id, "protocol8", ninth::answer_without_cluster_id(), encode_answer, decode_answer);
 golden!(other_cluster, "protocol8", ninth::OTHER_CLUSTER, message::encode_rejection, message::decode_rejection);
-golden!(relay_request, "protocol8", ninth::relay_request(), calls::encode_request, calls::decode_request);
+golden!(relay_request, "protocol8", ninth::relay_request(), write_group_request, calls::decode_request);
 golden!(role_report_of_a_relay, "protocol8", ninth::role_report_of_a_relay(), role::encode, role::decode);
 golden!(role_report_without_a_port, "protocol8", ninth::role_report_without_a_port(), role::encode, role::decode);
 golden!(report_without_a_port, "protocol8", ninth::report_without_a_port(), encode_report, decode_report);
@@ -230,7 +238,7 @@ fn rejections_match_golden_bytes() {
 #[test]
 fn group_requests_match_golden_bytes() {
     let stored = fixture!("protocol6/group_requests.hex");
-    check_lines(stored, &sixth::group_requests(), calls::encode_request, calls::decode_request);
+    check_lines(stored, &sixth::group_requests(), write_group_request, calls::decode_request);
 }
 
 #[test]

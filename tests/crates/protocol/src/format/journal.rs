@@ -1,20 +1,33 @@
 //! The journal of the consensus group: how its records add up, and what a crash or damage leaves of them.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use causeway_protocol::format::group::journal::{JournalRecord, decode, encode};
-use causeway_protocol::format::group::{GroupEntry, GroupEntryId, GroupPayload};
+use causeway_protocol::format::group::{EntryWrites, GroupEntry, GroupEntryId, GroupPayload, SharedWrites};
 
 use super::examples_of_protocol_6::journal_record;
 
 fn record(term: u64, indexes: Range<u64>) -> Vec<u8> {
     let entry = |index| GroupEntry { id: GroupEntryId { term, index }, payload: GroupPayload::Blank };
-    encode(&JournalRecord { first: indexes.start, entries: indexes.map(entry).collect(), ..journal_record() })
+    encode(&JournalRecord { first: indexes.start, entries: indexes.map(entry).collect(), ..journal_record() }).concat()
 }
 
 /// Returns the term and the index of each entry.
 fn entries_in(file: &[u8]) -> Vec<(u64, u64)> {
     decode(file).unwrap().entries.iter().map(|entry| (entry.id.term, entry.id.index)).collect()
+}
+
+#[test]
+fn record_shares_only_long_ops() {
+    let ops = [(64 << 10) + 1, 64 << 10, 1 << 20].map(|bytes| vec![7; bytes].into());
+    let writes = Arc::new(EntryWrites { ops: ops.into(), ..EntryWrites::default() });
+    let entry = GroupEntry { id: GroupEntryId::default(), payload: GroupPayload::Writes(SharedWrites(writes.clone())) };
+    let record = JournalRecord { entries: vec![entry], ..journal_record() };
+    let pieces = encode(&record);
+    let is_shared = |op: &[u8]| pieces.iter().any(|piece| std::ptr::eq(op, &piece[..]));
+    assert_eq!(Vec::from_iter(writes.ops.iter().map(|op| is_shared(op))), [true, false, true]);
+    assert_eq!(decode(&pieces.concat()).unwrap(), record);
 }
 
 #[test]
