@@ -135,7 +135,7 @@ pub(super) fn token() -> Result<Option<String>, CliError> {
 /// Reads the token from a file. An empty file yields `None` and no error, because the node may need no token.
 fn token_in_file(path: &Path) -> Result<Option<String>, CliError> {
     let token = bare_token(&fs::read(path).map_err(CliError::file(path))?);
-    Ok(Some(token).filter(|token| !token.trim_start_matches('\u{feff}').trim().is_empty()))
+    Ok(Some(token).filter(|token| !token.trim().is_empty()))
 }
 
 /// Returns a hint for the user if `CAUSEWAY_TOKEN_FILE` names a file that contains no token.

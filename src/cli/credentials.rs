@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use causeway_net::security::auth::{self, InvalidTokens, Tokens};
 use causeway_net::security::secrets::{self, SecretOrigin};
+use causeway_util::text;
 use clap::Args;
 use rustix::fs::{OFlags, fcntl_getfl};
 
@@ -90,7 +91,11 @@ fn open_tokens(path: &Path) -> Result<(File, String), CliError> {
     }
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).map_err(CliError::file(path))?;
-    let text = String::from_utf8(bytes).map_err(|_| unusable("must be saved as UTF-8".to_owned()))?;
+    // The new line is appended as UTF-8, which would damage a file in UTF-16.
+    if str::from_utf8(&bytes).is_err() {
+        return Err(unusable("must be saved as UTF-8".to_owned()));
+    }
+    let text = text::decode_lossy(&bytes).into_owned();
     match Tokens::parse(&text) {
         Ok(_) | Err(InvalidTokens::Empty) => Ok((file, text)),
         Err(why) => Err(unusable(why.to_string())),

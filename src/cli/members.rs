@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::client::NodeClient;
 use super::failure::CliError;
 use super::nodes::NodeAddresses;
-use super::output::{self, BAD, Cell, Table, counted, escaped, shown};
+use super::output::{self, BAD, Cell, Table, counted, escaped, shown, styled};
 use super::status::age;
 
 /// The pause before the command asks again, if the first answer shows a problem. A node asks a peer for its report at most
@@ -191,7 +191,7 @@ impl MembersAnswer {
                 fact(row.removed().map(ids)),
                 fact(row.unknown().as_ref().map(ids)),
                 match draining {
-                    Some(true) => Cell::styled("yes", BAD),
+                    Some(true) => styled("yes", BAD),
                     told => fact(told.map(|_| "no".to_owned())),
                 },
                 fact(row.facts.as_ref().map(|facts| shown(&facts.version))),

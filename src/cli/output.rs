@@ -7,11 +7,12 @@ use std::fmt;
 use std::io::{self, IsTerminal, Write};
 use std::time::SystemTime;
 
-use anstyle::{AnsiColor, Style};
+use anstyle::{Ansi256Color, AnsiColor, Style};
+pub(super) use comfy_table::Cell;
+use comfy_table::{Attribute, Color, presets};
 
 use super::failure::CliError;
 
-pub(super) const HEAD: Style = Style::new().bold();
 pub(super) const GOOD: Style = AnsiColor::Green.on_default();
 pub(super) const WAITING: Style = AnsiColor::Yellow.on_default();
 pub(super) const BAD: Style = AnsiColor::Red.on_default();
@@ -98,9 +99,9 @@ pub(super) fn escaped(text: &str) -> String {
     shown
 }
 
-/// Returns the text as one word of a shell.
+/// Returns an argument or a path as one word of a shell, with quotes if it needs them.
 pub(super) fn quoted(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
+    shlex::try_quote(text).expect("no argument or path has a zero byte").into_owned()
 }
 
 /// Returns a count with its noun, such as `1 key` or `2 keys`.
@@ -108,55 +109,37 @@ pub(super) fn counted(count: u64, what: &str) -> String {
     format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }
 
-#[derive(Clone, Debug)]
-pub(super) struct Cell {
-    text: String,
-    style: Style,
-}
-
-impl Cell {
-    pub(super) fn styled(text: impl Into<String>, style: Style) -> Self {
-        Self { text: text.into(), style }
-    }
-}
-
-impl<T: Into<String>> From<T> for Cell {
-    fn from(text: T) -> Self {
-        Self::styled(text, Style::new())
+/// Returns a cell in the colour of [`GOOD`], [`WAITING`] or [`BAD`].
+pub(super) fn styled(text: impl ToString, style: Style) -> Cell {
+    match style.get_fg_color() {
+        Some(anstyle::Color::Ansi(color)) => Cell::new(text).fg(Color::AnsiValue(Ansi256Color::from_ansi(color).0)),
+        _ => Cell::new(text),
     }
 }
 
 /// A table with a header. Each column is as wide as its widest cell, so texts of any length belong in the last one.
-pub(super) struct Table(Vec<Vec<Cell>>);
+pub(super) struct Table(comfy_table::Table);
 
 impl Table {
     pub(super) fn new(head: &[&str]) -> Self {
-        Self(vec![head.iter().map(|name| Cell::styled(*name, HEAD)).collect()])
+        let mut table = comfy_table::Table::new();
+        // The table always has its styles, and `line` removes them if the output can't show them.
+        table.load_style(presets::NOTHING).force_no_tty().enforce_styling().style_text_only();
+        table.set_header(head.iter().map(|name| Cell::new(name).add_attribute(Attribute::Bold)));
+        for column in table.column_iter_mut() {
+            column.set_padding((0, 2));
+        }
+        Self(table)
     }
 
     pub(super) fn row(&mut self, cells: Vec<Cell>) {
-        self.0.push(cells);
+        self.0.add_row(cells);
     }
 }
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let width = |cell: &Cell| cell.text.chars().count();
-        let columns = self.0.iter().map(Vec::len).max().unwrap_or_default();
-        let widths: Vec<usize> =
-            (0..columns).map(|at| self.0.iter().filter_map(|row| row.get(at)).map(width).max().unwrap_or(0)).collect();
-        for (number, row) in self.0.iter().enumerate() {
-            if number > 0 {
-                f.write_str("\n")?;
-            }
-            // Empty cells at the end of a row need no padding.
-            let filled = row.iter().rposition(|cell| !cell.text.is_empty()).map_or(0, |last| last + 1);
-            for (at, Cell { text, style }) in row[..filled].iter().enumerate() {
-                let padding = if at + 1 < filled { widths[at] + 2 - text.chars().count() } else { 0 };
-                write!(f, "{style}{text}{style:#}{:padding$}", "")?;
-            }
-        }
-        Ok(())
+        f.write_str(&self.0.trim_fmt())
     }
 }
 

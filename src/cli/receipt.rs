@@ -7,7 +7,7 @@ use serde::Deserialize;
 use super::client::{NodeClient, parse};
 use super::failure::CliError;
 use super::nodes::NodeAddresses;
-use super::output::{self, BAD, Cell, GOOD, Table};
+use super::output::{self, BAD, GOOD, Table, styled};
 
 #[derive(Clone, Debug, Args)]
 pub struct ReceiptArgs {
@@ -50,8 +50,8 @@ pub(super) async fn run(receipt: &ReceiptArgs) -> Result<(), CliError> {
     for ReceiptNode { node, address, has, visible_at, blocked_by } in nodes {
         let name = node.map(|node| node.to_string()).or(address).unwrap_or_default();
         let has = match has {
-            Some(true) => Cell::styled("yes", GOOD),
-            Some(false) => Cell::styled("no", BAD),
+            Some(true) => styled("yes", GOOD),
+            Some(false) => styled("no", BAD),
             None => "unknown".into(),
         };
         let why = blocked_by.map(|blocked| output::escaped(&blocked.detail)).unwrap_or_default();

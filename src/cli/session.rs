@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use causeway_client::{Lack, Problem, RawRequest, RawResponse};
 use causeway_protocol::causality::NodeId;
+use causeway_util::text;
 use clap::Args;
 
 use super::client::{TIMEOUT, check_status};
@@ -108,10 +109,11 @@ impl SavedSession {
 }
 
 fn read_or_empty(path: &Path) -> Result<String, CliError> {
-    match fs::read_to_string(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
-        read => read.map_err(CliError::file(path)),
-    }
+    let bytes = match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(String::new()),
+        read => read.map_err(CliError::file(path))?,
+    };
+    Ok(text::decode_lossy(&bytes).into_owned())
 }
 
 fn describe(Lack { origin, wanted, have, obtainable, .. }: &Lack) -> String {

@@ -1,8 +1,13 @@
-//! Decodes text from files and requests: UTF-8, or UTF-16 with a byte order mark.
+//! Turns the bytes of files and requests into text, and cleans up text that a user has pasted.
 //!
 //! Errors contain none of the text, which may be a secret.
 
 use std::borrow::Cow;
+
+use encoding_rs::{Encoding, UTF_8};
+
+/// The byte order mark.
+pub const BOM: char = '\u{feff}';
 
 /// Why bytes can't be decoded as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -18,27 +23,22 @@ pub enum NotText {
     NotUtf16,
 }
 
-/// Decodes bytes as text. A byte order mark of UTF-8 stays in the result.
+/// Decodes UTF-8, or UTF-16 with a byte order mark. The result has no byte order mark. UTF-8 is never copied, even if it is invalid.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        all => match std::str::from_utf8(all) {
-            Ok(text) => Ok(text.into()),
-            Err(error) => Err(NotText::NotUtf8(error.valid_up_to())),
-        },
-    }
+    let (encoding, bom_bytes) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
+    encoding.decode_without_bom_handling_and_without_replacement(&bytes[bom_bytes..]).ok_or_else(|| {
+        if encoding == UTF_8 { NotText::NotUtf8(Encoding::utf8_valid_up_to(bytes)) } else { NotText::NotUtf16 }
+    })
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'_, str>, NotText> {
-    let (pairs, []) = bytes.as_chunks() else { return Err(NotText::NotUtf16) };
-    // In UTF-16, line breaks and quotes contain a zero byte. Files have line breaks and request bodies have quotes, so
-    // if there is no zero byte, some program has removed them.
-    if !bytes.is_empty() && !bytes.contains(&0) {
-        return Err(NotText::NotUtf16);
-    }
-    let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
-    String::from_utf16(&units).map(Cow::Owned).map_err(|_| NotText::NotUtf16)
+/// Like [`decode`], but invalid bytes become U+FFFD.
+pub fn decode_lossy(bytes: &[u8]) -> Cow<'_, str> {
+    UTF_8.decode(bytes).0
+}
+
+/// Removes the white space, quotes and byte order marks that pasting or `$(cat FILE)` leaves around a word.
+pub fn trim_pasted(text: &str) -> &str {
+    text.trim_matches(|character: char| character.is_whitespace() || character == BOM || "\"'“”‘’".contains(character))
 }
 
 /// Describes the error of a TOML parser in one line. It leaves out the lines that the parser quotes, since the user may have
@@ -46,7 +46,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'_, str>, NotText
 pub fn toml_fault(text: &str, error: &str) -> String {
     let number = error.split_once(" at line ").and_then(|(_, rest)| rest.split_once(',')?.0.parse::<usize>().ok());
     let line = number.and_then(|number| text.lines().nth(number.checked_sub(1)?)).unwrap_or_default();
-    let mut characters = line.trim_start_matches('\u{feff}').chars().take_while(|character| *character != '#');
+    let mut characters = line.chars().take_while(|character| *character != '#');
     if let Some((number, fault)) = number.zip(characters.find_map(look_alike)) {
         return format!("line {number} has {fault}");
     }
@@ -58,7 +58,7 @@ pub fn toml_fault(text: &str, error: &str) -> String {
 fn look_alike(character: char) -> Option<String> {
     let (name, remedy) = match character {
         '\u{a0}' | '\u{202f}' => ("a no-break space", "type an ordinary space in its place"),
-        '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => ("an invisible character", "type the line again"),
+        '\u{200b}'..='\u{200f}' | '\u{2060}' | BOM => ("an invisible character", "type the line again"),
         '\u{2018}'..='\u{201f}' => ("a typographic quote", "type \" in its place"),
         _ if character.is_whitespace() && !character.is_ascii() => {
             ("an unusual space", "type an ordinary space in its place")
@@ -78,12 +78,18 @@ mod tests {
         let units = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
         let little = units(u16::to_le_bytes);
         let big = units(u16::to_be_bytes);
-        for bytes in [text.as_bytes().to_vec(), [&b"\xff\xfe"[..], &little].concat(), [&b"\xfe\xff"[..], &big].concat()]
-        {
+        let marked = [
+            (&b""[..], text.as_bytes()),
+            (b"\xef\xbb\xbf", text.as_bytes()),
+            (b"\xff\xfe", &little),
+            (b"\xfe\xff", &big),
+        ];
+        for bytes in marked.map(|(mark, encoded)| [mark, encoded].concat()) {
+            assert_eq!(decode_lossy(&bytes), text);
             assert_eq!(decode(&bytes).as_deref(), Ok(text));
         }
         assert_eq!(decode(b"ab\xff"), Err(NotText::NotUtf8(2)));
-        for bytes in [&b"\xff\xfea"[..], b"\xff\xfe\x00\xd8", b"\xff\xfe{\"a\":1}"] {
+        for bytes in [&b"\xff\xfea"[..], b"\xff\xfe\x00\xd8"] {
             assert_eq!(decode(bytes), Err(NotText::NotUtf16), "{bytes:?}");
         }
     }

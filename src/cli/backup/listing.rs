@@ -7,6 +7,7 @@ use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::format::archive::KeyDeletes;
 use causeway_protocol::types::key_name::{DATABASES, name_of};
 use causeway_storage::backup::archive::{Archive, ArchiveSurvey, ListedDelete, SurveyDepth};
+use causeway_util::text::trim_pasted;
 use itertools::Itertools;
 use serde_json::{Value, json};
 
@@ -56,7 +57,7 @@ pub(super) fn print(archive: &Archive, depth: SurveyDepth<'_>, json: bool) -> Re
 }
 
 fn mistake_in(prefix: &str) -> Option<&'static str> {
-    if times::cleaned(prefix) != prefix {
+    if trim_pasted(prefix) != prefix {
         Some("leave out the quotes, blanks and line breaks at its ends")
     } else {
         prefix.contains(['*', '?', '[']).then_some("a prefix is plain text, so leave out the wildcards")

@@ -8,7 +8,6 @@ mod listing;
 pub(super) mod namesakes;
 pub(super) mod restore;
 mod times;
-mod zone;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use causeway_protocol::causality::WallMs;
 use causeway_storage::backup::system_time;
-use chrono::{DateTime, Local, NaiveDateTime, TimeZone};
+use causeway_util::text::trim_pasted;
+use jiff::Timestamp;
+use jiff::fmt::strtime;
+use jiff::tz::{AmbiguousOffset, TimeZone};
 
-use super::zone;
 use crate::clock;
 use crate::output;
 
@@ -21,12 +23,8 @@ pub(super) fn earlier(time: WallMs, by: Duration) -> WallMs {
     WallMs(time.0.saturating_sub(by.as_millis().try_into().unwrap_or(u64::MAX)))
 }
 
-pub(super) fn cleaned(text: &str) -> &str {
-    text.trim_matches(|letter: char| letter.is_whitespace() || ['"', '\'', '\u{feff}'].contains(&letter))
-}
-
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    let text = cleaned(text);
+    let text = trim_pasted(text);
     if text.split(|letter: char| !letter.is_alphabetic()).any(|unit| unit == "M") {
         return Err("M could mean minutes or months: write m or months".to_owned());
     }
@@ -35,7 +33,7 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
 }
 
 pub(super) fn moment(text: &str) -> Result<WallMs, String> {
-    match moment_at(text, &Local::now(), zone::check_local)? {
+    match moment_at(text, Timestamp::now(), local_zone)? {
         time if time > clock::now().plus(CLOCK_TOLERANCE_MS) => {
             Err(format!("{} is in the future: add the date, or the zone", shown(time)))
         }
@@ -43,36 +41,47 @@ pub(super) fn moment(text: &str) -> Result<WallMs, String> {
     }
 }
 
-/// Parses a time. A time without a zone is in the zone of `now`, and is refused if `check_zone` fails. A local time that occurs
-/// twice, at the end of daylight saving time, means the earlier moment.
-fn moment_at<Zone: TimeZone>(
-    text: &str,
-    now: &DateTime<Zone>,
-    check_zone: fn() -> Result<(), String>,
-) -> Result<WallMs, String> {
-    let of_millis = |millis: i64| WallMs(millis.max(0).unsigned_abs());
-    let text = cleaned(text);
+/// Returns the zone of this machine. Fails if `TZ` names an unknown zone, and warns if the machine has no zone at all.
+fn local_zone() -> Result<TimeZone, String> {
+    const REMEDY: &str = "add the zone to the time, as in 14:05+01:00 or 13:05Z";
+    TimeZone::try_system().or_else(|_| match std::env::var("TZ") {
+        // The container image has no files of zones.
+        Ok(zone) if ["GMT", "Etc/UTC"].contains(&zone.trim_start_matches(':')) => Ok(TimeZone::UTC),
+        Ok(zone) => Err(format!("this machine lacks the zone TZ={}: {REMEDY}", output::escaped(&zone))),
+        Err(_) => {
+            output::note(format_args!(
+                "this machine has no zone, so the time is read as UTC. If that is wrong, {REMEDY}"
+            ));
+            Ok(TimeZone::UTC)
+        }
+    })
+}
+
+/// Parses a time. A time without a zone is in `local_zone`. A local time that occurs twice, at the end of daylight saving time,
+/// means the earlier moment. A time without a date is today in its zone.
+fn moment_at(text: &str, now: Timestamp, local_zone: fn() -> Result<TimeZone, String>) -> Result<WallMs, String> {
+    const EXPECTED: &str =
+        "expected a time such as '2027-01-31 14:05', 2027-01-31T14:05:30+01:00, 14:05Z, or 10m for ten minutes ago";
+    let wall_ms = |time: Timestamp| WallMs(time.as_millisecond().max(0).unsigned_abs());
+    let text = trim_pasted(text);
     if let Ok(ago) = duration(text.trim_end_matches("ago")) {
-        return Ok(earlier(of_millis(now.timestamp_millis()), ago));
+        return Ok(earlier(wall_ms(now), ago));
     }
-    let text = text.to_uppercase().replace("UTC", "Z").replace("GMT", "Z").replace('T', " ").replace(',', ".");
-    let completed = [text.clone(), format!("{} {text}", now.date_naive()), format!("{text} 00:00")];
-    for (text, form) in itertools::iproduct!(&completed, ["%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%d %H:%M"]) {
-        if let Ok(time) = DateTime::parse_from_str(text, &format!("{form} %#z")) {
-            return Ok(of_millis(time.timestamp_millis()));
-        }
-        if let Ok(time) = NaiveDateTime::parse_from_str(text, form) {
-            check_zone()?;
-            let local = now.timezone().from_local_datetime(&time).map(|time| time.timestamp_millis());
-            return local
-                .earliest()
-                .min(local.latest())
-                .map(of_millis)
-                .ok_or_else(|| "the local clocks skip that time".to_owned());
-        }
+    let text = text.to_uppercase().replace("UTC", "Z").replace("GMT", "Z").replace('Z', "+00");
+    let text = text.replace('T', " ").replace(',', ".");
+    let forms = itertools::iproduct!(["%Y-%m-%d ", ""], ["%H:%M:%S%.f", "%H:%M"], ["", " %z", " %:::z"]);
+    let mut forms = forms.map(|(date, time, offset)| [date, time, offset].concat()).chain(["%Y-%m-%d".to_owned()]);
+    let fields = forms.find_map(|form| strtime::parse(form, &text).ok()).ok_or(EXPECTED)?;
+    let zone = fields.offset().map_or_else(local_zone, |offset| Ok(TimeZone::fixed(offset)))?;
+    let date = match fields.year() {
+        Some(_) => fields.to_date().map_err(|_| EXPECTED)?,
+        None => zone.to_datetime(now).date(),
+    };
+    let moment = zone.to_ambiguous_timestamp(date.to_datetime(fields.to_time().map_err(|_| EXPECTED)?));
+    if let AmbiguousOffset::Gap { .. } = moment.offset() {
+        return Err("the local clocks skip that time".to_owned());
     }
-    Err("expected a time such as '2027-01-31 14:05', 2027-01-31T14:05:30+01:00, 14:05Z, or 10m for ten minutes ago"
-        .to_owned())
+    moment.earlier().map(wall_ms).map_err(|_| EXPECTED.to_owned())
 }
 
 #[cfg(test)]
@@ -82,7 +91,14 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<String, String> {
-        moment_at(text, &DateTime::parse_from_rfc3339("2027-01-31T14:15:00+01:00").unwrap(), || Ok(())).map(shown)
+        let berlin = || Ok(TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap());
+        moment_at(text, "2027-01-31T14:15:00+01:00".parse().unwrap(), berlin).map(shown)
+    }
+
+    #[test]
+    fn repeated_local_time_is_the_earlier_and_skipped_one_is_refused() {
+        assert_eq!(read("2026-10-25 02:30").unwrap(), "2026-10-25T00:30:00.000Z");
+        assert_eq!(read("2026-03-29 02:30").unwrap_err(), "the local clocks skip that time");
     }
 
     #[test]

@@ -339,9 +339,7 @@ fn file_layer(path: &OsString, problems: &mut Vec<ConfigProblem>) -> Option<Laye
     // Pass the text to the `config` crate. Given the path of a missing file, the crate would try similar names.
     let values = file.and_then(|bytes| {
         let text = text::decode(&bytes).map_err(|error| format!("it {error}"))?;
-        File::from_str(text.trim_start_matches('\u{feff}'), FileFormat::Toml)
-            .collect()
-            .map_err(|error| text::toml_fault(&text, &error.to_string()))
+        File::from_str(&text, FileFormat::Toml).collect().map_err(|error| text::toml_fault(&text, &error.to_string()))
     });
     match values {
         Ok(values) => Some(known_settings(values, |key| format!("{key} (in {shown})"), problems)),

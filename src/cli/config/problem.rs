@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use causeway_util::text::BOM;
+
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigProblem {
     /// A setting has an invalid value.
@@ -36,7 +38,7 @@ pub enum ConfigProblem {
 
 /// Returns a value in quotes. If it has invisible characters, these are escaped.
 fn shown(value: &str) -> String {
-    let is_hidden = |c: char| c.is_control() || (c.is_whitespace() && c != ' ') || c == '\u{feff}';
+    let is_hidden = |c: char| c.is_control() || (c.is_whitespace() && c != ' ') || c == BOM;
     if value.contains(is_hidden) { format!("{value:?}") } else { format!("'{value}'") }
 }
 
@@ -57,22 +59,6 @@ impl std::error::Error for ConfigProblems {}
 /// Returns the most similar of `names` if `name` may be a mistyped form of it: with at most three wrong letters, and at
 /// most one in three.
 pub(crate) fn nearest<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let (distance, nearest) = names.map(|known| (edits(name, known), known)).min()?;
+    let (distance, nearest) = names.map(|known| (strsim::levenshtein(name, known), known)).min()?;
     (distance <= (name.len() / 3).min(3)).then_some(nearest)
-}
-
-/// Returns the Levenshtein distance: how many bytes must be inserted, removed or replaced to change one word into the
-/// other.
-fn edits(from: &str, to: &str) -> usize {
-    let mut row: Vec<usize> = (0..=to.len()).collect();
-    for (line, left) in from.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = line + 1;
-        for (column, right) in to.bytes().enumerate() {
-            let replaced = diagonal + usize::from(left != right);
-            diagonal = row[column + 1];
-            row[column + 1] = replaced.min(row[column] + 1).min(diagonal + 1);
-        }
-    }
-    row[to.len()]
 }

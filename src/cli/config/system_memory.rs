@@ -1,7 +1,11 @@
 //! How much memory Linux lets this process use.
+//!
+//! `procfs` has no reader for the limits of control groups, so this module reads their files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
+
+use procfs_core::{FromRead, ProcessCGroup, ProcessCGroups};
 
 /// Version 1 of control groups shows no limit as a number near 2⁶³, and version 2 as `max`.
 const UNLIMITED: u64 = 1 << 60;
@@ -17,8 +21,8 @@ pub(crate) struct SystemMemory {
 impl SystemMemory {
     /// Reads the limits from `proc` and `sys` in the directory `root`, which is `/` except in tests.
     pub(super) fn read(root: &Path) -> Self {
-        let lines = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
-        let groups = Vec::from_iter(lines.lines().filter_map(|line| ControlGroup::of_line(root, line)));
+        let entries = ProcessCGroups::from_file(root.join("proc/self/cgroup")).into_iter().flatten();
+        let groups = Vec::from_iter(entries.filter_map(|entry| ControlGroup::of_entry(root, &entry)));
         Self {
             own: groups.iter().find_map(ControlGroup::own_limit),
             least: groups.iter().flat_map(ControlGroup::all_limits).chain(host_bytes(root)).min(),
@@ -31,6 +35,7 @@ pub(crate) fn usable_bytes() -> Option<u64> {
     SystemMemory::read(Path::new("/")).least
 }
 
+/// `procfs::Meminfo` rejects a file that lacks any of the usual lines, as that of the sandbox gVisor does.
 fn host_bytes(root: &Path) -> Option<u64> {
     let lines = fs::read_to_string(root.join("proc/meminfo")).ok()?;
     let total = lines.lines().find_map(|line| line.strip_prefix("MemTotal:")?.strip_suffix("kB"))?;
@@ -46,14 +51,12 @@ struct ControlGroup {
 }
 
 impl ControlGroup {
-    /// Returns `None` for a line of `/proc/self/cgroup` that is about other resources.
-    fn of_line(root: &Path, line: &str) -> Option<Self> {
-        let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
-        let (mount, files): (_, &[_]) = match controllers {
-            "" => ("sys/fs/cgroup", &["memory.max", "memory.high"]),
-            _ if controllers.split(',').any(|name| name == "memory") => {
-                ("sys/fs/cgroup/memory", &["memory.limit_in_bytes"])
-            }
+    /// Returns `None` for an entry of `/proc/self/cgroup` that is about other resources.
+    fn of_entry(root: &Path, entry: &ProcessCGroup) -> Option<Self> {
+        let group = entry.pathname.strip_prefix('/')?;
+        let (mount, files): (_, &[_]) = match &entry.controllers[..] {
+            [] => ("sys/fs/cgroup", &["memory.max", "memory.high"]),
+            names if names.iter().any(|name| name == "memory") => ("sys/fs/cgroup/memory", &["memory.limit_in_bytes"]),
             _ => return None,
         };
         let mount = root.join(mount);

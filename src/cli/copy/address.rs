@@ -36,7 +36,7 @@ impl ServerAddress {
         password_file: Option<&Path>,
         ca_file: Option<&Path>,
     ) -> Result<Self, CliError> {
-        let url = url.trim_start_matches('\u{feff}').trim().trim_matches(['"', '\'']);
+        let url = text::trim_pasted(url);
         let password = password_file.map(read_password).transpose()?;
         let mut address = Self::from_url(url, password).map_err(|why| match has_redis_name(Path::new(url)) {
             true => CliError::Usage(format!("{argument} {REDIS_FILE_REMEDY}")),
@@ -123,7 +123,7 @@ fn non_empty(bytes: Vec<u8>) -> Option<Vec<u8>> {
 fn read_password(path: &Path) -> Result<Vec<u8>, CliError> {
     let bytes = fs::read(path).map_err(CliError::file(path))?;
     let text = text::decode(&bytes).map_err(|why| CliError::Usage(format!("{} {why}", path.display())))?;
-    Ok(text.trim_start_matches('\u{feff}').trim().into())
+    Ok(text.trim().into())
 }
 
 impl fmt::Display for ServerAddress {

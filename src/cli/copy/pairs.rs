@@ -132,6 +132,5 @@ fn options(job: &CopyJob, arguments: &CopyArgs) -> Result<String, CliError> {
 fn word(text: &OsStr) -> Result<String, CliError> {
     let plain = text.to_str().filter(|text| !text.contains(char::is_control));
     let plain = plain.ok_or_else(|| CliError::Usage(format!("--pairs can't print {text:?} as a line of text")))?;
-    let needs_quotes = plain.contains(|letter: char| !letter.is_ascii_alphanumeric() && !"/:.@_-".contains(letter));
-    Ok(if needs_quotes { output::quoted(plain) } else { plain.to_owned() })
+    Ok(output::quoted(plain))
 }

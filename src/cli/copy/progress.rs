@@ -1,30 +1,24 @@
 //! What `causeway copy` prints: a bar on a terminal, a line for each omission, and a summary.
 
-use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use bytesize::ByteSize;
+use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::failure::CliError;
 use crate::output::{self, counted};
 
-const BAR_WIDTH: u64 = 24;
-const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
+const WITH_TOTAL: &str = "[{bar:24}] {percent:>3} %  {pos} of {len} keys  {per_sec:0}";
+const WITHOUT_TOTAL: &str = "{pos} keys  {per_sec:0}";
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(5);
-const CLEAR_LINE: &str = "\r\x1b[K";
 
 pub(super) struct Progress {
-    /// The number of keys to copy, if that is known at the start.
-    expected: Option<u64>,
-    visited: u64,
+    /// Counts the visited keys. It is drawn only on a terminal, and cleared when it is dropped.
+    bar: ProgressBar,
     copied: u64,
     omissions: u64,
     /// How many keys the target has evicted during the copy into its caches.
     evicted: u64,
-    began: Instant,
-    is_terminal: bool,
-    /// When the bar was drawn, if it is on the screen.
-    drawn: Option<Instant>,
     /// Only `--follow` works in rounds.
     round: Option<RoundProgress>,
 }
@@ -36,26 +30,23 @@ struct RoundProgress {
 }
 
 impl Progress {
+    /// `expected` is the number of keys to copy, if that is known at the start.
     pub(super) fn new(expected: Option<u64>) -> Self {
-        let is_terminal = io::stderr().is_terminal();
-        Self {
-            expected,
-            visited: 0,
-            copied: 0,
-            omissions: 0,
-            evicted: 0,
-            began: Instant::now(),
-            is_terminal,
-            drawn: None,
-            round: None,
-        }
+        let (bar, template) = match expected {
+            Some(keys) => (ProgressBar::new(keys), WITH_TOTAL),
+            None => (ProgressBar::no_length(), WITHOUT_TOTAL),
+        };
+        let style = ProgressStyle::with_template(template).expect("the template is valid").progress_chars("#-");
+        Self::with_bar(bar.with_style(style))
     }
 
     /// Returns a progress that draws no bar.
     pub(super) fn hidden() -> Self {
-        let mut progress = Self::new(None);
-        progress.is_terminal = false;
-        progress
+        Self::with_bar(ProgressBar::hidden())
+    }
+
+    fn with_bar(bar: ProgressBar) -> Self {
+        Self { bar, copied: 0, omissions: 0, evicted: 0, round: None }
     }
 
     pub(super) fn begin_round(&mut self) {
@@ -64,7 +55,7 @@ impl Progress {
 
     /// Counts a reply of the source: a page of a large key, or the first pages of a batch.
     pub(super) fn count_read(&mut self, bytes: usize) {
-        self.show();
+        self.bar.tick();
         let Some(round) = &mut self.round else { return };
         round.bytes += bytes as u64;
         if round.next_report <= Instant::now() {
@@ -74,13 +65,16 @@ impl Progress {
     }
 
     pub(super) fn count_key(&mut self, is_copied: bool) {
-        self.visited += 1;
         self.copied += u64::from(is_copied);
-        self.show();
+        // The source may have got more keys since the start.
+        if self.bar.length() == Some(self.bar.position()) {
+            self.bar.inc_length(1);
+        }
+        self.bar.inc(1);
     }
 
     pub(super) fn has_met_keys(&self) -> bool {
-        self.visited > 0
+        self.bar.position() > 0
     }
 
     pub(super) fn count_evicted(&mut self, keys: u64) {
@@ -89,46 +83,17 @@ impl Progress {
 
     pub(super) fn leave_out(&mut self, what: &str, why: &str) -> Result<(), CliError> {
         self.omissions += 1;
-        self.hide();
-        match output::line(format_args!("left out {what}: {why}")) {
+        match self.bar.suspend(|| output::line(format_args!("left out {what}: {why}"))) {
             // The copy goes on if the output is closed. `Closed` would end it early, with the exit code 0.
             Err(CliError::Closed) => Ok(()),
             printed => printed,
         }
     }
 
-    fn show(&mut self) {
-        if !self.is_terminal || self.drawn.is_some_and(|drawn| drawn.elapsed() < REDRAW_INTERVAL) {
-            return;
-        }
-        let visited = self.visited;
-        let extent = match self.expected.map(|expected| expected.max(visited).max(1)) {
-            Some(all) => {
-                let bar = "#".repeat((BAR_WIDTH * visited / all) as usize);
-                let width = BAR_WIDTH as usize;
-                format!("[{bar:-<width$}] {:3} %  {visited} of {all} keys", 100 * visited / all)
-            }
-            None => counted(visited, "key"),
-        };
-        // If the terminal is gone, nobody needs the bar.
-        let _ = write!(io::stderr(), "{CLEAR_LINE}{extent}  {:.0}/s", self.keys_per_second());
-        self.drawn = Some(Instant::now());
-    }
-
-    fn hide(&mut self) {
-        if self.drawn.take().is_some() {
-            let _ = write!(io::stderr(), "{CLEAR_LINE}");
-        }
-    }
-
-    fn keys_per_second(&self) -> f64 {
-        self.copied as f64 / self.began.elapsed().as_secs_f64()
-    }
-
-    pub(super) fn finish(mut self) -> Result<(), CliError> {
-        self.hide();
+    pub(super) fn finish(self) -> Result<(), CliError> {
+        self.bar.finish_and_clear();
         let keys = counted(self.copied, "key");
-        let seconds = self.began.elapsed().as_secs_f64();
+        let seconds = self.bar.elapsed().as_secs_f64();
         let evictions = match self.evicted {
             0 => String::new(),
             count => format!("; TO is a full cache, and has evicted {} meanwhile", counted(count, "key")),
@@ -138,12 +103,5 @@ impl Progress {
             0 => printed,
             count => Err(CliError::Negative(format!("the copy is incomplete: {}", counted(count, "omission")))),
         }
-    }
-}
-
-impl Drop for Progress {
-    /// Clears the bar, so that an error message gets a line of its own.
-    fn drop(&mut self) {
-        self.hide();
     }
 }

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 
 use causeway_protocol::types::key_name::database_of;
+use causeway_util::text::trim_pasted;
 
 use super::slots::SlotSet;
 use crate::failure::CliError;
@@ -61,11 +62,10 @@ impl KeySelection {
 
     fn mistake(&self) -> Option<String> {
         let text = String::from_utf8_lossy(self.text());
-        let is_wrapping = |letter: char| letter.is_whitespace() || "\"'“”‘’\u{feff}".contains(letter);
         let has_wildcard = self.text().iter().any(|byte| WILDCARDS.contains(byte));
         let database = database_of(&text);
         match self {
-            _ if text.trim_matches(is_wrapping) != text => {
+            _ if trim_pasted(&text) != text => {
                 Some("leave out the quotes, blanks and line breaks at its ends".to_owned())
             }
             _ if database > 0 => {

@@ -48,13 +48,15 @@ pub(super) fn changed(script: &str, leaving: &[SiteHost], staying: &[HostFolder]
 
 /// Returns the text after `CAUSEWAY_NODE=`, if the script begins with that assignment.
 fn after_assignment(script: &str) -> Option<&str> {
-    const BLANKS: [char; 3] = [' ', '\t', '\u{feff}'];
+    const BLANKS: [char; 2] = [' ', '\t'];
     let command = script.trim_start_matches(BLANKS);
     command.strip_prefix("export").unwrap_or(command).trim_start_matches(BLANKS).strip_prefix(ASSIGNMENT)
 }
 
 /// Splits off a word of the shell, and removes its quotes. In quotes or after a backslash, it may have blanks and
 /// several lines.
+///
+/// `shlex` can't do this: it takes `;` for a part of the word, and does not say where the word ends.
 fn first_word(text: &str) -> (String, &str) {
     let mut word = String::new();
     let mut rest = text;

@@ -122,7 +122,7 @@ impl MemberSettings {
     }
 
     fn parse(text: &str) -> Result<Self, ConfigError> {
-        let file = File::from_str(text.trim_start_matches('\u{feff}'), FileFormat::Toml);
+        let file = File::from_str(text, FileFormat::Toml);
         let is_added = |key: &String| OF_TEMPLATE.split(' ').all(|known| known != key);
         let as_text = |value: Value| {
             if let ValueKind::Array(_) = value.kind { items(&value).join(",") } else { value.to_string() }

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use causeway_util::text::trim_pasted;
 use rustls::pki_types::DnsName;
 
 use crate::output;
@@ -19,8 +20,7 @@ impl SiteHost {
     pub(super) fn parse_all(arguments: &[String]) -> Result<Vec<Self>, String> {
         let is_separator = |letter: char| letter.is_whitespace() || letter == ',';
         let words = arguments.iter().flat_map(|argument| argument.split(is_separator));
-        let words = words.map(|word| word.trim_matches(['\u{feff}', '"', '\'']));
-        words.filter(|word| !word.is_empty()).map(Self::parse).collect()
+        words.map(trim_pasted).filter(|word| !word.is_empty()).map(Self::parse).collect()
     }
 
     pub(super) fn parse(text: &str) -> Result<Self, String> {

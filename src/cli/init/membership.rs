@@ -8,7 +8,8 @@ use super::folder::{CA, CONFIG, HostFolder, SECRET, SharedFiles, TOKENS};
 use super::host::SiteHost;
 use super::plan::FilePlan;
 use super::{
-    CA_KEY, CLIENT_ENV, InitArgs, MIN_MAJORITY_HOSTS, client_env, follower, own_settings, read_text, shell_word,
+    CA_KEY, CLIENT_ENV, InitArgs, MIN_MAJORITY_HOSTS, client_env, follower, own_settings, read_secret, read_text,
+    shell_word,
 };
 use crate::failure::CliError;
 use crate::output;
@@ -43,7 +44,8 @@ pub(super) fn change(init: &InitArgs, leaving: &[SiteHost], joining: &[SiteHost]
     let mut plan = FilePlan::new(dir);
     for folder in &new {
         let read = |name| read_text(&dir.join(first.file(name)));
-        let shared = SharedFiles { ca: read(CA)?, secret: read(SECRET)?, tokens: read(TOKENS)? };
+        let secret = read_secret(&dir.join(first.file(SECRET)))?;
+        let shared = SharedFiles { ca: read(CA)?, secret, tokens: read(TOKENS)? };
         let issued = ClusterAuthority::read(&dir.join(CA_KEY))?.issue(folder, &shared.ca, init.days)?;
         folder.create(&mut plan, &shared, issued);
     }

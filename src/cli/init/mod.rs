@@ -25,7 +25,7 @@ use causeway_util::text;
 use clap::Args;
 
 use self::authority::ClusterAuthority;
-use self::folder::{CA, COMPOSE, HostFolder, NODE_FILES};
+use self::folder::{CA, COMPOSE, HostFolder, NODE_FILES, SECRET};
 use self::host::SiteHost;
 use self::own_settings::NodePorts;
 use self::plan::FilePlan;
@@ -192,7 +192,8 @@ fn install(folder: &Path, volume: &Path) -> Result<(), CliError> {
     } else {
         ("node", &NODE_FILES[..])
     };
-    let texts = names.iter().map(|name| read_text(&folder.join(name))).collect::<Result<Vec<_>, _>>()?;
+    let read = |name| if name == SECRET { read_secret(&folder.join(name)) } else { read_text(&folder.join(name)) };
+    let texts = names.iter().copied().map(read).collect::<Result<Vec<_>, _>>()?;
     for (name, text) in names.iter().zip(texts) {
         let path = volume.join(name);
         secrets::write_atomically(&path, &text, 0o640, |new| fs::rename(new, &path)).map_err(CliError::file(&path))?;
@@ -203,6 +204,13 @@ fn install(folder: &Path, volume: &Path) -> Result<(), CliError> {
 fn shell_word(path: &Path) -> Result<String, CliError> {
     let not_text = || CliError::Usage(format!("the path {} is not UTF-8: choose another --dir", path.display()));
     path.to_str().map(output::quoted).ok_or_else(not_text)
+}
+
+fn read_secret(path: &Path) -> Result<String, CliError> {
+    secrets::read_secret_text(path).map_err(|why| match why {
+        secrets::SecretsError::Io(error) => CliError::file(path)(error),
+        _ => CliError::Usage(format!("{} {why}", path.display())),
+    })
 }
 
 fn read_text(path: &Path) -> Result<String, CliError> {

@@ -3,6 +3,7 @@
 //! and their tokens.
 
 use causeway_net::shards::{ALL_SLOTS, MAX_SHARDS, Shard, ShardMap};
+use causeway_util::text::trim_pasted;
 use itertools::Itertools;
 
 use super::folder::{CA, MemberSettings};
@@ -28,7 +29,7 @@ impl NamedShard {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         const MAX_NAME_BYTES: usize = 64;
         const EXPECTED: &str = "expected NAME=HOST,HOST..., such as one=one.a.example.com,one.b.example.com";
-        let (name, hosts) = text.trim_matches(['\u{feff}', '"', '\'']).split_once('=').ok_or(EXPECTED)?;
+        let (name, hosts) = trim_pasted(text).split_once('=').ok_or(EXPECTED)?;
         let name = name.trim();
         // The name becomes a directory. Dots are refused, so it can't collide with a file beside it: all their names have a dot.
         let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ordering::StatusOrdered;
 use serde::Deserialize;
 
-use crate::output::{BAD, Cell, GOOD, Table, WAITING, counted, escaped, shown};
+use crate::output::{BAD, Cell, GOOD, Table, WAITING, counted, escaped, shown, styled};
 
 /// A report of this age is out of date: if the node could be reached, there would be a newer one.
 const OLD_MS: u64 = 5_000;
@@ -164,16 +164,16 @@ impl StatusAnswer {
     /// Returns the state of a node as the asked node knows it.
     fn node_state(&self, node: &StatusNode) -> Cell {
         match (&node.facts, self.link_to(node)) {
-            _ if self.has_duplicate_id(node) => Cell::styled("two processes", BAD),
+            _ if self.has_duplicate_id(node) => styled("two processes", BAD),
             (_, Some(StatusLink { away_since: Some(since), .. })) => self.away(since),
-            (Some(facts), _) if facts.is_removed => Cell::styled("removed", BAD),
-            (Some(facts), _) if facts.read_only => Cell::styled("read-only", BAD),
-            (Some(facts), _) if facts.draining == Some(true) => Cell::styled("draining", WAITING),
-            (_, None) if !node.is_self => Cell::styled("unknown", WAITING),
+            (Some(facts), _) if facts.is_removed => styled("removed", BAD),
+            (Some(facts), _) if facts.read_only => styled("read-only", BAD),
+            (Some(facts), _) if facts.draining == Some(true) => styled("draining", WAITING),
+            (_, None) if !node.is_self => styled("unknown", WAITING),
             (Some(StatusReport { catching_up: Some(transfer), .. }), _) => {
-                Cell::styled(format!("catching up from {}, {}", transfer.peer, transfer.shown()), WAITING)
+                styled(format!("catching up from {}, {}", transfer.peer, transfer.shown()), WAITING)
             }
-            _ => Cell::styled("up", GOOD),
+            _ => styled("up", GOOD),
         }
     }
 
@@ -204,11 +204,9 @@ impl StatusAnswer {
         for (node, facts) in self.nodes.iter().filter_map(|node| Some((node, node.facts.as_ref()?))) {
             for link in &facts.links {
                 let waiting = match (&link.state_transfer, link.ops_to_ship) {
-                    (Some(transfer), _) => Cell::styled(format!("whole state, {}", transfer.shown()), WAITING),
+                    (Some(transfer), _) => styled(format!("whole state, {}", transfer.shown()), WAITING),
                     (None, 0) => Cell::from("-"),
-                    (None, ops) => {
-                        Cell::styled(format!("{}, {}", counted(ops, "write"), bytes(link.bytes_to_ship)), WAITING)
-                    }
+                    (None, ops) => styled(format!("{}, {}", counted(ops, "write"), bytes(link.bytes_to_ship)), WAITING),
                 };
                 let oldest = link.oldest_waiting.as_ref().map(|at| self.since(at));
                 let latency = link.latency_ms.as_ref().map(|ms| format!("{:.1} / {:.1} ms", ms.p50, ms.p99));
@@ -230,10 +228,10 @@ impl StatusAnswer {
     fn link_state(&self, from: &StatusNode, link: &StatusLink) -> Cell {
         match (&link.away_since, &link.heard) {
             (Some(since), _) => self.away(since),
-            (None, None) => Cell::styled("not heard yet", WAITING),
-            (None, Some(_)) if self.is_old(from) => Cell::styled("was up", WAITING),
-            (None, Some(_)) if self.is_away_back(from, link) => Cell::styled("up, one way", WAITING),
-            (None, Some(_)) => Cell::styled("up", GOOD),
+            (None, None) => styled("not heard yet", WAITING),
+            (None, Some(_)) if self.is_old(from) => styled("was up", WAITING),
+            (None, Some(_)) if self.is_away_back(from, link) => styled("up, one way", WAITING),
+            (None, Some(_)) => styled("up", GOOD),
         }
     }
 
@@ -246,7 +244,7 @@ impl StatusAnswer {
     }
 
     fn away(&self, since: &str) -> Cell {
-        Cell::styled(format!("away {}", self.since(since)), BAD)
+        styled(format!("away {}", self.since(since)), BAD)
     }
 
     /// Returns how long ago a time was, by the clock of the asked node.

@@ -149,7 +149,7 @@ impl UndoReport {
     fn verdict(&self, count: impl Fn(KeyOutcome) -> u64) -> Result<(), CliError> {
         let keys = |outcome| counted(count(outcome), "key");
         let failure = if count(KeyOutcome::FlushedTwice) > 0 {
-            let words = std::env::args_os().skip(1).map(|word| shell_word(&word.to_string_lossy()));
+            let words = std::env::args_os().skip(1).map(|word| output::quoted(&word.to_string_lossy()));
             format!(
                 "another flush has deleted {} at the same time. This command undoes both: causeway {}",
                 keys(KeyOutcome::FlushedTwice),
@@ -164,13 +164,6 @@ impl UndoReport {
         };
         Err(CliError::Negative(failure))
     }
-}
-
-/// Quotes a word for a shell, unless it needs no quotes.
-fn shell_word(word: &str) -> String {
-    let is_plain =
-        !word.is_empty() && word.chars().all(|letter| letter.is_alphanumeric() || "-_./:,=".contains(letter));
-    if is_plain { word.to_owned() } else { output::quoted(word) }
 }
 
 /// Prints a line. Ignores a closed standard output, so that the exit code still reports the outcome of the undo.

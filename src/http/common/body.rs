@@ -93,12 +93,7 @@ impl RequestBody<'_> {
 
 /// Decodes a body as text, without a byte order mark.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Problem> {
-    const BOM: char = '\u{feff}';
-    match text::decode(bytes) {
-        Ok(Cow::Borrowed(text)) => Ok(text.strip_prefix(BOM).unwrap_or(text).into()),
-        Ok(owned) => Ok(owned),
-        Err(error) => Err(Problem::new(Kind::BadUtf8, format!("the body {error}"))),
-    }
+    text::decode(bytes).map_err(|error| Problem::new(Kind::BadUtf8, format!("the body {error}")))
 }
 
 /// Reads a body that must be JSON, without parsing it.

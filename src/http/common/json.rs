@@ -123,6 +123,9 @@ fn found(text: &str, line: usize, column: usize) -> String {
         text.trim_start().starts_with('\'') || after_brace.is_some_and(|rest| !rest.starts_with(['"', '}']));
     let hint = if text.contains('\0') {
         "; it looks like UTF-16 without a byte order mark: send UTF-8"
+    } else if at == 0 && !found.is_ascii() {
+        // `curl -d @FILE` drops the zero bytes of UTF-16, and the rest decodes as other characters.
+        "; if this is a file in UTF-16, send it unchanged: curl --data-binary @FILE"
     } else if has_other_quotes {
         "; if a shell changed the quotes, send a file: curl --data-binary @FILE"
     } else {

@@ -39,6 +39,8 @@ const MAX_BYTES: u64 = 64 << 10;
 /// The size limit of a file with tokens, which can have many lines.
 const MAX_TOKENS_BYTES: u64 = 4 << 20;
 
+const UTF8_BOM: &str = "\u{feff}";
+
 /// Why a file can't be used. Never shows what the file contains.
 #[derive(Debug, thiserror::Error)]
 pub enum SecretsError {
@@ -50,7 +52,7 @@ pub enum SecretsError {
     #[error("has more than {0} bytes")]
     TooLarge(u64),
     #[error("is neither UTF-8 nor UTF-16 with a byte order mark: save it as UTF-8")]
-    NotText,
+    NotText(#[from] text::NotText),
     #[error("{0}")]
     Unusable(#[from] InvalidSecrets),
     #[error("{0}")]
@@ -95,16 +97,19 @@ impl InvalidFile {
 }
 
 pub fn read(path: &Path) -> Result<Secrets, SecretsError> {
-    Ok(Secrets::parse(&read_text(path, MAX_BYTES)?)?)
+    Ok(Secrets::parse(&read_secret_text(path)?)?)
 }
 
 pub fn read_tokens(path: &Path) -> Result<Tokens, SecretsError> {
-    Ok(Tokens::parse(&read_text(path, MAX_TOKENS_BYTES)?)?)
+    Ok(Tokens::parse(&text::decode(&bytes(path, MAX_TOKENS_BYTES)?)?)?)
 }
 
-/// Reads a text file. Does not strip a UTF-8 byte order mark, which counts as part of a secret (see [`crate::security::auth`]).
-fn read_text(path: &Path, max_bytes: u64) -> Result<String, SecretsError> {
-    Ok(text::decode(&bytes(path, max_bytes)?).map_err(|_| SecretsError::NotText)?.into_owned())
+/// Returns the text of a file with secrets, with its UTF-8 byte order mark if it has one. That mark is part of the first secret,
+/// so a node that dropped it would derive other keys than its peers do from the same file.
+pub fn read_secret_text(path: &Path) -> Result<String, SecretsError> {
+    let bytes = bytes(path, MAX_BYTES)?;
+    let mark = if bytes.starts_with(UTF8_BOM.as_bytes()) { UTF8_BOM } else { "" };
+    Ok(format!("{mark}{}", text::decode(&bytes)?))
 }
 
 fn bytes(path: &Path, max_bytes: u64) -> Result<Vec<u8>, SecretsError> {
@@ -412,6 +417,20 @@ mod tests {
         let before = stamp(&path);
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         assert_ne!(stamp(&path), before);
+    }
+
+    /// A rolling upgrade needs the same keys from the same file.
+    #[test]
+    fn utf8_byte_order_mark_stays_part_of_the_secret() {
+        let (_directory, path) = file_with_one_secret();
+        let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
+        // Without its mark, the last secret would be too short.
+        for marked in [format!("\u{feff}{ONE}"), format!("\u{feff} {ONE}"), format!("\u{feff}{}", &ONE[..31])] {
+            fs::write(&path, format!("{marked}\r\n")).unwrap();
+            assert_eq!(read(&path).unwrap(), Secrets::parse(&marked).unwrap());
+        }
+        fs::write(&path, utf16(&format!("\u{feff}{ONE}\r\n"))).unwrap();
+        assert_eq!(read(&path).unwrap(), Secrets::parse(ONE).unwrap());
     }
 
     #[test]

@@ -1,9 +1,16 @@
 //! Reads OpenTelemetry's variables for traces. As the specification demands, an invalid value is ignored with a
 //! warning.
 //!
-//! The libraries read `OTEL_EXPORTER_OTLP_HEADERS` and `OTEL_SPAN_*` themselves. This module reads the other variables
-//! because the libraries don't read certificates, don't decode `%2C` in attributes, match the sampler's name only in
-//! lower case, and take 0 literally for timeouts, delays and sizes.
+//! The SDK reads `OTEL_EXPORTER_OTLP_HEADERS` and `OTEL_SPAN_*` itself. This module reads the other variables, because
+//! version 0.33 of the SDK gets them wrong:
+//!
+//! | the SDK | test |
+//! |---|---|
+//! | ignores the variables for certificates | `spans_go_to_a_collector_over_tls` |
+//! | ignores `OTEL_SDK_DISABLED` and `OTEL_TRACES_EXPORTER` | `traces_are_off_until_a_collector_is_named` |
+//! | leaves `%2C` in attributes, and knows samplers only in lower case | `standard_otel_variables_apply` |
+//! | accepts a queue of size 0, and ignores an invalid number silently | `invalid_value_is_ignored_with_a_warning` |
+//! | takes a timeout of 0 literally | `zero_export_timeout_uses_the_batch_timeout` |
 
 use std::time::Duration;
 

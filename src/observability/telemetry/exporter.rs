@@ -4,6 +4,7 @@ use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use causeway_net::security::secrets::clean_pem;
 use opentelemetry_otlp::tonic_types::transport::{Certificate, ClientTlsConfig, Identity};
 use opentelemetry_otlp::{WithExportConfig, WithTonicConfig};
 use opentelemetry_sdk::Resource;
@@ -32,7 +33,9 @@ pub(super) fn connect(traces: &TraceOptions) -> Result<opentelemetry_otlp::SpanE
 }
 
 fn tls(traces: &TraceOptions) -> Result<ClientTlsConfig, TelemetryError> {
-    let read = |path: &str| fs::read(path).map_err(|error| TelemetryError::Exporter(format!("{path}: {error}")));
+    let read = |path: &str| {
+        fs::read(path).map(|pem| clean_pem(&pem)).map_err(|error| TelemetryError::Exporter(format!("{path}: {error}")))
+    };
     let config = match &traces.authority {
         Some(path) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read(path)?)),
         None => ClientTlsConfig::new().with_native_roots(),

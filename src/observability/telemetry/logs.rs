@@ -71,34 +71,27 @@ fn is_own_span(metadata: &Metadata<'_>) -> bool {
 
 /// Parses a filter, and returns a warning for each invalid directive. If there is one, the default level is `info` unless the
 /// filter sets another.
+///
+/// [`Targets`] gets one directive at a time, because it rejects a whole filter for one mistake.
 fn targets(filter: &str) -> (Targets, Vec<String>) {
     // `openraft` is off by default, because it logs each lost call as an error. The node logs the important events itself.
     let mut targets = Targets::new().with_target("openraft", LevelFilter::OFF);
     let mut default = None;
     let mut warnings = Vec::new();
-    for directive in filter.split(',').map(str::trim).filter(|directive| !directive.is_empty()) {
-        if let Ok(level) = directive.parse::<LevelFilter>() {
-            default = Some(level);
-            continue;
-        }
-        // A module without a level stands for all of its lines. It may also be a misspelled level.
-        let (target, level) = directive.split_once('=').unwrap_or((directive, "trace"));
-        let level = level.trim().parse::<LevelFilter>().ok().filter(|_| !target.contains('['));
-        if level.is_none() || !directive.contains('=') && !directive.starts_with("causeway") {
+    for directive in filter.replace(char::is_whitespace, "").split(',').filter(|directive| !directive.is_empty()) {
+        // A log filter can't select spans or fields, which stand in brackets.
+        let parsed = directive.parse::<Targets>().ok().filter(|_| !directive.contains('['));
+        let level = parsed.as_ref().and_then(Targets::default_level);
+        // `Targets` takes any bare word for a module, but the word may be a misspelled level.
+        let is_unknown_word = level.is_none() && !directive.contains('=') && !directive.starts_with("causeway");
+        if parsed.is_none() || is_unknown_word {
             warnings.push(format!("'{directive}' is neither off, error, warn, info, debug or trace, nor MODULE=LEVEL"));
         }
-        targets.extend(level.into_iter().flat_map(|level| with_aliases(target.trim()).map(move |name| (name, level))));
+        default = level.or(default);
+        targets.extend(parsed.into_iter().flatten());
     }
     let default = default.unwrap_or(if warnings.is_empty() { LevelFilter::OFF } else { LevelFilter::INFO });
     (targets.with_default(default), warnings)
-}
-
-/// Returns the targets that a module's name stands for. Filters written for 0.4.0 call `causeway_node::owner`
-/// `causeway::node::owner`, and `causeway_net::listen` `causeway::listen`.
-fn with_aliases(module: &str) -> impl Iterator<Item = String> {
-    let aliases =
-        module.strip_prefix("causeway::").map(|path| [format!("causeway_{path}"), format!("causeway_net::{path}")]);
-    aliases.into_iter().flatten().chain([module.to_owned()])
 }
 
 struct ShortLineFormat;
@@ -197,17 +190,6 @@ mod tests {
             ("a=b=c", info, info, 1),
         ] {
             assert_eq!(levels(filter), (own, other, unusable), "{filter}");
-        }
-    }
-
-    #[test]
-    fn log_filter_takes_the_module_names_of_0_4() {
-        let (targets, _) = targets("warn,causeway::node::owner=debug,causeway::security=debug,causeway::signals=debug");
-        for target in ["causeway_node::owner", "causeway_net::security::secrets", "causeway::signals"] {
-            assert!(targets.would_enable(target, &Level::DEBUG), "{target}");
-        }
-        for target in ["causeway_node::expiry", "causeway_net::listen", "causeway"] {
-            assert!(!targets.would_enable(target, &Level::INFO), "{target}");
         }
     }
 }

@@ -43,6 +43,9 @@ async fn spans_go_to_a_collector_over_tls() {
     let authority = Authority::new("traces");
     let collector = Collector::over_tls(&authority.issue(), &authority).await;
     let files = TlsFiles::new(directory.path(), "client", &authority.issue(), &[&authority]);
+    // An editor of Windows has saved one of the files.
+    let saved = format!("\u{feff}{}", authority.pem().replace('\n', "\r\n"));
+    std::fs::write(&files.authorities, Vec::from_iter(saved.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
     let variables = [
         ("OTEL_EXPORTER_OTLP_ENDPOINT", &*collector.endpoint().replace("http://", "https://")),
         ("OTEL_EXPORTER_OTLP_CERTIFICATE", files.authorities.to_str().unwrap()),

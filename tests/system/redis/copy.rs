@@ -196,13 +196,16 @@ async fn the_page_moves_a_redis_in_and_back() {
             continue;
         }
         // `script` gives the command a terminal.
-        let output =
-            Command::new("script").args(["--quiet", "--return", "--command", &line, "/dev/null"]).output().unwrap();
+        let output = Command::new("script")
+            .env("TERM", "xterm")
+            .args(["--quiet", "--return", "--command", &line, "/dev/null"])
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{line}: {output:?}");
         screen += &String::from_utf8_lossy(&output.stdout);
     }
     assert_eq!(contents(&redis), before);
-    assert_eq!(screen.matches(&format!("\r\x1b[Kcopied {keys} keys")).count(), 1, "{screen}");
+    assert_eq!(screen.matches(&format!("\r\x1b[2Kcopied {keys} keys")).count(), 1, "{screen}");
     assert!(screen.contains(&format!("[{}]   0 %  0 of {keys} keys", "-".repeat(24))), "{screen}");
 }
 

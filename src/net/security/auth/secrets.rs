@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use causeway_util::text::BOM;
+
 /// An attacker could guess a shorter secret.
 const MIN_CHARACTERS: usize = 32;
 
@@ -11,9 +13,6 @@ const MAX_SECRETS: usize = 16;
 
 /// The line that stands for unsigned requests.
 const NONE: &str = "none";
-
-/// Some editors put this before the first line.
-const BOM: char = '\u{feff}';
 
 /// The secrets of a cluster. The first signs, all are accepted. `None` is the line `none`, which stands for
 /// unsigned requests. A secret keeps its byte order mark and quotes.
@@ -45,14 +44,10 @@ impl Secrets {
     pub fn parse(text: &str) -> Result<Self, InvalidSecrets> {
         let mut lines = Vec::new();
         let mut seen = BTreeSet::new();
-        let mut bom_comment = None;
         for (index, written) in text.lines().map(str::trim).enumerate() {
             let line = index + 1;
             let characters = written.chars().count();
             let text = written.trim_start_matches(BOM).trim_start();
-            if text.starts_with('#') && text != written && characters >= MIN_CHARACTERS {
-                bom_comment = Some(Some(written.to_owned()));
-            }
             if text.is_empty() || text.starts_with('#') {
                 continue;
             }
@@ -66,8 +61,6 @@ impl Secrets {
             }
             lines.push(parsed);
         }
-        // Releases up to 0.1 sign with a comment behind a byte order mark, as if it were a secret, so accept it.
-        lines.extend(bom_comment);
         match lines.len() {
             0 => Err(InvalidSecrets::Empty),
             _ if lines == [None] => Err(InvalidSecrets::Empty),

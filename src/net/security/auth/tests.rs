@@ -247,13 +247,3 @@ fn secret_is_independent_of_file_encoding() {
         assert!(gate.admit("POST", PUSH, Some(call.header())).is_ok(), "{caller_has:?} at {gate_has:?}");
     }
 }
-
-/// Releases up to 0.1 take such a comment for the first secret, and sign with it.
-#[test]
-fn legacy_bom_comment_is_accepted_but_never_signs() {
-    let comment = "\u{feff}# The secret of the cluster in the shop";
-    let keys = keyring(&[comment, SECRET], "c");
-    assert_eq!(keys.signing_id(), keyring(&[SECRET], "c").signing_id());
-    assert_eq!(keys.ids().count(), 2);
-    assert_eq!(keyring(&["\u{feff}# short", SECRET], "c").ids().count(), 1);
-}

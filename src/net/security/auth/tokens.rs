@@ -8,6 +8,7 @@ use arc_swap::ArcSwap;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use causeway_protocol::types::key_name::database_of;
+use causeway_util::text::trim_pasted;
 use itertools::Itertools;
 use percent_encoding::percent_decode_str;
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
@@ -141,7 +142,7 @@ impl Tokens {
     /// Parses lines `NAME SCOPES PREFIXES HASH`. Empty lines, and those that begin with `#`, are ignored.
     pub fn parse(text: &str) -> Result<Self, InvalidTokens> {
         let mut tokens = BTreeMap::new();
-        for (index, text) in text.trim_start_matches('\u{feff}').lines().map(str::trim).enumerate() {
+        for (index, text) in text.lines().map(str::trim).enumerate() {
             if text.is_empty() || text.starts_with('#') {
                 continue;
             }
@@ -185,8 +186,7 @@ fn is_token(word: &str) -> bool {
 
 /// Returns the token in a text that has exactly one, such as the whole output of `causeway token`.
 pub fn token_in(text: &str) -> Option<&str> {
-    let words = text.split_whitespace().map(|word| word.trim_matches(['\u{feff}', '"', '\'']));
-    words.filter(|word| is_token(word)).exactly_one().ok()
+    text.split_whitespace().map(trim_pasted).filter(|word| is_token(word)).exactly_one().ok()
 }
 
 /// Whether a text is a line of the file, or the hash at its end.

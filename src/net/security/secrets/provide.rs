@@ -6,7 +6,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use super::{InvalidFile, MAX_BYTES, Role, SecretsError, read_text};
+use super::{InvalidFile, Role, SecretsError, read_secret_text};
 use crate::security::auth::Secrets;
 
 /// Where the secrets in the file come from.
@@ -43,7 +43,7 @@ pub fn provide<'a>(path: &Path, source: Option<&'a Path>, mode: u32) -> Result<S
 
 /// Returns the content of a file with valid secrets; `None` if there is no file.
 fn read_valid(path: &Path) -> Result<Option<String>, InvalidFile> {
-    match read_text(path, MAX_BYTES) {
+    match read_secret_text(path) {
         Ok(text) => {
             Secrets::parse(&text).map_err(|why| InvalidFile::new(Role::Secrets, path, why))?;
             Ok(Some(text))

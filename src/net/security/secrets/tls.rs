@@ -63,10 +63,8 @@ fn pem(path: &Path) -> Result<Vec<u8>, SecretsError> {
 /// Repairs PEM that was copied from JSON or YAML: strips indentation, quotes and commas, and turns each literal `\n` into a line
 /// break. No valid PEM section contains those characters. The text around the sections may be in any encoding.
 pub fn clean_pem(bytes: &[u8]) -> String {
-    let text = text::decode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes));
-    let text = text.replace("\\r", "").replace("\\n", "\n");
-    let around = |c: char| c.is_whitespace() || "\u{feff}\"',".contains(c);
-    text.lines().map(|line| line.trim_matches(around)).collect::<Vec<_>>().join("\n")
+    let text = text::decode_lossy(bytes).replace("\\r", "").replace("\\n", "\n").replace(',', "");
+    text.lines().map(text::trim_pasted).collect::<Vec<_>>().join("\n")
 }
 
 /// Returns the TLS configuration of a node. It begins with `material`, which the files had at the start, and changes

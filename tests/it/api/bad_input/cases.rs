@@ -327,8 +327,8 @@ fn json_values() -> Vec<Case> {
         set("a key twice, spelt otherwise", br#"{"values": {"kept": "1", "\u006bept": "1"}}"#, 422, "duplicate-key"),
         set("a value that is not UTF-8", b"{\"values\": {\"kept\": \"\xff\"}}", 422, "bad-utf8"),
         set("a key that is not UTF-8", b"{\"values\": {\"k\xc3\": \"x\"}}", 422, "bad-utf8"),
-        set("UTF-16 out of which zeros were taken", b"\xff\xfe{\"values\": {}}", 422, "bad-utf8")
-            .says("--data-binary @FILE"),
+        set("UTF-16 out of which zeros were taken", b"\xff\xfe{\"values\": {}}", 400, "not-json")
+            .says("UTF-16, send it unchanged: curl --data-binary @FILE"),
         set("half of a pair in a value", br#"{"values": {"kept": "\ud800"}}"#, 422, "bad-utf8")
             .says("half of a UTF-16 pair"),
         set("the wrong half of a pair", br#"{"values": {"kept": "\udc00 and more"}}"#, 422, "bad-utf8")

@@ -1,5 +1,6 @@
 //! `causeway init`: its files, and what it refuses. `deploy::sites` runs a whole cluster from them.
 
+mod encodings;
 mod follower;
 mod ports;
 mod shards;

@@ -17,7 +17,7 @@ async fn printed_pairs_copy_each_key_once() {
     let pairs = [(0, 0, "0-5460"), (0, 1, "5461-8191"), (1, 1, "8192-10921"), (1, 2, "10922-16383")].map(
         |(from, to, slots)| [format!("--slots={slots}"), format!("{}/1", url(old.ports[from])), url(new.ports[to])],
     );
-    let lines = pairs.each_ref().map(|words| format!("causeway copy --prefix='it'\\''s' {}\n", words.join(" ")));
+    let lines = pairs.each_ref().map(|words| format!("causeway copy --prefix=\"it's\" {}\n", words.join(" ")));
     assert_eq!(printed, lines.concat());
     // An address leads to the wrong shard.
     assert!(copy_with(&[&pairs[0][0], &pairs[0][1], &pairs[1][2]]).failed(2).contains("but --slots names"));
