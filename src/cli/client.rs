@@ -78,18 +78,6 @@ impl NodeClient {
         Err(NoAnswer { tried: failures.join(", ") + hint, sent: false })
     }
 
-    /// Like [`send`](Self::send). With `binary`, the answer includes the siblings that are not text. An older node refuses the
-    /// parameter `values` that asks for them. That node holds only text, so the request is repeated without the parameter.
-    pub(super) async fn read(&self, request: &RawRequest, binary: bool) -> Result<RawResponse, NoAnswer> {
-        let answer = self.send(&request.clone().query("values", binary.then_some("base64"))).await?;
-        match answer.problem() {
-            Some(problem) if binary && problem.problem_type == "/problems/unknown-parameter" => {
-                self.only(&answer.node).send(request).await
-            }
-            _ => Ok(answer),
-        }
-    }
-
     /// Like [`send`](Self::send), but a refusal is an error.
     pub(super) async fn ask(&self, request: &RawRequest) -> Result<RawResponse, CliError> {
         let answer = self.send(request).await?;

@@ -138,7 +138,7 @@ fn lacks(behind: &LaggingPeer) -> String {
 
 fn print(drain: &DrainArgs, answer: &RawResponse, text: impl std::fmt::Display) -> Result<(), CliError> {
     match drain.json {
-        true => output::raw_line(answer.body()),
+        true => output::bytes(answer.body()),
         false => output::line(text),
     }
 }

@@ -54,8 +54,8 @@ pub(super) async fn run(get: &GetArgs) -> Result<(), CliError> {
     };
     check_keys(&[&get.key])?;
     let request = RawRequest::get("/read").query("key", &*get.key).query("resolve", resolve);
-    let request = request.query("values", get.base64.then_some("base64"));
-    let answer = client.read(&get.session.apply(request)?, get.all).await?;
+    let request = request.query("values", (get.base64 || get.all).then_some("base64"));
+    let answer = client.send(&get.session.apply(request)?).await?;
     if answer.status() == 404 && answer.header("causeway-siblings") == Some("0") {
         get.session.save(&answer)?;
         return Err(CliError::Negative(format!("key not found: '{}'", output::shown(&get.key))));

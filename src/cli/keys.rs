@@ -5,7 +5,7 @@ use clap::Args;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::client::{NodeClient, PAGE, check_status, parse};
+use super::client::{NodeClient, PAGE, parse};
 use super::failure::CliError;
 use super::nodes::NodeAddresses;
 use super::output::{self, Table};
@@ -50,12 +50,14 @@ struct KeysAnswer {
 
 pub(super) async fn list(list: &ListArgs) -> Result<(), CliError> {
     let request = RawRequest::get("/keys").query("values", list.values.then_some("true"));
-    pages(&list.keys, request, false, if list.values { show_items } else { show_names }).await
+    pages(&list.keys, request, if list.values { show_items } else { show_names }).await
 }
 
 pub(super) async fn conflicts(conflicts: &ConflictsArgs) -> Result<(), CliError> {
-    let request = RawRequest::get("/conflicts").query("values", conflicts.base64.then_some("base64"));
-    pages(&conflicts.keys, request, !conflicts.keys.json, show_conflicts).await
+    // The table shows the siblings that are not text, too.
+    let has_bytes = conflicts.base64 || !conflicts.keys.json;
+    let request = RawRequest::get("/conflicts").query("values", has_bytes.then_some("base64"));
+    pages(&conflicts.keys, request, show_conflicts).await
 }
 
 fn show_names(page: &[Value]) -> Result<(), CliError> {
@@ -92,15 +94,13 @@ fn show_conflicts(page: &[Value]) -> Result<(), CliError> {
 async fn pages(
     keys: &KeysArgs,
     request: RawRequest,
-    binary: bool,
     show: impl Fn(&[Value]) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
     let client = NodeClient::new(&keys.nodes)?;
     let mut after: Option<String> = None;
     loop {
         let request = request.clone().query("prefix", &*keys.prefix).query("limit", PAGE);
-        let answer = client.read(&request.query("after", after.as_deref()), binary).await?;
-        check_status(&answer, None)?;
+        let answer = client.ask(&request.query("after", after.as_deref())).await?;
         let page: KeysAnswer = parse(&answer)?;
         match keys.json {
             true => page.keys.iter().try_for_each(output::line)?,

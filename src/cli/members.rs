@@ -68,11 +68,10 @@ struct MemberNode {
 #[derive(Clone, Debug, Deserialize)]
 struct MemberReport {
     version: String,
-    /// `None` if the node has an older version, which does not report this.
-    removed: Option<BTreeSet<u32>>,
-    unknown_members: Option<Vec<UnlistedMember>>,
-    draining: Option<bool>,
-    ordered: Option<MemberOrdered>,
+    removed: BTreeSet<u32>,
+    unknown_members: Vec<UnlistedMember>,
+    draining: bool,
+    ordered: MemberOrdered,
     links: Vec<MemberLink>,
 }
 
@@ -111,22 +110,22 @@ impl MemberNode {
         Some(MemberList {
             node: self.node?,
             peers: self.facts.as_ref()?.links.iter().map(|link| link.to).collect(),
-            removed: self.removed().cloned().unwrap_or_default(),
-            unknown: self.unknown().into_iter().flatten().collect(),
+            removed: self.removed()?.clone(),
+            unknown: self.unknown()?.into_iter().collect(),
         })
     }
 
     fn removed(&self) -> Option<&BTreeSet<u32>> {
-        self.facts.as_ref()?.removed.as_ref()
+        Some(&self.facts.as_ref()?.removed)
     }
 
     fn unknown(&self) -> Option<Vec<u32>> {
-        Some(self.facts.as_ref()?.unknown_members.as_ref()?.iter().map(|unknown| unknown.node).collect())
+        Some(self.facts.as_ref()?.unknown_members.iter().map(|unknown| unknown.node).collect())
     }
 
     /// Returns what keeps the node out of the group of its ordered databases.
     fn obstacle(&self) -> Option<String> {
-        let group = self.facts.as_ref()?.ordered.as_ref()?.group.as_ref()?;
+        let group = self.facts.as_ref()?.ordered.group.as_ref()?;
         Some(format!("node {}: {}", self.node?, escaped(group.obstacle.as_ref()?)))
     }
 
@@ -138,7 +137,7 @@ impl MemberNode {
             "members": self.list(),
             "removed": self.removed(),
             "unknown_members": self.unknown(),
-            "draining": self.facts.as_ref().and_then(|facts| facts.draining),
+            "draining": self.facts.as_ref().map(|facts| facts.draining),
             "version": self.facts.as_ref().map(|facts| &facts.version),
         })
     }
@@ -151,7 +150,7 @@ impl MembersAnswer {
         let mut others: BTreeMap<u32, Option<String>> = BTreeMap::new();
         for facts in self.nodes.iter().filter_map(|node| node.facts.as_ref()) {
             others.extend(facts.links.iter().filter_map(|link| Some((link.to?, Some(link.address.clone())))));
-            for unknown in facts.unknown_members.iter().flatten() {
+            for unknown in &facts.unknown_members {
                 others.entry(unknown.node).or_default();
             }
         }
@@ -184,7 +183,7 @@ impl MembersAnswer {
             Table::new(&["NODE", "LIST", "REMOVED", "UNKNOWN", "DRAINING", "VERSION", "REPORTED", "ADDRESS"]);
         for row in self.rows() {
             let fact = |fact: Option<String>| Cell::from(fact.unwrap_or_else(|| "?".to_owned()));
-            let draining = row.facts.as_ref().and_then(|facts| facts.draining);
+            let draining = row.facts.as_ref().map(|facts| facts.draining);
             table.row(vec![
                 row.node.map_or("?".to_owned(), |node| node.to_string()).into(),
                 fact(row.list().map(|list| list.join(","))),
@@ -231,7 +230,7 @@ mod tests {
         let heard = |id: &u32| json!({"node": id, "heard": "2026-11-24T14:10:00.000Z"});
         json!({
             "node": id, "address": (id != 0).then(|| format!("http://node{id}:7000")), "age_ms": 20, "facts": {
-                "version": "0.1.0", "removed": removed, "draining": id == 1,
+                "version": "0.1.0", "removed": removed, "draining": id == 1, "ordered": {},
                 "unknown_members": unknown.iter().map(heard).collect::<Vec<_>>(),
                 "links": links.collect::<Vec<_>>(),
             },
@@ -278,14 +277,10 @@ mod tests {
 
     #[test]
     fn a_missing_report_is_no_disagreement() {
-        let old = json!({
-            "node": 1, "address": "http://node1:7000", "age_ms": 20,
-            "facts": {"version": "0.0.9", "links": [{"to": 0, "address": "http://node0:7000"}]},
-        });
         let silent = json!({"node": null, "address": "http://node2:7000", "age_ms": null, "facts": null});
         let mut own = node(0, &[1], &[], &[]);
         own["facts"]["links"].as_array_mut().unwrap().push(json!({"to": null, "address": "http://node2:7000"}));
-        let cluster = cluster(&[own, old, silent]);
+        let cluster = cluster(&[own, node(1, &[0], &[], &[]), silent]);
         assert!(cluster.disagreements().is_empty());
         assert_eq!(cluster.never_answered(), ["http://node2:7000"]);
         assert!(cluster.shown(&[]).contains("0,1,http://node2:7000"));

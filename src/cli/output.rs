@@ -1,7 +1,7 @@
 //! The output of commands: results on standard output, notes on standard error, and tables.
 //!
 //! There are colours only on a terminal, and none if `NO_COLOR` is set. Control characters in keys and values are
-//! escaped, so that they can't control the terminal; only `bytes` and `raw_line` print them unchanged.
+//! escaped, so that they can't control the terminal; only `bytes` prints them unchanged.
 
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
@@ -25,11 +25,6 @@ pub(super) fn bytes(bytes: &[u8]) -> Result<(), CliError> {
     let mut out = io::stdout().lock();
     out.write_all(bytes)?;
     Ok(out.flush()?)
-}
-
-/// Prints a node's JSON as one line. Nodes before 0.7.0 don't end it with a newline.
-pub(super) fn raw_line(line: &[u8]) -> Result<(), CliError> {
-    bytes(&[line.trim_ascii_end(), b"\n"].concat())
 }
 
 /// Prints a line, with its styles if the output can show them.

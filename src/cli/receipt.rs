@@ -43,7 +43,7 @@ pub(super) async fn run(receipt: &ReceiptArgs) -> Result<(), CliError> {
     let client = NodeClient::new(&receipt.nodes)?;
     let answer = client.ask(&RawRequest::get("/writes").segment(&receipt.dot)).await?;
     if receipt.json {
-        return output::raw_line(answer.body());
+        return output::bytes(answer.body());
     }
     let ReceiptAnswer { nodes } = parse(&answer)?;
     let mut table = Table::new(&["NODE", "HAS IT", "VISIBLE AT", "WHY NOT"]);

@@ -79,7 +79,7 @@ impl WriteArgs {
             output::note(format_args!("warning: {}", output::escaped(warning)));
         }
         match self.json {
-            true => output::raw_line(answer.body())?,
+            true => output::bytes(answer.body())?,
             false => output::line(written.sums.values().next().unwrap_or(&written.dot))?,
         }
         if answer.header("idempotency-replayed") == Some("true") {

@@ -9,7 +9,7 @@ use causeway_protocol::format::fetched_ops::{CONTENT_TYPE, FetchedOps};
 use causeway_storage::backup::archive::ArchiveWriter;
 use tokio::time::timeout;
 
-use crate::client::{NodeClient, TIMEOUT, check_status, of_type};
+use crate::client::{NodeClient, TIMEOUT, of_type};
 use crate::failure::CliError;
 
 /// Returns the answer of the first node that accepts a connection, and that node's URL. The node must belong to `cluster`.
@@ -48,9 +48,7 @@ async fn fetch(
     cluster: Option<&str>,
     request: &RawRequest,
 ) -> Result<(FetchedOps, String), CliError> {
-    let answer = client.send(request).await?;
-    check_status(&answer, (answer.status() == 404).then(|| "the node needs release 0.7.0 or later".to_owned()))?;
-    let mut answer = of_type(answer, CONTENT_TYPE)?;
+    let mut answer = of_type(client.ask(request).await?, CONTENT_TYPE)?;
     let node = answer.node.clone();
     let interrupted = || CliError::Failed(format!("{node}: the answer was interrupted"));
     let mut body = Vec::new();

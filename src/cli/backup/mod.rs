@@ -239,8 +239,8 @@ fn list_files(directory: &Path) -> Result<(), CliError> {
     output::line(table)
 }
 
-/// Opens the stream of a backup. Older nodes don't know the parameter `allow_behind`, so it is sent only after a node has
-/// refused the request because it is catching up.
+/// Opens the stream of a backup. The parameter `allow_behind` is sent only after a node has refused the request because it is
+/// catching up, so that the user gets a warning.
 async fn request(client: &NodeClient, allow_behind: bool) -> Result<RawResponse, CliError> {
     let request = RawRequest::get("/backup").stream();
     let answer = client.send(&request).await?;

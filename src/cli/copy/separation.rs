@@ -11,12 +11,11 @@
 //! peers 1=?,2=?             peers 0=v,2=w            undecided: the source may be the successor of v
 //! ```
 //!
-//! In the second row, neither can be a successor: each would have started after the other. In the third row, and if one
-//! node is too old to report boots, the copy needs a proof: a key that all peers of the target have and the source lacks.
+//! In the second row, neither can be a successor: each would have started after the other. In the third row, the copy
+//! needs a proof: a key that all peers of the target have and the source lacks.
 //!
 //! If `INFO` shows no relation, a test key at the target gets half a second to appear at the source. That is the only check behind
-//! a proxy, between two nodes that are too old to report boots, and between nodes that don't list each other and have heard from no
-//! common peer.
+//! a proxy, and between nodes that don't list each other and have heard from no common peer.
 
 use std::time::Duration;
 
@@ -53,13 +52,8 @@ impl ServerRelation {
         if source.is_replica() && source.history().is_some() && source.history() == target.history() {
             return Self::ReplicaOfTarget;
         }
-        let (Some(source_id), Some(target_id)) = (source.get("causeway_node"), target.get("causeway_node")) else {
-            return Self::Unrelated;
-        };
         match (NodeIdentity::of(source), NodeIdentity::of(target)) {
             (Some(source), Some(target)) => Self::of_nodes(&source, &target),
-            (None, Some(target)) if target.may_list(source_id) => Self::Undecided { peers: target.peers.len() },
-            (Some(source), None) if source.may_list(target_id) => Self::Undecided { peers: source.peers.len() },
             _ => Self::Unrelated,
         }
     }
@@ -88,7 +82,7 @@ struct NodeIdentity<'a> {
 }
 
 impl<'a> NodeIdentity<'a> {
-    /// Returns `None` for a node before 0.4.0.
+    /// Returns `None` for a server that is no Causeway node.
     fn of(info: &'a ServerInfo) -> Option<Self> {
         Some(Self {
             cluster: info.get("causeway_cluster")?,
@@ -102,14 +96,10 @@ impl<'a> NodeIdentity<'a> {
         self.peers.iter().map(|(_, boot)| *boot).filter(|boot| *boot != UNKNOWN).chain([self.boot])
     }
 
-    /// Whether a peer has this id, or may have it.
-    fn may_list(&self, id: &str) -> bool {
-        id != self.id && self.peers.iter().any(|(peer, _)| *peer == id || *peer == UNKNOWN)
-    }
-
     /// Whether a peer may have this id, and none has answered with it.
     fn awaits(&self, id: &str) -> bool {
-        self.may_list(id) && !self.peers.iter().any(|(peer, boot)| *peer == id && *boot != UNKNOWN)
+        let may_list = id != self.id && self.peers.iter().any(|(peer, _)| *peer == id || *peer == UNKNOWN);
+        may_list && !self.peers.iter().any(|(peer, boot)| *peer == id && *boot != UNKNOWN)
     }
 }
 
@@ -175,7 +165,7 @@ async fn write_each(target: &mut CopySide, keys: &[String], command: &[u8], opti
 mod tests {
     use super::*;
 
-    /// Takes `ID CLUSTER BOOT PEERS`, or only the id of an older node.
+    /// Takes `ID CLUSTER BOOT PEERS`.
     fn node(words: &str) -> ServerInfo {
         let fields = ["node", "cluster", "boot", "peers"].into_iter().zip(words.split(' '));
         let lines: Vec<_> = fields.map(|(name, value)| format!("causeway_{name}:{value}")).collect();
@@ -194,8 +184,6 @@ mod tests {
             ("0 shop a ", "1 shop b 0=?,2=?", ServerRelation::Unrelated),
             ("0 shop a 1=?,2=?", "1 shop b 0=v,2=w", undecided),
             ("0 shop a ?=?,?=?", "1 shop b 0=v,2=w", undecided),
-            ("0", "1 shop b 0=v,2=w", undecided),
-            ("1", "1 shop b 0=v,2=w", ServerRelation::Unrelated),
         ];
         for (one, other, expected) in cases {
             assert_eq!(ServerRelation::of(&node(one), &node(other)), expected, "from {one} to {other}");

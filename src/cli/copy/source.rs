@@ -43,7 +43,7 @@ pub(super) async fn databases(
     if !found.is_empty() {
         return Ok(found);
     }
-    // Proxies, some other servers and nodes of 0.2.0 list no databases, though they have keys.
+    // Proxies and some other servers list no databases, though they have keys.
     found.extend(first);
     // A server that accepts every database number shows the same keys in each database.
     if named.is_some() || has_database(source, NO_DATABASE).await? {

@@ -25,7 +25,7 @@ pub(super) fn changed(script: &str, leaving: &[SiteHost], staying: &[HostFolder]
         match after_assignment(rest).map(first_word) {
             Some((list, after)) => {
                 let items = list.split([',', '\\']).map(str::trim);
-                // In a script of 0.4.0, each added host has a line that extends the variable.
+                // An assignment may extend the variable.
                 let added = items.filter(|url| !matches!(*url, "" | "$CAUSEWAY_NODE" | "${CAUSEWAY_NODE}"));
                 urls.extend(added.map(str::to_owned));
                 if let Some(next_command) = after.trim_start_matches([' ', '\t']).strip_prefix(';') {

@@ -348,7 +348,7 @@ impl HostFolder {
         let lines = |keys: &[&str]| {
             keys.iter().filter_map(|key| settings.own.get_key_value(*key)).map(line).collect::<String>()
         };
-        // Release 0.7.0 refuses a file with this key, so a cluster without session databases gets only a comment.
+        // A cluster without session databases gets only a comment: "none" would keep a node from remembering a later list.
         let sessions = match databases_text(&settings.redis_sessions).as_str() {
             "none" => "# redis_sessions = \"3\"".to_owned(),
             databases => format!("redis_sessions = {databases:?}"),

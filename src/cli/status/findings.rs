@@ -14,8 +14,7 @@ const LABEL_COLUMNS: usize = 10;
 pub(super) struct FindingsAnswer {
     at: String,
     findings: Vec<StatusFinding>,
-    /// All kinds of findings that the node knows. Empty for a node of release 0.7.0.
-    #[serde(default)]
+    /// All kinds of findings that the node knows.
     kinds: Vec<String>,
     history: Option<StatusHistory>,
 }
@@ -92,7 +91,7 @@ impl FindingsAnswer {
     /// Returns a warning for each ignored kind that the node does not know.
     pub(super) fn unknown_kinds(&self, ignored: &[String]) -> Vec<String> {
         let ignored = ignored.iter().map(|kind| kind.trim().to_ascii_lowercase());
-        let unknown = ignored.filter(|kind| !kind.is_empty() && !self.kinds.is_empty() && !self.kinds.contains(kind));
+        let unknown = ignored.filter(|kind| !kind.is_empty() && !self.kinds.contains(kind));
         let warning = |kind: String| {
             let similar = nearest(&kind, self.kinds.iter().map(String::as_str));
             let remedy = similar.map_or("docs/help/troubleshooting.md lists them".to_owned(), |it| {
@@ -163,7 +162,7 @@ mod tests {
 
     #[test]
     fn findings_are_escaped_and_wrapped() {
-        let answer = json!({"at": "2026-11-24T14:10:00.000Z", "findings": [
+        let answer = json!({"at": "2026-11-24T14:10:00.000Z", "kinds": [], "findings": [
             {
                 "kind": "double-pops", "severity": "critical", "message": "Two nodes popped the same item.",
                 "effect": "Jobs\u{1b}[2J repeat.", "remedy": "Set CAUSEWAY_REDIS_ORDERED now.",

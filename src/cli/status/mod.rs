@@ -49,11 +49,11 @@ pub(super) async fn run(status: &StatusArgs) -> Result<(), CliError> {
     let answer = client.ask(&RawRequest::get("/cluster")).await?;
     let cluster: StatusAnswer = parse(&answer)?;
     if status.json && !status.check {
-        return output::raw_line(answer.body());
+        return output::bytes(answer.body());
     }
     let findings = fetch_findings(status, &client.only(&answer.node)).await;
     let printed = match status.json {
-        true => output::raw_line(answer.body()),
+        true => output::bytes(answer.body()),
         false => output::line(report(&findings, &cluster)),
     };
     // Check the findings before returning `printed`: a closed output leads to exit code 0, which would hide a finding.
@@ -68,15 +68,7 @@ pub(super) async fn run(status: &StatusArgs) -> Result<(), CliError> {
 async fn fetch_findings(status: &StatusArgs, client: &NodeClient) -> Result<FindingsAnswer, CliError> {
     let request = RawRequest::get("/findings");
     let request = if status.history { request.query("history", "true") } else { request };
-    match client.fetch(&request).await {
-        Err(CliError::Refused { status: 400, .. }) if status.history => {
-            Err(CliError::Failed("the node keeps no history, which came with release 0.8.0".to_owned()))
-        }
-        Err(CliError::Refused { status: 404, .. }) => {
-            Err(CliError::Failed("the node has no route /findings, which came with release 0.6.0".to_owned()))
-        }
-        outcome => outcome,
-    }
+    client.fetch(&request).await
 }
 
 /// Returns the findings, or why they are missing, and then the tables.

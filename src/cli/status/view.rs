@@ -19,13 +19,11 @@ pub(super) struct StatusAnswer {
     node: u32,
     cluster: String,
     at: String,
-    /// Release 0.7.0 and older ones do not report it.
-    #[serde(default)]
     backup: StatusBackup,
     nodes: Vec<StatusNode>,
 }
 
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 struct StatusBackup {
     horizon: Option<String>,
     age_ms: Option<u64>,
@@ -59,14 +57,10 @@ struct StatusReport {
     conflicts: u64,
     disk_bytes: u64,
     read_only: bool,
-    // Older versions do not report `twins`, `draining`, `is_removed`, `primary` and `ordered`.
-    #[serde(default)]
     twins: Vec<u32>,
-    draining: Option<bool>,
-    #[serde(default)]
+    draining: bool,
     is_removed: bool,
     primary: Option<u32>,
-    #[serde(default)]
     ordered: StatusOrdered,
     waiting_requests: u64,
     delivery_buffer: u64,
@@ -168,7 +162,7 @@ impl StatusAnswer {
             (_, Some(StatusLink { away_since: Some(since), .. })) => self.away(since),
             (Some(facts), _) if facts.is_removed => styled("removed", BAD),
             (Some(facts), _) if facts.read_only => styled("read-only", BAD),
-            (Some(facts), _) if facts.draining == Some(true) => styled("draining", WAITING),
+            (Some(facts), _) if facts.draining => styled("draining", WAITING),
             (_, None) if !node.is_self => styled("unknown", WAITING),
             (Some(StatusReport { catching_up: Some(transfer), .. }), _) => {
                 styled(format!("catching up from {}, {}", transfer.peer, transfer.shown()), WAITING)

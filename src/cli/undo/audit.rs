@@ -11,9 +11,8 @@ use super::fates::KeyFate;
 use super::history::UndoHistory;
 use super::report::UndoReport;
 use super::unreadable;
-use crate::client::{check_status, parse};
+use crate::client::parse;
 use crate::failure::CliError;
-use crate::output;
 
 /// A request is full once its keys have this many bytes. The last key can add 64 KiB, and JSON escapes can make the body six times as
 /// long. The node takes 1 MiB.
@@ -41,12 +40,7 @@ pub(super) async fn check(
             bytes += key.len() + 1;
             next += 1;
         }
-        let answer = history.node.client.send(&RawRequest::json("POST", "/backup/lookup", &batch.into())).await?;
-        if answer.status() == 404 {
-            output::note("the result is not checked, because the node runs an older release: read the keys");
-            return Ok(());
-        }
-        check_status(&answer, None)?;
+        let answer = history.node.client.ask(&RawRequest::json("POST", "/backup/lookup", &batch.into())).await?;
         note(parse(&answer)?, history, before, report)?;
         // A client may just have deleted a missing key. Read the newest ops now, before the node drops them from its log.
         history.read_node().await?;

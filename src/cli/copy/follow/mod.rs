@@ -89,9 +89,6 @@ async fn open(job: &CopyJob, mut servers: CopyServers) -> Result<(CopyServers, R
         return Err(CliError::Usage("--follow must know the slots of FROM and TO: allow CLUSTER NODES".to_owned()));
     }
     slots.require_common(job.expected_slots.as_ref())?;
-    if source_info.peers() > 0 && source_info.get("causeway_complete_ms").is_none() {
-        return Err(CliError::Usage("--follow needs release 0.7.0 or later at FROM".to_owned()));
-    }
     let announcements = changes::subscribe(source, source_info, job.selection.as_ref().map(KeySelection::text)).await?;
     let database = job.from.database.unwrap_or(0);
     source.require_database(database).await?;

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::{StatusAnswer, StatusNode};
 
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub(super) struct StatusOrdered {
     databases: Vec<u32>,
     majority: bool,

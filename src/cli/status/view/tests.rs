@@ -18,7 +18,8 @@ fn facts(links: &[Value]) -> Value {
     json!({
         "version": "0.1.0", "started": "2026-11-24T13:00:00.000Z", "keys": 12, "siblings": 13, "conflicts": 1,
         "disk_bytes": 1_572_864, "read_only": false, "waiting_requests": 0, "delivery_buffer": 0, "log_ops": 40,
-        "vector": {}, "links": links,
+        "vector": {}, "links": links, "twins": [], "draining": false, "is_removed": false,
+        "ordered": {"databases": [], "majority": false},
     })
 }
 
@@ -31,7 +32,7 @@ fn cluster(reports: &[Value]) -> Value {
         }
     };
     let nodes: Vec<Value> = reports.iter().enumerate().map(node).collect();
-    json!({"node": 0, "cluster": "causeway", "at": "2026-11-24T14:10:00.000Z", "traces_url": null, "nodes": nodes})
+    json!({"node": 0, "cluster": "causeway", "at": "2026-11-24T14:10:00.000Z", "backup": {}, "nodes": nodes})
 }
 
 /// Returns what the command prints, without styles.

@@ -67,7 +67,7 @@ const UNSIGNED: &str = "none";
 /// A parsed header whose claims are not verified yet.
 #[derive(Debug)]
 pub(super) enum PeerHeader<'a> {
-    /// Sent by a node without a secret. Older versions send no header at all, so `from` is unknown.
+    /// Sent by a node without a secret. If a request has no header at all, `from` is unknown.
     Unsigned {
         from: Option<u32>,
     },

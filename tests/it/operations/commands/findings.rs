@@ -83,12 +83,11 @@ async fn status_begins_with_the_findings_and_check_fails_for_any() {
     assert_eq!(ask(port, &["status", "--check", "--watch"]).code, Some(2));
 }
 
-/// `cargo test` builds no release 0.5.0, so a server here answers like it.
+/// A proxy may pass on `/cluster`, but not `/findings`.
 #[tokio::test(flavor = "multi_thread")]
 async fn status_without_findings_shows_the_tables_and_check_gives_no_verdict() {
     let (node, _, _directory) = alone().await;
-    for (status, why) in [(StatusCode::NOT_FOUND, "has no route /findings"), (StatusCode::BAD_GATEWAY, "answered 502")]
-    {
+    for (status, why) in [(StatusCode::NOT_FOUND, "answered 404"), (StatusCode::BAD_GATEWAY, "answered 502")] {
         let cluster = node.api.get("/cluster").await.body;
         let port = spawn_server(Router::new().route("/cluster", get(cluster)).fallback(status)).await;
         let text = ask(port, &["status"]).printed();
