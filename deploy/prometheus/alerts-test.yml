@@ -308,6 +308,7 @@ tests:
     input_series:
       - {series: 'causeway_disk_free_bytes{instance="a"}', values: '1000-2x500'}
       - {series: 'causeway_disk_size_bytes{instance="a"}', values: '2000x500'}
+      - {series: 'causeway_disk_reserve_bytes{instance="a"}', values: '0x500'}
     alert_rule_test:
       - {alertname: CausewayDiskFills, eval_time: 20m}
       - alertname: CausewayDiskFills
@@ -568,7 +569,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'causeway_ordered_standing{instance="a",standing="unordered"}', values: '1x35 0x5'}
-      - {series: 'causeway_ordered_standing{instance="b",standing="upgrading"}', values: '1x20 0x20'}
+      - {series: 'causeway_ordered_standing{instance="b",standing="unordered"}', values: '1x20 0x20'}
     alert_rule_test:
       - {alertname: CausewayUnordered, eval_time: 29m}
       - alertname: CausewayUnordered

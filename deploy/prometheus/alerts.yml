@@ -145,10 +145,10 @@ groups:
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayDiskLow
-        # The rule of the finding disk-low. Nodes before 0.7.0 don't export their reserve.
+        # The rule of the finding disk-low.
         expr: >
           causeway_disk_free_bytes / causeway_disk_size_bytes
-          and (causeway_disk_free_bytes - causeway_disk_reserve_bytes or causeway_disk_free_bytes) < causeway_disk_size_bytes / 10
+          and causeway_disk_free_bytes - causeway_disk_reserve_bytes < causeway_disk_size_bytes / 10
           unless causeway_disk_free_bytes - causeway_disk_reserve_bytes >= causeway_disk_bytes + 2 ^ 30
         for: 1m
         labels: {severity: critical}
@@ -263,7 +263,7 @@ groups:
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayUnordered
-        expr: causeway_ordered_standing{standing=~"unordered|upgrading"} == 1
+        expr: causeway_ordered_standing{standing="unordered"} == 1
         for: 30m
         labels: {severity: warning}
         annotations:

@@ -272,8 +272,8 @@ run_compose() { # run_compose FILTER [OPTION...]
 step_pods() {
   kube=$shared/bin/kube cluster=$target/kube
   [ -x "$kube" ] || { leave_out "the chart on a real Kubernetes, because $kube is missing" && return; }
-  if ! extract_released 0.2.0 deploy/kubernetes || ! extract_released 0.3.0 deploy/helm/causeway; then
-    leave_out "the chart on a real Kubernetes, because 0.2.0 and 0.3.0 are not in this clone's history"
+  if ! extract_released 0.8.0 deploy; then
+    leave_out "the chart on a real Kubernetes, because 0.8.0 is not in this clone's history"
     return
   fi
   need_python kubernetes tests/suites/kubernetes/requirements.txt

@@ -1,7 +1,7 @@
 """Runs the commands of deploy/kubernetes/README.md on a real Kubernetes: `scenarios.py IMAGE SCRATCH [SCENARIO...]`.
 
 `tests/run pods` starts it in the cluster's network. The cluster has the image, also with the tag `next`.
-SCRATCH/0.2.0 has the manifests of that release, and SCRATCH/0.3.0 its chart.
+SCRATCH/0.8.0 has the directory `deploy` of that release.
 The scenarios mostly wait, so several run at once, in namespaces.
 """
 
@@ -116,7 +116,8 @@ def released_chart(new_shell: NewShell) -> None:
     shell = new_shell("released")
     shell.prepare()
     # The old chart runs today's image, which needs the permission.
-    shell.run(f"helm install causeway ../0.3.0 --values values.yaml --set tokens.secretName=,{ANONYMOUS} --wait")
+    chart = "../0.8.0/helm/causeway"
+    shell.run(f"helm install causeway {chart} --values values.yaml --set tokens.secretName=,{ANONYMOUS} --wait")
     clients = Clients(shell).seeded()
     shell.refused(f"{UPGRADE} --set settings.CAUSEWAY_ALLOW_ANONYMOUS=0", "set tokens.secretName")
     shell.refused(f"{UPGRADE} --set replicas=4", "set `joining` first")
@@ -126,8 +127,6 @@ def released_chart(new_shell: NewShell) -> None:
     roll_back(shell, clients)
 
     set_invalid_size(shell, "--set canary=true")
-    # This upgrade finds a StatefulSet that no longer names the ConfigMap of the old pods.
-    shell.run(UPGRADE)
     recreate_old_pods(shell)
     shell.run(f"{UPGRADE} --set settings.CAUSEWAY_CACHE_BYTES=100000000; kubectl rollout status statefulset/causeway")
     with clients.under_load():
@@ -135,7 +134,6 @@ def released_chart(new_shell: NewShell) -> None:
     for node in range(3):
         assert "value: 256Mi" in shell.run(f"kubectl get pod/causeway-{node} --output yaml")
     shell.run(UPGRADE)
-    shell.refused("kubectl get configmap/causeway", "not found")
     assert "CAUSEWAY_RESOLVE" not in shell.run("kubectl get statefulset/causeway --output yaml")
 
 
@@ -160,7 +158,7 @@ def scaling(new_shell: NewShell) -> None:
     with clients.under_load():
         shell.follow("Scaling", 2)
     grow_and_shrink(shell, clients)
-    # The README of 0.5.0 takes the id out of `removed` and sets `joining` in one command.
+    # One command may take the id out of `removed` and set `joining`.
     shell.run(f"{UPGRADE} --set-json 'removed=[]' --set joining=1 --wait")
     shell.refused("kubectl exec causeway-2 -- /causeway members", "node 3 has never answered")
     with clients.watching():
@@ -309,7 +307,7 @@ def kustomize(new_shell: NewShell) -> None:
     shell.prepare()
     manifests = shell.directory / "deploy/kubernetes"
     current = manifests.rename(shell.directory / "current")
-    shutil.copytree(shell.directory.parent / "0.2.0", manifests)
+    shutil.copytree(shell.directory.parent / "0.8.0/kubernetes", manifests)
     (manifests / "overlays/mine").mkdir()
     images = [{"name": "causeway", "newName": shell.repository, "newTag": shell.tag}]
     changes = {

@@ -255,11 +255,8 @@ def test_follower_reaches_all_nodes_of_its_site(everything: Documents) -> None:
     assert rule in everything["NetworkPolicy", "shop-causeway"]["spec"]["ingress"]
 
 
-def test_follower_is_optional_and_has_its_defaults_with_reused_values() -> None:
-    for values in [{}, {"follower": None, "restoreArchive": None}]:
-        assert "follower" not in str(documents(template(values)))
-    reused = {"enabled": True, "keep": None, "maxAge": None, "storage": None}
-    assert documents(template({"follower": reused})) == documents(template({"follower": {"enabled": True}}))
+def test_follower_is_optional() -> None:
+    assert "follower" not in str(documents(template({})))
     assert "--keep" not in str(documents(template({"follower": {"enabled": True, "keep": ""}})))
 
 

@@ -15,9 +15,9 @@ def greatest_ages(values: dict[str, Any]) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("age", "ms"), [(None, 300_000), ("90s", 90_000), ("2h", 7_200_000), ("1d", 86_400_000), ("366d", 31_536_000_000)]
+    ("age", "ms"), [("90s", 90_000), ("2h", 7_200_000), ("1d", 86_400_000), ("366d", 31_536_000_000)]
 )
-def test_nodes_get_the_greatest_age_of_the_follower(age: str | None, ms: int) -> None:
+def test_nodes_get_the_greatest_age_of_the_follower(age: str, ms: int) -> None:
     assert greatest_ages({"follower": {"enabled": True, "maxAge": age}}) == [str(ms)]
 
 

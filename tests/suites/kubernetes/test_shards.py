@@ -48,7 +48,6 @@ def test_valid_map_reaches_the_nodes(shards: list[str]) -> None:
 
 @pytest.mark.parametrize("unset", ["", [], None])
 def test_release_without_a_map_is_no_shard(unset: Any) -> None:
-    """Values that are reused from chart 0.7.0 lack `shards`, as they do with `None`."""
     rendered = documents(shard(unset))
     assert SETTING not in variables(rendered)
     assert ("Service", "shop-causeway-shard") not in rendered

@@ -14,7 +14,7 @@
 {{- if and .Values.joining (ne (len $members) (len $ids)) }}
 {{- fail "a node of this site is in `removed` while others are joining" }}
 {{- end }}
-{{- if include "causeway.hasSentinel" . }}
+{{- if .Values.redis.sentinel.enabled }}
 {{- if not .Values.redis.enabled }}
 {{- fail "the Sentinel port needs the Redis port: set redis.enabled=true" }}
 {{- end }}
@@ -131,7 +131,7 @@
 {{- fail (printf "redis.shards can't use %s: the address of this release is %s" $address $service) }}
 {{- end }}
 {{- end }}
-{{- if and (gt (len $entries) 1) (include "causeway.hasSentinel" .) }}
+{{- if and (gt (len $entries) 1) .Values.redis.sentinel.enabled }}
 {{- fail "one of several shards refuses SENTINEL: set redis.sentinel.enabled=false" }}
 {{- end }}
 {{- end }}
@@ -140,8 +140,7 @@
 {{- define "causeway.checkScaling" -}}
 {{- $name := include "causeway.name" . }}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- /* Chart 0.3.0 has the list of peers in a ConfigMap. */}}
-{{- $peers := lookup "v1" "ConfigMap" .Release.Namespace $name | dig "data" "CAUSEWAY_PEERS" "" }}
+{{- $peers := "" }}
 {{- range dig "spec" "template" "spec" "containers" list $set }}
 {{- range .env }}{{ if eq .name "CAUSEWAY_PEERS" }}{{ $peers = .value }}{{ end }}{{ end }}
 {{- end }}

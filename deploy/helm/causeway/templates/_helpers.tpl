@@ -32,11 +32,6 @@ The policy of a StatefulSet can't change, and a slower readiness probe would pro
 {{ semverCompare "<1.34.0-0" .Capabilities.KubeVersion.Version | ternary .Values.minReadySeconds 0 | max 5 }}
 {{- end }}
 
-{{/* Not empty if the nodes have the Sentinel port. Values that are reused from chart 0.3.0 have no `sentinel`. */}}
-{{- define "causeway.hasSentinel" -}}
-{{ if (.Values.redis.sentinel).enabled }}true{{ end }}
-{{- end }}
-
 {{/* CAUSEWAY_REDIS_ORDERED, or empty for the node's default. An empty list names no database. The value may be missing, or the number 0. */}}
 {{- define "causeway.orderedSetting" -}}
 {{ join "," .Values.redis.ordered | nospace | default (kindIs "slice" .Values.redis.ordered | ternary "none" "") }}
@@ -57,7 +52,7 @@ The policy of a StatefulSet can't change, and a slower readiness probe would pro
 {{ join "," .Values.redis.sessions | nospace | replace "none" "" }}
 {{- end }}
 
-{{/* The entries of the map of the shards, separated by commas, or empty. Values that are reused from chart 0.7.0 have no `shards`. */}}
+{{/* The entries of the map of the shards, separated by commas, or empty. */}}
 {{- define "causeway.shards" -}}
 {{ join "," .Values.redis.shards | nospace | splitList "," | compact | join "," }}
 {{- end }}
@@ -107,14 +102,9 @@ refuses it, and the update would wait for it.
 {{- end }}
 {{- end }}
 
-{{/* The values of the follower, as YAML. Values that are reused from chart 0.6.0 lack these defaults. */}}
-{{- define "causeway.follower" -}}
-{{ mergeOverwrite (dict "keep" "7d" "maxAge" "5m" "storage" (dict "size" "10Gi")) .Values.follower | toYaml }}
-{{- end }}
-
 {{/* The follower's `maxAge` in milliseconds, and at most the 365 days that a node accepts. */}}
 {{- define "causeway.backupMaxAgeMs" -}}
-{{- $age := (include "causeway.follower" . | fromYaml).maxAge }}
+{{- $age := .Values.follower.maxAge }}
 {{- $unitMs := get (dict "s" 1000 "m" 60000 "h" 3600000 "d" 86400000) (trunc -1 $age) -}}
 {{ regexFind "[0-9]+" $age | mul $unitMs | min 31536000000 }}
 {{- end }}
@@ -160,7 +150,7 @@ CAUSEWAY_REDIS_SHARDS: {{ quote . }}
 {{- if .Values.redis.orderedMajority }}
 CAUSEWAY_REDIS_ORDERED_MAJORITY: "1"
 {{- end }}
-{{- if include "causeway.hasSentinel" . }}
+{{- if .Values.redis.sentinel.enabled }}
 CAUSEWAY_SENTINEL_LISTEN: "0.0.0.0:26379"
 {{- end }}
 CAUSEWAY_HOSTS: {{ concat (list (printf ".%s" .Release.Namespace) (printf ".%s-nodes" $name)) .Values.hosts | join "," | quote }}
@@ -178,7 +168,7 @@ CAUSEWAY_TOKEN_FILE: "/etc/causeway-tokens/admin"
 {{- if include "causeway.resolvesByNewest" . }}
 {{- $_ := set $defaults "CAUSEWAY_RESOLVE" "newest" }}
 {{- end }}
-{{- if (.Values.follower).enabled }}
+{{- if .Values.follower.enabled }}
 {{- $_ := set $defaults "CAUSEWAY_BACKUP_MAX_AGE_MS" (include "causeway.backupMaxAgeMs" .) }}
 {{- end }}
 {{- range $variable, $value := merge (deepCopy .Values.settings) $defaults }}

@@ -26,12 +26,12 @@ spec:
         {{- if $.Values.redis.enabled }}
         - port: redis
         {{- end }}
-        {{- if include "causeway.hasSentinel" $ }}
+        {{- if $.Values.redis.sentinel.enabled }}
         - port: sentinel
         {{- end }}
     {{- end }}
     {{- range $part := list "backup" "follower" }}
-    {{- if (index $.Values $part | default dict).enabled }}
+    {{- if (index $.Values $part).enabled }}
     - from:
         - podSelector:
             matchLabels:

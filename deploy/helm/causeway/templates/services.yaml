@@ -91,7 +91,7 @@ spec:
       port: 6379
       targetPort: redis
     {{- end }}
-    {{- if include "causeway.hasSentinel" $ }}
+    {{- if $.Values.redis.sentinel.enabled }}
     - name: sentinel
       port: 26379
       targetPort: sentinel

@@ -98,7 +98,7 @@ spec:
             - name: CAUSEWAY_REDIS_ADVERTISE
               value: {{ replace "{id}" "$(CAUSEWAY_NODE_ID)" $address | quote }}
             {{- end }}
-            {{- if and (include "causeway.hasSentinel" .) (.Values.redis.sentinel).advertise }}
+            {{- if and .Values.redis.sentinel.enabled .Values.redis.sentinel.advertise }}
             - name: CAUSEWAY_SENTINEL_ADVERTISE
               value: {{ replace "{id}" "$(CAUSEWAY_NODE_ID)" .Values.redis.sentinel.advertise | quote }}
             {{- end }}
@@ -117,7 +117,7 @@ spec:
             - name: redis
               containerPort: 6379
             {{- end }}
-            {{- if include "causeway.hasSentinel" . }}
+            {{- if .Values.redis.sentinel.enabled }}
             - name: sentinel
               containerPort: 26379
             {{- end }}

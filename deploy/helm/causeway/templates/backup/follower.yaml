@@ -1,6 +1,5 @@
-{{- if (.Values.follower).enabled }}
+{{- if .Values.follower.enabled }}
 {{- $name := include "causeway.name" . }}
-{{- $follower := include "causeway.follower" . | fromYaml }}
 {{- $nodes := list }}
 {{- range include "causeway.members" . | splitList " " }}
 {{- $nodes = append $nodes (printf "%s://%s-%s.%s.svc:8000" (include "causeway.scheme" $) $name . $.Release.Namespace) }}
@@ -15,7 +14,7 @@ metadata:
   annotations:
     helm.sh/resource-policy: keep
 spec:
-  {{- include "causeway.claim" $follower.storage | nindent 2 }}
+  {{- include "causeway.claim" .Values.follower.storage | nindent 2 }}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -43,7 +42,7 @@ spec:
       containers:
         - name: follower
           {{- include "causeway.container" . | nindent 10 }}
-          args: [backup, --follow, /backups/archive{{ with $follower.keep }}, --keep, {{ . }}{{ end }}]
+          args: [backup, --follow, /backups/archive{{ with .Values.follower.keep }}, --keep, {{ . }}{{ end }}]
           # `causeway undo` runs in this container, too, with these variables and this memory.
           env:
             - name: CAUSEWAY_NODE
@@ -58,7 +57,7 @@ spec:
           # There is no liveness probe, because a restart would not bring the nodes back.
           readinessProbe:
             exec:
-              command: [/causeway, backup, --max-age, {{ $follower.maxAge }}, /backups/archive]
+              command: [/causeway, backup, --max-age, {{ .Values.follower.maxAge }}, /backups/archive]
             timeoutSeconds: 5
           volumeMounts:
             - name: backups

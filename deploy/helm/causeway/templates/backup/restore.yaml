@@ -1,4 +1,4 @@
-{{- $archive := .Values.restoreArchive | default dict }}
+{{- $archive := .Values.restoreArchive }}
 {{- if or .Values.restoreFile $archive }}
 {{- $name := include "causeway.name" . }}
 {{- $id := int .Values.site.firstId }}
