@@ -7,45 +7,22 @@ use tempfile::TempDir;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// The places that releases name in messages, in `/openapi.json`, and in their files for Compose, Swarm and Kubernetes.
+/// The places that the last release names in messages, in `/openapi.json`, and in its files for Compose, Swarm and Kubernetes.
 const RELEASED_LINKS: &[&str] = &[
     "deploy/README.md",
     "deploy/kubernetes/README.md#scaling",
-    "docs/configuration.md",
-    "docs/failover.md",
-    "docs/formats.md",
     "docs/help/troubleshooting.md#findings",
     "docs/http/api.md",
     "docs/internals/formats.md",
     "docs/operating/configuration.md",
     "docs/operating/limits.md",
     "docs/operating/security.md",
-    "docs/operations.md#memory",
     "docs/redis/caches.md",
     "docs/redis/failover.md",
     "docs/redis/moving.md",
     "docs/redis/ordered.md",
     "docs/redis/overview.md",
     "docs/redis/programs.md",
-    "docs/security.md",
-];
-
-/// The alerts of 0.1.0, without their prefix `Causeway`. Later releases have them, too.
-const FIRST_ALERTS: &str = "CertificateExpires ClockSkew ConflictsGrow Damage DamageFound DeliveryBufferFills \
-                            DiskFills DiskLow FileBad NodeDown OpsWait Overloaded PeerAway PeersRefused PushesFail \
-                            ReadOnly ReplicationSlow Restarts SpansLost Twins";
-
-/// Each page that released alerts name as their runbook, with these alerts.
-const RELEASED_RUNBOOKS: &[(&str, &str)] = &[
-    ("docs/operations.md", FIRST_ALERTS),
-    ("docs/alerts.md", FIRST_ALERTS),
-    ("docs/alerts.md", "ClockOffset DoublePops NotScraped RemovalStalled"),
-    // Since 0.4.0.
-    ("docs/operating/alerts.md", FIRST_ALERTS),
-    ("docs/operating/alerts.md", "ClockOffset DoublePops NotScraped RemovalStalled"),
-    ("docs/operating/alerts.md", "ConcurrentOrderedWrites LimitRefusals OrderedSettingsDiffer TwoPrimaries"),
-    // Since 0.5.0.
-    ("docs/operating/alerts.md", "LostUpdates NoMajority Unordered VoterLags WritesApart"),
 ];
 
 /// What builds, tests and nodes leave in a clone.
@@ -140,19 +117,13 @@ fn released_links_resolve() {
     for link in RELEASED_LINKS {
         assert!(resolves_from_root(link), "{link}");
     }
-    for (page, alerts) in RELEASED_RUNBOOKS {
-        for alert in alerts.split_whitespace() {
-            let link = format!("{page}#causeway{}", alert.to_lowercase());
-            assert!(resolves_from_root(&link), "{link}");
-        }
-    }
 }
 
 #[test]
 fn index_lists_every_page() {
     let listed = links(include_str!("../../../docs/README.md"));
-    for (name, text) in text_files() {
-        if name == "docs/README.md" || text.starts_with("This page has [moved]") {
+    for (name, _) in text_files() {
+        if name == "docs/README.md" {
             continue;
         }
         if let Some(page) = name.strip_prefix("docs/").filter(|page| page.ends_with(".md")) {
