@@ -24,12 +24,12 @@ const EVENTS_PER_TICK: usize = 32;
 /// The threads. When this is dropped, they end, and so do all tasks on them.
 #[derive(Debug)]
 pub struct Workers {
-    workers: Vec<Worker>,
+    workers: Vec<WorkerThread>,
     next: AtomicUsize,
 }
 
 #[derive(Debug)]
-struct Worker {
+struct WorkerThread {
     runtime: Handle,
     /// Dropping this ends the thread.
     _alive: oneshot::Sender<()>,
@@ -42,7 +42,7 @@ impl Workers {
         count: usize,
         background: impl Fn() -> F,
     ) -> io::Result<Self> {
-        let worker = |index| Worker::start(&format!("{name}-{index}"), background());
+        let worker = |index| WorkerThread::start(&format!("{name}-{index}"), background());
         let workers = (0..count.max(1)).map(worker).collect::<Result<_, _>>()?;
         Ok(Self { workers, next: AtomicUsize::new(0) })
     }
@@ -58,7 +58,7 @@ impl Workers {
     }
 }
 
-impl Worker {
+impl WorkerThread {
     fn start(name: &str, background: impl Future<Output = ()> + Send + 'static) -> io::Result<Self> {
         let runtime = Builder::new_current_thread()
             .enable_all()

@@ -50,7 +50,7 @@ impl SpanWorker {
     ) -> std::io::Result<(Self, SpanQueue)> {
         let (events, inbox) = sync_channel(MAX_EVENTS);
         let span_queue = SpanQueue { recorded: Arc::default(), events: events.clone(), lost: lost.clone() };
-        let state = WorkerState {
+        let state = SpanWorkerState {
             spans: Spans { node, tracer },
             backpressure: ExportBackpressure { provider, health, burst: queue / 4, since: 0 },
             recorded: span_queue.recorded.clone(),
@@ -68,7 +68,7 @@ impl SpanWorker {
     }
 }
 
-struct WorkerState {
+struct SpanWorkerState {
     spans: Spans,
     backpressure: ExportBackpressure,
     recorded: Arc<RecordedOps>,
@@ -78,7 +78,7 @@ struct WorkerState {
     links: BTreeMap<LinkId, FailedAttempts>,
 }
 
-impl WorkerState {
+impl SpanWorkerState {
     fn run(mut self, inbox: &Receiver<SpanEvent>) {
         let _guard = PanicGuard::new("the thread for spans");
         for event in inbox {
