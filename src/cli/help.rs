@@ -39,7 +39,7 @@ pub(super) fn grouped(program: Command) -> Command {
     for (heading, names) in GROUPS {
         template += &format!("\n{heading}:\n");
         for command in names.iter().filter_map(|name| program.find_subcommand(name)) {
-            template += &format!("  {:13}{}\n", command.get_name(), command.get_about().unwrap_or_default());
+            template += &format!("  {:16} {}\n", command.get_name(), command.get_about().unwrap_or_default());
         }
     }
     program.help_template(template + "\nArguments of a node:\n{positionals}\n\nOptions:\n{options}{after-help}")
