@@ -80,7 +80,7 @@ pub(crate) struct ClientSession {
     pub(crate) is_killed: bool,
 }
 
-/// What a client has chosen with `CLIENT REPLY`.
+/// The mode that a client has chosen with `CLIENT REPLY`.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum ReplyMode {
     #[default]

@@ -19,7 +19,7 @@ pub(super) enum SetOperation {
     Difference,
 }
 
-/// What a union, an intersection or a difference does with its result.
+/// The way in which a union, an intersection or a difference delivers its result.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Output {
     Reply,

@@ -21,7 +21,7 @@ pub(crate) struct Plan {
     hints: RetryHints,
 }
 
-/// What earlier attempts have revealed about the steps. Unlike the rest of the plan, these hints carry over to later
+/// Facts about the steps that earlier attempts have revealed. Unlike the rest of the plan, they carry over to later
 /// batches.
 #[derive(Clone, Copy, Default)]
 struct RetryHints {

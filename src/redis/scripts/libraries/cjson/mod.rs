@@ -15,7 +15,7 @@ use crate::scripts::decimal::LUA_DIGITS;
 
 const MAX_INT: usize = i32::MAX as usize;
 
-/// What `encode` does with NaN and the infinities.
+/// How `encode` treats NaN and the infinities.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum InvalidNumbers {
     Refuse,
