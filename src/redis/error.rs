@@ -219,9 +219,7 @@ impl From<SubmitError> for CommandError {
     fn from(error: SubmitError) -> Self {
         let message = error.to_string();
         match error {
-            SubmitError::Overloaded(overloaded) => {
-                BatchDemand { op_bytes: overloaded.own_bytes, ..BatchDemand::NONE }.into()
-            }
+            SubmitError::Overloaded(overloaded) => BatchDemand::for_op(overloaded.own_bytes).into(),
             // Not `READONLY`: a full node still runs deletes, and libraries would repeat them with the rest of their pipeline.
             SubmitError::DiskFull(_) | SubmitError::CacheFull(_) => {
                 Self { scope: ErrorScope::NoSpace, ..refusal("OOM", message) }

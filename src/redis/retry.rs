@@ -1,5 +1,8 @@
 //! The reasons why a batch runs again. A failed attempt has written nothing, and its client never sees the failure.
 
+use std::num::NonZeroUsize;
+
+/// Each error of a command has space for a reason, and the hot paths copy errors. So this type must stay small.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RetryReason {
     /// The batch needs resources, which the next attempt waits for in [admission](crate::exec::admission).
@@ -7,17 +10,19 @@ pub(crate) enum RetryReason {
     /// A record is not in memory while reads of files are slow, so the batch must run on the node's read pool.
     ReadPool,
     /// The batch must end before the step with this index. With `None`, each step must run alone, in an op of its own.
-    Split(Option<usize>),
+    Split(Option<NonZeroUsize>),
     /// The batch may write to an ordered database, or the primary has not accepted it yet.
     Primary,
 }
+
+const _: () = assert!(size_of::<RetryReason>() <= 16);
 
 /// The resources that a batch needs beyond those of a first attempt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BatchDemand {
     /// The size of the op, for the node's admission of writes.
-    pub(crate) op_bytes: usize,
-    pub(crate) reply_bytes: usize,
+    pub(crate) op_bytes: u32,
+    pub(crate) reply_bytes: u32,
     /// Whether the batch must wait until eviction has made space in the cache databases.
     pub(crate) needs_cache_space: bool,
     /// Whether the batch needs a long [permit](crate::limits::permit), for more time.
@@ -50,6 +55,14 @@ impl BatchDemand {
     pub(crate) const LONG: Self = Self { is_long: true, ..Self::NONE };
     pub(crate) const LARGE: Self = Self { is_large: true, ..Self::NONE };
 
+    pub(crate) fn for_op(bytes: usize) -> Self {
+        Self { op_bytes: bytes.try_into().unwrap_or(u32::MAX), ..Self::NONE }
+    }
+
+    pub(crate) fn for_replies(bytes: usize) -> Self {
+        Self { reply_bytes: bytes.try_into().unwrap_or(u32::MAX), ..Self::NONE }
+    }
+
     /// Returns the smallest demand that covers both.
     pub(crate) fn union(self, other: Self) -> Self {
         Self {
@@ -64,6 +77,10 @@ impl BatchDemand {
 }
 
 impl RetryReason {
+    pub(crate) fn split_before(step: usize) -> Self {
+        Self::Split(NonZeroUsize::new(step))
+    }
+
     /// Whether the failed step must run without the other steps. They must neither wait for a scarce permit, nor hold it.
     pub(crate) fn isolates_step(self) -> bool {
         match self {

@@ -25,7 +25,7 @@ use causeway_protocol::types::key_name::stored_key;
 use causeway_util::budget::Lease;
 use tokio::sync::OwnedRwLockReadGuard;
 
-use super::batch::BatchOrder;
+use super::batch::{BatchOrder, CommandBatch};
 use super::{Executor, Place};
 use crate::commands::{CommandSpec, Flag, Step};
 use crate::error::Result;
@@ -56,18 +56,18 @@ pub(crate) async fn wait_to_forward(server: &ServerState, steps: &[Step]) -> Lea
 }
 
 impl Executor<'_> {
-    /// Waits for all that the planned batch demands, and returns its permit or a refusal.
+    /// Waits for all that the planned batch demands, and returns the batch with its [`BatchPermit`], or a refusal.
     ///
     /// Most batches wait for nothing. Each wait is boxed, so that it does not enlarge the future of every connection.
-    pub(super) async fn admit(&mut self, place: Place, database: usize) -> Result<BatchPermit> {
+    pub(super) async fn admit(&mut self, mut batch: Box<CommandBatch>, place: Place) -> Result<Box<CommandBatch>> {
         let server = &**self.server;
         let ServerState { node, permits, broker, options, .. } = server;
         let demand = self.plan.demand;
-        let mut permit = BatchPermit::default();
+        let permit = &mut batch.permit;
         permit.is_long = demand.is_long;
 
         if place != Place::Inline && node.disk_reads().are_slow() {
-            Box::pin(self.preload(place, database)).await?;
+            Box::pin(self.preload(place, batch.result.session.database)).await?;
         }
         if demand.needs_cache_space {
             Box::pin(node.caches().until_room()).await.map_err(SubmitError::from)?;
@@ -82,20 +82,20 @@ impl Executor<'_> {
         }
         if demand.is_large {
             let bytes = large_permit_bytes(&options.limits, place == Place::Writer);
-            Box::pin(permits.wait_for_large(&mut permit, bytes)).await;
+            Box::pin(permits.wait_for_large(permit, bytes)).await;
         }
         if place == Place::Pool && self.may_read_long() && !self.has(CommandSpec::is_about_scripts) {
-            Box::pin(permits.wait_for_reader(&mut permit)).await;
+            Box::pin(permits.wait_for_reader(permit)).await;
         } else if demand.is_long {
             let is_proposed = place == Place::Writer && self.order() == BatchOrder::Proposed;
-            Box::pin(permits.wait_for_long_script(&mut permit, options.limits.scripts.time, is_proposed)).await?;
+            Box::pin(permits.wait_for_long_script(permit, options.limits.scripts.time, is_proposed)).await?;
             // The script may call `DBSIZE`, which needs the count. If counting fails, that command reports the error.
             let _ = Box::pin(node.key_counter().until_counted()).await;
         }
         if place == Place::Writer && !broker.has_capacity() {
             Box::pin(broker.until_capacity()).await;
         }
-        Ok(permit)
+        Ok(batch)
     }
 
     /// Lets the read pool load the records that the batch names, unless an earlier batch of these steps has done so. Skips a

@@ -228,11 +228,11 @@ impl CommandBatch {
     fn split_at_failure(&self, error: CommandError, finished: &Range<usize>) -> CommandError {
         match error.scope {
             ErrorScope::Retry(reason) if reason.isolates_step() && !finished.is_empty() => {
-                RetryReason::Split(Some(finished.end)).into()
+                RetryReason::split_before(finished.end).into()
             }
             ErrorScope::Deadline => {
                 self.steps[finished.end].set_timed_out();
-                RetryReason::Split(Some(finished.end + 1)).into()
+                RetryReason::split_before(finished.end + 1).into()
             }
             _ => error,
         }

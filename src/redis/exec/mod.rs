@@ -123,7 +123,14 @@ impl<'a> Executor<'a> {
         let mut batch = self.batch(session, ReplyMemory::default());
         match batch.read(self.inline_read_limit()) {
             Ok(()) => Some(Ok(batch.end())),
-            Err(error) => self.conclude(Attempt::failed(error, self.plan.range.len()), true),
+            Err(error) => match Attempt::failed(error, self.plan.range.len()) {
+                Attempt::Done(result) => Some(Ok(result)),
+                Attempt::Refused(error) => Some(Err(error)),
+                Attempt::Retry(reason) => {
+                    self.plan.retry(reason);
+                    None
+                }
+            },
         }
     }
 
@@ -144,7 +151,7 @@ impl<'a> Executor<'a> {
                     Box::pin(requester.forward(steps, &mut self.plan, session)).await?
                 }
                 None => {
-                    let reply_memory = requester.reserve_replies(self.plan.demand.reply_bytes).await?;
+                    let reply_memory = requester.reserve_replies(self.plan.demand.reply_bytes as usize).await?;
                     let batch = Box::new(self.batch(session, reply_memory));
                     match self.admit_and_run(batch, is_first).await {
                         Ok(batch) => Attempt::Done(batch.end()),
@@ -152,20 +159,16 @@ impl<'a> Executor<'a> {
                     }
                 }
             };
-            if let Some(outcome) = self.conclude(attempt, is_first) {
-                return Ok(outcome);
+            match attempt {
+                Attempt::Done(result) => return Ok(Ok(result)),
+                Attempt::Refused(error) => return Ok(Err(error)),
+                Attempt::Retry(reason) => self.plan_retry(reason, is_first),
             }
             is_first = false;
         }
     }
 
-    /// Returns the outcome of the batch, or plans its next attempt and returns `None`.
-    fn conclude(&mut self, attempt: Attempt, is_first: bool) -> Option<Result<BatchResult>> {
-        let reason = match attempt {
-            Attempt::Done(result) => return Some(Ok(result)),
-            Attempt::Refused(error) => return Some(Err(error)),
-            Attempt::Retry(reason) => reason,
-        };
+    fn plan_retry(&mut self, reason: RetryReason, is_first: bool) {
         self.plan.retry(reason);
         if reason == RetryReason::Resources(BatchDemand::LONG) && self.has(CommandSpec::is_about_scripts) {
             // A quick script runs out of time if its thread loses the CPU. Try it once more before it queues behind slow scripts.
@@ -175,7 +178,6 @@ impl<'a> Executor<'a> {
                 self.server.options.metrics.slow_scripts.inc();
             }
         }
-        None
     }
 
     fn order(&self) -> BatchOrder {
@@ -242,7 +244,7 @@ impl<'a> Executor<'a> {
             batch.write_refusal = Some(Box::new(refusal.into()));
             place = Place::Pool;
         }
-        batch.permit = self.admit(place, batch.result.session.database).await?;
+        batch = self.admit(batch, place).await?;
         match place {
             Place::Inline => batch.read(self.inline_read_limit()).map(|()| batch),
             Place::Pool => Box::pin(self.read_in_background(batch)).await,
@@ -280,7 +282,8 @@ impl<'a> Executor<'a> {
     }
 
     async fn write_own_op(&self, mut batch: Box<CommandBatch>) -> Result<Box<CommandBatch>> {
-        let bytes = self.plan.demand.op_bytes.max(self.planned().iter().map(Step::memory_bytes).sum());
+        let bytes =
+            self.planned().iter().map(Step::memory_bytes).sum::<usize>().max(self.plan.demand.op_bytes as usize);
         let transaction = self
             .server
             .node

@@ -91,7 +91,7 @@ impl Plan {
                 }
             }
             RetryReason::ReadPool => self.uses_read_pool = true,
-            RetryReason::Split(Some(end)) => self.range.end = end,
+            RetryReason::Split(Some(end)) => self.range.end = end.get(),
             RetryReason::Split(None) => {
                 self.hints.unbatched_until = self.hints.unbatched_until.max(self.range.end);
                 self.begin(first_step, false);

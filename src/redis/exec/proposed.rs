@@ -91,7 +91,7 @@ fn run(entry: &mut TentativeEntry<'_>, first: &mut CommandBatch, plan: &Plan) ->
         match write(entry, &mut next, plan).map_err(|error| Attempt::failed(error, 1)) {
             Ok(()) => first.result.append(next.end()),
             // Answer a transaction that has timed out now. The next batch would run it again, up to the same time limit.
-            Err(Attempt::Retry(RetryReason::Split(Some(end)))) if first.steps[end - 1].has_timed_out() => {}
+            Err(Attempt::Retry(RetryReason::Split(Some(end)))) if first.steps[end.get() - 1].has_timed_out() => {}
             Err(_) => break,
         }
     }

@@ -98,14 +98,14 @@ impl Forwarder {
         }
         let prepaid =
             server.forwarding.prepaid_batches.try_acquire().ok().filter(|_| server.options.answers.is_half_free());
-        let reply_bytes =
-            plan.demand.reply_bytes.max(if prepaid.is_some() { PREPAID_REPLY_BYTES } else { MIN_REPLY_BYTES });
+        let demanded_bytes = plan.demand.reply_bytes as usize;
+        let reply_bytes = demanded_bytes.max(if prepaid.is_some() { PREPAID_REPLY_BYTES } else { MIN_REPLY_BYTES });
         let mut reply_memory = ReplyMemory::default();
-        if plan.demand.reply_bytes > 0 {
+        if demanded_bytes > 0 {
             socket.until_reply_capacity().await?;
             tokio::select! {
                 () = cancellation.until_given_up(socket) => {}
-                memory = wait_for_reply_memory(server, plan.demand.reply_bytes) => reply_memory = memory,
+                memory = wait_for_reply_memory(server, demanded_bytes) => reply_memory = memory,
             }
         }
         let _in_flight = tokio::select! {
@@ -147,8 +147,7 @@ impl Forwarder {
             }
             // The replies of a transaction grow with each command. Doubling the reservation saves many round trips.
             BatchOutcome::NeedsReplyRoom(bytes) => {
-                let demand = BatchDemand { reply_bytes: bytes.max(2 * reply_bytes), ..BatchDemand::NONE };
-                Attempt::Retry(RetryReason::Resources(demand))
+                Attempt::Retry(RetryReason::Resources(BatchDemand::for_replies(bytes.max(2 * reply_bytes))))
             }
         })
     }

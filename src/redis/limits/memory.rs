@@ -95,12 +95,12 @@ impl ReplyMemory {
             return Ok(());
         }
         if self.is_prepaid {
-            return Err(BatchDemand { reply_bytes: bytes, ..BatchDemand::NONE }.into());
+            return Err(BatchDemand::for_replies(bytes).into());
         }
         let lease = self.lease.get_or_insert_with(|| answers.lease(ALLOWANCE_BYTES));
         if !lease.try_take(bytes) && !lease.try_overdraw(bytes) {
             // The batch runs again. Doubling its reservation avoids many more retries.
-            return Err(BatchDemand { reply_bytes: bytes.max(2 * self.bytes), ..BatchDemand::NONE }.into());
+            return Err(BatchDemand::for_replies(bytes.max(2 * self.bytes)).into());
         }
         self.bytes = bytes;
         Ok(())
