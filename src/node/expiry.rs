@@ -180,7 +180,7 @@ async fn remove(node: &NodeHandle, proposal: Option<&Proposal>, write: Write) ->
 
 fn begin_search(node: &NodeHandle, wanted: DatabaseSet, is_ordered: bool) -> Result<Option<GarbageSearch>, Unreadable> {
     let view = node.view();
-    let Some(horizon) = view.removal_horizon.filter(|_| node.versions().may_hold_expiries()) else {
+    let Some(horizon) = view.removal_horizon else {
         return Ok(None);
     };
     let snapshot = node.snapshot()?;

@@ -25,7 +25,6 @@ use super::recent_deletes::RecentDeletes;
 use super::replies::ReplySender;
 use super::state_transfer::TransferReceiver;
 use super::tombstones::TombstoneQueue;
-use super::versions::VersionCheck;
 use super::{
     Caches, Contacts, DiskReads, DiskReserveReached, Inspector, KeyCounter, KeyWaiters, KeyspaceEvents, MessageOutlet,
     NodeHealth, OrderedWrites, Overloaded, Permit, ReadPoolFull, Roles, Transfers, Views,
@@ -165,10 +164,6 @@ impl NodeHandle {
 
     pub fn incidents(&self) -> &Incidents {
         &self.shared.incidents
-    }
-
-    pub(super) fn versions(&self) -> &VersionCheck {
-        &self.shared.admission.versions
     }
 
     pub fn inspector(&self) -> Inspector {

@@ -55,8 +55,5 @@ impl Worker for SweepWorker {
 /// Does one round of the work. Returns whether the store has advanced a sweep.
 fn sweep(node: &NodeHandle) -> Result<bool, StorageError> {
     let storage = node.disk();
-    if node.versions().may_hold_elements() {
-        storage.migrate_elements()?;
-    }
     Ok(storage.sweeps() > 0 && storage.sweep()?)
 }

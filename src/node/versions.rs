@@ -73,16 +73,6 @@ impl VersionCheck {
         let view = self.views.latest().clone();
         check(needed as u32, stored, &self.addresses, &view.links)
     }
-
-    /// Whether the store has ever held a value that can expire.
-    pub(super) fn may_hold_expiries(&self) -> bool {
-        self.storage.disk().versions().held > MinProtocol::V1
-    }
-
-    /// Whether the store has ever held records of elements.
-    pub(super) fn may_hold_elements(&self) -> bool {
-        self.storage.disk().versions().held >= MinProtocol::V4
-    }
 }
 
 fn check(needed: u32, stored: StoredVersions, addresses: &[String], links: &[LinkView]) -> Result<(), OlderPeer> {

@@ -85,9 +85,7 @@ fn delayed_removals(node: &NodeHandle, view: &View) -> Option<Symptom> {
 
 pub(crate) fn peers_that_delay_removals(node: &NodeHandle, view: &View) -> Vec<String> {
     let now = node.views().mono_time();
-    let is_overdue = |link: &LinkView| {
-        now.since(link.contact.shared.unwrap_or_default()) >= view.expiry_wait_ms && node.versions().may_hold_expiries()
-    };
+    let is_overdue = |link: &LinkView| now.since(link.contact.shared.unwrap_or_default()) >= view.expiry_wait_ms;
     let peers = view.links.iter().zip(node.members().addresses.iter()).filter(|(link, _)| is_overdue(link));
     peers.map(|(link, address)| peer_name(link, address)).collect()
 }

@@ -26,17 +26,11 @@ pub struct StoredIdentity {
     /// Random bits that identify the op log.
     #[n(3)]
     pub log: u64,
-    /// Whether the directory began empty, or was restored from a backup, under a release that speaks version 3 of the protocol
-    /// or a later one. Only release 0.3.0 and later set this field for a restore.
-    #[cbor(n(4), skip_if = "std::ops::Not::not")]
-    pub began_empty: bool,
+    // Do not reuse the numbers 4, 6 and 11: directories of earlier releases have them.
     /// For the address of each configured peer, the newest version of the protocol that the peer last spoke.
     #[cbor(n(5), skip_if = "BTreeMap::is_empty")]
     pub peer_versions: BTreeMap<String, u32>,
-    /// Whether the directory never held a value that needs protocol 3, although its format allows them.
-    #[cbor(n(6), skip_if = "std::ops::Not::not")]
-    pub is_plain: bool,
-    /// Whether the node has never caught up with a peer. Releases before 0.5.0 drop this field.
+    /// Whether the node has never caught up with a peer.
     #[cbor(n(7), skip_if = "std::ops::Not::not")]
     pub is_new: bool,
     /// For the address of each configured peer whose caches are known, a bit for each of these databases.
@@ -47,11 +41,10 @@ pub struct StoredIdentity {
     /// For the address of each peer that has reported a limit for its caches, that limit in bytes.
     #[cbor(n(10), skip_if = "BTreeMap::is_empty")]
     pub peer_cache_bytes: BTreeMap<String, u64>,
-    // Release 0.8.0 uses the number 11.
-    /// For the address of each peer that has named session databases, a bit for each. Releases before 0.8.0 drop this field.
+    /// For the address of each peer that has named session databases, a bit for each.
     #[cbor(n(12), skip_if = "BTreeMap::is_empty")]
     pub peer_sessions: BTreeMap<String, u16>,
-    /// Whether the directory was restored from a backup, and no node has started with it. Releases before 0.8.0 drop this field.
+    /// Whether the directory was restored from a backup, and no node has started with it.
     #[cbor(n(13), default, skip_if = "std::ops::Not::not")]
     pub awaits_first_start: bool,
     /// Whether the node has created the directory, and has not loaded its cluster's data yet. Release 0.8.0 drops this field, and

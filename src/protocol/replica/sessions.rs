@@ -1,7 +1,7 @@
 //! The replica's part of session databases: it decides where [births](crate::types::Births) may be made, and tells watches of ended keys.
 //!
-//! A birth needs protocol 8, and raises the format of each member's data directory. So a node makes births only in databases that
-//! all members have named, and one wrong setting changes no directory. Readers and deletes go by the record alone.
+//! A node makes births only in databases that all members have named, so one wrong setting changes no key.
+//! Readers and deletes go by the record alone.
 
 use super::effect::KeyUpdate;
 use super::{Protocol, Replica};

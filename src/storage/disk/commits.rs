@@ -52,9 +52,6 @@ impl CommitState {
         engine.wait_for_room()?;
         let needed = appends.iter().map(Append::min_protocol).max().unwrap_or_default();
         engine.directory.allow(needed)?;
-        if batch.skips_sync || appends.iter().any(|append| append.op.evicted_keys() > 0) {
-            engine.directory.allow_caches()?;
-        }
         let wait = engine.directory.waits.begin();
         let durable = appender.append(&batch.ops, checkpoint, batch.skips_sync, || base(keys, before, floor))?;
         // A commit that only writes to caches does not check the lock file. The node's regular check of its directory does that.
@@ -63,7 +60,7 @@ impl CommitState {
         }
         let may_point = !batch.large_values.is_empty()
             && !is_cut_off
-            && engine.directory.allow_pointers()
+            && engine.directory.has_hard_links()
             && engine.files.link(&durable);
         drop(wait);
         let pointers = if may_point { value_files::pointers(batch, &durable) } else { NewPointers::new() };

@@ -112,7 +112,6 @@ impl JournalFile {
         let _wait = waits.begin();
         self.open = None;
         self.directory.check_in_place()?;
-        self.directory.allow_journal()?;
         self.write_due_mark()?;
         let directory = self.directory.path();
         // The journal contains clients' values, so it gets the permissions of the store's directory.

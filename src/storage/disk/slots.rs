@@ -1,6 +1,5 @@
 //! The file `slots` records which slots a shard owns, as a line such as `0-8191`. They never change, because no client could reach
-//! a stored key outside of its cluster's slots. They are not in the identity file, because release 0.7.0 would drop an unknown
-//! field there, whereas it leaves this file alone.
+//! a stored key outside of its cluster's slots.
 
 use std::ops::RangeInclusive;
 use std::{fs, io};

@@ -1,6 +1,5 @@
 //! Session databases: a delete wins against concurrent writes. `tests/system/cluster/outages/sessions.rs` tests their removal.
 
-use causeway_protocol::format::identity;
 use causeway_testkit::redis::events::Listener;
 use causeway_testkit::redis::{
     Client, RedisNode, SESSIONS, SHORT_LOG, cluster, cluster_with, default_cluster, encode, expect_everywhere, fill,
@@ -48,11 +47,6 @@ async fn log_in_and_cut(cluster: &Cluster, ports: [u16; 3], log_in: &str) -> [Cl
     cluster.until_converged().await;
     cluster.cut_off(2);
     clients
-}
-
-fn directory_format(cluster: &Cluster, node: usize) -> u32 {
-    let file = cluster.launches[node].data_dir(node as u32).join("identity");
-    identity::decode(&std::fs::read(file).unwrap()).unwrap().format
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -200,28 +194,27 @@ async fn log_out_holds_at_a_node_that_is_restored_from_an_older_backup() {
     cluster.cut_off(2);
     cluster.wipe(2);
     restore(&backup, &cluster.launches[2].data_dir(2), 2).printed();
-    assert_eq!(directory_format(&cluster, 2), 12);
     cluster.restart(2).await;
     Client::connect(ports[2]).expect("APPEND string page; HSET hash page 1", json!([7, 1]));
     expect_everywhere(&cluster, ports, "DBSIZE", json!([0])).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn setting_changes_no_directory_until_all_members_have_it() {
+async fn setting_protects_no_session_until_all_members_have_it() {
     let (mut cluster, ports) = cluster_with(|node, it| if node == 2 { it } else { with_all(it, &[SESSIONS]) }).await;
     let finding = cluster.api(2).until_finding_at("sessions-unprotected", &[0, 1]).await;
     assert!(finding["message"].as_str().unwrap().contains("node 2 lacks the database"), "{finding}");
     assert_eq!(cluster.api(0).status().await["sessions"], json!({"databases": [], "differing": [0]}));
-    Client::connect(ports[0]).call("SET old ann; HSET hash user ann; DEL hash");
-    cluster.until_converged().await;
-    assert!((0..3).all(|node| directory_format(&cluster, node) < 12));
+    let [mut here, _, mut there] = log_in_and_cut(&cluster, ports, "SET old ann; HSET hash user ann; DEL hash").await;
+    here.call("DEL old");
+    there.call("SET old stale");
+    expect_everywhere(&cluster, ports, "GET old", json!(["stale"])).await;
 
     cluster.launches[2] = with_all(cluster.launches[2].clone(), &[SESSIONS]);
     cluster.restart(2).await;
     until_sessions_are_protected(&cluster).await;
     cluster.api(0).until_no_finding("sessions-unprotected").await;
     let [mut here, _, mut there] = log_in_and_cut(&cluster, ports, "SET old page").await;
-    assert!((0..3).all(|node| directory_format(&cluster, node) == 12));
     here.call("DEL old");
     there.call("SET old stale");
     expect_everywhere(&cluster, ports, "DBSIZE", json!([0])).await;

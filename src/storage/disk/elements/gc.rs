@@ -17,7 +17,6 @@ use super::read;
 use crate::StorageError;
 use crate::disk::engine::read_versions::ReadVersion;
 use crate::disk::engine::{Engine, EngineWrite, UserKey};
-use crate::disk::migration::elements::ElementLayout;
 use crate::disk::record::{self, RecordKey};
 
 /// The limits for the records that one round reads. Commits wait only while the round writes.
@@ -53,14 +52,10 @@ impl Engine {
         id
     }
 
-    /// Reads the layout and the sweeps from the tables.
+    /// Reads the sweeps from the tables.
     pub(crate) fn recover_sweeps(&self) -> Result<(), StorageError> {
         let version = self.now();
-        if self.get(&version, &RecordKey::Layout.encode())?.is_none() {
-            return Ok(());
-        }
         let mut state = ElementState::default();
-        state.layout = ElementLayout::Current;
         let ancestry = Arc::new(self.ancestry(&version)?);
         for record in self.range(&version, record::sweeps_range()) {
             let (key, value) = record?;
@@ -71,7 +66,7 @@ impl Engine {
                     let mask = RemovalMask { removal, ancestry: ancestry.clone() };
                     state.add_mask(prefix_of(&sweep.ranges[0].start)?, id, mask.into());
                 }
-                None => state.layout = ElementLayout::Migrating,
+                None => state.is_migrating = true,
             }
             self.sweeps.lock().push_back((id, sweep));
         }
@@ -170,7 +165,7 @@ impl SweepRound {
         sweeps.remove(place);
         engine.versions.change_elements(|state| match masked {
             Some(prefix) => state.remove_mask(&prefix, id),
-            None => state.layout = ElementLayout::Current,
+            None => state.is_migrating = false,
         });
         Ok(())
     }
@@ -208,7 +203,7 @@ impl SweepRound {
         let mut rewrites = Rewrites::new();
         if shown.unpacked_len() < stored.unpacked_len() || !shown.has_value() {
             let put = |key: &[u8], value: Option<&[u8]>| rewrites.push((key.into(), value.map(Into::into)));
-            prefix.change(version.elements.layout, name, &stored, &shown, put);
+            prefix.change(name, &stored, &shown, put);
         }
         if self.sweep.removal.is_none() && may_have_resets(name) {
             rewrites.extend(prefix.listings(name, &shown).into_iter().map(|key| (key, Some(Vec::new()))));

@@ -7,7 +7,7 @@
 //! | `0x91`, type, address | nothing: says that the element [carries resets](ResetNeed::Carried) |
 //! | `0x92`, type, origin, address | nothing: says that the element has a part of this origin |
 //!
-//! The last two are the *reset index*. Before its [migration](crate::disk::migration::elements), an engine has only the first row.
+//! The last two are the *reset index*. Elements that await their [migration](crate::disk::migration::elements) have only the first row.
 
 use std::borrow::Cow;
 use std::ops::{Bound, Range};
@@ -18,7 +18,6 @@ use causeway_protocol::format;
 use causeway_protocol::types::{CollectionType, Name, NameRange, ResetNeed, Siblings};
 use itertools::{EitherOrBoth, Itertools};
 
-use crate::disk::migration::elements::ElementLayout;
 use crate::disk::record::{self, RecordKey};
 
 const TOMBSTONES: u8 = 0x90;
@@ -182,14 +181,13 @@ impl ElementPrefix {
     /// Calls `put` with each record of the engine that changes with an element; `None` deletes one.
     pub(super) fn change(
         &self,
-        layout: ElementLayout,
         name: &Name,
         before: &Siblings,
         after: &Siblings,
         mut put: impl FnMut(&[u8], Option<&[u8]>),
     ) {
         let encoded = (!after.is_empty()).then(|| format::siblings::encode(after));
-        if layout == ElementLayout::Unmigrated || !may_have_resets(name) {
+        if !may_have_resets(name) {
             return put(&self.value(name), encoded.as_deref());
         }
         if is_tombstone(after) {

@@ -1,4 +1,4 @@
-//! The state that a reader of elements needs besides their records: the layout, the masks of bulk removals, and the block counts.
+//! The state that a reader of elements needs besides their records, such as the masks of bulk removals and the block counts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,12 +8,12 @@ use rpds::RedBlackTreeMapSync;
 
 use super::counts::CountsId;
 use super::layout::ElementPrefix;
-use crate::disk::migration::elements::ElementLayout;
 
-/// The layout, masks and block counts as of one read version. Cheap to clone.
+/// The state of the elements as of one read version. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct ElementState {
-    pub(crate) layout: ElementLayout,
+    /// Whether some elements still await their [migration](crate::disk::migration::elements). The reset index is then incomplete.
+    pub(crate) is_migrating: bool,
     masks: RedBlackTreeMapSync<ElementPrefix, KeyMasks>,
     pub(super) counts: RedBlackTreeMapSync<CountsId, Arc<BlockCounts>>,
 }
@@ -44,7 +44,7 @@ impl ElementState {
 
     /// Whether the records of a key are stored as readers see them, so that no sweep will change one.
     pub(super) fn is_settled(&self, prefix: &ElementPrefix) -> bool {
-        self.layout == ElementLayout::Current && !self.masks.contains_key(prefix)
+        !self.is_migrating && !self.masks.contains_key(prefix)
     }
 
     pub(super) fn add_mask(&mut self, prefix: ElementPrefix, sweep: u64, mask: Arc<RemovalMask>) {

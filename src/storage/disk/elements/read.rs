@@ -15,7 +15,6 @@ use crate::disk::caches::empty_ranges::{Listing, ShownListing};
 use crate::disk::engine::read_versions::ReadVersion;
 use crate::disk::engine::tree_reader::TreeReader;
 use crate::disk::engine::{Engine, UserKey, UserValue};
-use crate::disk::migration::elements::ElementLayout;
 
 type Result<T> = std::result::Result<T, StorageError>;
 type StoredElements = Box<dyn Iterator<Item = Result<(Name, Siblings)>>>;
@@ -90,7 +89,7 @@ impl Engine {
         key: &str,
         kind: CollectionType,
     ) -> StoredElements {
-        if version.elements.layout != ElementLayout::Current {
+        if version.elements.is_migrating {
             return self.elements(version, key, &NameRange::of(kind));
         }
         let walk = ElementWalk::new(self, version, ElementPrefix::new(key));

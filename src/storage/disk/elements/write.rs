@@ -43,7 +43,7 @@ impl Engine {
             }
             let mut is_cached = self.element_cache.begin_write(&prefix, write.visible_from());
             for RecordChange { name, before, after } in *changes {
-                prefix.change(write.before.elements.layout, name, before, after, |stored, encoding| {
+                prefix.change(name, before, after, |stored, encoding| {
                     write.put(stored, encoding);
                     if is_cached {
                         is_cached = self.element_cache.put(&prefix, prefix.address(stored), encoding);

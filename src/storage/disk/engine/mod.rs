@@ -172,6 +172,7 @@ impl Engine {
         };
         engine.recover_sweeps()?;
         engine.recover_counts()?;
+        engine.begin_migration()?;
         if let Some(saved) = engine.get(&engine.now(), &RecordKey::FileUsage.encode())? {
             engine.files.restore(&saved)?;
         }
@@ -187,9 +188,6 @@ impl Engine {
     /// Writes must not overlap. After an error, none may follow.
     pub(super) fn write(&self, changes: CommitChanges) -> Result<(), StorageError> {
         let CommitChanges { states, elements, removals, indexes, pointers, records } = changes;
-        if !removals.is_empty() {
-            self.begin_migration();
-        }
         let write = self.begin_write();
         let mut out_of_line = Vec::new();
         for &(key, siblings) in &states {

@@ -1,8 +1,12 @@
 //! Migration: the formats of a data directory, and when a directory rises from one to the next.
 //!
-//! A directory has the lowest format that its data needs, so that an older release can open it until then. Other code says what
-//! it is about to write, and names no format. Most formats only allow more, so raising them rewrites just the identity file.
-//! [`elements`] and [`removals`] rewrite records.
+//! A new directory starts in the *base format*, which is the newest format of the previous release. An older directory rises to
+//! it when it is opened. So the previous release can open every directory, and a node can roll back.
+//!
+//! A directory leaves the base format only when it stores a form of a newer protocol. No node writes such a form until all members
+//! speak that protocol. Other code says which protocol its data needs, and names no format.
+//!
+//! Raising the format rewrites only the identity file. [`elements`] and [`removals`] rewrite old records in the background.
 
 pub(super) mod elements;
 pub(super) mod removals;
@@ -22,44 +26,38 @@ use crate::{OpenError, StorageError};
 
 /// The oldest format that can be opened. Its log was never trimmed, and its keys had one generation.
 pub(super) const OLDEST_FORMAT: u32 = 3;
-/// The least format of an open directory.
-pub(super) const BASE_FORMAT: u32 = 4;
-/// Adds [out-of-line values](super::values::out_of_line).
-const OUT_OF_LINE_FORMAT: u32 = 5;
-/// Adds binary values, expiries, counters and maps.
-const PROTOCOL_3_FORMAT: u32 = 6;
-/// Adds [values in files of the log](super::values::value_files).
-const POINTER_FORMAT: u32 = 7;
-/// Adds records of elements, and the other forms of protocol 4.
-const PROTOCOL_4_FORMAT: u32 = 8;
-/// Adds the forms of protocol 5.
-const PROTOCOL_5_FORMAT: u32 = 9;
-/// Adds the [journal](super::journal), evictions, and commits without a sync. An older release would write without the group, and
-/// leave a journal that seems valid.
-const PROTOCOL_6_FORMAT: u32 = 10;
-/// Adds the forms of protocol 7.
-const PROTOCOL_7_FORMAT: u32 = 11;
-/// Adds births, and the log's notes on ended keys.
-const PROTOCOL_8_FORMAT: u32 = 12;
-pub(super) const NEWEST_FORMAT: u32 = PROTOCOL_8_FORMAT;
 
-/// Returns the oldest release that opens a format.
-fn first_release_with(format: u32) -> &'static str {
-    match format {
-        ..=BASE_FORMAT => "0.1.0",
-        OUT_OF_LINE_FORMAT..=POINTER_FORMAT => "0.2.0",
-        PROTOCOL_4_FORMAT => "0.3.0",
-        PROTOCOL_5_FORMAT => "0.4.0",
-        PROTOCOL_6_FORMAT => "0.5.0",
-        PROTOCOL_7_FORMAT => "0.6.0",
-        PROTOCOL_8_FORMAT.. => "0.8.0",
-    }
+/// A format that an open directory can have.
+struct DirectoryFormat {
+    number: u32,
+    /// The newest protocol whose forms the directory may hold.
+    protocol: MinProtocol,
+    /// The oldest release that opens the directory.
+    first_release: &'static str,
+}
+
+/// The base format, and all later ones in order.
+const FORMATS: &[DirectoryFormat] =
+    &[DirectoryFormat { number: 12, protocol: MinProtocol::V8, first_release: "0.8.0" }];
+
+pub(super) const BASE_FORMAT: u32 = FORMATS[0].number;
+pub(super) const NEWEST_FORMAT: u32 = FORMATS[FORMATS.len() - 1].number;
+
+/// Returns the oldest of `formats` that can hold the forms of a protocol.
+fn format_for(formats: &[DirectoryFormat], needed: MinProtocol) -> &DirectoryFormat {
+    formats.iter().find(|format| format.protocol >= needed).expect("the newest format holds the forms of all protocols")
+}
+
+/// Returns the newest protocol whose forms a directory may hold, if its format has this number.
+fn held_protocol(formats: &[DirectoryFormat], number: u32) -> MinProtocol {
+    formats.iter().rfind(|format| format.number <= number).unwrap_or(&formats[0]).protocol
 }
 
 /// What a store remembers about the versions in its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredVersions {
-    /// The newest version that an op or sibling in the store has ever needed.
+    /// The newest protocol whose forms the store may hold. It exceeds the protocol of the previous release only after the store has
+    /// received such a form.
     pub held: MinProtocol,
     /// For the address of each peer that was heard, the newest version of the protocol that it last spoke.
     pub peers: BTreeMap<String, u32>,
@@ -69,7 +67,7 @@ impl DiskStorage {
     pub fn versions(&self) -> StoredVersions {
         let identity = self.generations.directory.identity.lock();
         let peers = identity.peer_versions.clone();
-        StoredVersions { held: held_protocol(&identity), peers }
+        StoredVersions { held: held_protocol(FORMATS, identity.format), peers }
     }
 
     /// Replaces [`StoredVersions::peers`], durably.
@@ -110,17 +108,6 @@ impl DiskStorage {
     }
 }
 
-fn held_protocol(identity: &StoredIdentity) -> MinProtocol {
-    match identity.format {
-        PROTOCOL_8_FORMAT.. => MinProtocol::V8,
-        PROTOCOL_7_FORMAT => MinProtocol::V7,
-        PROTOCOL_5_FORMAT.. => MinProtocol::V5,
-        PROTOCOL_4_FORMAT => MinProtocol::V4,
-        PROTOCOL_3_FORMAT.. if !identity.is_plain => MinProtocol::V3,
-        _ => MinProtocol::V1,
-    }
-}
-
 /// Decodes the identity file of the directory at `path`. Refuses a format that this release can't open.
 pub(super) fn read_identity(path: &Path, bytes: &[u8]) -> Result<StoredIdentity, OpenError> {
     let path = path.to_owned();
@@ -138,69 +125,52 @@ pub(super) fn read_identity(path: &Path, bytes: &[u8]) -> Result<StoredIdentity,
 }
 
 impl LockedDirectory {
-    /// Must be called before any file of the store is written.
+    /// Raises an older directory to the base format. Call before any file of the store is written.
     pub(super) fn allow_writes(&self) -> io::Result<()> {
-        self.raise_format(BASE_FORMAT)
+        self.raise_format(&FORMATS[0])
     }
 
-    /// Must be called before an op or a sibling is written that needs this version of the protocol.
+    /// Raises the format for the forms of a protocol. Call before an op or a sibling is written.
     pub(super) fn allow(&self, needed: MinProtocol) -> io::Result<()> {
-        match needed {
-            MinProtocol::V1 => Ok(()),
-            MinProtocol::V8 => self.raise_format(PROTOCOL_8_FORMAT),
-            MinProtocol::V7 => self.raise_format(PROTOCOL_7_FORMAT),
-            MinProtocol::V5 => self.raise_format(PROTOCOL_5_FORMAT),
-            MinProtocol::V4 => self.raise_format(PROTOCOL_4_FORMAT),
-            MinProtocol::V3 => {
-                self.raise_format(PROTOCOL_3_FORMAT)?;
-                let is_plain = self.identity.lock().is_plain;
-                if is_plain { self.update(|identity| identity.is_plain = false) } else { Ok(()) }
-            }
-        }
+        self.raise_format(format_for(FORMATS, needed))
     }
 
-    /// Must be called before the journal is written.
-    pub(super) fn allow_journal(&self) -> io::Result<()> {
-        self.raise_format(PROTOCOL_6_FORMAT)
-    }
-
-    /// Must be called before a commit skips its sync, or has an eviction.
-    pub(super) fn allow_caches(&self) -> io::Result<()> {
-        self.raise_format(PROTOCOL_6_FORMAT)
-    }
-
-    /// Returns whether values may get records of their own.
-    pub(super) fn allow_own_records(&self) -> bool {
-        self.allow_out_of_line(OUT_OF_LINE_FORMAT)
-    }
-
-    /// Returns whether records may point into files of the log.
-    pub(super) fn allow_pointers(&self) -> bool {
-        self.has_hard_links() && self.allow_out_of_line(POINTER_FORMAT)
-    }
-
-    /// Raises the format for out-of-line values, and returns whether they may be written. They only save time, so a directory
-    /// from an older release never leaves [`BASE_FORMAT`] for them: that release could no longer open it.
-    fn allow_out_of_line(&self, needed: u32) -> bool {
-        let StoredIdentity { format, began_empty, .. } = *self.identity.lock();
-        (format > BASE_FORMAT || began_empty) && self.raise_format(needed).is_ok()
-    }
-
-    /// Raises the format to at least `to`.
-    fn raise_format(&self, to: u32) -> io::Result<()> {
+    /// Does nothing if the directory has this format or a newer one.
+    fn raise_format(&self, format: &DirectoryFormat) -> io::Result<()> {
+        let DirectoryFormat { number: to, first_release, .. } = *format;
         let from = self.identity.lock().format;
         if from < to {
-            self.update(|identity| {
-                identity.is_plain |= identity.format < PROTOCOL_3_FORMAT && to == POINTER_FORMAT;
-                identity.format = identity.format.max(to);
-            })?;
-            let release = first_release_with(to);
+            self.update(|identity| identity.format = identity.format.max(to))?;
             tracing::info!(
                 from,
                 to,
-                "raised the format of the data directory: releases before {release} can't open it"
+                "raised the format of the data directory: releases before {first_release} can't open it"
             );
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use causeway_protocol::replica::Protocol;
+    use causeway_protocol::types::MinProtocol::{V1, V5, V7, V8};
+
+    use super::*;
+
+    /// If the base format held a newer protocol, a new node would write forms that its peers can't read.
+    #[test]
+    fn base_format_holds_only_forms_that_the_previous_release_reads() {
+        assert!(held_protocol(FORMATS, BASE_FORMAT) as u32 <= Protocol::OWN.oldest);
+    }
+
+    #[test]
+    fn only_a_form_of_a_newer_protocol_needs_a_newer_format() {
+        let formats = [
+            DirectoryFormat { number: 11, protocol: V7, first_release: "0.6.0" },
+            DirectoryFormat { number: 12, protocol: V8, first_release: "0.8.0" },
+        ];
+        assert_eq!([V1, V5, V7, V8].map(|needed| format_for(&formats, needed).number), [11, 11, 11, 12]);
+        assert_eq!([3, 11, 12].map(|number| held_protocol(&formats, number)), [V7, V7, V8]);
     }
 }

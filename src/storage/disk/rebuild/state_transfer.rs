@@ -85,7 +85,6 @@ impl StateBuilder {
         let number = shared.newest.fetch_add(1, Ordering::SeqCst) + 1;
         drop(commits);
         let generation = generations.create(number)?;
-        generation.engine().follow_directory();
         let ancestry = incoming.ancestry().iter();
         let records = ancestry.map(|(origin, parents)| record::ancestry(origin, parents)).collect();
         generation.engine().write(CommitChanges { records, ..CommitChanges::default() })?;

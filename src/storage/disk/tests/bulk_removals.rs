@@ -132,7 +132,7 @@ impl ModelledNode {
         keys.elements_to_write(&self.key, kind).unwrap().iter().map(|element| element.value.to_vec()).collect()
     }
 
-    /// Compares every way to read with the model. Returns how many records the engine needs for that in format 9.
+    /// Compares every way to read with the model. Returns how many records the engine needs for that after all sweeps.
     fn check(&self, kind: CollectionType) -> usize {
         let snapshot = self.store().snapshot().unwrap();
         let read =
@@ -158,7 +158,6 @@ impl ModelledNode {
     }
 
     fn check_after_all_sweeps(&self, kind: CollectionType) {
-        self.store().migrate_elements().unwrap();
         self.node.sweep_all();
         let keys = keys(self.store());
         assert_eq!(keys.engine().range(&keys.engine().now(), record::elements_range()).count(), self.check(kind));
@@ -182,6 +181,9 @@ fn store_shows_removals_as_done_in_more_histories() {
     check_histories(10, 120, 300);
 }
 
+/// One node migrates what the first steps have written.
+const FORMAT_8_STEPS: u64 = 30;
+
 /// A write has either three names or `many`.
 fn check_histories(seeds: u64, steps: u64, many: u16) {
     for (seed, kind) in (0..seeds).zip(CollectionType::ALL.into_iter().cycle()) {
@@ -192,6 +194,10 @@ fn check_histories(seeds: u64, steps: u64, many: u16) {
         for step in 2..steps {
             let first = random.u16(..many);
             let names = first..first + if random.u8(..4) == 0 { many } else { 3 };
+            if step == FORMAT_8_STEPS {
+                node.node.rewrite_in_format_8();
+                node = node.restarted(step);
+            }
             match random.u8(..16) {
                 0..3 if kind.has_increments() => node.increment(kind, names),
                 0..6 => drop(node.put(kind, names, b"1")),
@@ -205,9 +211,10 @@ fn check_histories(seeds: u64, steps: u64, many: u16) {
                 6 => drop(node.transact(|keys| {
                     names.for_each(|name| _ = keys.remove_element(&key, kind, &name.to_be_bytes()).unwrap())
                 })),
-                // The first steps write format 8.
-                7 if step > 30 => drop(node.delete(Replaces::Held)),
-                8 if step > 30 => drop(node.delete(Replaces::Seen(std::mem::replace(&mut context, other.context())))),
+                7 if step > FORMAT_8_STEPS => drop(node.delete(Replaces::Held)),
+                8 if step > FORMAT_8_STEPS => {
+                    drop(node.delete(Replaces::Seen(std::mem::replace(&mut context, other.context()))))
+                }
                 9 => node = node.restarted(step),
                 10 => drop(node.store().sweep().unwrap()),
                 11 | 12 => drop(other.push_to(&mut node)),

@@ -85,7 +85,7 @@ fn a_damaged_checkpoint_stops_opening() {
 
 #[test]
 fn a_missing_checkpoint_is_not_an_empty_store() {
-    let store = TestStore::new(IN_CHUNKS);
+    let store = TestStore::default();
     keys(&store).engine().plant(b"k", b"a table without a checkpoint".to_vec());
     assert_eq!(problem_of(&store.closed()), "the store is damaged: it has no checkpoint");
 }

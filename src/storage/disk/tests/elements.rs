@@ -94,7 +94,6 @@ fn check_reads(steps: u64) {
             assert_eq!(records.siblings(key).unwrap().tally.records(), members.len() as u64);
         }
     }
-    assert_eq!(stored_format(&subject.directory), 8);
 }
 
 /// Release 0.2.0 listed some keys for an earlier removal than this one does.

@@ -49,6 +49,29 @@ impl StoredNode {
         Self { unsent: self.unsent, now: self.now, ..Self::open(self.directory, self.options, boot) }
     }
 
+    /// Stores the elements as format 8 did: tombstones lie among the values, and there is no reset index. Restart the node afterwards.
+    pub(super) fn rewrite_in_format_8(&self) {
+        const TOMBSTONES: u8 = 0x90;
+        self.sweep_all();
+        let keys = keys(&self.store);
+        let engine = keys.engine();
+        let write = engine.begin_write();
+        for stored in engine.range(&write.before, record::elements_range()) {
+            let (key, value) = stored.unwrap();
+            let prefix = record::element_prefix(&key).unwrap();
+            let (area, address) = key[prefix.len()..].split_first().unwrap();
+            if *area == TOMBSTONES {
+                write.put(&[prefix, address].concat(), Some(&value));
+            }
+            if *area >= TOMBSTONES {
+                write.put(&key, None);
+            }
+        }
+        write.put(&RecordKey::Layout.encode(), None);
+        engine.seal(&self.store.commits.lock().checkpoint);
+        wait_for_flush(&self.store);
+    }
+
     /// Gives the replica an input, and stages its appends. Returns the other effects.
     pub(super) fn feed(&mut self, input: Input) -> Vec<Effect> {
         let mut others = Vec::new();

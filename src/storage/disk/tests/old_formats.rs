@@ -7,6 +7,32 @@ use causeway_protocol::types::{MinProtocol, Sibling};
 
 use super::*;
 
+const FORMAT_OF_0_8_0: u32 = 12;
+
+#[test]
+fn new_directory_has_the_format_of_the_previous_release() {
+    let store = TestStore::default();
+    assert_eq!(stored_format(&store.directory), FORMAT_OF_0_8_0);
+}
+
+/// No form needs more than the base format yet, so the test lowers the format of an open directory.
+#[test]
+fn format_rises_before_an_op_or_a_transferred_record_is_stored() {
+    let mut store = TestStore::default();
+    let directory = store.generations.directory.clone();
+    let lower_format = || directory.update(|identity| identity.format = FORMAT_OF_0_8_0 - 1).unwrap();
+
+    lower_format();
+    store.write(OWN, &[("k", Some("v"))]);
+    assert_eq!(stored_format(&store.directory), FORMAT_OF_0_8_0);
+
+    lower_format();
+    let peer = PeerState { vector: store.checkpoint.vector.clone(), ancestry: store.ancestry.clone() };
+    let mut builder = store.begin_state_transfer(peer, MergeBase::State).unwrap();
+    builder.put(vec![("k".into(), store.siblings("k").unwrap())], None).unwrap();
+    assert_eq!(stored_format(&store.directory), FORMAT_OF_0_8_0);
+}
+
 #[test]
 fn a_directory_of_format_3_is_opened_and_upgraded() {
     for name in ["closed", "killed"] {
@@ -20,7 +46,7 @@ fn a_directory_of_format_3_is_opened_and_upgraded() {
             assert_eq!((recovered.checkpoint.position, recovered.checkpoint.totals.keys), (4, 3));
             assert!(recovered.floor.is_empty() && store.log_sections().is_empty());
             assert_eq!(store.ops_after(0, ALL).unwrap().len(), 4);
-            assert_eq!(stored_format(&directory), migration::BASE_FORMAT);
+            assert_eq!(stored_format(&directory), FORMAT_OF_0_8_0);
         }
     }
 }
@@ -56,27 +82,27 @@ fn conflict(store: &DiskStorage) -> Vec<String> {
 }
 
 #[test]
-fn a_directory_keeps_format_4_until_its_first_extended_op() {
+fn directory_of_format_4_rises_when_it_opens() {
     for name in ["closed", "killed"] {
         let directory = fixture("format-4", name);
         assert_eq!(stored_format(&directory), 4);
         let mut expected = vec!["v".repeat(600), "small".to_owned(), "w".repeat(700)];
         let mut store = TestStore::on(directory);
+        assert_eq!(stored_format(&store.directory), FORMAT_OF_0_8_0);
         assert_eq!((store.recovered.checkpoint.position, store.recovered.checkpoint.totals.siblings), (4, 4));
         assert_eq!(conflict(&store), expected);
 
         store.write_with(origin(5, 5), &[("conflict", Some("new"))], |_| false);
         expected.push("new".to_owned());
         assert_eq!(conflict(&store), expected);
-        assert_eq!((stored_format(&store.directory), store.versions()), (4, StoredVersions::default()));
 
         write_counter(&mut store);
         let peers = BTreeMap::from([("http://peer".to_owned(), 3)]);
         store.store_peer_versions(peers.clone()).unwrap();
         store.reopen();
         assert_eq!(conflict(&store), expected);
-        assert_eq!(stored_format(&store.directory), 6);
-        assert_eq!(store.versions(), StoredVersions { held: MinProtocol::V3, peers });
+        assert_eq!(stored_format(&store.directory), FORMAT_OF_0_8_0);
+        assert_eq!(store.versions(), StoredVersions { held: MinProtocol::V8, peers });
     }
 }
 
@@ -94,8 +120,6 @@ fn format_4_record_is_replaced_by_the_next_write() {
     // The next commit makes the record visible.
     store.write(OWN, &[("other", Some("w"))]);
     assert_eq!(conflict(&store), large);
-    assert_eq!(stored_format(&store.directory), 4);
     store.write_with(OWN, &[("conflict", Some("new"))], |_| false);
     assert_eq!(conflict(&store), [&large[0], &large[1], "new"]);
-    assert_eq!(stored_format(&store.directory), 5);
 }

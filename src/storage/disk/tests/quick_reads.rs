@@ -173,9 +173,7 @@ fn node_with_cache(id: u32, collection_bytes: u64) -> StoredNode {
     let mut options = options(id);
     options.removal_budgets.small.elements = 20;
     options.max_trimmed_elements = 4;
-    let node = StoredNode::open(OnDisk::with(disk), options, id.into());
-    node.store.migrate_elements().unwrap();
-    node
+    StoredNode::open(OnDisk::with(disk), options, id.into())
 }
 
 fn run(seed: u64) {

@@ -1,7 +1,5 @@
 //! Large values are written once, outlive the log, and give their disk space back.
 
-use causeway_protocol::types::MinProtocol;
-
 use super::repair::flip_in_files;
 use super::*;
 
@@ -121,16 +119,11 @@ fn values_go_to_tables_if_linking_fails() {
 }
 
 #[test]
-fn value_pointers_allow_downgrade_and_are_not_extended() {
+fn directory_of_an_old_release_gets_value_files() {
     let mut old = LargeStore::on(fixture("format-4", "closed"));
     old.store.write(origin(5, 5), &[("0", Some(&large(0)))]);
-    assert!(old.holds(0) && old.files().is_empty());
-    assert_eq!(stored_format(&old.store.directory), 4);
-
-    let mut new = LargeStore::with_keys(1).copied();
-    assert_eq!((stored_format(&new.store.directory), new.store.versions().held), (7, MinProtocol::V1));
-    write_counter(&mut new.store);
-    assert_eq!(new.copied().store.versions().held, MinProtocol::V3);
+    assert_eq!(old.files().len(), 1);
+    assert!(old.copied().holds(0));
 }
 
 /// Commits a few ops, each of which replaces some siblings of two keys.

@@ -103,7 +103,7 @@ impl Engine {
                 unused.retain(|other| *other != dot || last.is_some());
                 digests.extend(digest.filter(|_| last.is_none()).map(|digest| (dot, digest)));
                 last
-            } else if wants_own_record(key, source, min_bytes) && self.directory.allow_own_records() {
+            } else if wants_own_record(key, source, min_bytes) {
                 put_value(write, key, dot, &source.value.bytes());
                 digests.push((dot, StringDigest::of(&source.value.bytes())));
                 None

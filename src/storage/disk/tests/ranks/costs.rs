@@ -91,15 +91,14 @@ fn counts_that_an_older_release_left_stale_or_never_made_are_built() {
     for position in [Some(&[0; 8][..]), None] {
         let node = filled(0, SortedSet);
         flush(&node);
+        if position.is_none() {
+            node.rewrite_in_format_8();
+        }
         keys(&node.store).engine().begin_write().put(&RecordKey::CountsPosition.encode(), position);
         keys(&node.store).engine().seal_without_checkpoint();
         wait_for_flush(&node.store);
         let mut node = node.restarted(2);
-        assert_eq!(stored_format(&node.directory), 8);
         assert!(!has_cheap_ranks(&mut node, SortedSet));
-        if position.is_none() {
-            node.store.migrate_elements().unwrap();
-        }
         node.sweep_all();
         assert!(has_cheap_ranks(&mut node, SortedSet));
     }

@@ -119,9 +119,7 @@ pub(super) fn identity() -> StoredIdentity {
         cluster: "causeway".to_owned(),
         node: NodeId(7),
         log: 0x1065_1065_1065_1065,
-        began_empty: false,
         peer_versions: Default::default(),
-        is_plain: false,
         is_new: false,
         peer_caches: Default::default(),
         peer_sessions: Default::default(),
@@ -362,7 +360,7 @@ pub(super) fn map() -> Value {
 }
 
 pub(super) fn identity_with_versions() -> StoredIdentity {
-    StoredIdentity { format: 6, began_empty: true, peer_versions: [("http://a".to_owned(), 3)].into(), ..identity() }
+    StoredIdentity { format: 6, peer_versions: [("http://a".to_owned(), 3)].into(), ..identity() }
 }
 
 pub(super) fn answer_with_clock() -> PushAnswer {

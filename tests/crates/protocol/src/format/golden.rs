@@ -76,7 +76,6 @@ golden!(file_usage, "directory7", [(1, 70_000), (4_097, 16_384)].into(), file_us
 golden!(extended_op, "protocol3", examples::extended_op(), op::encode, op::decode);
 golden!(extended_siblings, "protocol3", examples::extended_siblings(), siblings::encode, stored_siblings_of);
 golden!(map, "protocol3", examples::map(), |map: &Value| minicbor::to_vec(map).unwrap(), minicbor::decode::<Value>);
-golden!(identity_with_versions, "protocol3", examples::identity_with_versions(), identity::encode, identity::decode);
 golden!(new_identity, examples::new_identity(), identity::encode, identity::decode);
 golden!(answer_with_clock, "protocol7", examples::answer_with_clock(), encode_answer, decode_answer);
 golden!(ordered_op, "protocol5", examples::ordered_op(), op::encode, op::decode);
@@ -245,6 +244,13 @@ fn group_requests_match_golden_bytes() {
 fn group_answers_match_golden_bytes() {
     let stored = fixture!("protocol6/group_answers.hex");
     check_lines(stored, &sixth::group_answers(), calls::encode_answer, calls::decode_answer);
+}
+
+/// The bytes have a field that only earlier releases write.
+#[test]
+fn identity_with_versions_opens() {
+    let stored = unhex(fixture!("protocol3/identity_with_versions.hex").trim());
+    assert_eq!(identity::decode(&stored).unwrap(), examples::identity_with_versions());
 }
 
 #[test]

@@ -150,8 +150,8 @@ proptest! {
     }
 
     #[test]
-    fn an_identity_is_read_as_written(format: u32, cluster: String, node: u32, log: u64, is_plain: bool, is_new: bool) {
-        let identity = identity::StoredIdentity { format, cluster, node: NodeId(node), log, is_plain, is_new, ..examples::identity() };
+    fn an_identity_is_read_as_written(format: u32, cluster: String, node: u32, log: u64, is_new: bool) {
+        let identity = identity::StoredIdentity { format, cluster, node: NodeId(node), log, is_new, ..examples::identity() };
         prop_assert_eq!(identity::decode(&identity::encode(&identity)), Ok(identity));
     }
 
