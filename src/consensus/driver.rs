@@ -158,7 +158,7 @@ impl GroupDriver<'_> {
         };
         let is_ready = match standing {
             Standing::Led => member.followed.is_some() && member.is_settled,
-            Standing::Searching | Standing::Upgrading => false,
+            Standing::Searching => false,
             Standing::CutOff => {
                 !standing::is_expected(reports)
                     || self.lifecycle.has_failed()
@@ -191,7 +191,7 @@ impl GroupDriver<'_> {
         let has_all = match reports.own.standing {
             Standing::Apart => true,
             Standing::Searching | Standing::CutOff => self.group.direct.is_idle(),
-            Standing::Led | Standing::Unordered | Standing::Upgrading | Standing::Alone => false,
+            Standing::Led | Standing::Unordered | Standing::Alone => false,
         };
         reports.own.vector =
             (has_all && self.lifecycle.may_form()).then(|| self.group.context.durable().vector.clone());
@@ -220,6 +220,6 @@ fn log_changes(old: &GroupStatus, new: &GroupStatus) {
         Standing::Led if matches!(old.standing, Standing::CutOff | Standing::Apart) => {
             tracing::info!("this node has a primary again");
         }
-        Standing::Led | Standing::Searching | Standing::Upgrading | Standing::Alone => {}
+        Standing::Led | Standing::Searching | Standing::Alone => {}
     }
 }

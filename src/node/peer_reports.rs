@@ -149,7 +149,7 @@ impl Inspector {
             cluster: members.cluster.to_string(),
             to,
             about,
-            from: Some(members.own.0),
+            from: members.own.0,
             cluster_id: self.node.view().cluster_id,
         };
         if link.foreign.is_some() {

@@ -58,24 +58,24 @@ impl VersionCheck {
         Box::pin(self.views.until(left, |view| addresses.iter().zip(&view.links).all(is_settled))).await;
     }
 
-    /// Checks that no peer is known to be too old for the op. The check passes if this node already holds an op of the needed
-    /// version: an older peer can't get past that op anyway.
+    /// Checks that no peer is known to be too old for the op.
     pub(super) fn check_peers_can_read(&self, write: &Write) -> Result<(), OlderPeer> {
-        let needed = write.min_protocol();
-        if needed as u32 <= self.allowed.load(Ordering::Relaxed) {
+        let needed = write.min_protocol() as u32;
+        if needed <= self.allowed.load(Ordering::Relaxed) {
             return Ok(());
         }
         let stored = self.storage.disk().versions();
         self.allowed.fetch_max(stored.held as u32, Ordering::Relaxed);
-        if needed <= stored.held {
-            return Ok(());
-        }
         let view = self.views.latest().clone();
-        check(needed as u32, stored, &self.addresses, &view.links)
+        check(needed, stored, &self.addresses, &view.links)
     }
 }
 
+/// The check passes if this node already holds an op of the needed version: an older peer can't get past that op anyway.
 fn check(needed: u32, stored: StoredVersions, addresses: &[String], links: &[LinkView]) -> Result<(), OlderPeer> {
+    if needed <= stored.held as u32 {
+        return Ok(());
+    }
     let known = last_spoken(&known_at_start(stored), addresses, links);
     let is_older = |address: &String| known.get(address).is_some_and(|newest| *newest < needed);
     match addresses.iter().zip(links).find(|(address, _)| is_older(address)) {
@@ -130,10 +130,14 @@ impl PeerVersions {
     /// Returns the newest version of the protocol that this node may use for a write that an older version could express, too. A
     /// peer that was never heard is assumed to speak the oldest supported version. `held` returns [`StoredVersions::held`].
     pub(super) fn writable(&self, held: impl FnOnce() -> MinProtocol) -> u32 {
-        let spoken = |address| self.known.get(address).copied().unwrap_or(Protocol::OWN.oldest);
+        self.writable_within(Protocol::OWN, held)
+    }
+
+    fn writable_within(&self, own: Protocol, held: impl FnOnce() -> MinProtocol) -> u32 {
+        let spoken = |address| self.known.get(address).copied().unwrap_or(own.oldest);
         // Rust 1.95 miscompiles a `match` on `min()` here if `held` is a constant: the result can exceed the newest version.
-        let common = self.addresses.iter().map(spoken).fold(Protocol::OWN.newest, u32::min);
-        if common < Protocol::OWN.newest { common.max(held() as u32) } else { common }
+        let common = self.addresses.iter().map(spoken).fold(own.newest, u32::min);
+        if common < own.newest { common.max(held() as u32) } else { common }
     }
 
     pub(super) fn note(&mut self, before: &View, view: &View) {
@@ -221,12 +225,24 @@ mod tests {
     #[test]
     fn writable_version_is_the_newest_that_all_peers_must_speak() {
         let writable = |peers: &[(&str, u32)]| {
-            PeerVersions::new(["a".into(), "b".into()].into(), stored(peers)).writable(|| MinProtocol::V1)
+            let own = Protocol { oldest: OLDER, newest: NEWER };
+            PeerVersions::new(["a".into(), "b".into()].into(), stored(peers)).writable_within(own, || MinProtocol::V1)
         };
-        assert_eq!(writable(&[("a", NEWER), ("b", NEWER + 1)]), Protocol::OWN.newest);
+        assert_eq!(writable(&[("a", NEWER), ("b", NEWER + 1)]), NEWER);
         assert_eq!(writable(&[("a", NEWER), ("b", OLDER)]), OLDER);
         assert_eq!(writable(&[("a", NEWER), ("b", TOO_OLD)]), OLDER);
         assert_eq!(writable(&[("a", NEWER)]), OLDER, "b was never heard");
+    }
+
+    #[test]
+    fn form_that_the_store_already_holds_passes_the_gate() {
+        let held = MinProtocol::V8;
+        let own = Protocol { oldest: held as u32 - 1, newest: held as u32 };
+        let addresses = ["a".to_owned()];
+        let links = [link(Some(own.oldest))];
+        assert!(check(own.newest, stored(&[]), &addresses, &links).is_err());
+        assert!(check(own.newest, StoredVersions { held, ..stored(&[]) }, &addresses, &links).is_ok());
+        assert_eq!(PeerVersions::new(addresses.into(), stored(&[])).writable_within(own, || held), own.newest);
     }
 
     #[test]

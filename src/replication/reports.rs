@@ -111,7 +111,7 @@ pub(super) async fn read_request(node: &NodeHandle, request: Request) -> Result<
     if request.cluster_id.zip(id).is_some_and(|(theirs, own)| theirs != own) {
         return refused(StatusCode::FORBIDDEN, Rejection::OtherCluster(ForeignCluster { id }));
     }
-    if request.from.is_some_and(|from| node.members().removed.contains(&NodeId(from))) {
+    if node.members().removed.contains(&NodeId(request.from)) {
         // Only the answer to a push tells the sender whether most nodes agree on its removal.
         return refused(StatusCode::FORBIDDEN, Rejection::Removed { by: own, is_agreed: false });
     }

@@ -22,7 +22,7 @@ const ROLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// may come from a stale connection. A peer of an incompatible release or of another cluster is away, too: its clients don't get this node's writes.
 pub(super) async fn keep_asking(link: LinkId, transport: Transport, node: NodeHandle) {
     let cluster = node.members().cluster.to_string();
-    let from = Some(node.members().own.0);
+    let from = node.members().own.0;
     let mut has_failed = false;
     loop {
         let to = node.view().links[link.0].node.map(|node| node.0);

@@ -176,8 +176,7 @@ async fn version_mismatch_is_reported() {
     newer.receiver.protocol = Protocol { oldest: 9, newest: 10 };
     let answer = response("200 OK", message::CONTENT_TYPE, &message::encode_answer(&newer));
     let failure = fails(&peer(vec![answer]).await).await;
-    let expected =
-        "its answer can't be read: node 1 speaks versions 9 to 10 of the protocol, this node versions 7 to 8";
+    let expected = "its answer can't be read: node 1 speaks versions 9 to 10 of the protocol, this node version 8";
     assert!(failure.to_string().starts_with(expected), "{failure}");
 }
 

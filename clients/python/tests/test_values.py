@@ -134,7 +134,7 @@ def test_asyncio_has_the_same_calls(shared: Cluster, key: str) -> None:
     asyncio.run(use())
 
 
-def test_plain_calls_are_compatible_with_older_nodes(world: World) -> None:
+def test_plain_calls_send_no_unused_fields(world: World) -> None:
     found = Answer(200, {"causal-context": "after"}, b'{"keys":[{"key":"k","siblings":[]}]}')
     world.run(world.session().update("k", max, "v", WriteOptions()), [found, DONE])
     assert [(request.url, json.loads(request.body)) for request in world.requests] == [

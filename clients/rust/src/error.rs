@@ -135,7 +135,7 @@ pub enum ProblemKind {
     Other,
     /// An add found a value that is not a counter. Delete the key, or use another one.
     NotACounter,
-    /// Bytes, expiries and counters need support on every node, and a member is known to be older.
+    /// The write needs a newer release than a member of the cluster runs.
     /// [`Problem::members`] names it in `node` and `address`.
     NotSupportedYet,
     /// A read of elements found a value that is not a collection.

@@ -163,7 +163,7 @@ impl Values {
         })
     }
 
-    /// Returns the body of `PATCH /set`. Unused fields are absent, because older nodes know only `values`.
+    /// Returns the body of `PATCH /set`. Unused fields are absent.
     pub(crate) fn body(&self) -> Value {
         let mut body = json!({ "values": {} });
         let mut touched = Vec::new();

@@ -116,7 +116,7 @@ impl StandingRule {
             (Standing::Apart, SideState::Writer(writer)) => WriteRoute::Apart(writer),
             (Standing::Apart, SideState::NoWriter) if self.is_overdue() => WriteRoute::Apart(own),
             (Standing::Unordered | Standing::Alone, _) => WriteRoute::Local,
-            (Standing::Apart | Standing::Searching | Standing::Upgrading, _) => WriteRoute::Wait,
+            (Standing::Apart | Standing::Searching, _) => WriteRoute::Wait,
         }
     }
 }

@@ -20,7 +20,7 @@ pub(super) struct OrderedDatabasesView {
     /// `null` if the node has not noticed since its start that two sides have written, to whichever keys. That is normal after a partition.
     #[schema(required)]
     two_primaries: Option<TwoPrimariesView>,
-    /// `null` if the node has no ordered databases, or runs release 0.4.0 or an older one.
+    /// `null` if the node has no ordered databases.
     #[schema(required)]
     group: Option<GroupStatusView>,
     /// `null` if the node has not written apart since its start.
@@ -34,7 +34,7 @@ pub(super) struct OrderedDatabasesView {
 struct GroupStatusView {
     /// `led`: the node has a primary. `searching`: it has had none for less than five seconds, and its ordered writes wait.
     /// `cut-off`: it refuses them. `apart`: its side writes without a majority. `unordered`: they are local, because a peer
-    /// orders no database. `upgrading`: it runs 0.5.0, and orders them as 0.4.0 does. `alone`: it has no peer with a Redis port.
+    /// orders no database. `alone`: it has no peer with a Redis port.
     standing: &'static str,
     /// The group's primary, or the node at which this side writes apart; `null` if there is neither.
     #[schema(required)]

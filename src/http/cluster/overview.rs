@@ -98,7 +98,7 @@ struct NodeReportView {
     /// `null` if the node has no session databases.
     #[schema(required)]
     sessions: Option<SessionsView>,
-    /// `null` for a node of release 0.4.0 or an older one.
+    /// `null` if the node has not reported it.
     #[schema(required)]
     usage: Option<UsageView>,
     waiting_requests: u64,
@@ -109,20 +109,15 @@ struct NodeReportView {
     #[schema(required)]
     catching_up: Option<TransferView>,
     vector: BTreeMap<String, u64>,
-    /// Node ids that its configuration lists as removed; `null` for a node of an older version, which does not report
-    /// them.
-    #[schema(required)]
-    removed: Option<Vec<u32>>,
+    /// Node ids that its configuration lists as removed.
+    removed: Vec<u32>,
     /// Nodes that sent it writes and are not in its list.
-    #[schema(required)]
-    unknown_members: Option<Vec<UnknownMemberView>>,
+    unknown_members: Vec<UnknownMemberView>,
     /// Whether the node is being drained: it refuses writes, and is to be stopped for good.
-    #[schema(required)]
-    draining: Option<bool>,
+    draining: bool,
     /// Whether the node refuses all writes, because the other nodes have removed it.
     is_removed: bool,
-    /// Damaged data that the node knows of; `null` if none, or for a node of an older version, which does not report
-    /// it.
+    /// Damaged data that the node knows of; `null` if none.
     #[schema(required)]
     damage: Option<DamageView>,
     /// The links to the other nodes in its list.
@@ -161,7 +156,7 @@ impl From<LatencyReport> for LatencyView {
 
 impl NodeReportView {
     fn new(report: &NodeReport, access: &KeyAccess) -> Self {
-        let members = report.members.as_ref();
+        let members = &report.members;
         Self {
             version: report.version.clone(),
             started: time(WallMs(report.started_ms)),
@@ -178,13 +173,13 @@ impl NodeReportView {
             usage: report.usage.map(UsageView::from),
             waiting_requests: report.waiting_requests,
             delivery_buffer: report.waiting_ops,
-            log_ops: report.log_ops.unwrap_or(report.position),
+            log_ops: report.log_ops,
             catching_up: report.incoming_transfer.map(TransferView::from),
             vector: vector(report.vector.iter().copied()),
-            removed: members.map(|members| members.removed.clone()),
-            unknown_members: members.map(|members| members.unknown.iter().map(UnknownMemberView::from).collect()),
-            draining: members.map(|members| members.draining),
-            is_removed: members.is_some_and(|members| members.is_removed),
+            removed: members.removed.clone(),
+            unknown_members: members.unknown.iter().map(UnknownMemberView::from).collect(),
+            draining: members.draining,
+            is_removed: members.is_removed,
             damage: report.damage.map(DamageView::from),
             links: report.links.iter().map(LinkReportView::from).collect(),
         }

@@ -287,7 +287,7 @@ fn report(node: &NodeHandle, revision: Option<&'static str>, access: &KeyAccess)
     let report = node.inspector().report(None)?;
     let ancestry = view.ancestry.nearest(&view.vector, SHOWN_INCARNATIONS);
     let ordered = OrderedDatabasesView::new(&report, access);
-    let members = report.members.unwrap_or_default();
+    let members = report.members;
     let twins = view.duplicate_ids.iter().map(|(node, since)| DuplicateIdView { node: node.0, since: time(*since) });
     Ok(StatusView {
         node: report.node,

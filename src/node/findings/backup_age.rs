@@ -78,7 +78,7 @@ impl Inspector {
     pub(crate) fn own_backup_report(&self) -> BackupReport {
         let tracker = &self.node.shared.findings.backup;
         for report in self.last_reports().into_iter().flatten() {
-            if let Some(progress) = report.content.backup.and_then(|backup| backup.progress) {
+            if let Some(progress) = report.content.backup.progress {
                 tracker.note(progress, report.at);
             }
         }
@@ -90,7 +90,7 @@ impl Inspector {
     pub fn backup(&self) -> BackupReport {
         let of_peers = self.current_reports();
         let mut merged = self.own_backup_report();
-        for peer in of_peers.iter().filter_map(|report| report.backup) {
+        for peer in of_peers.iter().map(|report| report.backup) {
             merged.max_age_ms = merged.max_age_ms.into_iter().chain(peer.max_age_ms).min();
             merged.uptime_ms = merged.uptime_ms.max(peer.uptime_ms);
         }

@@ -141,7 +141,7 @@ kinds! {
         "Let the node and the member reach each other in both directions, or remove the member if it is gone for good."
     SessionsUnprotected "sessions-unprotected" Warning
         "A page view at another site can undo a log-out."
-        "Give all nodes this release and the same CAUSEWAY_REDIS_SESSIONS, and let them reach each other once."
+        "Give all nodes the same CAUSEWAY_REDIS_SESSIONS, and let them reach each other once."
     DeliveryBufferFull "delivery-buffer-full" Warning
         "Reads at the node are stale. Its peers send the writes again later."
         "Connect the node to a peer that has the missing writes."
@@ -174,7 +174,7 @@ kinds! {
         "Repair the time synchronization of the host."
     BackupStale "backup-stale" Warning
         "Newer writes may be in no backup, so a restore can lack them, and a flush may be final."
-        "Start 'causeway backup --follow', or read its output and check its disk. The follower and its node need a release after 0.7.0. If you want no continuous backup, unset CAUSEWAY_BACKUP_MAX_AGE_MS on all nodes."
+        "Start 'causeway backup --follow', or read its output and check its disk. If you want no continuous backup, unset CAUSEWAY_BACKUP_MAX_AGE_MS on all nodes."
     DiskLow "disk-low" Warning
         "The node will refuse writes when that room is used up."
         "Delete keys or other files, or enlarge the disk."

@@ -14,7 +14,7 @@ pub(super) const DAMAGED_KEYS: &str = "stored keys are damaged";
 /// `made` is the time of the report by its node's clock.
 pub(super) fn symptoms(report: &NodeReport, made: WallMs) -> Vec<Symptom> {
     let node = report.node;
-    let members = report.members.clone().unwrap_or_default();
+    let members = &report.members;
     let mut symptoms = Vec::new();
     if members.draining {
         symptoms.push(FindingKind::Draining.at(node, "a drain has begun"));
@@ -41,10 +41,6 @@ pub(super) fn symptoms(report: &NodeReport, made: WallMs) -> Vec<Symptom> {
     symptoms
 }
 
-pub(super) fn is_removed(report: &NodeReport) -> bool {
-    report.members.as_ref().is_some_and(|members| members.is_removed)
-}
-
 fn lag(link: &LinkReport, made: WallMs) -> Option<Symptom> {
     let has_other_finding = link.away_since_ms.is_some() || link.state_transfer.is_some();
     if has_other_finding || made.0.saturating_sub(link.oldest_waiting_ms?) <= MAX_LAG_MS {
@@ -61,7 +57,7 @@ fn of_group(node: u32, group: &GroupStatus) -> Vec<Symptom> {
         Standing::Led | Standing::Alone | Standing::Searching => None,
         Standing::CutOff => Some(FindingKind::NoMajority.at(node, "the ordered databases have no primary")),
         Standing::Apart => Some(FindingKind::WritingApart.at(node, "ordered writes run without a majority")),
-        Standing::Unordered | Standing::Upgrading => {
+        Standing::Unordered => {
             Some(FindingKind::Unordered.at(node, "no group decides the writes to ordered databases yet"))
         }
     };

@@ -1,7 +1,7 @@
 //! The symptoms of session databases whose setting can't work yet.
 
 use causeway_protocol::format::report::Symptom;
-use causeway_protocol::replica::{LinkView, Protocol, View};
+use causeway_protocol::replica::{LinkView, View};
 
 use super::{FindingKind, peer_name};
 use crate::NodeHandle;
@@ -23,7 +23,6 @@ pub(super) fn symptoms(node: &NodeHandle, view: &View) -> Vec<Symptom> {
 /// Says why a peer has not named a session database. Returns `None` while the first push to it is under way.
 fn obstacle(link: &LinkView) -> Option<&'static str> {
     match link.protocol {
-        Some(spoken) if !Protocol::has_births(spoken.newest) => Some("runs an older release"),
         Some(_) => Some("lacks the database in CAUSEWAY_REDIS_SESSIONS"),
         None => link.away_since.map(|_| "has never been heard with this setting"),
     }

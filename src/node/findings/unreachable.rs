@@ -6,13 +6,12 @@ use causeway_protocol::format::group::reports::Standing;
 use causeway_protocol::format::report::{LinkReport, NodeReport};
 use causeway_protocol::members::nodes;
 
-use super::reported::is_removed;
 use super::{Finding, FindingKind, waits_for_its_disk};
 
 /// `current` has `own` and the reports of the peers that this node reaches.
 pub(super) fn findings(own: &NodeReport, current: &[&NodeReport]) -> Vec<Finding> {
     let mut by_peer = BTreeMap::<_, (Vec<u32>, Vec<&LinkReport>)>::new();
-    for report in current.iter().filter(|report| !is_removed(report)) {
+    for report in current.iter().filter(|report| !report.members.is_removed) {
         for link in report.links.iter().filter(|link| link.away_since_ms.is_some() && !is_stalled(link, current)) {
             let (sources, links) = by_peer.entry((link.to, peer_name(link))).or_default();
             sources.push(report.node);
@@ -27,7 +26,7 @@ pub(super) fn findings(own: &NodeReport, current: &[&NodeReport]) -> Vec<Finding
     for ((_, name), (sources, links)) in by_peer {
         findings.push(unreachable(format!("{name} can't be reached from {}.", nodes(&sources)), &links));
     }
-    if !is_removed(own) {
+    if !own.members.is_removed {
         findings.extend(own.links.iter().filter_map(|link| missing_report(link, current)));
     }
     findings
@@ -41,10 +40,9 @@ fn is_stalled(link: &LinkReport, current: &[&NodeReport]) -> bool {
 /// Returns the end of the sentence "Node 1 reaches no peer", which says which writes the node still takes.
 fn writes_of(report: &NodeReport) -> &'static str {
     use FindingKind::{DiskFull, DiskStalled, Loading, ReadOnly};
-    let is_draining = report.members.as_ref().is_some_and(|members| members.draining);
     let is_cut_off = report.group.as_ref().is_some_and(|group| group.standing == Standing::CutOff);
     if report.read_only
-        || is_draining
+        || report.members.draining
         || [ReadOnly, DiskFull, DiskStalled, Loading].iter().any(|kind| kind.is_in(report))
     {
         ""

@@ -19,7 +19,7 @@ pub(super) fn judge(own: &NodeReport, current: &[&NodeReport], now: WallMs) -> V
         let made = report.usage.map_or(now, |usage| WallMs(usage.measured_ms));
         symptoms.extend(report.symptoms.iter().cloned());
         symptoms.extend(reported::symptoms(report, made));
-        lists.extend((!reported::is_removed(report)).then(|| member_list(report, made)));
+        lists.extend((!report.members.is_removed).then(|| member_list(report, made)));
     }
     let mut findings = unreachable::findings(own, current);
     symptoms.retain(|symptom| !is_consequence(symptom, current, &findings));
@@ -39,7 +39,7 @@ fn is_consequence(symptom: &Symptom, current: &[&NodeReport], of_links: &[Findin
     let is_unreachable =
         |finding: &Finding| finding.kind == FindingKind::Unreachable && finding.nodes.contains(&symptom.node);
     let must_lag = |report: &&NodeReport| {
-        report.incoming_transfer.is_some() || reported::is_removed(report) || waits_for_its_disk(report)
+        report.incoming_transfer.is_some() || report.members.is_removed || waits_for_its_disk(report)
     };
     // The writes of a node with a slow disk are old before it can send them, and so are its heartbeats.
     let has_slow_disk = current.iter().any(|report| FindingKind::DiskSlow.is_in(report));
@@ -49,7 +49,7 @@ fn is_consequence(symptom: &Symptom, current: &[&NodeReport], of_links: &[Findin
         Some(FindingKind::VoterLags) => report.is_some_and(must_lag) || of_links.iter().any(is_unreachable),
         // Writing apart is what a node should do in a partition.
         Some(FindingKind::WritingApart) => of_links.iter().any(|finding| finding.kind == FindingKind::Unreachable),
-        Some(FindingKind::CatchUpStalled) => report.is_some_and(|report| reported::is_removed(report)),
+        Some(FindingKind::CatchUpStalled) => report.is_some_and(|report| report.members.is_removed),
         _ => false,
     }
 }
@@ -86,7 +86,7 @@ fn merge(symptoms: &[Symptom]) -> Vec<Finding> {
 }
 
 fn member_list(report: &NodeReport, made: WallMs) -> MemberList {
-    let members = report.members.clone().unwrap_or_default();
+    let members = &report.members;
     // Only recent senders count: a node remembers an unlisted sender until its own restart, even if that sender was stopped long ago.
     let recent_ms = made.0.saturating_sub(MAX_REPORT_AGE.as_millis() as u64);
     let running = members.unknown.iter().filter(|unknown| unknown.heard_ms >= recent_ms);
@@ -184,7 +184,7 @@ fn is_deposed(report: &NodeReport, current: &[&NodeReport]) -> bool {
     match group.standing {
         Standing::Searching | Standing::CutOff | Standing::Apart => true,
         Standing::Led => others.any(|other| other.voters == group.voters && other.term > group.term),
-        Standing::Unordered | Standing::Upgrading | Standing::Alone => false,
+        Standing::Unordered | Standing::Alone => false,
     }
 }
 

@@ -266,7 +266,7 @@ impl OrderedWrites {
         let awaits_primary = |status: GroupStatus| match status.standing {
             Standing::Searching | Standing::Led => true,
             Standing::CutOff => !status.voters.is_empty(),
-            Standing::Apart | Standing::Unordered | Standing::Upgrading | Standing::Alone => false,
+            Standing::Apart | Standing::Unordered | Standing::Alone => false,
         };
         self.settings().filter(|_| self.status().is_some_and(awaits_primary)).unwrap_or_default()
     }

@@ -28,7 +28,7 @@ pub struct ForwardedBatch {
     /// How many bytes of replies the client's node has room for.
     #[n(6)]
     pub reply_bytes: usize,
-    /// Always true. Release 0.7.0 can't decode a batch without this field.
+    /// Always true. Release 0.8.0 ignores the value, but can't decode the null that a removed field leaves in the array.
     #[cbor(n(7), default)]
     pub may_wait: bool,
     #[n(8)]
@@ -55,10 +55,7 @@ impl ForwardedBatch {
     pub fn size(&self) -> usize {
         const BYTES_PER_ITEM: usize = 16;
         let commands = self.steps.iter().flat_map(ForwardedStep::commands).chain(&self.scripts).map(|it| it.len());
-        let watched = self
-            .watched
-            .iter()
-            .map(|it| it.key.len() + size_of_val(&it.siblings[..]) + it.unpacked.as_deref().map_or(0, size_of_val));
+        let watched = self.watched.iter().map(|it| it.key.len() + size_of_val(&it.siblings[..]));
         let prefixes = self.rights.iter().flat_map(|rights| rights.prefixes.iter().flatten()).map(String::len);
         let absent = self.absent.iter().flatten().map(|AbsentKeys { keys, seen }| {
             keys.iter().map(|key| BYTES_PER_ITEM + key.len()).sum::<usize>() + size_of::<Dot>() * seen.entries().count()
@@ -74,20 +71,16 @@ pub struct WatchedKey {
     pub key: String,
     #[n(1)]
     siblings: Vec<(Dot, Option<Expiry>)>,
-    /// Only release 0.7.0 sends this, for a packed record. `siblings` is then packed, too.
-    #[n(2)]
-    unpacked: Option<Vec<(Dot, Option<Expiry>)>>,
 }
 
 impl WatchedKey {
     pub fn new(key: &str, version: &KeyVersion) -> Self {
         let siblings = version.0.iter().map(|(dot, expiry)| (*dot, expiry.is_set().then_some(*expiry))).collect();
-        Self { key: key.to_owned(), siblings, unpacked: None }
+        Self { key: key.to_owned(), siblings }
     }
 
     pub fn version(&self) -> KeyVersion {
-        let siblings = self.unpacked.as_ref().unwrap_or(&self.siblings);
-        KeyVersion(siblings.iter().map(|(dot, expiry)| (*dot, expiry.unwrap_or(Expiry::UNSET))).collect())
+        KeyVersion(self.siblings.iter().map(|(dot, expiry)| (*dot, expiry.unwrap_or(Expiry::UNSET))).collect())
     }
 }
 

@@ -23,7 +23,7 @@ use crate::types::{
 
 const WHAT: &str = "op";
 const VERSION: u8 = 1;
-/// Only ops that [need](Op::min_protocol) protocol 3 have this version, so that older nodes can read all others.
+/// An op has the oldest version that can hold it: see [`Op::min_protocol`].
 const VERSION_OF_PROTOCOL_3: u8 = 2;
 const VERSION_OF_PROTOCOL_4: u8 = 3;
 const VERSION_OF_PROTOCOL_5: u8 = 4;

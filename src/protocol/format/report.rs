@@ -30,15 +30,16 @@ pub struct ReportRequest {
     /// The write whose [`WriteReceipt`] is wanted.
     #[n(2)]
     pub about: Option<Dot>,
-    /// The sender's id; older versions leave it out.
+    /// The sender's id.
     #[n(3)]
-    pub from: Option<u32>,
+    pub from: u32,
     /// The sender's cluster id. A node with another id refuses the request.
     #[n(4)]
     pub cluster_id: Option<ClusterId>,
 }
 
-/// A node's report about itself.
+/// A node's report about itself. Fields that came after the first release are optional or have a default, so that operators
+/// see the release of a peer that is too old to replicate.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct NodeReport {
@@ -85,18 +86,17 @@ pub struct NodeReport {
     /// The state transfer to this node, if there is one.
     #[n(14)]
     pub incoming_transfer: Option<TransferReport>,
-    /// The number of ops in the log. Older versions, which never drop ops, leave it out.
-    #[n(15)]
-    pub log_ops: Option<u64>,
+    /// The number of ops in the log.
+    #[cbor(n(15), default)]
+    pub log_ops: u64,
     /// The duplicate node ids that the node knows of; its own can be among them.
     #[n(16)]
     #[cbor(default)]
     #[cbor(skip_if = "Vec::is_empty")]
     pub duplicate_ids: Vec<u32>,
-    /// `None` in the reports of older versions.
-    #[n(17)]
-    pub members: Option<MembersReport>,
-    /// `None` if the node knows of no damage, or has an older version.
+    #[cbor(n(17), default)]
+    pub members: MembersReport,
+    /// `None` if the node knows of no damage.
     #[n(18)]
     pub damage: Option<DamageReport>,
     /// The primary, according to the reporting node.
@@ -116,7 +116,7 @@ pub struct NodeReport {
     /// `None` if the node's settings name no cache database.
     #[n(24)]
     pub cache: Option<CacheReport>,
-    /// Every release that can be a peer sends this.
+    /// `None` until the process has begun to measure its usage.
     #[n(25)]
     pub usage: Option<UsageReport>,
     /// The faults that the other fields don't show.
@@ -125,10 +125,9 @@ pub struct NodeReport {
     /// The settings that all nodes should share, by the names of their variables.
     #[cbor(n(27), skip_if = "BTreeMap::is_empty")]
     pub settings: BTreeMap<String, String>,
-    /// `None` for release 0.7.0 or an older one.
-    #[n(28)]
-    pub backup: Option<BackupReport>,
-    /// Whether the node sends clients away until it has older writes. Release 0.7.0 does not report that.
+    #[cbor(n(28), default)]
+    pub backup: BackupReport,
+    /// Whether the node sends clients away until it has older writes.
     #[cbor(n(29), default, skip_if = "std::ops::Not::not")]
     pub is_catching_up: bool,
     /// `None` if the node's settings name no session database.
@@ -152,7 +151,7 @@ pub struct SessionReport {
 }
 
 /// What a node knows of the continuous backup. Its durations are by the monotonic clock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct BackupReport {
     /// `None` if neither a follower nor a peer has told the node of a backup since its start.

@@ -44,7 +44,6 @@ pub struct RoleReport {
     /// The address of the node's Sentinel port.
     #[n(10)]
     pub sentinel: Option<ClientAddress>,
-    // Do not reuse the number 11: releases 0.4.0 and 0.5.0 send another field under it.
     /// `None` if the node has no ordered databases.
     #[n(12)]
     pub voter: Option<VoterReport>,

@@ -49,10 +49,7 @@ impl Preparation<'_> {
     ) -> Result<Option<PreparedWrite>, WriteError> {
         let prepared = self.entries(changes, write)?;
         self.check_size(&prepared.entries, &write.messages)?;
-        // An entry may name or end existing births even if a peer is too old for them: that peer is already stuck at the op that made them.
-        let is_writable = |entry: &Entry| {
-            entry.min_protocol() as u32 <= self.replica.writable || entry.births.as_ref().is_some_and(|it| !it.is_birth)
-        };
+        let is_writable = |entry: &Entry| entry.min_protocol() as u32 <= self.replica.writable;
         debug_assert!(prepared.entries.iter().all(is_writable), "a peer could not read this op");
         Ok(self.scan(prepared, scans, matches!(write.replaces, Replaces::Seen(_)))?)
     }

@@ -24,17 +24,12 @@ pub struct Protocol {
 }
 
 impl Protocol {
-    /// The versions that this program speaks. `oldest` is the newest version that release 0.7.0 speaks.
-    pub const OWN: Self = Self { oldest: 7, newest: 8 };
+    /// The versions that this program speaks. `oldest` is the newest version that release 0.8.0 speaks.
+    pub const OWN: Self = Self { oldest: 8, newest: 8 };
 
     /// Whether the two ranges have a version in common.
     pub fn meets(self, other: Self) -> bool {
         self.oldest <= other.newest && other.oldest <= self.newest
-    }
-
-    /// Whether a version has the births of sessions.
-    pub fn has_births(version: u32) -> bool {
-        version >= MinProtocol::V8 as u32
     }
 }
 

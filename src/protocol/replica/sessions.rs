@@ -3,8 +3,8 @@
 //! A node makes births only in databases that all members have named, so one wrong setting changes no key.
 //! Readers and deletes go by the record alone.
 
+use super::Replica;
 use super::effect::KeyUpdate;
-use super::{Protocol, Replica};
 use crate::causality::Dot;
 use crate::types::{DatabaseSet, Siblings};
 
@@ -20,9 +20,6 @@ pub enum KeyEnding {
 impl Replica {
     /// Returns the session databases that all members have named.
     pub(super) fn confirmed_sessions(&self) -> DatabaseSet {
-        if self.options.sessions.is_empty() || !Protocol::has_births(self.writable) {
-            return DatabaseSet::default();
-        }
         self.links.sessions().fold(self.options.sessions, DatabaseSet::common)
     }
 

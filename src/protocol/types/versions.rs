@@ -7,8 +7,8 @@ use super::record::{
 use super::write::{Change, ExpiryChange};
 use MinProtocol::{V1, V3, V4, V5, V7, V8};
 
-/// The oldest version of the protocol that can carry a value, an op or a key. Formats follow it, so that older releases
-/// can read all that needs no newer one.
+/// The oldest version of the protocol that can carry a value, an op or a key. It selects their encoding, so that
+/// the previous release can read all that needs no newer protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MinProtocol {
     /// Text that never expires.

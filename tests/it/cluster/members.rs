@@ -87,8 +87,7 @@ async fn a_node_alone_is_never_drained() {
 
 /// Asks a node for its node report, in the name of node `from`.
 async fn asked_by(api: &Api, from: u32) -> Answer {
-    let question =
-        ReportRequest { cluster: "causeway".to_owned(), to: None, about: None, from: Some(from), cluster_id: None };
+    let question = ReportRequest { cluster: "causeway".to_owned(), to: None, about: None, from, cluster_id: None };
     let request = api.request(Method::POST, REPORT_CALL).header("content-type", message::CONTENT_TYPE);
     send(request.body(report::encode_request(&question))).await.unwrap()
 }

@@ -127,7 +127,7 @@ class NotACollection(Problem):
 
 
 class NotSupportedYet(Problem):
-    """A member of the cluster is too old for bytes, expiries and counters: upgrade it.
+    """The write needs a newer release than a member of the cluster runs: upgrade that member.
 
     `members["node"]` and `members["address"]` name that member.
     """

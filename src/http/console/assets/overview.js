@@ -153,7 +153,7 @@ function rate(perSecond) {
   return perSecond > 0 && perSecond < 9.95 ? perSecond.toFixed(1) : plain(Math.round(perSecond));
 }
 
-/** Returns the cells for memory and free disk. Nodes of release 0.4.0 report neither. */
+/** Returns the cells for memory and free disk. A node reports each only if its system tells it. */
 function usage(reported) {
   const { memory_bytes = null, max_memory_bytes, free_disk_bytes = null } = reported ?? {};
   return [

@@ -29,17 +29,13 @@ pub enum Standing {
     /// No group can form yet, because a peer has no ordered databases in its settings. This node's writes are local.
     #[n(4)]
     Unordered,
-    /// Only release 0.5.0 reports this: the node orders writes as release 0.4.0 does, because a peer may still run 0.4.0.
-    #[n(5)]
-    Upgrading,
     /// The node has no peer with a Redis port, and so needs no group.
     #[n(6)]
     Alone,
 }
 
 impl Standing {
-    pub const ALL: [Self; 7] =
-        [Self::Searching, Self::Led, Self::CutOff, Self::Apart, Self::Unordered, Self::Upgrading, Self::Alone];
+    pub const ALL: [Self; 6] = [Self::Searching, Self::Led, Self::CutOff, Self::Apart, Self::Unordered, Self::Alone];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -48,7 +44,6 @@ impl Standing {
             Self::CutOff => "cut-off",
             Self::Apart => "apart",
             Self::Unordered => "unordered",
-            Self::Upgrading => "upgrading",
             Self::Alone => "alone",
         }
     }

@@ -125,7 +125,7 @@ pub enum KeyCause {
     PfAdd = 23,
     XSetId = 24,
     XGroupSetId = 25,
-    /// A node has removed the key from a full cache. This cause needs protocol 6 or later.
+    /// A node has removed the key from a full cache.
     Evict = 26,
 }
 
@@ -134,7 +134,7 @@ impl KeyCause {
     pub(crate) const TOMBSTONES: Self = Self::Set;
 
     /// The cause of the deletes of an HTTP request that empties a database. Unlike [`Self::Flush`], it leaves the events of a plain
-    /// delete. It reuses `Copy`, which deletes nothing, because release 0.7.0 would refuse a new discriminant.
+    /// delete. It reuses `Copy`, which deletes nothing, because stored ops have this encoding.
     pub const DATABASE_DELETE: Self = Self::Copy;
 
     /// Whether the command gives its target a whole new value.

@@ -135,7 +135,7 @@ async fn incompatible_peer_is_refused_and_logged_once() {
         let mut push = push(1);
         push.sender.protocol = Protocol { oldest: 9, newest: 10 };
         let why = refused(message::encode_push(&push, &[] as &[Vec<u8>])).await;
-        assert!(why.starts_with("node 1 speaks versions 9 to 10 of the protocol, this node versions 7 to 8"), "{why}");
+        assert!(why.starts_with("node 1 speaks versions 9 to 10 of the protocol, this node version 8"), "{why}");
     }
     until_logged(&node, "refusing a message from a peer of another version: push has version 9").await;
     until_logged(&node, "refusing a message from a peer of another version: node 1 speaks").await;

@@ -217,7 +217,7 @@ fn a_write_that_an_older_member_prevents_is_not_retried() {
 }
 
 #[test]
-fn text_write_is_compatible_with_older_nodes() {
+fn text_write_sends_no_unused_fields() {
     let values = Values::new().set("a", "1").set_bytes("b", "2").add("c", 1).delete("c");
     assert_eq!(values.body(), json!({"values": {"a": "1", "b": "2", "c": null}}));
     assert_eq!(json!(values), values.body()["values"]);

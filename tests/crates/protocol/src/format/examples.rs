@@ -138,7 +138,7 @@ pub(super) fn new_identity() -> StoredIdentity {
 }
 
 fn statement(node: u32) -> Statement {
-    let protocol = Protocol { oldest: 6, newest: 7 };
+    let protocol = Protocol { oldest: 7, newest: 8 };
     Statement { protocol, ..Statement::new(NodeId(node), 0xb007_b007_b007_b007, 300, vector()) }
 }
 
@@ -227,7 +227,7 @@ pub(super) fn report_request() -> ReportRequest {
         cluster: "causeway".to_owned(),
         to: Some(1),
         about: Some(dot(0, 0xc0ff_ee00_c0ff_ee00, 1)),
-        from: None,
+        from: 0,
     }
 }
 
@@ -269,7 +269,6 @@ pub(super) fn node_report() -> NodeReport {
     }
 }
 
-/// A report with fields that protocol version 1 does not know and skips.
 pub(super) fn report_with_transfers() -> NodeReport {
     let transfer = |keys| TransferReport {
         peer: 2,
@@ -280,7 +279,7 @@ pub(super) fn report_with_transfers() -> NodeReport {
         left_ms: Some(9_000),
     };
     let links = vec![LinkReport { state_transfer: Some(transfer(100)), ..LinkReport::default() }];
-    NodeReport { incoming_transfer: Some(transfer(200)), log_ops: Some(7), links, ..NodeReport::default() }
+    NodeReport { incoming_transfer: Some(transfer(200)), log_ops: 7, links, ..NodeReport::default() }
 }
 
 /// The report of a node that knows duplicate node ids.
@@ -288,15 +287,10 @@ pub(super) fn report_with_duplicate_ids() -> NodeReport {
     NodeReport { duplicate_ids: vec![0, 7], ..node_report() }
 }
 
-/// A request that names its sender.
-pub(super) fn report_request_with_sender() -> ReportRequest {
-    ReportRequest { from: Some(0), ..report_request() }
-}
-
 pub(super) fn report_with_members() -> NodeReport {
     let unknown = vec![UnknownMember { node: 3, heard_ms: 1_795_000_000_002 }];
     NodeReport {
-        members: Some(MembersReport { removed: vec![4, 5], unknown, draining: true, is_removed: false }),
+        members: MembersReport { removed: vec![4, 5], unknown, draining: true, is_removed: false },
         ..node_report()
     }
 }

@@ -51,7 +51,7 @@ pub(super) fn report_with_obstacle() -> NodeReport {
     let group = report.group.as_mut().unwrap();
     group.obstacle = Some("an obstacle".to_owned());
     group.warnings = vec!["a warning".to_owned()];
-    NodeReport { members: Some(MembersReport { is_removed: true, ..MembersReport::default() }), ..report }
+    NodeReport { members: MembersReport { is_removed: true, ..MembersReport::default() }, ..report }
 }
 
 pub(super) fn report_with_symptoms() -> NodeReport {

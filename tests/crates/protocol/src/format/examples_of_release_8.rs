@@ -3,7 +3,7 @@
 use causeway_protocol::causality::{Dot, Hlc, Incarnation, NodeId, Origin};
 use causeway_protocol::format::identity::StoredIdentity;
 use causeway_protocol::format::report::{BackupProgress, BackupReport, NodeReport, SessionReport};
-use causeway_protocol::replica::{DatabaseSet, Op, Protocol, PushAnswer};
+use causeway_protocol::replica::{DatabaseSet, Op, PushAnswer};
 use causeway_protocol::types::{BirthChange, Births, Entry, Siblings};
 
 use super::examples;
@@ -39,7 +39,6 @@ pub(super) fn siblings_with_births() -> Siblings {
 
 pub(super) fn answer_with_sessions() -> PushAnswer {
     let mut answer = examples::answer();
-    answer.receiver.protocol = Protocol { oldest: 7, newest: 8 };
     answer.receiver.sessions = DatabaseSet(0b1000);
     answer
 }
@@ -59,5 +58,10 @@ pub(super) fn report_with_sessions() -> NodeReport {
 pub(super) fn report_with_backup() -> NodeReport {
     let progress = BackupProgress { horizon_ms: 1_000, age_ms: 2 };
     let backup = BackupReport { progress: Some(progress), max_age_ms: Some(3), uptime_ms: 4 };
-    NodeReport { backup: Some(backup), ..NodeReport::default() }
+    NodeReport { backup, ..NodeReport::default() }
+}
+
+/// A report with the fields that release 0.8.0 always sends.
+pub(super) fn whole_report() -> NodeReport {
+    NodeReport { log_ops: 7, backup: report_with_backup().backup, ..examples::report_with_members() }
 }

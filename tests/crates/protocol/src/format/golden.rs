@@ -1,5 +1,5 @@
 //! Golden bytes, in `src/protocol/format/fixtures`. Each directory has what one version of the protocol or of the data directory
-//! adds. The fixtures of stored formats never change. The fixtures of messages that carry a statement are of protocol 7, the oldest
+//! adds. The fixtures of stored formats never change. The fixtures of messages that carry a statement are of protocol 8, the oldest
 //! that a peer may speak.
 
 use std::fmt::Debug;
@@ -51,6 +51,18 @@ macro_rules! golden {
     };
 }
 
+/// Checks that a node report decodes. These bytes lack fields that each node now sends, so `whole_report` checks the encoder.
+macro_rules! report {
+    ($name:ident, $version:literal, $value:expr) => {
+        #[test]
+        fn $name() {
+            let stored = fixture!($version, "/", stringify!($name), ".hex").trim();
+            assert_eq!(decode_report(&unhex(stored)).unwrap(), $value);
+            assert_eq!(decode_report(&encode_report(&$value)).unwrap(), $value);
+        }
+    };
+}
+
 fn write_journal_record(record: &journal::JournalRecord) -> Vec<u8> {
     journal::encode(record).concat()
 }
@@ -77,9 +89,9 @@ golden!(extended_op, "protocol3", examples::extended_op(), op::encode, op::decod
 golden!(extended_siblings, "protocol3", examples::extended_siblings(), siblings::encode, stored_siblings_of);
 golden!(map, "protocol3", examples::map(), |map: &Value| minicbor::to_vec(map).unwrap(), minicbor::decode::<Value>);
 golden!(new_identity, examples::new_identity(), identity::encode, identity::decode);
-golden!(answer_with_clock, "protocol7", examples::answer_with_clock(), encode_answer, decode_answer);
+golden!(answer_with_clock, "protocol8", examples::answer_with_clock(), encode_answer, decode_answer);
 golden!(ordered_op, "protocol5", examples::ordered_op(), op::encode, op::decode);
-golden!(report_with_two_primaries, "protocol5", examples::report_with_two_primaries(), encode_report, decode_report);
+report!(report_with_two_primaries, "protocol5", examples::report_with_two_primaries());
 golden!(op_with_float_part, "protocol5", fifth::op_with_float_part(), op::encode, op::decode);
 golden!(
     tombstone_with_decimal_reset,
@@ -94,22 +106,22 @@ golden!(renewed_hyperloglog, "protocol5", fifth::renewed_hyperloglog(), siblings
 golden!(op_with_causes, "protocol5", fifth::op_with_causes(), op::encode, op::decode);
 golden!(sweep, "protocol5", fifth::sweep(), Sweep::encode, Sweep::decode);
 golden!(role_report_with_peers, "protocol5", fifth::role_report_with_peers(), role::encode, role::decode);
-golden!(report_with_group, "protocol6", sixth::report_with_group(), encode_report, decode_report);
-golden!(report_with_usage, "protocol6", sixth::report_with_usage(), encode_report, decode_report);
-golden!(report_with_concurrent_keys, "protocol6", sixth::report_with_concurrent_keys(), encode_report, decode_report);
+report!(report_with_group, "protocol6", sixth::report_with_group());
+report!(report_with_usage, "protocol6", sixth::report_with_usage());
+report!(report_with_concurrent_keys, "protocol6", sixth::report_with_concurrent_keys());
 golden!(eviction, "protocol6", examples::eviction(), op::encode, op::decode);
-golden!(answer_with_caches, "protocol7", examples::answer_with_caches(), encode_answer, decode_answer);
-golden!(report_with_caches, "protocol6", examples::report_with_caches(), encode_report, decode_report);
+golden!(answer_with_caches, "protocol8", examples::answer_with_caches(), encode_answer, decode_answer);
+report!(report_with_caches, "protocol6", examples::report_with_caches());
 golden!(identity_with_caches, "directory10", examples::identity_with_caches(), identity::encode, identity::decode);
 golden!(identity_with_removals, "directory10", added::identity_with_removals(), identity::encode, identity::decode);
 golden!(agreed_removal, "protocol6", added::AGREED_REMOVAL, message::encode_rejection, message::decode_rejection);
-golden!(answer_with_removed, "protocol7", added::answer_with_removed(), encode_answer, decode_answer);
+golden!(answer_with_removed, "protocol8", added::answer_with_removed(), encode_answer, decode_answer);
 golden!(role_report_with_side, "protocol6", added::role_report_with_side(), role::encode, role::decode);
 golden!(role_report_with_voters, "protocol7", added::role_report_with_voters(), role::encode, role::decode);
-golden!(report_with_symptoms, "protocol7", added::report_with_symptoms(), encode_report, decode_report);
-golden!(report_with_backup, "protocol7", eighth::report_with_backup(), encode_report, decode_report);
-golden!(report_with_obstacle, "protocol6", added::report_with_obstacle(), encode_report, decode_report);
-golden!(answer_with_cache_limit, "protocol7", added::answer_with_cache_limit(), encode_answer, decode_answer);
+report!(report_with_symptoms, "protocol7", added::report_with_symptoms());
+report!(report_with_backup, "protocol7", eighth::report_with_backup());
+report!(report_with_obstacle, "protocol6", added::report_with_obstacle());
+golden!(answer_with_cache_limit, "protocol8", added::answer_with_cache_limit(), encode_answer, decode_answer);
 golden!(
     identity_with_cache_limits,
     "directory10",
@@ -124,7 +136,7 @@ golden!(
     checkpoint::encode,
     checkpoint::decode
 );
-golden!(answer_with_incarnation, "protocol7", latest::answer_with_incarnation(), encode_answer, decode_answer);
+golden!(answer_with_incarnation, "protocol8", latest::answer_with_incarnation(), encode_answer, decode_answer);
 golden!(
     checkpoint_with_postponed,
     "directory11",
@@ -139,35 +151,29 @@ golden!(op_with_elements, "protocol4", new::op_with_elements(), op::encode, op::
 golden!(op_with_ranked_types, "protocol4", new::op_with_ranked_types(), op::encode, op::decode);
 golden!(op_with_messages, "protocol4", new::op_with_messages(), op::encode, op::decode);
 golden!(head_with_tally, "protocol4", new::head_with_tally(), siblings::encode, siblings::decode);
-golden!(chunk_with_elements, "protocol7", new::chunk_with_elements(), write_chunk, state_transfer::decode_chunk);
+golden!(chunk_with_elements, "protocol8", new::chunk_with_elements(), write_chunk, state_transfer::decode_chunk);
 golden!(checkpoint, examples::checkpoint(), checkpoint::encode, checkpoint::decode);
 golden!(base, examples::base(), base::encode, base::decode);
 golden!(identity, examples::identity(), identity::encode, identity::decode);
-golden!(report_request, examples::report_request(), encode_request, decode_request);
-golden!(node_report, examples::node_report(), encode_report, decode_report);
-golden!(report_with_transfers, "protocol2", examples::report_with_transfers(), encode_report, decode_report);
-golden!(state_chunk, "protocol7", examples::chunk(), write_chunk, state_transfer::decode_chunk);
+golden!(whole_report, "protocol8", eighth::whole_report(), encode_report, decode_report);
+report!(node_report, "v1", examples::node_report());
+report!(report_with_transfers, "protocol2", examples::report_with_transfers());
+golden!(state_chunk, "protocol8", examples::chunk(), write_chunk, state_transfer::decode_chunk);
 golden!(backup, examples::backup(), |(head, keys): &_| write_backup(head, keys, 1).concat(), |bytes: &[u8]| {
     read_backup(bytes, 64)
 });
-golden!(
-    report_request_with_sender,
-    "protocol2",
-    examples::report_request_with_sender(),
-    encode_request,
-    decode_request
-);
-golden!(report_with_members, "protocol2", examples::report_with_members(), encode_report, decode_report);
-golden!(report_with_duplicate_ids, "protocol2", examples::report_with_duplicate_ids(), encode_report, decode_report);
-golden!(report_with_damage, "protocol2", examples::report_with_damage(), encode_report, decode_report);
-golden!(answer_with_duplicate_id, "protocol7", examples::answer_with_duplicate_id(), encode_answer, decode_answer);
-golden!(push_with_echo, "protocol7", examples::push_with_echo(), write_push, message::decode_push);
+golden!(report_request_with_sender, "protocol2", examples::report_request(), encode_request, decode_request);
+report!(report_with_members, "protocol2", examples::report_with_members());
+report!(report_with_duplicate_ids, "protocol2", examples::report_with_duplicate_ids());
+report!(report_with_damage, "protocol2", examples::report_with_damage());
+golden!(answer_with_duplicate_id, "protocol8", examples::answer_with_duplicate_id(), encode_answer, decode_answer);
+golden!(push_with_echo, "protocol8", examples::push_with_echo(), write_push, message::decode_push);
 golden!(op_with_births, "protocol8", eighth::op_with_births(), op::encode, op::decode);
 golden!(siblings_with_births, "protocol8", eighth::siblings_with_births(), siblings::encode, siblings::decode);
 golden!(answer_with_sessions, "protocol8", eighth::answer_with_sessions(), encode_answer, decode_answer);
 golden!(identity_after_a_restore, "protocol8", eighth::identity_after_a_restore(), identity::encode, identity::decode);
 golden!(identity_with_sessions, "protocol8", eighth::identity_with_sessions(), identity::encode, identity::decode);
-golden!(report_with_sessions, "protocol8", eighth::report_with_sessions(), encode_report, decode_report);
+report!(report_with_sessions, "protocol8", eighth::report_with_sessions());
 golden!(identity_with_cluster_id, "protocol8", ninth::identity_with_cluster_id(), identity::encode, identity::decode);
 golden!(answer_with_cluster_id, "protocol8", ninth::answer_with_cluster_id(), encode_answer, decode_answer);
 golden!(answer_without_cluster_id, "protocol8", ninth::answer_without_cluster_id(), encode_answer, decode_answer);
@@ -175,13 +181,13 @@ golden!(other_cluster, "protocol8", ninth::OTHER_CLUSTER, message::encode_reject
 golden!(relay_request, "protocol8", ninth::relay_request(), write_group_request, calls::decode_request);
 golden!(role_report_of_a_relay, "protocol8", ninth::role_report_of_a_relay(), role::encode, role::decode);
 golden!(role_report_without_a_port, "protocol8", ninth::role_report_without_a_port(), role::encode, role::decode);
-golden!(report_without_a_port, "protocol8", ninth::report_without_a_port(), encode_report, decode_report);
-golden!(answer, "protocol7", examples::answer(), encode_answer, decode_answer);
+report!(report_without_a_port, "protocol8", ninth::report_without_a_port());
+golden!(answer, "protocol8", examples::answer(), encode_answer, decode_answer);
 golden!(ancestry, examples::parents(), |parents: &Vec<_>| ancestry::encode(parents), |bytes: &[u8]| ancestry::decode(
     examples::op().dot.origin,
     bytes
 ));
-golden!(push, "protocol7", examples::push_with_ops(), write_push, message::decode_push);
+golden!(push, "protocol8", examples::push_with_ops(), write_push, message::decode_push);
 
 #[test]
 fn stored_archive_has_its_parts() {
@@ -191,8 +197,8 @@ fn stored_archive_has_its_parts() {
 
 #[test]
 fn statement_of_an_old_release_is_refused() {
-    let error = decode_answer(&unhex(fixture!("protocol6/answer.hex").trim())).unwrap_err();
-    assert!(matches!(error, FormatError::Protocol { found: Protocol { oldest: 1, newest: 6 }, .. }), "{error}");
+    let error = decode_answer(&unhex(fixture!("protocol7/answer.hex").trim())).unwrap_err();
+    assert!(matches!(error, FormatError::Protocol { found: Protocol { oldest: 6, newest: 7 }, .. }), "{error}");
 }
 
 #[test]
@@ -224,7 +230,7 @@ fn check_lines<T: Debug + PartialEq>(
 
 #[test]
 fn state_answers_match_golden_bytes() {
-    let stored = fixture!("protocol7/state_answers.hex");
+    let stored = fixture!("protocol8/state_answers.hex");
     check_lines(stored, &examples::state_answers(), state_transfer::encode_answer, state_transfer::decode_answer);
 }
 

@@ -57,9 +57,9 @@ fn only_the_release_before_and_later_ones_have_a_common_version() {
 
 #[test]
 fn version_mismatch_names_both_ranges_and_the_ways_to_upgrade() {
-    let error = message::decode_push(&push_speaking(1, 5)).unwrap_err();
+    let error = message::decode_push(&push_speaking(6, 7)).unwrap_err();
     assert!(error.is_of_another_version() && FormatError::is_text_of_protocol_error(&error.to_string()));
-    let expected = "node 0 speaks versions 1 to 5 of the protocol, this node versions 7 to 8. \
+    let expected = "node 0 speaks versions 6 to 7 of the protocol, this node version 8. \
         Nothing is lost: upgrade through each release, or upgrade all nodes at once";
     assert_eq!(error.to_string(), expected);
     let mut later = answer();
