@@ -3,16 +3,16 @@
 //! A compressed body is one Zstandard frame that states its unpacked size. No plain message begins with Zstandard's magic number.
 //! So no header has to mark a compressed body, and the body's signature also covers the fact that it is compressed.
 //!
-//! A receiver *offers* compression in its answer to each accepted push or chunk, with a header that says how long it has worked
-//! on the request. The rest of the exchange was the network's time, from which the sender learns whether compression pays.
+//! The answer to each accepted push or chunk has a header that says how long the receiver has worked on the
+//! request. The rest of the exchange was the network's time, from which the sender learns whether compression pays.
 
 use std::io::Write;
 use std::time::Duration;
 
 use super::connection::CallBody;
 
-/// The header of an offer. Its value is in microseconds.
-pub(super) const OFFER: &str = "causeway-zstd";
+/// The header with the receiver's working time, in microseconds.
+pub(super) const WORK_TIME_HEADER: &str = "causeway-zstd";
 
 /// The sizes of the bodies that may be compressed. A smaller body takes only a few packets anyway, and the compressed copy of a
 /// larger one would need too much memory.
@@ -35,7 +35,6 @@ const SLOW_AFTER: u32 = 2;
 /// Decides whether to compress the bodies for one peer, from the times of recent exchanges.
 #[derive(Default)]
 pub(super) struct CompressionChoice {
-    pub(super) is_offered: bool,
     slow_exchanges: u32,
     slow_large_exchanges: u32,
 }
@@ -43,13 +42,12 @@ pub(super) struct CompressionChoice {
 impl CompressionChoice {
     pub(super) fn compresses(&self, bytes: usize) -> bool {
         let pays = self.slow_exchanges >= LONG_AFTER || self.slow_large_exchanges >= SLOW_AFTER;
-        self.is_offered && pays && (MIN_BYTES..=MAX_BYTES).contains(&bytes)
+        pays && (MIN_BYTES..=MAX_BYTES).contains(&bytes)
     }
 
     /// Notes an exchange whose body had `bytes` before compression and `sent_bytes` on the wire. `network_time` is `None` if the
-    /// exchange failed, or its answer had no offer.
+    /// exchange failed, or its answer had no working time.
     pub(super) fn note(&mut self, bytes: usize, sent_bytes: usize, network_time: Option<Duration>) {
-        self.is_offered = network_time.is_some();
         let Some(time) = network_time else { return };
         let seconds_if_plain = time.as_secs_f64() * bytes as f64 / sent_bytes as f64;
         let is_slow = seconds_if_plain > FAST_ROUND_TRIP.as_secs_f64() + bytes as f64 / FAST_BYTES_PER_SECOND;
@@ -95,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn long_link_compresses_large_bodies_while_the_peer_offers_it() {
+    fn long_link_compresses_large_bodies() {
         let mut choice = CompressionChoice::default();
         for time in [40, 40, 40, 5, 6, 6, 6, 6] {
             assert!(!choice.compresses(MIB));
@@ -106,9 +104,7 @@ mod tests {
             [false, true, true, false]
         );
         choice.note(MIB, 100, None);
-        assert!(!choice.compresses(MIB));
-        choice.note(100, 100, ms(40));
-        assert!(choice.compresses(MIB));
+        assert!(choice.compresses(MIB), "a failure says nothing about the link's speed");
     }
 
     #[test]

@@ -15,7 +15,7 @@ use reqwest::{Body, Client, Response};
 use tokio::time::{Instant, timeout_at};
 
 use super::GROUP_CALL;
-use super::compression::OFFER;
+use super::compression::WORK_TIME_HEADER;
 use super::failure::PushFailure;
 use super::traffic::{ADDED_HEADER_BYTES, REQUEST_LINE_BYTES, STATUS_LINE_BYTES, header_bytes};
 
@@ -69,7 +69,7 @@ pub(super) struct PeerReply {
     /// Why the peer refused the request's signature.
     pub(super) wanted: Option<String>,
     pub(super) body: Vec<u8>,
-    /// The time of the exchange without the peer's work, if the peer [offers](super::compression) compression.
+    /// The time of the exchange without the peer's work, if the peer has [reported](super::compression) that.
     pub(super) network_time: Option<Duration>,
 }
 
@@ -90,7 +90,7 @@ impl PeerConnection<'_> {
         let content_type = headers.get(CONTENT_TYPE).map_or_else(Vec::new, |found| found.as_bytes().to_vec());
         let proof = text(headers, &HeaderName::from_static(auth::HEADER));
         let wanted = text(headers, &WWW_AUTHENTICATE);
-        let work = text(headers, &HeaderName::from_static(OFFER)).and_then(|micros| micros.parse().ok());
+        let work = text(headers, &HeaderName::from_static(WORK_TIME_HEADER)).and_then(|micros| micros.parse().ok());
         let network_time = work.map(|micros| began.elapsed().saturating_sub(Duration::from_micros(micros)));
         let head = STATUS_LINE_BYTES + header_bytes(headers);
         let body = self.read(response, if path == GROUP_CALL { MAX_REPLIES_BYTES } else { MAX_ANSWER_BYTES }).await?;

@@ -113,7 +113,7 @@ async fn push(State(endpoint): State<Endpoint>, request: Request) -> Result<Resp
             return Err(CallRefusal::Bad(StatusCode::PAYLOAD_TOO_LARGE, limit));
         }
         let _claim = account.claim_for_write(weight, room.charged()).await;
-        Ok(respond_with_offer(arrived, message::encode_answer(&endpoint.node.push(push).await?)))
+        Ok(respond_with_work_time(arrived, message::encode_answer(&endpoint.node.push(push).await?)))
     })
     .await
 }
@@ -125,7 +125,7 @@ async fn chunk(State(endpoint): State<Endpoint>, request: Request) -> Result<Res
         let _room = room;
         let chunk =
             decode(body, state_transfer::decode_chunk).await?.inspect_err(|error| endpoint.log_refusal(error))?;
-        Ok(respond_with_offer(
+        Ok(respond_with_work_time(
             arrived,
             state_transfer::encode_answer(&endpoint.node.receive_chunk(chunk, length).await?),
         ))
@@ -279,8 +279,8 @@ pub(super) fn respond(body: Vec<u8>) -> Response {
     ([(CONTENT_TYPE, message::CONTENT_TYPE)], body).into_response()
 }
 
-fn respond_with_offer(arrived: Instant, body: Vec<u8>) -> Response {
-    ([(compression::OFFER, arrived.elapsed().as_micros() as u64)], respond(body)).into_response()
+fn respond_with_work_time(arrived: Instant, body: Vec<u8>) -> Response {
+    ([(compression::WORK_TIME_HEADER, arrived.elapsed().as_micros() as u64)], respond(body)).into_response()
 }
 
 pub(super) fn check_content_type(headers: &HeaderMap) -> Result<(), CallRefusal> {

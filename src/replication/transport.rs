@@ -139,8 +139,8 @@ impl Transport {
         reply.and_then(PeerReply::accepted).inspect_err(|_| self.forget_peer())
     }
 
-    /// Compresses a body if the peer has offered compression and it pays. The kind of call needs no check: only the answers to
-    /// pushes and chunks carry an offer, and other calls have transports of their own.
+    /// Compresses a body if that pays. The kind of call needs no check: only the answers to pushes and chunks
+    /// report a working time, and other calls have transports of their own.
     async fn compressed(&self, body: CallBody) -> CallBody {
         if !self.options.compresses || !self.compression.lock().compresses(body.len()) {
             return body;
@@ -149,10 +149,9 @@ impl Transport {
         tokio::task::spawn_blocking(move || compress(&plain)).await.ok().flatten().unwrap_or(body)
     }
 
-    /// Drops the connections and the peer's offer of compression, because after a failure another process may have the address.
+    /// Drops the connections, because after a failure another process may have the address.
     fn forget_peer(&self) {
         *self.client.lock() = None;
-        self.compression.lock().is_offered = false;
     }
 
     fn client(&self) -> Result<Client, PushFailure> {
