@@ -19,7 +19,9 @@ use causeway_http::HttpOptions;
 use causeway_net::listen::{ExpressThread, Workers};
 use causeway_net::security::guard::PeerGuard;
 use causeway_net::security::secrets;
-use causeway_node::{AdmissionLimit, NodeHandle, NodeOptions, Observer, ObserverPair, RunningNode};
+use causeway_node::{
+    AdmissionLimit, Inspector, NodeHandle, NodeOptions, Observer, ObserverPair, Recorder, RunningNode, StatusOptions,
+};
 use causeway_observability::findings::{self, SymptomSources};
 use causeway_observability::metrics::clock::ClockWorker;
 use causeway_observability::metrics::{self, NodeMetrics};
@@ -35,9 +37,9 @@ use futures_util::future::join_all;
 use prometheus::Registry;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
-use tracing::{Instrument, error, info, info_span, warn};
+use tracing::{Instrument, Span, error, info, info_span, warn};
 
 use self::servers::{ListenerTask, ServerComponents, bind, http_options, serve};
 use self::signals::Signals;
@@ -156,14 +158,11 @@ async fn start_and_stop(
     let mut signals = Signals::new().map_err(system("can't wait for signals"))?;
     let options = node_options(&config)?;
     let metrics = Arc::new(NodeMetrics::register(&registry, options.clone(), REVISION));
-    let observer: Arc<dyn Observer> = Arc::new(ObserverPair(telemetry.observer(), metrics.clone()));
+    let recorder = Recorder::new(status_options(&config));
+    let observer = Arc::new(ObserverPair(telemetry.observer(), metrics.clone()));
+    let observer: Arc<dyn Observer> = Arc::new(ObserverPair(recorder.clone(), observer));
     let start = info_span!("start");
-    let opening = {
-        let config = config.clone();
-        let observer = observer.clone();
-        let start = start.clone();
-        spawn_blocking(move || start.in_scope(|| start_node(&config, options, observer)))
-    };
+    let opening = open_node(config.clone(), options, observer.clone(), start.clone());
     let mut running = tokio::select! {
         running = opening => running.unwrap_or_else(|error| resume_unwind(error.into_panic()))?,
         name = signals.next() => {
@@ -174,9 +173,10 @@ async fn start_and_stop(
         }
     };
     telemetry.attach(running.handle.clone());
-    metrics.attach(&registry, running.handle.clone());
+    let inspector = &Inspector::new(running.handle.clone(), recorder);
+    metrics.attach(&registry, inspector.clone());
     ClockWorker::new(metrics).spawn();
-    causeway_node::spawn_workers(&running.handle);
+    causeway_node::spawn_workers(&running.handle, observer.clone());
     let listeners = bind(&config).await?;
     let files = secrets::FileGauges::register(&registry);
     let keys = secrets::start(config.secrets.clone(), &config.cluster, &files);
@@ -198,15 +198,14 @@ async fn start_and_stop(
         ..http_options(&config)
     };
     let redis = config.redis_listen.map(|_| Arc::new(RedisMetrics::register(&registry, api.metrics.shared().clone())));
-    let node = &running.handle;
     let components =
-        ServerComponents { node, registry: &registry, api, redis, guard, tls, stop: &stop, workers: &workers };
+        ServerComponents { inspector, registry: &registry, api, redis, guard, tls, stop: &stop, workers: &workers };
     spawn_check_for_findings(&components, files, &telemetry, log);
     let servers = serve(&config, listeners, components, roles.as_ref());
     let urls = running.handle.members().addresses.clone();
     // The senders start last: a node that asked for role reports before it could answer its peers would think that it is cut off.
     // The senders stop when this function drops their set, or with the node.
-    let _senders = causeway_replication::spawn(&urls, &mut running, observer, options);
+    let _senders = causeway_replication::spawn(&urls, &mut running, inspector, observer, options);
     start.in_scope(|| banner(&config));
     tokio::spawn(name_the_console(config.clone(), running.handle.clone()));
     drop(start);
@@ -235,7 +234,7 @@ fn spawn_check_for_findings(
         lost_log_lines: log.lost_lines(),
         lost_spans: telemetry.lost_spans(),
     };
-    findings::spawn_workers(components.node, sources);
+    findings::spawn_workers(components.inspector, sources);
 }
 
 /// Starts the thread for role reports and for the consensus group. If these waited behind clients, a busy node would seem cut off.
@@ -313,10 +312,25 @@ fn node_options(config: &Config) -> Result<NodeOptions, StartError> {
         addresses: config.peers.iter().map(|peer| peer.url.clone()).collect(),
         min_free_bytes: config.disk.min_free_bytes,
         max_log_bytes: config.disk.max_log_bytes,
+    })
+}
+
+fn status_options(config: &Config) -> StatusOptions {
+    StatusOptions {
         incident_lifetime: Duration::from_millis(config.findings.incident_ms),
         backup_max_age_ms: config.findings.backup_max_age_ms,
         shared_settings: config.shared_settings(),
-    })
+    }
+}
+
+/// Starts the node on a blocking thread, within `span`.
+fn open_node(
+    config: Arc<Config>,
+    options: NodeOptions,
+    observer: Arc<dyn Observer>,
+    span: Span,
+) -> JoinHandle<Result<RunningNode, StartError>> {
+    spawn_blocking(move || span.in_scope(|| start_node(&config, options, observer)))
 }
 
 fn start_node(config: &Config, options: NodeOptions, observer: Arc<dyn Observer>) -> Result<RunningNode, StartError> {

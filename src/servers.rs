@@ -10,7 +10,7 @@ use causeway_http::console;
 use causeway_net::listen::{self, ExpressThread, ListenOptions, ListenerEnd, LocalFilter, Workers};
 use causeway_net::security::guard::PeerGuard;
 use causeway_net::security::tls::ActiveTls;
-use causeway_node::{NodeHandle, ProcessUsage};
+use causeway_node::{Inspector, NodeHandle, ProcessUsage};
 use causeway_observability::metrics::watches::{LimitWatch, LimitWorker};
 use causeway_observability::requests::RequestMetrics;
 use causeway_observability::usage;
@@ -75,7 +75,7 @@ pub(super) type ListenerTask = JoinHandle<ListenerEnd>;
 
 /// The running components of a node that its listeners use.
 pub(super) struct ServerComponents<'a> {
-    pub(super) node: &'a NodeHandle,
+    pub(super) inspector: &'a Inspector,
     pub(super) registry: &'a Registry,
     pub(super) api: HttpOptions,
     /// `None` without a Redis port.
@@ -92,15 +92,16 @@ pub(super) fn serve(
     components: ServerComponents,
     roles: Option<&ExpressThread>,
 ) -> Vec<ListenerTask> {
-    let ServerComponents { node, registry, mut api, redis, guard, tls, stop, workers } = components;
+    let ServerComponents { inspector, registry, mut api, redis, guard, tls, stop, workers } = components;
+    let node = inspector.node();
     let [[bodies, redis_bodies], [answers, redis_answers]] = port_budgets(config, node, &api);
     api.bodies = bodies;
     api.answers = answers;
-    let mut limits = request_limits(node.clone(), api.metrics.shared().clone());
-    measure_usage(config, node, &api, redis.clone());
+    let mut limits = request_limits(inspector.clone(), api.metrics.shared().clone());
+    measure_usage(config, inspector, &api, redis.clone());
     let redis = redis.map(|metrics| redis_options(config, &api, redis_bodies, redis_answers, metrics));
-    let mut clients = causeway_http::router(node.clone(), api).merge(console::router());
-    let peers = causeway_replication::router(node.clone(), guard, max_op_bytes(config));
+    let mut clients = causeway_http::router(node.clone(), inspector.clone(), api).merge(console::router());
+    let peers = causeway_replication::router(node.clone(), inspector.clone(), guard, max_op_bytes(config));
     let all_wanted = config.max_connections * (1 + usize::from(listeners.peers.is_some()))
         + config.redis_max_connections * (usize::from(redis.is_some()) + usize::from(listeners.sentinel.is_some()));
     let http_connections = max_connections(config.max_connections, all_wanted);
@@ -134,7 +135,7 @@ pub(super) fn serve(
         if let Some((listener, address)) = listeners.sentinel.zip(config.sentinel_listen) {
             let options = options("sentinel", tls.clients(), connections);
             let sentinel = RedisOptions { port: address.port(), only_sentinel: true, ..redis.clone() };
-            let server = RedisServer::new(node.clone(), sentinel, &options);
+            let server = RedisServer::new(node.clone(), inspector.clone(), sentinel, &options);
             tokio::spawn(watched("the announcer of the Sentinel port", server.clone().keep_announcing()));
             let serving = listen::serve_protocol(listener, server, options, shutdown());
             servers.push(tokio::spawn(watched("the Sentinel port", serving)));
@@ -142,7 +143,7 @@ pub(super) fn serve(
         let options = options("redis", tls.clients(), connections);
         node.events().set_flags(config.event_flags, |_| true);
         node.events().start_announcing_expired();
-        let server = RedisServer::new(node.clone(), redis, &options);
+        let server = RedisServer::new(node.clone(), inspector.clone(), redis, &options);
         tokio::spawn(watched("the announcer of the Redis port", server.clone().keep_announcing()));
         // The port serves only once the keys are counted, so that a client's first `INFO` has the counts.
         let serving = listen::serve_protocol(listener, server, options, shutdown());
@@ -151,7 +152,7 @@ pub(super) fn serve(
     let options = ListenOptions { express, ..options("clients", tls.clients(), http_connections) };
     servers
         .push(tokio::spawn(watched("the HTTP port", listen::serve(listeners.clients, clients, options, shutdown()))));
-    LimitWorker::new(limits, node.clone()).spawn();
+    LimitWorker::new(limits, inspector.clone()).spawn();
     servers
 }
 
@@ -165,11 +166,11 @@ fn listen_options(config: &Config, registry: &Registry, workers: &Arc<Workers>, 
     }
 }
 
-/// Tells the node how to measure its usage for node reports. It sums the counters of the metrics, so requests need no extra counter.
-fn measure_usage(config: &Config, node: &NodeHandle, api: &HttpOptions, redis: Option<Arc<RedisMetrics>>) {
+/// Tells the inspector how to measure the usage for node reports. It sums the counters of the metrics, so requests need no extra counter.
+fn measure_usage(config: &Config, inspector: &Inspector, api: &HttpOptions, redis: Option<Arc<RedisMetrics>>) {
     let http = api.metrics.clone();
     let max_memory_bytes = config.memory.0;
-    node.inspector().measure_usage_with(move || ProcessUsage {
+    inspector.measure_usage_with(move || ProcessUsage {
         requests: http.requests_for_keys() + redis.as_ref().map_or(0, |redis| redis.calls()),
         memory_bytes: usage::status().resident_bytes,
         max_memory_bytes,
@@ -204,7 +205,7 @@ fn max_connections(wanted: usize, all_wanted: usize) -> usize {
     wanted.min(possible.max(16))
 }
 
-fn request_limits(node: NodeHandle, requests: RequestMetrics) -> Vec<LimitWatch> {
+fn request_limits(inspector: Inspector, requests: RequestMetrics) -> Vec<LimitWatch> {
     vec![
         LimitWatch {
             what: "bytes of answers are not taken, or requests for many keys are under way",
@@ -212,7 +213,7 @@ fn request_limits(node: NodeHandle, requests: RequestMetrics) -> Vec<LimitWatch>
         },
         LimitWatch {
             what: "requests wait for the disk",
-            refused: Box::new(move || node.inspector().status().refused_requests),
+            refused: Box::new(move || inspector.status().refused_requests),
         },
         LimitWatch {
             what: "bytes of requests are in memory",

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use causeway_net::listen::{Endpoints, ListenOptions, WireProtocol};
-use causeway_node::{AdmissionLimit, NoObserver, NodeHandle, NodeOptions, RunningNode, start};
+use causeway_node::{
+    AdmissionLimit, Inspector, NoObserver, NodeHandle, NodeOptions, Recorder, RunningNode, StatusOptions, start,
+};
 use causeway_observability::requests::RequestMetrics;
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::replica::{ReplicaOptions, Seed};
@@ -83,7 +85,8 @@ pub fn server_with(node: NodeHandle, limits: RedisLimits, bodies: Arc<Budget>, a
         traces_keys: false,
         metrics,
     };
-    RedisServer::new(node, options, &ListenOptions::default())
+    let inspector = Inspector::new(node.clone(), Recorder::new(StatusOptions::default()));
+    RedisServer::new(node, inspector, options, &ListenOptions::default())
 }
 
 fn node(directory: &Path) -> RunningNode {

@@ -29,7 +29,7 @@ use axum::Router;
 use axum::http::header::X_CONTENT_TYPE_OPTIONS;
 use axum::http::{HeaderValue, Method, Uri};
 use axum::response::{IntoResponse, Response};
-use causeway_node::NodeHandle;
+use causeway_node::{Inspector, NodeHandle};
 use common::answers::AnswerMemory;
 pub use common::hosts::AllowedHosts;
 pub use common::metrics::HttpMetrics;
@@ -43,15 +43,15 @@ use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::set_header::SetResponseHeaderLayer;
 
 /// Returns the router of a node's client API.
-pub fn router(node: NodeHandle, options: HttpOptions) -> Router {
+pub fn router(node: NodeHandle, inspector: Inspector, options: HttpOptions) -> Router {
     let options = Arc::new(options);
     let metrics = options.metrics.clone();
     let answers = Arc::new(AnswerMemory::new(options.answers.clone(), metrics.clone()));
     let scheme = if options.tls { "https" } else { "http" };
     let tracing = options.sampler.clone().map(|sampler| Arc::new(spans::Tracing { sampler, scheme }));
-    let routes = data::router(node.clone(), options.clone(), answers.clone())
-        .merge(cluster::router(node.clone(), options.clone(), answers.clone()))
-        .merge(admin::router(node.clone(), options.clone(), answers))
+    let routes = data::router(node.clone(), inspector.clone(), options.clone(), answers.clone())
+        .merge(cluster::router(node.clone(), inspector.clone(), options.clone(), answers.clone()))
+        .merge(admin::router(node.clone(), inspector, options.clone(), answers))
         .merge(openapi::router(options.clone(), node.members().count))
         .method_not_allowed_fallback(wrong_method)
         .fallback(unknown_path)

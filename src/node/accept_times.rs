@@ -2,7 +2,7 @@
 //! away.
 
 use std::collections::VecDeque;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use causeway_protocol::causality::Origin;
 use causeway_protocol::replica::OpRange;
@@ -52,9 +52,15 @@ impl AcceptTimes {
         });
     }
 
+    /// Returns how many of these ops were accepted how long before `now`, as far as that is known.
+    pub(super) fn latencies(&self, ops: &[OpRange], now: Instant) -> Vec<(u64, Duration)> {
+        let groups = ops.iter().flat_map(|range| self.of(*range));
+        groups.map(|(at, count)| (count, now.saturating_duration_since(at))).collect()
+    }
+
     /// When the ops of a range were accepted, and how many at each time. Ops of other origins, such as those from
     /// before a restart, are left out.
-    pub(super) fn of(&self, range: OpRange) -> impl Iterator<Item = (Instant, u64)> {
+    fn of(&self, range: OpRange) -> impl Iterator<Item = (Instant, u64)> {
         let first = range.first.max(self.groups.front().map_or(0, |group| group.first));
         let last = if self.origin == Some(range.origin) { range.last.min(self.last) } else { 0 };
         let from = self.groups.partition_point(|group| group.first <= first).saturating_sub(1);
@@ -125,5 +131,18 @@ mod tests {
         assert_eq!(found.iter().map(|(_, count)| count).sum::<u64>(), ops);
         assert_eq!(found.first().map(|(at, _)| *at), Some(1));
         assert_eq!(writes.of(ops, ops), [(ops, 1)], "the newest is known exactly");
+    }
+
+    #[test]
+    fn latencies_cover_only_known_ops() {
+        let own = Origin::new(NodeId(0), Incarnation(7));
+        let ops = |origin, first, last| OpRange { origin, first, last };
+        let start = Instant::now();
+        let ms = Duration::from_millis;
+        let mut times = AcceptTimes::default();
+        times.note(ops(own, 1, 90), start);
+        times.note(ops(own, 91, 100), start + ms(5));
+        let acknowledged = [ops(own, 1, 100), ops(own, 500, 600), ops(Origin { node: NodeId(9), ..own }, 1, 9)];
+        assert_eq!(times.latencies(&acknowledged, start + ms(10)), [(90, ms(10)), (10, ms(5))]);
     }
 }

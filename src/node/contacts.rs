@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use causeway_protocol::causality::NodeId;
-use causeway_protocol::replica::LinkId;
+use causeway_protocol::replica::{LinkId, LinkView};
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 
@@ -27,6 +27,11 @@ impl fmt::Display for BootId {
         let hash = digest(&SHA256, &self.0.to_be_bytes());
         hash.as_ref()[..8].iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }
+}
+
+/// Names a peer in a sentence: by its id, or else by its address.
+pub fn peer_name(link: &LinkView, address: &str) -> String {
+    link.node.map_or_else(|| format!("the peer at {address}"), |peer| format!("node {peer}"))
 }
 
 pub struct Contacts {
@@ -83,7 +88,7 @@ impl Contacts {
     }
 
     /// Returns the removed nodes that still push to this one.
-    pub(super) fn removed_senders(&self, now: Instant) -> Vec<NodeId> {
+    pub fn removed_senders(&self, now: Instant) -> Vec<NodeId> {
         let senders = self.removed_senders.lock();
         senders.iter().filter(|(_, heard)| now - **heard < REMOVED_SENDER_LIFETIME).map(|(node, _)| *node).collect()
     }
@@ -98,7 +103,7 @@ impl Contacts {
     }
 
     /// Whether the peer has restarted three times within this time.
-    pub(super) fn restarts_often(&self, link: LinkId, within: Duration) -> bool {
+    pub fn restarts_often(&self, link: LinkId, within: Duration) -> bool {
         self.peers[link.0].lock().restarts[0].is_some_and(|oldest| oldest.elapsed() < within)
     }
 
@@ -117,7 +122,7 @@ impl Contacts {
         self.peers[link.0].lock().failure = failure;
     }
 
-    pub(super) fn failure(&self, link: LinkId) -> Option<String> {
+    pub fn failure(&self, link: LinkId) -> Option<String> {
         self.peers[link.0].lock().failure.clone()
     }
 

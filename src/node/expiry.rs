@@ -6,6 +6,7 @@
 //! space a little later, and a faster removal would lose more renewals than it must.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use causeway_consensus::{ConsensusGroup, Proposal};
@@ -16,8 +17,8 @@ use causeway_protocol::types::{
 use causeway_util::background::{Worker, WorkerState};
 use tokio::task::spawn_blocking;
 
-use super::findings::peers_that_delay_removals;
-use super::{FindingKind, NodeHandle, SubmitError};
+use super::observer::{NodeIncident, Observer};
+use super::{NodeHandle, SubmitError};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -85,6 +86,7 @@ impl GarbageSearch {
 
 pub(crate) struct ExpiryWorker {
     pub(crate) node: NodeHandle,
+    pub(crate) observer: Arc<dyn Observer>,
 }
 
 impl Worker for ExpiryWorker {
@@ -94,7 +96,7 @@ impl Worker for ExpiryWorker {
         let node = &self.node;
         let mut has_more = false;
         if node.view().removal_horizon.is_some_and(|horizon| horizon.is_forced) {
-            force_removals(node).await;
+            force_removals(node, &*self.observer).await;
         } else {
             has_more |= remove_expired(node, Databases::Unordered).await;
             if let Some(proposal) = node.ordering().group().and_then(ConsensusGroup::proposal) {
@@ -104,7 +106,7 @@ impl Worker for ExpiryWorker {
         if has_more {
             return WorkerState::Busy;
         }
-        if !peers_that_delay_removals(node, &node.view()).is_empty() {
+        if !node.peers_that_delay_removals(&node.view()).is_empty() {
             // The finding needs the number of live keys, which a node without a Redis port does not count otherwise.
             let _ = node.key_counter().until_counted().await;
         }
@@ -112,7 +114,7 @@ impl Worker for ExpiryWorker {
     }
 }
 
-async fn force_removals(node: &NodeHandle) {
+async fn force_removals(node: &NodeHandle, observer: &dyn Observer) {
     let before = node.view();
     for _ in 0..=before.totals.keys * FORCED_PERCENT / 100 / MAX_KEYS as u64 {
         if !remove_expired(node, Databases::All).await {
@@ -121,8 +123,7 @@ async fn force_removals(node: &NodeHandle) {
     }
     let removed = node.view().expired_keys - before.expired_keys;
     if removed > 0 {
-        let text = "the disk is low, so expired values were removed without waiting for all members";
-        node.incidents().note(FindingKind::ExpiryForced, text, None, removed);
+        observer.incident(NodeIncident::ForcedExpiry { keys: removed });
     }
 }
 

@@ -2,32 +2,32 @@
 //! depend on present values, and `state_transfer` the chunks of peers.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use causeway_protocol::causality::{Dot, NodeId, WallMs};
 use causeway_protocol::format::state_transfer::StateHead;
-use causeway_protocol::replica::{AcceptedWrite, Input, LinkId, Push, PushAnswer, Rejection, View, Write, WriteError};
-use causeway_storage::{DiskStorage, Snapshot, Storage, StorageError};
+use causeway_protocol::replica::{
+    AcceptedWrite, Input, LinkId, LinkView, Push, PushAnswer, Rejection, View, Write, WriteError,
+};
+use causeway_storage::{Damage, DiskSpace, DiskStorage, Snapshot, Storage, StorageError};
 use causeway_util::budget::Account;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
 use super::admission::{Admission, Demand, RequestKind, SubmitError};
 use super::command::{AdmittedRequest, Command, WriteReply};
-use super::draining::Drain;
-use super::findings::{FindingSources, Incidents};
-use super::history::History;
+use super::contacts::peer_name;
+use super::draining::{Drain, DrainProgress};
 use super::inbox::Inbox;
-use super::inspector::UsageSource;
-use super::peer_reports::PeerReports;
+use super::permits::RequestQueue;
 use super::recent_deletes::RecentDeletes;
 use super::replies::ReplySender;
 use super::state_transfer::TransferReceiver;
 use super::tombstones::TombstoneQueue;
 use super::{
-    Caches, Contacts, DiskReads, DiskReserveReached, Inspector, KeyCounter, KeyWaiters, KeyspaceEvents, MessageOutlet,
-    NodeHealth, OrderedWrites, Overloaded, Permit, ReadPoolFull, Roles, Transfers, Views,
+    Caches, Contacts, DiskReads, DiskReserveReached, KeyCounter, KeyWaiters, KeyspaceEvents, MessageOutlet, NodeHealth,
+    OrderedWrites, Overloaded, Permit, ReadPoolFull, Roles, Transfers, Views,
 };
 
 /// How long the newest commit may take to be published.
@@ -53,7 +53,7 @@ pub struct NodeHandle {
 
 pub(super) struct NodeComponents {
     pub(super) members: ConfiguredMembers,
-    pub(super) started: WallMs,
+    pub(super) max_log_bytes: u64,
     pub(super) inbox: Arc<Inbox>,
     pub(super) storage: Arc<dyn Storage>,
     pub(super) admission: Arc<Admission>,
@@ -70,12 +70,7 @@ pub(super) struct NodeComponents {
     pub(super) tombstones: Arc<TombstoneQueue>,
     pub(super) key_counter: KeyCounter,
     pub(super) contacts: Contacts,
-    pub(super) history: Arc<History>,
     pub(super) recent_deletes: Arc<RecentDeletes>,
-    pub(super) reports: PeerReports,
-    pub(super) findings: FindingSources,
-    pub(super) incidents: Arc<Incidents>,
-    pub(super) usage: OnceLock<UsageSource>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -162,12 +157,14 @@ impl NodeHandle {
         &self.shared.contacts
     }
 
-    pub fn incidents(&self) -> &Incidents {
-        &self.shared.incidents
+    /// The clients' writes that wait for the disk.
+    pub fn write_queue(&self) -> &RequestQueue {
+        &self.shared.admission.writes
     }
 
-    pub fn inspector(&self) -> Inspector {
-        Inspector { node: self.clone() }
+    /// The peers' pushes that wait for the disk.
+    pub fn push_queue(&self) -> &RequestQueue {
+        &self.shared.admission.pushes
     }
 
     /// Returns a permit for a write of `bytes`, or the reason why the node takes no such write now. [`Self::write`] takes its own
@@ -246,6 +243,19 @@ impl NodeHandle {
         self.roles().choose(|_| {});
     }
 
+    /// Returns `None` if this node is not being drained.
+    pub fn drain_progress(&self) -> Option<DrainProgress> {
+        self.shared.drain.progress(&self.shared.admission, &self.members().addresses, self.contacts())
+    }
+
+    /// Names the peers for which the removal of expired values has waited as long as it would on a low disk.
+    pub fn peers_that_delay_removals(&self, view: &View) -> Vec<String> {
+        let now = self.views().mono_time();
+        let is_overdue = |link: &LinkView| now.since(link.contact.shared.unwrap_or_default()) >= view.expiry_wait_ms;
+        let peers = view.links.iter().zip(self.members().addresses.iter()).filter(|(link, _)| is_overdue(link));
+        peers.map(|(link, address)| peer_name(link, address)).collect()
+    }
+
     /// Ends the loading of this node, durably. Returns whether it was loading.
     pub async fn end_loading(&self) -> Result<bool, StorageError> {
         if !self.health().is_loading() {
@@ -270,6 +280,25 @@ impl NodeHandle {
     /// The store, to read its log and its sizes. Only the node may change it.
     pub fn disk(&self) -> &DiskStorage {
         self.shared.storage.disk()
+    }
+
+    pub fn damage(&self) -> Damage {
+        self.shared.storage.damage()
+    }
+
+    /// Returns `None` if the query for the disk's space fails. A stalled disk is not queried, because the call might hang.
+    pub fn disk_space(&self) -> Option<DiskSpace> {
+        if self.health().disk_stall().is_some() { None } else { self.shared.storage.disk_space().ok() }
+    }
+
+    /// The disk reserve in bytes; 0 if there is none.
+    pub fn min_free_bytes(&self) -> u64 {
+        self.shared.admission.disk_reserve.min_free()
+    }
+
+    /// About how many bytes the log may take.
+    pub fn max_log_bytes(&self) -> u64 {
+        self.shared.max_log_bytes
     }
 
     /// Returns the time by which values expire; see [`Siblings::show`](causeway_protocol::types::Siblings::show).

@@ -2,14 +2,11 @@
 //! It is kept in memory, has limits, and is lost at a restart.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::format::report::LatencyReport;
-use causeway_protocol::replica::OpRange;
 use parking_lot::Mutex;
-
-use super::accept_times::AcceptTimes;
 
 /// How many commits are remembered. All ops of a commit become visible at the same time.
 const MAX_COMMITS: usize = 65_536;
@@ -25,16 +22,10 @@ const RECENT_INTERVALS: u64 = 12;
 const FIRST_CLASS_US: u64 = 64;
 const CLASSES: usize = 128;
 
+#[derive(Default)]
 pub(super) struct History {
-    commits: Mutex<RecentCommits>,
+    commits: Mutex<VecDeque<CommitTime>>,
     latencies: Mutex<BTreeMap<NodeId, VecDeque<LatencyInterval>>>,
-}
-
-struct RecentCommits {
-    visible: VecDeque<CommitTime>,
-    /// The position of the last op that became visible, in this process or an earlier one.
-    through: u64,
-    accepted: AcceptTimes,
 }
 
 struct CommitTime {
@@ -52,60 +43,24 @@ struct LatencyInterval {
 }
 
 impl History {
-    /// The history of a node that starts with the ops up to a position.
-    pub(super) fn behind(position: u64) -> Self {
-        let commits = RecentCommits { visible: VecDeque::new(), through: position, accepted: AcceptTimes::default() };
-        Self { commits: Mutex::new(commits), latencies: Mutex::default() }
-    }
-
-    /// Records that own ops were staged for a commit, the first of them at this time.
-    pub(super) fn accepted(&self, ops: OpRange, at: Instant) {
-        self.commits.lock().accepted.note(ops, at);
-    }
-
-    /// Records that the ops up to a position became visible.
-    pub(super) fn visible(&self, through: u64, at: WallMs) {
-        let commits = &mut *self.commits.lock();
-        let after = std::mem::replace(&mut commits.through, through);
-        debug_assert!(after < through, "each commit follows the one before");
-        commits.visible.push_back(CommitTime { after, through, at });
-        if commits.visible.len() > MAX_COMMITS {
-            commits.visible.pop_front();
+    /// Records that the ops after the position `after`, up to and including `through`, became visible.
+    pub(super) fn visible(&self, after: u64, through: u64, at: WallMs) {
+        let mut commits = self.commits.lock();
+        commits.push_back(CommitTime { after, through, at });
+        if commits.len() > MAX_COMMITS {
+            commits.pop_front();
         }
-    }
-
-    /// Returns the position up to which the committer has reported ops as durable.
-    pub(super) fn durable(&self) -> u64 {
-        self.commits.lock().through
     }
 
     /// When the op at a position became visible, if that is remembered.
     pub(super) fn visible_at(&self, position: u64) -> Option<WallMs> {
-        let visible = &self.commits.lock().visible;
+        let visible = self.commits.lock();
         let index = visible.partition_point(|commit| commit.through < position);
         visible.get(index).filter(|commit| commit.after < position).map(|commit| commit.at)
     }
 
-    /// Records that a peer acknowledged own ops. Returns how many of them took how long, as far as known.
-    pub(super) fn acknowledged(
-        &self,
-        peer: NodeId,
-        ops: &[OpRange],
-        now: Instant,
-        wall: WallMs,
-    ) -> Vec<(u64, Duration)> {
-        let taken: Vec<(u64, Duration)> = {
-            let accepted = &self.commits.lock().accepted;
-            let groups = ops.iter().flat_map(|range| accepted.of(*range));
-            groups.map(|(at, count)| (count, now.saturating_duration_since(at))).collect()
-        };
-        if !taken.is_empty() {
-            self.note(peer, &taken, wall);
-        }
-        taken
-    }
-
-    fn note(&self, peer: NodeId, taken: &[(u64, Duration)], wall: WallMs) {
+    /// Records that a peer acknowledged own ops: how many of them took how long.
+    pub(super) fn acknowledged(&self, peer: NodeId, taken: &[(u64, Duration)], wall: WallMs) {
         let mut latencies = self.latencies.lock();
         let intervals = latencies.entry(peer).or_default();
         let number = wall.0 / STEP_MS;
@@ -201,15 +156,7 @@ fn end_us(class: usize) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use causeway_protocol::causality::{Incarnation, Origin};
-
     use super::*;
-
-    const OWN: Origin = Origin { node: NodeId(0), incarnation: Incarnation(7) };
-
-    fn range(first: u64, last: u64) -> OpRange {
-        OpRange { origin: OWN, first, last }
-    }
 
     #[test]
     fn latency_classes_are_contiguous() {
@@ -225,9 +172,9 @@ mod tests {
 
     #[test]
     fn visibility_time_is_recorded_since_the_start() {
-        let history = History::behind(8);
-        for (through, at) in [(10, 1_000), (12, 2_000), (13, 3_000)] {
-            history.visible(through, WallMs(at));
+        let history = History::default();
+        for (after, through, at) in [(8, 10, 1_000), (10, 12, 2_000), (12, 13, 3_000)] {
+            history.visible(after, through, WallMs(at));
         }
         let at = |position| history.visible_at(position).map(|at| at.0);
         assert_eq!(
@@ -237,18 +184,11 @@ mod tests {
     }
 
     #[test]
-    fn latencies_cover_only_acknowledged_ops() {
-        let history = History::behind(0);
-        let start = Instant::now();
+    fn latencies_are_summarized_for_each_peer_and_interval() {
+        let history = History::default();
         let peer = NodeId(1);
-        let after = |ms| start + Duration::from_millis(ms);
-        history.accepted(range(1, 90), start);
-        history.accepted(range(91, 100), after(5));
-        history.acknowledged(peer, &[range(1, 100)], after(10), WallMs(1_000_000));
-        // Unknown ops, and another node's.
-        history.acknowledged(peer, &[range(500, 600)], after(10), WallMs(1_000_000));
-        let foreign = OpRange { origin: Origin { node: NodeId(9), ..OWN }, ..range(1, 9) };
-        history.acknowledged(peer, &[foreign], after(10), WallMs(1_000_000));
+        let taken = [(90, Duration::from_millis(10)), (10, Duration::from_millis(5))];
+        history.acknowledged(peer, &taken, WallMs(1_000_000));
         let latency = history.recent_latency(peer, WallMs(1_000_000)).expect("of a hundred ops");
         assert_eq!((latency.ops, latency.max_us), (100, 10_000));
         assert!((8_000..=10_000).contains(&latency.p50_us), "{latency:?}");

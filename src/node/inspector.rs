@@ -1,6 +1,6 @@
 //! [`Inspector`]: what status pages and metrics ask about a node. No read or write of a key depends on it.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::format;
@@ -9,19 +9,26 @@ use causeway_protocol::format::report::{
     UsageReport, WriteReceipt,
 };
 use causeway_protocol::replica::{LinkId, LinkView, OpRange, View};
-use causeway_storage::{BatchLimit, Damage, DiskSpace, StorageError, StoredOp};
+use causeway_storage::{BatchLimit, Damage, StorageError, StoredOp};
 
-use super::admission::Admission;
-use super::draining::DrainProgress;
-use super::handle::NodeHandle;
-use super::health::ServiceState;
-use super::state_transfer::{TransferProgress, TransferTotals};
-use super::versions;
+use crate::findings::{FindingSources, Incidents};
+use crate::peer_reports::PeerReports;
+use crate::recorder::Recorder;
+use crate::{NodeHandle, ServiceState, TransferProgress, TransferTotals, unreadable_for, wall_now};
 
-/// A handle for reports, receipts, latencies and sizes. Cheap to clone.
+/// A handle for reports, findings, receipts, latencies and sizes. Cheap to clone.
 #[derive(Clone)]
 pub struct Inspector {
     pub(super) node: NodeHandle,
+    pub(super) state: Arc<InspectorState>,
+}
+
+pub(super) struct InspectorState {
+    pub(super) recorder: Arc<Recorder>,
+    pub(super) reports: PeerReports,
+    pub(super) findings: FindingSources,
+    started: WallMs,
+    usage: OnceLock<UsageSource>,
 }
 
 /// The state of a node at one instant.
@@ -53,25 +60,44 @@ pub struct ProcessUsage {
     pub max_memory_bytes: u64,
 }
 
-pub(super) type UsageSource = Box<dyn Fn() -> ProcessUsage + Send + Sync>;
+type UsageSource = Box<dyn Fn() -> ProcessUsage + Send + Sync>;
 
-impl From<TransferProgress> for TransferReport {
-    fn from(progress: TransferProgress) -> Self {
-        let left_ms = progress.left_ms(super::wall_now());
-        let TransferProgress { peer, began, keys, bytes, all_keys } = progress;
-        Self { peer: peer.0, began_ms: began.0, keys, bytes, all_keys, left_ms }
-    }
+fn transfer_report(progress: TransferProgress) -> TransferReport {
+    let left_ms = progress.left_ms(wall_now());
+    let TransferProgress { peer, began, keys, bytes, all_keys } = progress;
+    TransferReport { peer: peer.0, began_ms: began.0, keys, bytes, all_keys, left_ms }
 }
 
 impl Inspector {
+    /// Call this when the node has started. A node needs only one inspector, and its clones.
+    pub fn new(node: NodeHandle, recorder: Arc<Recorder>) -> Self {
+        let state = InspectorState {
+            reports: PeerReports::new(node.members().count - 1),
+            findings: FindingSources::new(recorder.options.backup_max_age_ms),
+            recorder,
+            started: wall_now(),
+            usage: OnceLock::new(),
+        };
+        Self { node, state: state.into() }
+    }
+
+    pub fn node(&self) -> &NodeHandle {
+        &self.node
+    }
+
+    pub fn incidents(&self) -> &Incidents {
+        &self.state.recorder.incidents
+    }
+
     pub fn status(&self) -> NodeStatus {
-        let shared = &self.node.shared;
-        let Admission { writes, pushes, .. } = &*shared.admission;
+        let transfers = self.node.transfers();
+        let writes = self.node.write_queue();
+        let pushes = self.node.push_queue();
         NodeStatus {
             view: self.node.view(),
-            sending: shared.transfers.sending(),
-            incoming: shared.transfers.incoming(),
-            moved: shared.transfers.totals(),
+            sending: transfers.sending(),
+            incoming: transfers.incoming(),
+            moved: transfers.totals(),
             waiting_requests: writes.requests() + pushes.requests(),
             waiting_bytes: writes.bytes() + pushes.bytes(),
             may_wait: writes.may_wait(),
@@ -80,37 +106,17 @@ impl Inspector {
         }
     }
 
-    /// The progress of draining; `None` if this node is not being drained.
-    pub fn drain(&self) -> Option<DrainProgress> {
-        let node = &self.node;
-        node.shared.drain.progress(&node.shared.admission, &node.members().addresses, node.contacts())
-    }
-
-    pub fn damage(&self) -> Damage {
-        self.node.shared.storage.damage()
-    }
-
-    /// Returns `None` if the query for the disk's space fails. A stalled disk is not queried, because the call might hang.
-    pub fn disk_space(&self) -> Option<DiskSpace> {
-        if self.node.health().disk_stall().is_some() { None } else { self.node.shared.storage.disk_space().ok() }
-    }
-
-    /// The disk reserve in bytes; 0 if there is none.
-    pub fn min_free_bytes(&self) -> u64 {
-        self.node.shared.admission.disk_reserve.min_free()
-    }
-
     /// This node's report on itself, and on the write `about`, if any. May read from the disk.
     pub fn report(&self, about: Option<Dot>) -> Result<NodeReport, StorageError> {
         let status = self.status();
         let view = &*status.view;
-        let Damage { keys, log, .. } = self.damage();
+        let Damage { keys, log, .. } = self.node.damage();
         let links = (0..view.links.len()).map(|index| self.link_report(&status, index));
         let disk_bytes = self.node.disk().disk_bytes()?;
         Ok(NodeReport {
             node: self.node.members().own.0,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            started_ms: self.node.shared.started.0,
+            started_ms: self.state.started.0,
             keys: view.totals.keys,
             siblings: view.totals.siblings,
             conflicts: view.totals.conflicts,
@@ -122,7 +128,7 @@ impl Inspector {
             vector: view.vector.entries().collect(),
             links: links.collect::<Result<_, StorageError>>()?,
             receipt: about.map(|dot| self.receipt(view, dot)).transpose()?,
-            incoming_transfer: status.incoming.map(TransferReport::from),
+            incoming_transfer: status.incoming.map(transfer_report),
             log_ops: self.node.disk().log_size()?.ops,
             duplicate_ids: view.duplicate_ids.keys().map(|node| node.0).collect(),
             members: self.members_report(view),
@@ -137,7 +143,7 @@ impl Inspector {
             usage: self.usage_report(),
             two_primaries: view.two_primaries.as_ref().map(Into::into),
             symptoms: self.symptoms(disk_bytes),
-            settings: self.node.shared.findings.shared_settings.clone(),
+            settings: self.state.recorder.options.shared_settings.clone(),
             backup: self.own_backup_report(),
             is_http_only: self.node.roles().report().is_http_only,
             is_catching_up: self.node.health().state() == ServiceState::CatchingUp,
@@ -146,13 +152,13 @@ impl Inspector {
 
     /// Makes each further report call `source`. Until then, reports have no usage. Only the first source counts.
     pub fn measure_usage_with(&self, source: impl Fn() -> ProcessUsage + Send + Sync + 'static) {
-        self.node.shared.usage.get_or_init(|| Box::new(source));
+        self.state.usage.get_or_init(|| Box::new(source));
     }
 
     fn usage_report(&self) -> Option<UsageReport> {
-        let ProcessUsage { requests, memory_bytes, max_memory_bytes } = self.node.shared.usage.get()?();
-        let measured_ms = super::wall_now().0;
-        let free_disk_bytes = self.disk_space().map(|space| space.free);
+        let ProcessUsage { requests, memory_bytes, max_memory_bytes } = self.state.usage.get()?();
+        let measured_ms = wall_now().0;
+        let free_disk_bytes = self.node.disk_space().map(|space| space.free);
         Some(UsageReport { measured_ms, requests, memory_bytes, max_memory_bytes, free_disk_bytes })
     }
 
@@ -168,7 +174,7 @@ impl Inspector {
 
     /// What this node knows about the arrival of a write.
     fn receipt(&self, view: &View, dot: Dot) -> Result<WriteReceipt, StorageError> {
-        let visible = self.logged(dot)?.and_then(|stored| self.node.shared.history.visible_at(stored.position));
+        let visible = self.logged(dot)?.and_then(|stored| self.state.recorder.history.visible_at(stored.position));
         let is_visible = view.is_visible(dot);
         let has = is_visible && (view.has_synced(dot) || self.node.disk().sync_log().is_ok());
         let waits_for = if has { Vec::new() } else { view.waiting_for.iter().copied().collect() };
@@ -187,7 +193,7 @@ impl Inspector {
         let link: &LinkView = &view.links[index];
         let lacks = view.lacks(link);
         let failure = link.away_since.and_then(|_| self.node.contacts().failure(LinkId(index)));
-        let unreadable = || versions::unreadable_for(link, self.node.disk().versions().held);
+        let unreadable = || unreadable_for(link, self.node.disk().versions().held);
         let why = failure.or_else(unreadable);
         Ok(LinkReport {
             to: link.node.map(|node| node.0),
@@ -199,8 +205,8 @@ impl Inspector {
             ops_to_ship: lacks.iter().map(OpRange::count).sum(),
             bytes_to_ship: self.op_bytes(&lacks)?.unwrap_or(0),
             oldest_waiting_ms: self.oldest(&lacks)?.map(|at| at.0),
-            latency: link.node.and_then(|node| self.node.shared.history.recent_latency(node, super::wall_now())),
-            state_transfer: status.sending.get(index).copied().flatten().map(TransferReport::from),
+            latency: link.node.and_then(|node| self.state.recorder.history.recent_latency(node, wall_now())),
+            state_transfer: status.sending.get(index).copied().flatten().map(transfer_report),
         })
     }
 
@@ -227,6 +233,6 @@ impl Inspector {
     /// How long this node's own writes took to reach a peer, in intervals of [`STEP_MS`](super::STEP_MS), each with its start
     /// time. Intervals without writes are left out.
     pub fn latencies(&self, link: &LinkView) -> Vec<(WallMs, LatencyReport)> {
-        link.node.map_or_else(Vec::new, |node| self.node.shared.history.latencies(node, super::wall_now()))
+        link.node.map_or_else(Vec::new, |node| self.state.recorder.history.latencies(node, wall_now()))
     }
 }

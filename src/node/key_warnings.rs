@@ -1,4 +1,4 @@
-//! Notes double pops, lost updates and concurrent ordered writes as incidents, and logs their counts. No line names a key, because
+//! Reports double pops, lost updates and concurrent ordered writes as incidents, and logs their counts. No line names a key, because
 //! a key can be a secret, such as a session id. Only findings name keys, to clients whose tokens may read them.
 
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use causeway_util::throttle::Throttle;
 use parking_lot::Mutex;
 
 use super::apart::{ApartHistory, Overlap};
-use super::{FindingKind, Incidents};
+use super::observer::{NodeIncident, Observer};
 
 /// The least time between two log lines about one kind of event.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -35,7 +35,7 @@ impl EventCount {
 }
 
 pub(super) struct KeyWarnings {
-    incidents: Arc<Incidents>,
+    observer: Arc<dyn Observer>,
     apart: Arc<Mutex<ApartHistory>>,
     double_pops: EventCount,
     lost_updates: EventCount,
@@ -44,9 +44,9 @@ pub(super) struct KeyWarnings {
 }
 
 impl KeyWarnings {
-    pub(super) fn new(incidents: Arc<Incidents>, apart: Arc<Mutex<ApartHistory>>) -> Self {
+    pub(super) fn new(observer: Arc<dyn Observer>, apart: Arc<Mutex<ApartHistory>>) -> Self {
         Self {
-            incidents,
+            observer,
             apart,
             double_pops: EventCount::new(),
             lost_updates: EventCount::new(),
@@ -56,8 +56,7 @@ impl KeyWarnings {
     }
 
     pub(super) fn double_pop(&mut self, key: &Key) {
-        let text = "consumers got elements that another node gave out, too";
-        self.incidents.note(FindingKind::DoublePops, text, Some(key), 1);
+        self.observer.incident(NodeIncident::DoublePop(key));
         if let Some(count) = self.double_pops.add() {
             tracing::warn!(
                 count,
@@ -68,8 +67,7 @@ impl KeyWarnings {
     }
 
     pub(super) fn lost_update(&mut self, key: &Key) {
-        let text = "updates were lost, because two nodes changed a key at once";
-        self.incidents.note(FindingKind::LostUpdates, text, Some(key), 1);
+        self.observer.incident(NodeIncident::LostUpdate(key));
         if let Some(count) = self.lost_updates.add() {
             tracing::warn!(
                 count,
@@ -102,33 +100,28 @@ impl KeyWarnings {
             Overlap::None => {}
             Overlap::Merged(count) => tracing::info!(count, "the writes that this node ran apart have merged"),
             Overlap::Keys(keys) => self.concurrent_write("both sides of a partition have written the same keys", keys),
-            Overlap::Unknown => self.unknown_overlap(),
+            Overlap::Unknown => self.observer.incident(NodeIncident::UnknownOverlap),
         }
     }
 
     /// `before` is the view without the peer's state.
     pub(super) fn state_transfer(&self, before: &View) {
         if self.apart.lock().awaits_other_side(before) {
-            self.unknown_overlap();
+            self.observer.incident(NodeIncident::UnknownOverlap);
         }
     }
 
-    fn concurrent_write<'a>(&mut self, text: &str, keys: impl IntoIterator<Item = &'a Key>) {
+    fn concurrent_write<'a>(&mut self, cause: &'static str, keys: impl IntoIterator<Item = &'a Key>) {
         for key in keys {
-            self.incidents.note(FindingKind::ConcurrentOrderedWrites, text, Some(key), 1);
+            self.observer.incident(NodeIncident::ConcurrentOrderedWrite { key, cause });
             if let Some(count) = self.concurrent_writes.add() {
                 tracing::warn!(
                     count,
                     database = database_of(key),
-                    "{text}: see the finding 'concurrent-ordered-writes'"
+                    "{cause}: see the finding 'concurrent-ordered-writes'"
                 );
             }
         }
-    }
-
-    fn unknown_overlap(&self) {
-        let text = "it is unknown whether both sides of a partition have written the same keys";
-        self.incidents.note(FindingKind::WroteApart, text, None, 1);
     }
 }
 

@@ -5,7 +5,7 @@ use causeway_storage::DiskStorage;
 
 use super::catch_up::{CatchUp, StalledJoin};
 use super::committer::IdentityChange;
-use super::findings::peer_name;
+use super::contacts::peer_name;
 
 /// A request needs data that this node may still lack. Nothing changed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -16,7 +16,7 @@ use super::findings::peer_name;
 )]
 pub struct Loading {
     /// Names the peers.
-    pub(super) awaited: String,
+    pub awaited: String,
     stalled: Option<StalledJoin>,
 }
 

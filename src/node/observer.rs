@@ -1,4 +1,4 @@
-//! The interface through which telemetry and metrics watch a node. The node's threads and the sender tasks call it, so
+//! The interface through which telemetry, metrics and the status pages watch a node. The node's threads and the sender tasks call it, so
 //! its methods must return at once and never fail.
 
 use std::sync::Arc;
@@ -6,12 +6,16 @@ use std::time::{Duration, SystemTime};
 
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::replica::{LinkId, OpRange, PeerChange, View, Visible};
+use causeway_protocol::types::Key;
 use tracing::Span;
 
 /// By default, a method ignores its event. [`ObserverPair`] must pass each one on.
 pub trait Observer: Send + Sync + 'static {
     /// An op became visible on this node.
     fn visible(&self, _visible: &Visible) {}
+
+    /// The ops after the log position `after`, up to and including `through`, are about to become visible.
+    fn advancing(&self, _after: u64, _through: u64) {}
 
     /// A peer's statement says that it now has these ops of this node; `by_state`: by a state transfer. `latencies`:
     /// pairs of a number of ops and the time since they were accepted, as far as this process knows.
@@ -39,6 +43,32 @@ pub trait Observer: Send + Sync + 'static {
 
     /// A node that is not configured pushed, for the first time since the start.
     fn unknown_member(&self, _node: NodeId) {}
+
+    /// The peers of these links are catching up through a state transfer. The owner calls this about once a second.
+    fn catching_up(&self, _links: &[LinkId]) {}
+
+    fn incident(&self, _incident: NodeIncident<'_>) {}
+}
+
+/// A fault that is over at once, and that operators should learn of.
+#[derive(Clone, Copy, Debug)]
+pub enum NodeIncident<'a> {
+    /// Consumers at two nodes got the same element.
+    DoublePop(&'a Key),
+    LostUpdate(&'a Key),
+    /// Two writers have changed a key of an ordered database concurrently. `cause` completes the sentence "At node 1, ".
+    ConcurrentOrderedWrite {
+        key: &'a Key,
+        cause: &'static str,
+    },
+    /// The node can't tell whether both sides of a partition have written the same keys.
+    UnknownOverlap,
+    /// The disk was low, so the node removed this many expired keys without waiting for all members.
+    ForcedExpiry {
+        keys: u64,
+    },
+    /// The caches are far over their limit.
+    CacheExcess,
 }
 
 #[derive(Clone, Debug)]
@@ -69,6 +99,11 @@ impl Observer for ObserverPair {
     fn visible(&self, visible: &Visible) {
         self.0.visible(visible);
         self.1.visible(visible);
+    }
+
+    fn advancing(&self, after: u64, through: u64) {
+        self.0.advancing(after, through);
+        self.1.advancing(after, through);
     }
 
     fn acknowledged(&self, peer: NodeId, ops: &[OpRange], by_state: bool, latencies: &[(u64, Duration)]) {
@@ -109,5 +144,15 @@ impl Observer for ObserverPair {
     fn unknown_member(&self, node: NodeId) {
         self.0.unknown_member(node);
         self.1.unknown_member(node);
+    }
+
+    fn catching_up(&self, links: &[LinkId]) {
+        self.0.catching_up(links);
+        self.1.catching_up(links);
+    }
+
+    fn incident(&self, incident: NodeIncident<'_>) {
+        self.0.incident(incident);
+        self.1.incident(incident);
     }
 }

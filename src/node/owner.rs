@@ -15,14 +15,13 @@ use causeway_storage::{CommitBatch, Damage, StateBuilder, Storage, StorageError}
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
+use super::accept_times::AcceptTimes;
 use super::backlog::Backlog;
 use super::caches::Caches;
 use super::catch_up::CatchUpTracker;
 use super::command::{AdmittedRequest, Command, CommitEnd, OpenRequests, WorkOutcome, WriteReply};
 use super::committer::Work;
 use super::disk_reserve::DiskReserve;
-use super::findings::CatchUpRates;
-use super::history::History;
 use super::key_warnings::{KeyWarnings, warn_of_resets};
 use super::keyspace_events::KeyspaceEvents;
 use super::membership::StoredMembership;
@@ -45,10 +44,10 @@ pub(super) struct Owner {
     pub(super) storage: Arc<dyn Storage>,
     pub(super) observer: Arc<dyn Observer>,
     pub(super) started: Instant,
-    pub(super) history: Arc<History>,
+    /// The log position of the last op that the committer has stored, in this process or an earlier one.
+    pub(super) stored_position: u64,
     pub(super) transfer_receiver: Arc<TransferReceiver>,
     pub(super) trimming: TrimPolicy,
-    pub(super) catch_up_rates: Arc<CatchUpRates>,
     pub(super) disk_reserve: Arc<DiskReserve>,
     pub(super) caches: Arc<Caches>,
     pub(super) sync_requests: Arc<Notify>,
@@ -74,6 +73,7 @@ pub(super) struct OwnerState {
     staged: CommitBatch,
     /// This node's own ops in `staged`, and when the first was staged.
     staged_own: Option<(OpRange, Instant)>,
+    accept_times: AcceptTimes,
     committing: bool,
     /// A peer's state, to be installed as soon as nothing is staged and the committer is idle.
     installation: Option<Installation>,
@@ -242,11 +242,17 @@ impl Owner {
         self.state.backlog.end_commit();
         match outcome {
             Ok(CommitEnd { through, is_synced, .. }) => {
-                self.history.visible(through, wall_now());
+                self.advance(through);
                 self.feed(if is_synced { Input::Persisted { through } } else { Input::Stored { through } });
             }
             Err(error) => self.stop_writing(&error),
         }
+    }
+
+    fn advance(&mut self, through: u64) {
+        let after = std::mem::replace(&mut self.stored_position, through);
+        debug_assert!(after < through, "each commit follows the one before");
+        self.observer.advancing(after, through);
     }
 
     fn stop_writing(&mut self, error: &StorageError) {
@@ -264,7 +270,7 @@ impl Owner {
         let TransferProgress { peer, began, keys, bytes, .. } = progress;
         let outcome = match outcome {
             Ok(installed) => {
-                self.history.visible(installed.checkpoint.position, wall_now());
+                self.advance(installed.checkpoint.position);
                 // This must come first, because the answers below tell peers whether this node still wants a state.
                 self.note_damage();
                 self.disk_reserve.note_installed_state();
@@ -301,14 +307,14 @@ impl Owner {
             return None;
         }
         if let Some((ops, since)) = self.state.staged_own.take() {
-            self.history.accepted(ops, since);
+            self.state.accept_times.note(ops, since);
         }
         let mut batch = std::mem::take(&mut self.state.staged);
         batch.skips_sync = !self.replica.needs_sync();
         let has_large_op = self.state.backlog.begin_commit();
         let checkpoint = self.replica.checkpoint();
         debug_assert!(
-            batch.appends().iter().map(|append| append.position).eq(self.history.durable() + 1..=checkpoint.position),
+            batch.appends().iter().map(|append| append.position).eq(self.stored_position + 1..=checkpoint.position),
             "a commit has all ops between the last commit and its checkpoint"
         );
         Some(Work::Commit { batch, checkpoint, has_large_op })
@@ -352,7 +358,7 @@ impl Owner {
 
     fn publish(&mut self) {
         let view = Arc::new(self.replica.view());
-        debug_assert!(view.position <= self.history.durable(), "a view is never ahead of the disk");
+        debug_assert!(view.position <= self.stored_position, "a view is never ahead of the disk");
         let before = self.view.send_replace(view.clone());
         debug_assert!(before.position <= view.position, "a view never goes back");
         self.peer_versions.note(&before, &view);
@@ -388,7 +394,7 @@ impl Owner {
             }
             Effect::Visible(visible) => self.visible(&visible),
             Effect::Acknowledged { peer, ops, by_state } => {
-                let latencies = self.history.acknowledged(peer, &ops, Instant::now(), wall_now());
+                let latencies = self.state.accept_times.latencies(&ops, Instant::now());
                 self.observer.acknowledged(peer, &ops, by_state, &latencies);
             }
             Effect::Peer { link, node, change } => self.observer.peer(link, node, change),

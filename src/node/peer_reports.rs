@@ -21,7 +21,7 @@ const FRESH: Duration = Duration::from_millis(400);
 pub const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How many requests to one peer may wait. Further ones get no answer.
-pub(super) const MAX_REPORT_REQUESTS: usize = 16;
+const MAX_REPORT_REQUESTS: usize = 16;
 
 /// A request to a peer. The module `replication` sends it.
 pub struct PendingReport {
@@ -66,13 +66,16 @@ struct OwnReport {
 /// The last reports: the peers' in the configured order, and this node's own.
 pub(super) struct PeerReports {
     slots: Vec<PeerSlot>,
+    /// Empty once `replication` has taken them.
+    receivers: Mutex<Vec<mpsc::Receiver<PendingReport>>>,
     own: Mutex<Option<OwnReport>>,
 }
 
 impl PeerReports {
-    pub(super) fn new(report_requests: Vec<mpsc::Sender<PendingReport>>) -> Self {
+    pub(super) fn new(peers: usize) -> Self {
+        let (senders, receivers): (Vec<_>, Vec<_>) = (0..peers).map(|_| mpsc::channel(MAX_REPORT_REQUESTS)).unzip();
         let slot = |requests| PeerSlot { requests, report: Mutex::default(), asked: Default::default() };
-        Self { slots: report_requests.into_iter().map(slot).collect(), own: Mutex::default() }
+        Self { slots: senders.into_iter().map(slot).collect(), receivers: receivers.into(), own: Mutex::default() }
     }
 }
 
@@ -103,11 +106,17 @@ impl PeerSlot {
 }
 
 impl Inspector {
+    /// Returns the report requests to each peer, in the configured order. Answer each, or drop it if there is no answer. Only the
+    /// first call returns any.
+    pub fn take_report_requests(&self) -> Vec<mpsc::Receiver<PendingReport>> {
+        std::mem::take(&mut self.state.reports.receivers.lock())
+    }
+
     /// Like [`Self::report`] without a write, for frequent calls. The report may be a moment old, unless a peer was
     /// lost or came back.
     pub fn recent_report(&self) -> Result<Arc<NodeReport>, StorageError> {
         let away: Vec<bool> = self.node.view().links.iter().map(|link| link.away_since.is_some()).collect();
-        let mut own = self.node.shared.reports.own.lock();
+        let mut own = self.state.reports.own.lock();
         if let Some(last) = own.as_ref().filter(|last| last.at.elapsed() < FRESH && last.away == away) {
             return Ok(last.content.clone());
         }
@@ -120,7 +129,7 @@ impl Inspector {
     /// The program version in a peer's last report.
     pub fn version_of(&self, link: LinkId) -> Option<String> {
         let node = self.node.view().links.get(link.0)?.node?;
-        let report = self.node.shared.reports.slots.get(link.0)?.report.lock().clone()?;
+        let report = self.state.reports.slots.get(link.0)?.report.lock().clone()?;
         // Another node may have had this address when it reported.
         (report.content.node == node.0).then(|| report.content.version.clone())
     }
@@ -155,7 +164,7 @@ impl Inspector {
         if link.foreign.is_some() {
             return None;
         }
-        timeout(wait, self.node.shared.reports.slots[index].ask(request)).await.ok()?
+        timeout(wait, self.state.reports.slots[index].ask(request)).await.ok()?
     }
 
     /// Returns the peers whose last report has other settings for ordered databases than this node. These settings mean nothing
@@ -171,6 +180,6 @@ impl Inspector {
 
     /// The last report of each peer, in the configured order.
     pub fn last_reports(&self) -> Vec<Option<PeerReport>> {
-        self.node.shared.reports.slots.iter().map(|slot| slot.report.lock().clone()).collect()
+        self.state.reports.slots.iter().map(|slot| slot.report.lock().clone()).collect()
     }
 }

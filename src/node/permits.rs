@@ -58,7 +58,7 @@ impl Permit {
 }
 
 /// Counts the requests of one kind that wait for the disk.
-pub(super) struct RequestQueue {
+pub struct RequestQueue {
     limit: AdmissionLimit,
     requests: AtomicUsize,
     bytes: Arc<Budget>,
@@ -114,23 +114,26 @@ impl RequestQueue {
         Ok(slot)
     }
 
-    pub(super) fn requests(&self) -> usize {
+    pub fn requests(&self) -> usize {
         self.requests.load(SeqCst)
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.bytes.used()
     }
 
-    pub(super) fn refused(&self) -> u64 {
+    /// Returns how many requests were refused since the start.
+    pub fn refused(&self) -> u64 {
         self.refused.load(Relaxed)
     }
 
-    pub(super) fn delayed(&self) -> u64 {
+    /// Returns how many transactions have had to wait for a slot.
+    pub fn delayed(&self) -> u64 {
         self.delayed.load(Relaxed)
     }
 
-    pub(super) fn may_wait(&self) -> usize {
+    /// Returns the number of slots at the moment.
+    pub fn may_wait(&self) -> usize {
         self.may_wait.load(Relaxed)
     }
 }

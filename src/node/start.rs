@@ -1,10 +1,9 @@
 //! Starting a node, and stopping it.
 
-use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use causeway_protocol::causality::{MAX_INCARNATIONS, NodeId};
 use causeway_protocol::replica::{ClusterId, MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder, View};
@@ -18,15 +17,12 @@ use super::command::Command;
 use super::committer::Committer;
 use super::disk_reserve::{DiskReserve, SpaceWatch};
 use super::draining::Drain;
-use super::findings::{FindingSources, Incidents};
 use super::handle::{ConfiguredMembers, NodeComponents, NodeHandle};
-use super::history::History;
 use super::inbox::Inbox;
 use super::key_warnings::KeyWarnings;
 use super::membership::StoredMembership;
 use super::observer::Observer;
 use super::owner::{Owner, OwnerState};
-use super::peer_reports::{MAX_REPORT_REQUESTS, PeerReports, PendingReport};
 use super::permits::{AdmissionLimit, RequestQueue};
 use super::recent_deletes::RecentDeletes;
 use super::removed_nodes::RemovedNodes;
@@ -51,30 +47,13 @@ pub struct NodeOptions {
     pub min_free_bytes: u64,
     /// About how many bytes the log may take, even if a peer still lacks some of its ops.
     pub max_log_bytes: u64,
-    /// How long an incident remains a finding.
-    pub incident_lifetime: Duration,
-    /// The age above which the continuous backup is a finding; `None` if no backup is expected.
-    pub backup_max_age_ms: Option<u64>,
-    /// The settings that all nodes should share, by the names of their variables.
-    pub shared_settings: BTreeMap<String, String>,
 }
 
 impl NodeOptions {
     /// Returns options without addresses, a disk reserve or a limit of memory, for a log of 1 GiB.
     pub fn new(replica: ReplicaOptions, seed: Seed, admission: AdmissionLimit) -> Self {
         let account = Account::unlimited();
-        Self {
-            replica,
-            seed,
-            admission,
-            account,
-            addresses: Vec::new(),
-            min_free_bytes: 0,
-            max_log_bytes: 1 << 30,
-            incident_lifetime: Duration::MAX,
-            backup_max_age_ms: None,
-            shared_settings: BTreeMap::new(),
-        }
+        Self { replica, seed, admission, account, addresses: Vec::new(), min_free_bytes: 0, max_log_bytes: 1 << 30 }
     }
 }
 
@@ -84,8 +63,6 @@ pub struct RunningNode {
     /// What to send to each peer, in the order of `ReplicaOptions::peers`. Each order must end with a call of
     /// `NodeHandle::answered`, `chunk_answered` or `send_failed`, the oldest first.
     pub orders: Vec<mpsc::Receiver<SendOrder>>,
-    /// Report requests to each peer, in the same order. Answer each, or drop it if there is no answer.
-    pub report_requests: Vec<mpsc::Receiver<PendingReport>>,
     /// Resolves when the writer threads have ended, for whatever reason.
     pub ended: oneshot::Receiver<()>,
     writers: JoinHandle<()>,
@@ -112,8 +89,8 @@ pub fn start(
     observer: Arc<dyn Observer>,
 ) -> io::Result<RunningNode> {
     let own = options.replica.node;
-    let (request_senders, report_requests) = channel_per_peer(&options.replica, MAX_REPORT_REQUESTS);
-    let (order_senders, orders) = channel_per_peer(&options.replica, options.replica.max_in_flight);
+    let (order_senders, orders): (Vec<_>, Vec<_>) =
+        options.replica.peers.iter().map(|_| mpsc::channel(options.replica.max_in_flight)).unzip();
     let addresses: Arc<[String]> = options.addresses.clone().into();
     let removed_nodes = RemovedNodes::at_start(addresses.clone(), storage.disk().agreed_removals());
     let membership = StoredMembership::at_start(storage.disk(), ClusterId(options.seed.random));
@@ -122,7 +99,7 @@ pub fn start(
     let (replica, epoch) = start_replica(replica_options, options.seed, recovered);
     let (view, published) = watch::channel(Arc::new(replica.view()));
     let catch_up = CatchUpTracker::new(orders.len(), storage.disk().is_new());
-    let components = components(&options, storage.clone(), published, epoch, &catch_up, request_senders);
+    let components = components(&options, storage.clone(), published, epoch, &catch_up);
     let committer = Committer {
         storage: storage.clone(),
         observer: observer.clone(),
@@ -135,12 +112,11 @@ pub fn start(
         replica,
         peer_versions: PeerVersions::new(addresses, storage.disk().versions()),
         storage,
-        observer,
+        observer: observer.clone(),
         started: epoch,
-        history: components.history.clone(),
+        stored_position: components.views.latest().position,
         transfer_receiver: components.transfer_receiver.clone(),
         trimming: TrimPolicy::new(options.max_log_bytes),
-        catch_up_rates: components.findings.catch_up_rates.clone(),
         disk_reserve: components.admission.disk_reserve.clone(),
         caches: components.admission.caches.clone(),
         sync_requests: components.views.sync_requests.clone(),
@@ -153,21 +129,14 @@ pub fn start(
         events: components.events.clone(),
         waiters: components.waiters.clone(),
         tombstones: components.tombstones.clone(),
-        warnings: KeyWarnings::new(components.incidents.clone(), components.ordering.apart.clone()),
+        warnings: KeyWarnings::new(observer, components.ordering.apart.clone()),
         view,
         state: OwnerState::default(),
     };
     let space_watch = SpaceWatch::start(components.admission.disk_reserve.clone())?;
     let (ended_sender, ended) = oneshot::channel();
     let writers = Writers { owner: owner.into(), committer, inbox: components.inbox.clone() }.spawn(ended_sender)?;
-    Ok(RunningNode {
-        handle: NodeHandle { shared: components.into() },
-        orders,
-        report_requests,
-        ended,
-        writers,
-        space_watch,
-    })
+    Ok(RunningNode { handle: NodeHandle { shared: components.into() }, orders, ended, writers, space_watch })
 }
 
 /// Returns the replica's options, with what the identity file says of this node and its peers.
@@ -191,11 +160,9 @@ fn components(
     published: watch::Receiver<Arc<View>>,
     epoch: Instant,
     catch_up: &CatchUpTracker,
-    report_requests: Vec<mpsc::Sender<PendingReport>>,
 ) -> NodeComponents {
     let ReplicaOptions { cluster, node: own, peers, removed, .. } = options.replica.clone();
     let addresses: Arc<[String]> = options.addresses.clone().into();
-    let history = Arc::new(History::behind(published.borrow().position));
     let recent_deletes = Arc::new(RecentDeletes::new(published.borrow().vector.clone()));
     let inbox = Arc::new(Inbox::default());
     let messages = Arc::new(MessageOutlet::default());
@@ -228,7 +195,7 @@ fn components(
     let roles = Arc::new(Roles::new(own, peers.len(), views.clone(), health.clone()));
     NodeComponents {
         members: ConfiguredMembers { cluster, own, count: peers.len() + 1, addresses, removed: removed.into() },
-        started: wall_now(),
+        max_log_bytes: options.max_log_bytes,
         ordering: OrderedWrites::new(views.clone(), health.clone(), roles.clone()),
         transfer_receiver: Arc::new(TransferReceiver::new(transfers.clone(), &options.account)),
         events: Arc::new(KeyspaceEvents::new(storage.clone(), views.clone(), messages.clone())),
@@ -237,10 +204,6 @@ fn components(
         tombstones: Arc::default(),
         key_counter: KeyCounter { storage: storage.clone(), views: views.clone() },
         contacts: Contacts::new(options.seed.boot, peers.len()),
-        reports: PeerReports::new(report_requests),
-        findings: FindingSources::new(options),
-        incidents: Arc::new(Incidents::new(own, options.incident_lifetime)),
-        usage: OnceLock::new(),
         inbox,
         storage,
         admission,
@@ -249,13 +212,8 @@ fn components(
         roles,
         transfers,
         messages,
-        history,
         recent_deletes,
     }
-}
-
-fn channel_per_peer<T>(options: &ReplicaOptions, capacity: usize) -> (Vec<mpsc::Sender<T>>, Vec<mpsc::Receiver<T>>) {
-    options.peers.iter().map(|_| mpsc::channel(capacity)).unzip()
 }
 
 /// Returns the new replica, and the instant at which its monotonic time is zero.

@@ -48,7 +48,7 @@ impl TestNode {
     }
 
     async fn until_waiting(&self, requests: usize) {
-        wait_until(|| self.inspector().status().waiting_requests == requests).await;
+        wait_until(|| self.write_queue().requests() + self.push_queue().requests() == requests).await;
     }
 }
 

@@ -96,7 +96,7 @@ fn last_spoken(before: &KnownVersions, addresses: &[String], links: &[LinkView])
 }
 
 /// Says why a peer gets no ops, if it can't read some ops that this node holds. `held` is [`StoredVersions::held`].
-pub(super) fn unreadable_for(link: &LinkView, held: MinProtocol) -> Option<String> {
+pub fn unreadable_for(link: &LinkView, held: MinProtocol) -> Option<String> {
     let node = link.node.filter(|_| link.protocol.is_some_and(|spoken| spoken.newest < held as u32))?;
     Some(format!(
         "node {node} runs an older release, which can't read this node's writes: upgrade it. It gets them all then, and \

@@ -54,7 +54,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use causeway_net::listen::{ConnectionRefusal, Endpoints, ListenOptions, WireProtocol};
-use causeway_node::NodeHandle;
+use causeway_node::{Inspector, NodeHandle};
 use causeway_observability::requests::RequestMetrics;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -80,8 +80,8 @@ pub struct RedisServer(Arc<ServerState>);
 
 impl RedisServer {
     /// `listener` must be the options of the listener that will accept this server's connections.
-    pub fn new(node: NodeHandle, options: RedisOptions, listener: &ListenOptions) -> Self {
-        let state = Arc::new(ServerState::new(node, options, listener, COMMANDS.len()));
+    pub fn new(node: NodeHandle, inspector: Inspector, options: RedisOptions, listener: &ListenOptions) -> Self {
+        let state = Arc::new(ServerState::new(node, inspector, options, listener, COMMANDS.len()));
         if !state.options.only_sentinel {
             state.node.messages().set_sink(state.broker.clone());
             state.node.ordering().set_runner(Arc::<ServerState>::downgrade(&state));

@@ -38,7 +38,7 @@ use std::time::Duration;
 use causeway_net::security::auth::SharedKeyring;
 pub use causeway_net::security::guard::HELLO_CALL;
 use causeway_net::security::tls::ActiveTls;
-use causeway_node::{Observer, RunningNode};
+use causeway_node::{Inspector, Observer, RunningNode};
 use causeway_protocol::replica::LinkId;
 use causeway_storage::BatchLimit;
 use causeway_util::background::watched;
@@ -109,20 +109,21 @@ impl Default for SenderOptions {
     }
 }
 
-/// Starts a sender for each peer on the current runtime, and takes the node's orders and report requests for them. `urls`
+/// Starts a sender for each peer on the current runtime, and takes the node's orders and the inspector's report requests for them. `urls`
 /// (`http://HOST:PORT`, or `https`) are in the configured order. A sender ends when its node does; dropping the set ends all
 /// at once. If the node takes part in the choice of the primary, it also asks each peer for its role.
 pub fn spawn(
     urls: &[String],
     node: &mut RunningNode,
+    inspector: &Inspector,
     observer: Arc<dyn Observer>,
     options: SenderOptions,
 ) -> JoinSet<()> {
     let handle = &node.handle;
     let transport = |url: &str| Transport::of(handle, url, &options);
     let mut senders = JoinSet::new();
-    senders.spawn(watched("the refresh of node reports", reports::refresh_regularly(handle.clone())));
-    for (url, report_requests) in urls.iter().zip(node.report_requests.drain(..)) {
+    senders.spawn(watched("the refresh of node reports", reports::refresh_regularly(inspector.clone())));
+    for (url, report_requests) in urls.iter().zip(inspector.take_report_requests()) {
         let asking = reports::ask(report_requests, transport(url));
         senders.spawn(watched(format!("the task for node reports of {url}"), asking));
     }

@@ -14,7 +14,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use causeway_net::security::guard::{self, PeerGuard};
-use causeway_node::{NodeHandle, PushError};
+use causeway_node::{Inspector, NodeHandle, PushError};
 use causeway_protocol::format::group::calls;
 use causeway_protocol::format::{FormatError, message, state_transfer};
 use causeway_protocol::replica::{Op, Rejection};
@@ -67,12 +67,12 @@ struct Endpoint {
 }
 
 /// The routes of the replication endpoint.
-pub fn router(node: NodeHandle, guard: PeerGuard, max_op_bytes: usize) -> Router {
+pub fn router(node: NodeHandle, inspector: Inspector, guard: PeerGuard, max_op_bytes: usize) -> Router {
     let max_push_bytes = max_op_bytes + ENVELOPE_BYTES;
     let max_body_bytes = max_push_bytes.max(COMMON_BODY_BYTES);
     // The calls of the group have a budget of their own. A call may wait for a push, so it must not hold the memory that the push needs.
     let [room, room_of_group] = [(); 2].map(|()| node.account().budget(node.account().size() / 4));
-    let report = Router::new().route(REPORT_CALL, post(reports::answer)).with_state(ReportEndpoint::new(node.clone()));
+    let report = Router::new().route(REPORT_CALL, post(reports::answer)).with_state(ReportEndpoint::new(inspector));
     let role = Router::new().route(ROLE_CALL, post(roles::answer)).with_state(node.clone());
     let calls = Router::new().route(CALL, post(push)).route(TRANSFER_CALL, post(chunk));
     let calls = calls.route_layer(from_fn_with_state(node.clone(), report_if_slow));

@@ -8,7 +8,7 @@ use axum::body::to_bytes;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use causeway_node::{NodeHandle, PendingReport};
+use causeway_node::{Inspector, NodeHandle, PendingReport};
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::report::{self, ReportRequest};
 use causeway_protocol::replica::{ForeignCluster, Rejection};
@@ -56,14 +56,14 @@ const FIRST_REFRESH_DELAY: Duration = Duration::from_secs(1);
 
 /// Asks all peers regularly until the node has ended. So people can see during a network cut what was true shortly
 /// before.
-pub(super) async fn refresh_regularly(node: NodeHandle) {
+pub(super) async fn refresh_regularly(inspector: Inspector) {
     let mut pause = FIRST_REFRESH_DELAY;
     loop {
         tokio::select! {
-            () = node.ended() => return,
+            () = inspector.node().ended() => return,
             () = sleep(pause) => {}
         }
-        node.inspector().ask(None, REPORT_TIMEOUT).await;
+        inspector.ask(None, REPORT_TIMEOUT).await;
         pause = REFRESH_INTERVAL;
     }
 }
@@ -73,23 +73,23 @@ const MAX_ANSWERING: usize = 32;
 
 #[derive(Clone)]
 pub(super) struct ReportEndpoint {
-    node: NodeHandle,
+    inspector: Inspector,
     room: Arc<Semaphore>,
 }
 
 impl ReportEndpoint {
-    pub(super) fn new(node: NodeHandle) -> Self {
-        Self { node, room: Arc::new(Semaphore::new(MAX_ANSWERING)) }
+    pub(super) fn new(inspector: Inspector) -> Self {
+        Self { inspector, room: Arc::new(Semaphore::new(MAX_ANSWERING)) }
     }
 }
 
 pub(super) async fn answer(State(endpoint): State<ReportEndpoint>, request: Request) -> Result<Response, CallRefusal> {
-    let ReportEndpoint { node, room } = endpoint;
+    let ReportEndpoint { inspector, room } = endpoint;
     let Ok(_place) = room.try_acquire() else {
         return Ok((StatusCode::SERVICE_UNAVAILABLE, "too many report requests at once").into_response());
     };
-    let about = read_request(&node, request).await?.about;
-    let report = spawn_blocking(move || node.inspector().report(about)).await.map_err(CallRefusal::internal)?;
+    let about = read_request(inspector.node(), request).await?.about;
+    let report = spawn_blocking(move || inspector.report(about)).await.map_err(CallRefusal::internal)?;
     Ok(respond(report::encode_report(&report.map_err(CallRefusal::internal)?)))
 }
 

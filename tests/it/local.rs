@@ -10,7 +10,7 @@ use std::time::Duration;
 use axum::Router;
 use causeway_http::{HttpOptions, router};
 use causeway_net::listen::{ListenOptions, ListenerEnd, serve};
-use causeway_node::{AdmissionLimit, NoObserver, NodeHandle, NodeOptions, RunningNode, start};
+use causeway_node::{AdmissionLimit, Inspector, NodeHandle, NodeOptions, Recorder, RunningNode, StatusOptions, start};
 use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format;
 use causeway_protocol::replica::{Recovered, ReplicaOptions, Seed, SendOrder};
@@ -40,6 +40,7 @@ pub(crate) const LONG_WAIT: (&str, &str) = ("Prefer", "wait=20");
 pub(crate) struct Node {
     pub(crate) port: u16,
     pub(crate) handle: NodeHandle,
+    pub(crate) inspector: Inspector,
     pub(crate) api: Api,
     running: RunningNode,
     stop: watch::Sender<bool>,
@@ -72,14 +73,17 @@ impl Node {
         replica.digest_interval_ms = 100;
         let mut options = node_options(replica);
         options.admission.requests = setup.max_waiting;
-        let running = start(options, storage, recovered, Arc::new(NoObserver)).unwrap();
+        let recorder = Recorder::new(StatusOptions::default());
+        let running = start(options, storage, recovered, recorder.clone()).unwrap();
         let handle = running.handle.clone();
+        let inspector = Inspector::new(handle.clone(), recorder);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let (stop, stopping) = watch::channel(false);
         let http = HttpOptions { stopping: Some(stopping.clone()), ..setup.http };
-        let serving = tokio::spawn(serve(listener, router(handle.clone(), http), setup.listen, stopped(stopping)));
-        Self { port, handle, api: Api::new(port), running, stop, serving, directory: None }
+        let router = router(handle.clone(), inspector.clone(), http);
+        let serving = tokio::spawn(serve(listener, router, setup.listen, stopped(stopping)));
+        Self { port, handle, inspector, api: Api::new(port), running, stop, serving, directory: None }
     }
 
     /// Starts node `id` of a cluster of `members` nodes in a new directory.

@@ -44,12 +44,12 @@ pub(super) async fn fetch_ops(State(state): SharedAdminState, request: Request) 
     query::params(request.uri().query(), [])?;
     let after = headers::causal_context(request.headers())?.map(|context| context.seen.vector);
     let horizon = headers::backup_horizon(request.headers())?;
-    let node = state.node.clone();
+    let inspector = state.inspector.clone();
     let fetch = move || {
-        let fetched = node.fetch_ops(after)?;
+        let fetched = inspector.node().fetch_ops(after)?;
         // An archive with ops that this node lacks may belong to another cluster, or to this one before a restore.
         if let Some(horizon) = horizon.filter(|_| fetched.supply != OpSupply::Behind) {
-            node.inspector().note_backup_horizon(horizon);
+            inspector.note_backup_horizon(horizon);
         }
         Ok(fetched.encode())
     };

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::State;
 use axum::routing::{get, post};
-use causeway_node::NodeHandle;
+use causeway_node::{Inspector, NodeHandle};
 use tokio::sync::Semaphore;
 
 use super::common::answers::AnswerMemory;
@@ -20,6 +20,7 @@ use super::common::routes;
 
 struct AdminState {
     node: NodeHandle,
+    inspector: Inspector,
     options: Arc<HttpOptions>,
     answers: Arc<AnswerMemory>,
     /// Permits for fingerprints, which walk over the whole store.
@@ -30,11 +31,17 @@ struct AdminState {
 
 type SharedAdminState = State<Arc<AdminState>>;
 
-pub(super) fn router(node: NodeHandle, options: Arc<HttpOptions>, answers: Arc<AnswerMemory>) -> Router {
+pub(super) fn router(
+    node: NodeHandle,
+    inspector: Inspector,
+    options: Arc<HttpOptions>,
+    answers: Arc<AnswerMemory>,
+) -> Router {
     let state = AdminState {
         walks: Arc::new(Semaphore::new(fingerprint::MAX_WALKS)),
         backups: Arc::new(Semaphore::new(backup::MAX_BACKUPS)),
         node,
+        inspector,
         options,
         answers,
     };

@@ -104,10 +104,10 @@ refusals!(StrictRefusals: NOT_READY, &[Kind::DiskStalled]);
     ),
 )]
 pub(super) async fn strictly_ready(state: SharedAdminState, RawQuery(query): RawQuery) -> Result<Healthy, Problem> {
-    let node = state.node.clone();
-    let healthy = ready(state).await?;
+    let healthy = ready(state.clone()).await?;
+    let node = &state.node;
     let health = node.health();
-    let stands_in = || query.as_deref() == Some("stand_in=1") && !node.inspector().reaches_serving_peer();
+    let stands_in = || query.as_deref() == Some("stand_in=1") && !state.inspector.reaches_serving_peer();
     if let Some(waited) = health.disk_stall()
         && !stands_in()
     {

@@ -81,7 +81,7 @@ impl From<PeerBehind> for BehindView {
 }
 
 fn answer(node: &NodeHandle) -> Response {
-    let drain = node.inspector().drain().map(DrainView::from);
+    let drain = node.drain_progress().map(DrainView::from);
     view::json(&DrainingView { node: node.members().own.0, draining: drain.is_some(), drain })
 }
 

@@ -145,7 +145,7 @@ pub(super) async fn findings(State(state): SharedClusterState, request: Request)
     let [history] = query::params(request.uri().query(), ["history"])?;
     let wants_history = query::flag("history", history.as_deref())?;
     let access = KeyAccess::of(request.extensions());
-    let inspector = state.node.inspector();
+    let inspector = state.inspector.clone();
     inspector.ask_reachable_peers().await;
     let findings = blocking(move || Ok(inspector.findings()?)).await?;
     let members = state.node.members();
@@ -156,6 +156,6 @@ pub(super) async fn findings(State(state): SharedClusterState, request: Request)
         members: members.count,
         findings: findings.into_iter().map(|finding| FindingView::new(finding, &access)).collect(),
         kinds: FindingKind::ALL.iter().map(|kind| kind.name()).collect(),
-        history: wants_history.then(|| HistoryView::new(state.node.inspector().past_events(), &access)),
+        history: wants_history.then(|| HistoryView::new(state.inspector.past_events(), &access)),
     }))
 }

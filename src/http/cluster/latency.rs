@@ -51,7 +51,7 @@ pub(super) async fn latency(State(state): SharedClusterState, request: Request) 
     let [] = query::params(request.uri().query(), [])?;
     let view = state.node.view();
     let peers = view.links.iter().map(|link| {
-        let points = state.node.inspector().latencies(link).into_iter();
+        let points = state.inspector.latencies(link).into_iter();
         let points = points.map(|(at, latency)| LatencyPoint { at: time(at), latency: latency.into() });
         PeerLatencies { node: link.node.map(|node| node.0), points: points.collect() }
     });

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::State;
 use axum::routing::{get, post};
-use causeway_node::NodeHandle;
+use causeway_node::{Inspector, NodeHandle};
 use tokio::sync::Semaphore;
 
 use super::common::answers::AnswerMemory;
@@ -28,6 +28,7 @@ use super::common::routes;
 
 struct ClusterState {
     node: NodeHandle,
+    inspector: Inspector,
     options: Arc<HttpOptions>,
     answers: Arc<AnswerMemory>,
     /// Permits for streams of cluster events.
@@ -36,8 +37,14 @@ struct ClusterState {
 
 type SharedClusterState = State<Arc<ClusterState>>;
 
-pub(super) fn router(node: NodeHandle, options: Arc<HttpOptions>, answers: Arc<AnswerMemory>) -> Router {
-    let state = ClusterState { watchers: Arc::new(Semaphore::new(overview::MAX_WATCHERS)), node, options, answers };
+pub(super) fn router(
+    node: NodeHandle,
+    inspector: Inspector,
+    options: Arc<HttpOptions>,
+    answers: Arc<AnswerMemory>,
+) -> Router {
+    let state =
+        ClusterState { watchers: Arc::new(Semaphore::new(overview::MAX_WATCHERS)), node, inspector, options, answers };
     Router::new()
         .route(routes::STATUS, get(status::status))
         .route(routes::FINDINGS, get(findings::findings))

@@ -203,7 +203,7 @@ refusals!(Refusals: query::NONE_KNOWN, problem::OF_STORE);
 )]
 pub(super) async fn cluster(State(state): SharedClusterState, request: Request) -> Result<Response, Problem> {
     let [] = query::params(request.uri().query(), [])?;
-    let reports = state.node.inspector().ask(None, REPORT_TIMEOUT).await;
+    let reports = state.inspector.ask(None, REPORT_TIMEOUT).await;
     let nodes = nodes(&state, reports, &KeyAccess::of(request.extensions())).await?;
     Ok(view::json(&whole(&state, &nodes)))
 }
@@ -215,7 +215,7 @@ fn whole<'a>(state: &'a ClusterState, nodes: &'a [ClusterNodeView]) -> ClusterVi
         cluster: &members.cluster,
         at: time(wall_now()),
         traces_url: state.options.traces_url.as_deref(),
-        backup: state.node.inspector().backup().into(),
+        backup: state.inspector.backup().into(),
         nodes,
     }
 }
@@ -226,8 +226,8 @@ async fn nodes(
     reports: Vec<Option<PeerReport>>,
     access: &KeyAccess,
 ) -> Result<Vec<ClusterNodeView>, Problem> {
-    let node = state.node.clone();
-    let own = blocking(move || Ok(node.inspector().recent_report()?)).await?;
+    let inspector = state.inspector.clone();
+    let own = blocking(move || Ok(inspector.recent_report()?)).await?;
     let ways = own.links.iter().zip(reports);
     let mut nodes: Vec<ClusterNodeView> = ways.map(|(link, report)| other(link, report, access)).collect();
     let facts = Some(NodeReportView::new(&own, access));
@@ -263,7 +263,7 @@ pub(super) async fn events(State(state): SharedClusterState, request: Request) -
         Problem::new(Kind::Overloaded, detail).with("limit", MAX_WATCHERS)
     })?;
     let access = KeyAccess::of(request.extensions());
-    let nodes = nodes(&state, state.node.inspector().ask(None, FIRST_REPORT_TIMEOUT).await, &access).await?;
+    let nodes = nodes(&state, state.inspector.ask(None, FIRST_REPORT_TIMEOUT).await, &access).await?;
     let first = event(&state, &nodes);
     let write = |events| send_changes(state.clone(), access, nodes, events);
     Ok(sse::answer(&request, &state.options, &state.answers, first, place, write))
@@ -301,11 +301,11 @@ async fn changed(
         if node.views().has_ended() {
             return Err(StreamEnd::Stopping);
         }
-        let asking = node.clone();
+        let asking = state.inspector.clone();
         // Nodes that don't answer must not delay this event. New reports are in the next one.
-        tokio::spawn(async move { asking.inspector().ask(None, REPORT_TIMEOUT).await });
+        tokio::spawn(async move { asking.ask(None, REPORT_TIMEOUT).await });
         // The error was logged already.
-        let nodes = nodes(state, node.inspector().last_reports(), access).await.map_err(|_| StreamEnd::Failed)?;
+        let nodes = nodes(state, state.inspector.last_reports(), access).await.map_err(|_| StreamEnd::Failed)?;
         if began.elapsed() >= LONGEST_PAUSE || !same(&nodes, shown) {
             return Ok(nodes);
         }

@@ -90,7 +90,7 @@ fn report(state: &ClusterState, peer: NodeId) -> Result<PendingView, Problem> {
         peer: peer.0,
         ops: lacks.iter().map(OpRange::count).sum(),
         bytes: state.node.disk().op_bytes(&lacks)?,
-        oldest: state.node.inspector().oldest(&lacks)?.map(time),
+        oldest: state.inspector.oldest(&lacks)?.map(time),
         keys: shown.map(|(key, dot)| PendingKeyView { key: key.to_string(), dot: dot.to_string() }).collect(),
         keys_left_out,
         messages,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use causeway_node::NodeHandle;
+use causeway_node::Inspector;
 use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::format::report::{DamageReport, LinkReport, TransferReport, UnknownMember};
 use causeway_protocol::replica::{LinkId, Protocol, View};
@@ -275,16 +275,17 @@ refusals!(StatusRefusals: query::NONE_KNOWN, problem::OF_STORE);
 pub(super) async fn status(State(state): SharedClusterState, request: Request) -> Result<Response, Problem> {
     let [] = query::params(request.uri().query(), [])?;
     let access = KeyAccess::of(request.extensions());
-    blocking(move || Ok(view::json(&report(&state.node, state.options.revision, &access)?))).await
+    blocking(move || Ok(view::json(&report(&state.inspector, state.options.revision, &access)?))).await
 }
 
-fn report(node: &NodeHandle, revision: Option<&'static str>, access: &KeyAccess) -> Result<StatusView, Problem> {
+fn report(inspector: &Inspector, revision: Option<&'static str>, access: &KeyAccess) -> Result<StatusView, Problem> {
+    let node = inspector.node();
     // The state is read before the view, so that an answer that says "caught up" also shows the ops that the node has received.
     let state = node.health().state().name();
     let loading = node.health().is_loading();
     let caught_up = !node.health().catch_up().is_behind() && !loading;
     let view: &View = &node.view();
-    let report = node.inspector().report(None)?;
+    let report = inspector.report(None)?;
     let ancestry = view.ancestry.nearest(&view.vector, SHOWN_INCARNATIONS);
     let ordered = OrderedDatabasesView::new(&report, access);
     let members = report.members;
@@ -317,8 +318,8 @@ fn report(node: &NodeHandle, revision: Option<&'static str>, access: &KeyAccess)
         ordered,
         caches: report.cache.map(CachesView::from),
         sessions: report.sessions.map(SessionsView::from),
-        ordered_differs: node.inspector().differently_ordered_peers(),
-        draining: node.inspector().drain().map(DrainView::from),
+        ordered_differs: inspector.differently_ordered_peers(),
+        draining: node.drain_progress().map(DrainView::from),
         removed: members.removed,
         is_removed: members.is_removed,
         unknown_members: members.unknown.iter().map(UnknownMemberView::from).collect(),
@@ -330,7 +331,7 @@ fn report(node: &NodeHandle, revision: Option<&'static str>, access: &KeyAccess)
             pushes: view.received_pushes,
         },
         catching_up: report.incoming_transfer.map(TransferView::from),
-        peers: report.links.iter().enumerate().map(|(index, link)| peer(node, view, index, link)).collect(),
+        peers: report.links.iter().enumerate().map(|(index, link)| peer(inspector, view, index, link)).collect(),
     })
 }
 
@@ -338,11 +339,11 @@ pub(super) fn names<'a>(dots: impl IntoIterator<Item = &'a Dot>) -> Vec<String> 
     dots.into_iter().map(Dot::to_string).collect()
 }
 
-fn peer(node: &NodeHandle, view: &View, index: usize, link: &LinkReport) -> PeerView {
+fn peer(inspector: &Inspector, view: &View, index: usize, link: &LinkReport) -> PeerView {
     let protocol = view.links.get(index).and_then(|link| link.protocol);
     PeerView {
         node: link.to,
-        version: node.inspector().version_of(LinkId(index)),
+        version: inspector.version_of(LinkId(index)),
         protocol: protocol.map(ProtocolView::from),
         way: link.into(),
     }

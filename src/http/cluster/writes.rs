@@ -100,7 +100,7 @@ pub(super) async fn receipt(
     if dot.counter > MAX_COUNTER {
         return Err(Problem::new(Kind::BadDot, format!("{dot} has an invalid counter")));
     }
-    let reports = state.node.inspector().ask(Some(dot), REPORT_TIMEOUT).await;
+    let reports = state.inspector.ask(Some(dot), REPORT_TIMEOUT).await;
     let view = state.node.view();
     let includes = |link: &LinkView| link.vector.as_ref().is_some_and(|theirs| view.ancestry.covers(theirs, dot));
     let says = |report: &Option<PeerReport>| of_write(report.as_ref(), dot).is_some_and(|receipt| receipt.has);
@@ -133,10 +133,10 @@ fn unknown(state: &ClusterState, dot: Dot, reports: &[Option<PeerReport>]) -> Pr
 
 fn report(state: &ClusterState, dot: Dot, reports: &[Option<PeerReport>]) -> Result<WriteView, Problem> {
     let view = state.node.view();
-    let stored = state.node.inspector().logged(dot)?;
+    let stored = state.inspector.logged(dot)?;
     let op = stored.as_ref().map(|stored| format::op::outline(&stored.bytes)).transpose();
     let op = op.map_err(|error| Problem::new(Kind::StorageUnreadable, format!("op {dot}: {error}")))?;
-    let own = state.node.inspector().report(Some(dot))?;
+    let own = state.inspector.report(Some(dot))?;
     let mut nodes: Vec<WriteNodeView> = (0..view.links.len())
         .map(|index| {
             let report = reports.get(index).and_then(Option::as_ref);

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::State;
 use axum::routing::{get, patch};
-use causeway_node::NodeHandle;
+use causeway_node::{Inspector, NodeHandle};
 use session::StateContexts;
 use tokio::sync::Semaphore;
 use watch::{ProcessId, WatchedLog};
@@ -28,6 +28,7 @@ use super::common::routes;
 
 struct DataState {
     node: NodeHandle,
+    inspector: Inspector,
     options: Arc<HttpOptions>,
     answers: Arc<AnswerMemory>,
     contexts: StateContexts,
@@ -41,7 +42,12 @@ struct DataState {
 
 type SharedDataState = State<Arc<DataState>>;
 
-pub(super) fn router(node: NodeHandle, options: Arc<HttpOptions>, answers: Arc<AnswerMemory>) -> Router {
+pub(super) fn router(
+    node: NodeHandle,
+    inspector: Inspector,
+    options: Arc<HttpOptions>,
+    answers: Arc<AnswerMemory>,
+) -> Router {
     let state = DataState {
         contexts: StateContexts::new(),
         watchers: Arc::new(Semaphore::new(options.limits.watchers)),
@@ -49,6 +55,7 @@ pub(super) fn router(node: NodeHandle, options: Arc<HttpOptions>, answers: Arc<A
         watched_log: WatchedLog::default(),
         process: ProcessId::new(),
         node,
+        inspector,
         options,
         answers,
     };

@@ -105,7 +105,7 @@ impl<'a> WriteRequest<'a> {
             options.metrics.shared().writes.observe(began.elapsed().as_secs_f64());
             for key in ordered_keys.values() {
                 let text = "clients have written over HTTP, although the database is ordered";
-                node.incidents().note(FindingKind::HttpWriteToOrdered, text, Some(key), 1);
+                self.state.inspector.incidents().note(FindingKind::HttpWriteToOrdered, text, Some(key), 1);
             }
         }
         spans::note_dot(dot);

@@ -1,5 +1,6 @@
 //! The worker that evicts keys while the caches are above their limit.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use tokio::task::spawn_blocking;
 use super::excess::ExcessLog;
 use super::hand::{CacheKeys, Hand, Victim};
 use super::{hard_limit, shared_limit};
-use crate::{Growth, KeyReader, NodeHandle, SubmitError, TransactionWrite};
+use crate::{Growth, KeyReader, NodeHandle, Observer, SubmitError, TransactionWrite};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// While expired keys take more than the limit divided by this number, the hand evicts no other keys. With fewer expired keys, it
@@ -29,8 +30,8 @@ pub(super) struct EvictionWorker {
 }
 
 impl EvictionWorker {
-    pub(super) fn new(node: NodeHandle) -> Self {
-        Self { node, hand: Hand::default(), excess_log: ExcessLog::new(), is_failing: false }
+    pub(super) fn new(node: NodeHandle, observer: Arc<dyn Observer>) -> Self {
+        Self { node, hand: Hand::default(), excess_log: ExcessLog::new(observer), is_failing: false }
     }
 }
 

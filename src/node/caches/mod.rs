@@ -226,7 +226,7 @@ impl Caches {
         }
     }
 
-    pub(super) fn is_limited_by_disk(&self) -> bool {
+    pub fn is_limited_by_disk(&self) -> bool {
         self.is_near_headroom.load(Relaxed)
     }
 

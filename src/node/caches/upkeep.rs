@@ -1,5 +1,6 @@
 //! The workers of a node that has caches: they sync the log, watch the disk, count the size, evict, and clean up.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use tokio::task::spawn_blocking;
 
 use super::clean_up::CleanUpWorker;
 use super::eviction::EvictionWorker;
-use crate::NodeHandle;
+use crate::{NodeHandle, Observer};
 
 /// With the time that a sync takes, a power cut loses less than a second of writes.
 const SYNC_INTERVAL: Duration = Duration::from_millis(500);
@@ -25,7 +26,7 @@ const UNDER_WAY_BYTES: u64 = 64 << 20;
 const SHRINK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts the workers of the caches, if the node has any caches.
-pub(crate) fn spawn_workers(node: &NodeHandle) {
+pub(crate) fn spawn_workers(node: &NodeHandle, observer: Arc<dyn Observer>) {
     if node.caches().configured.is_empty() {
         return;
     }
@@ -35,7 +36,7 @@ pub(crate) fn spawn_workers(node: &NodeHandle) {
     LogSyncWorker { node: node.clone() }.spawn();
     HeadroomWorker { node: node.clone(), next_shrink: Instant::now() }.spawn();
     CacheSizeWorker { node: node.clone(), next_count: Instant::now() }.spawn();
-    EvictionWorker::new(node.clone()).spawn();
+    EvictionWorker::new(node.clone(), observer).spawn();
     CleanUpWorker { node: node.clone() }.spawn();
 }
 
@@ -77,7 +78,7 @@ impl Worker for HeadroomWorker {
         let asking = node.clone();
         let space = spawn_blocking(move || asking.shared.storage.disk_space()).await;
         let free = if let Ok(Ok(space)) = space { space.free } else { u64::MAX };
-        let spare = free.saturating_sub(node.shared.admission.disk_reserve.min_free());
+        let spare = free.saturating_sub(node.min_free_bytes());
         let headroom = UNDER_WAY_BYTES + node.disk().key_bytes().min(MAX_COMPACTION_BYTES);
         let is_near = spare < headroom + headroom / 4;
         let is_within = spare < headroom;

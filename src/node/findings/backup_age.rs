@@ -71,12 +71,12 @@ impl Inspector {
     /// clock, so it counts as being that far in the past.
     pub fn note_backup_horizon(&self, horizon: WallMs) {
         let age_ms = self.node.cluster_time().0.abs_diff(horizon.0);
-        self.node.shared.findings.backup.note(BackupProgress { horizon_ms: horizon.0, age_ms }, Instant::now());
+        self.state.findings.backup.note(BackupProgress { horizon_ms: horizon.0, age_ms }, Instant::now());
     }
 
     /// Returns this node's report on the backup, after it has noted the backups in the last reports of all peers.
     pub(crate) fn own_backup_report(&self) -> BackupReport {
-        let tracker = &self.node.shared.findings.backup;
+        let tracker = &self.state.findings.backup;
         for report in self.last_reports().into_iter().flatten() {
             if let Some(progress) = report.content.backup.progress {
                 tracker.note(progress, report.at);

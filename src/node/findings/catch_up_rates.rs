@@ -1,5 +1,5 @@
 //! Says why a peer can't catch up: it receives less than the clients write, or this node's disk has no room for its
-//! [backlog](crate::peer_backlogs).
+//! backlog.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -9,15 +9,14 @@ use causeway_protocol::replica::View;
 use parking_lot::Mutex;
 
 use super::FindingKind;
-use super::own::peer_name;
-use crate::NodeHandle;
+use crate::{NodeHandle, peer_name};
 
 /// The rates are averages over at least this time.
 const WINDOW: Duration = Duration::from_secs(10);
 
 /// Has a measurement for each link whose peer is catching up.
+#[derive(Default)]
 pub(crate) struct CatchUpRates {
-    max_log_bytes: u64,
     links: Mutex<BTreeMap<usize, RateMeasurement>>,
 }
 
@@ -48,10 +47,6 @@ enum CatchUpPhase {
 }
 
 impl CatchUpRates {
-    pub(super) fn new(max_log_bytes: u64) -> Self {
-        Self { max_log_bytes, links: Mutex::default() }
-    }
-
     /// Sets the links whose peers are catching up.
     pub(crate) fn follow(&self, links: impl Iterator<Item = usize>) {
         let mut known = self.links.lock();
@@ -72,7 +67,7 @@ impl CatchUpRates {
         let written_bytes = counts.written - *measurement.first_written.get_or_insert(counts.written);
         measurement.add(counts);
         let [received, written] = measurement.rates?;
-        let cause = if written_bytes > self.max_log_bytes && !node.has_room_for_backlogs() {
+        let cause = if written_bytes > node.max_log_bytes() && !node.has_room_for_backlogs() {
             "the disk has no room for the writes that it needs"
         } else if received < written {
             "its backlog grows"

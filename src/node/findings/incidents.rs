@@ -12,7 +12,6 @@ use super::{FindingKind, add_key};
 use crate::wall_now;
 
 pub struct Incidents {
-    own: NodeId,
     lifetime: Duration,
     /// Each kind has one incident for each database and text. No text comes from a client, so the number of incidents is bounded.
     by_kind: Mutex<BTreeMap<FindingKind, Vec<Incident>>>,
@@ -27,8 +26,8 @@ impl Incidents {
     /// A finding leaves longer keys out.
     pub const MAX_KEY_BYTES: usize = super::MAX_KEY_BYTES;
 
-    pub(crate) fn new(own: NodeId, lifetime: Duration) -> Self {
-        Self { own, lifetime, by_kind: Mutex::default() }
+    pub(crate) fn new(lifetime: Duration) -> Self {
+        Self { lifetime, by_kind: Mutex::default() }
     }
 
     /// Returns how long an incident lasts after its last event.
@@ -46,7 +45,8 @@ impl Incidents {
         let is_same = |incident: &Incident| incident.symptom.database == database && incident.symptom.text == text;
         let index = incidents.iter().position(is_same).unwrap_or(incidents.len());
         if index == incidents.len() {
-            let symptom = Symptom { database, since_ms: Some(wall_now().0), ..kind.at(self.own.0, text) };
+            // `recent` fills in the node.
+            let symptom = Symptom { database, since_ms: Some(wall_now().0), ..kind.at(0, text) };
             incidents.push(Incident { symptom, last_event: now });
         }
         let incident = &mut incidents[index];
@@ -57,9 +57,9 @@ impl Incidents {
         }
     }
 
-    pub(super) fn recent(&self) -> Vec<Symptom> {
+    pub(super) fn recent(&self, own: NodeId) -> Vec<Symptom> {
         let by_kind = self.by_kind.lock();
         let recent = by_kind.values().flatten().filter(|incident| incident.last_event.elapsed() < self.lifetime);
-        recent.map(|incident| incident.symptom.clone()).collect()
+        recent.map(|incident| Symptom { node: own.0, ..incident.symptom.clone() }).collect()
     }
 }

@@ -19,7 +19,6 @@ mod sessions;
 mod unreachable;
 mod verdict;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,8 +35,7 @@ use self::history::FindingHistory;
 pub use self::history::{EndedFinding, PastEvents, PrimaryChange};
 pub use self::incidents::Incidents;
 pub use self::kind::{FindingKind, Severity};
-pub(crate) use self::own::{peer_name, peers_that_delay_removals};
-use super::{Inspector, NodeOptions, wall_now};
+use super::{Inspector, wall_now};
 
 /// The verdict ignores a peer's report that is older than this. A node asks its peers for reports every 15 s.
 const MAX_REPORT_AGE: Duration = Duration::from_secs(20);
@@ -106,8 +104,6 @@ fn add_key(keys: &mut Vec<String>, key: &str) {
 
 /// What a node keeps for its findings, besides its incidents.
 pub(super) struct FindingSources {
-    pub(super) shared_settings: BTreeMap<String, String>,
-    pub(super) catch_up_rates: Arc<CatchUpRates>,
     backup: BackupTracker,
     checked: Mutex<Vec<Symptom>>,
     conflicts: Mutex<ConflictCounter>,
@@ -117,11 +113,9 @@ pub(super) struct FindingSources {
 }
 
 impl FindingSources {
-    pub(super) fn new(options: &NodeOptions) -> Self {
+    pub(super) fn new(backup_max_age_ms: Option<u64>) -> Self {
         Self {
-            shared_settings: options.shared_settings.clone(),
-            catch_up_rates: CatchUpRates::new(options.max_log_bytes).into(),
-            backup: BackupTracker::new(options.backup_max_age_ms),
+            backup: BackupTracker::new(backup_max_age_ms),
             checked: Mutex::default(),
             conflicts: Mutex::default(),
             last_conflicts: Mutex::default(),
@@ -146,25 +140,25 @@ impl Inspector {
         for finding in &mut findings {
             finding.remedy = finding.kind.remedy_in(self.node.members().count, needs_majority);
         }
-        *self.node.shared.findings.last_kinds.lock() = findings.iter().map(|finding| finding.kind).collect();
+        *self.state.findings.last_kinds.lock() = findings.iter().map(|finding| finding.kind).collect();
         let primary = own.group.and_then(|group| group.primary).map(|node| node.0);
-        self.node.shared.findings.history.lock().note(&findings, primary, wall_now());
+        self.state.findings.history.lock().note(&findings, primary, wall_now());
         Ok(findings)
     }
 
     /// Returns what has happened up to the last [`findings`](Self::findings).
     pub fn past_events(&self) -> PastEvents {
-        self.node.shared.findings.history.lock().past.clone()
+        self.state.findings.history.lock().past.clone()
     }
 
     /// While reads are slow, returns the result of the last count, so that a read which hangs hides no other finding.
     fn conflict_findings(&self) -> Vec<Finding> {
-        let sources = &self.node.shared.findings;
+        let sources = &self.state.findings;
         if self.node.disk_reads().are_slow() {
-            let node = self.node.clone();
+            let Self { node, state } = self.clone();
             spawn_blocking(move || {
-                if let Some(mut counter) = node.shared.findings.conflicts.try_lock() {
-                    *node.shared.findings.last_conflicts.lock() = counter.findings(&node);
+                if let Some(mut counter) = state.findings.conflicts.try_lock() {
+                    *state.findings.last_conflicts.lock() = counter.findings(&node);
                 }
             });
         } else {
@@ -175,7 +169,7 @@ impl Inspector {
 
     /// Returns the kind of each of the last [`findings`](Self::findings), without a read from the disk.
     pub fn last_finding_kinds(&self) -> Vec<FindingKind> {
-        self.node.shared.findings.last_kinds.lock().clone()
+        self.state.findings.last_kinds.lock().clone()
     }
 
     /// Returns the recent reports of the peers that this node reaches.
@@ -211,13 +205,13 @@ impl Inspector {
 
     /// Replaces the symptoms that the program's regular check has found, such as a certificate that expires.
     pub fn set_checked_symptoms(&self, symptoms: Vec<Symptom>) {
-        *self.node.shared.findings.checked.lock() = symptoms;
+        *self.state.findings.checked.lock() = symptoms;
     }
 
     pub(super) fn symptoms(&self, data_bytes: u64) -> Vec<Symptom> {
-        let mut symptoms = own::symptoms(&self.node, data_bytes);
-        symptoms.extend(self.node.shared.findings.checked.lock().iter().cloned());
-        symptoms.extend(self.node.incidents().recent());
+        let mut symptoms = own::symptoms(self, data_bytes);
+        symptoms.extend(self.state.findings.checked.lock().iter().cloned());
+        symptoms.extend(self.incidents().recent(self.node.members().own));
         symptoms
     }
 }

@@ -8,11 +8,12 @@ use causeway_storage::{DiskSpace, MAX_DISK_WAIT};
 
 use super::reported::DAMAGED_KEYS;
 use super::{FindingKind, add_key};
-use crate::{CatchUp, Loading, NodeHandle, wall_now};
+use crate::{CatchUp, Inspector, Loading, NodeHandle, peer_name, wall_now};
 
 const MAX_SKEW_MS: u64 = 1_000;
 
-pub(super) fn symptoms(node: &NodeHandle, data_bytes: u64) -> Vec<Symptom> {
+pub(super) fn symptoms(inspector: &Inspector, data_bytes: u64) -> Vec<Symptom> {
+    let node = inspector.node();
     let own = node.members().own.0;
     let view = node.view();
     let mut symptoms = Vec::from_iter(disk(node, data_bytes));
@@ -55,14 +56,14 @@ pub(super) fn symptoms(node: &NodeHandle, data_bytes: u64) -> Vec<Symptom> {
         let text = format!("writes are missing, because node {peer} answers but sends nothing");
         symptoms.push(FindingKind::CatchUpStalled.at(own, text));
     }
-    symptoms.extend(node.shared.findings.catch_up_rates.symptoms(node, &view));
+    symptoms.extend(inspector.state.recorder.catch_up_rates.symptoms(node, &view));
     symptoms.extend(loading(node));
     symptoms.extend(foreign_peers(node, &view));
     symptoms.extend(delayed_removals(node, &view));
     symptoms.extend(super::sessions::symptoms(node, &view));
     for (index, link) in view.links.iter().enumerate() {
         if let Some(peer) = link.node
-            && node.contacts().restarts_often(LinkId(index), node.incidents().lifetime())
+            && node.contacts().restarts_often(LinkId(index), inspector.incidents().lifetime())
         {
             symptoms.push(FindingKind::Restarts.at(peer.0, "the process has restarted several times"));
         }
@@ -72,7 +73,7 @@ pub(super) fn symptoms(node: &NodeHandle, data_bytes: u64) -> Vec<Symptom> {
 
 /// Returns a symptom if expired values have waited for a member for as long as they would on a low disk.
 fn delayed_removals(node: &NodeHandle, view: &View) -> Option<Symptom> {
-    let peers = peers_that_delay_removals(node, view);
+    let peers = node.peers_that_delay_removals(view);
     if peers.is_empty() {
         return None;
     }
@@ -81,13 +82,6 @@ fn delayed_removals(node: &NodeHandle, view: &View) -> Option<Symptom> {
     let mib = (node.disk().key_bytes() / view.totals.keys * expired).div_ceil(1 << 20);
     let text = format!("expired keys of about {mib} MiB wait for {}", peers.join(" and "));
     Some(Symptom { count: Some(expired), ..FindingKind::ExpiryWaits.at(node.members().own.0, text) })
-}
-
-pub(crate) fn peers_that_delay_removals(node: &NodeHandle, view: &View) -> Vec<String> {
-    let now = node.views().mono_time();
-    let is_overdue = |link: &LinkView| now.since(link.contact.shared.unwrap_or_default()) >= view.expiry_wait_ms;
-    let peers = view.links.iter().zip(node.members().addresses.iter()).filter(|(link, _)| is_overdue(link));
-    peers.map(|(link, address)| peer_name(link, address)).collect()
 }
 
 fn foreign_peers(node: &NodeHandle, view: &View) -> Vec<Symptom> {
@@ -117,10 +111,6 @@ fn loading(node: &NodeHandle) -> Option<Symptom> {
     (node.health().catch_up() != CatchUp::UnderWay).then(|| FindingKind::Loading.at(node.members().own.0, text))
 }
 
-pub(crate) fn peer_name(link: &LinkView, address: &str) -> String {
-    link.node.map_or_else(|| format!("the peer at {address}"), |peer| format!("node {peer}"))
-}
-
 /// Returns a symptom if this node is removed. The text names only the peers that still refuse this node, because the other peers
 /// may have undone the removal already.
 fn removal(own: u32, view: &View, addresses: &[String]) -> Option<Symptom> {
@@ -135,9 +125,8 @@ fn disk(node: &NodeHandle, data_bytes: u64) -> Option<Symptom> {
     if node.health().has_room().is_err() {
         return Some(FindingKind::DiskFull.at(own, "the disk has reached its reserve (CAUSEWAY_MIN_FREE_BYTES)"));
     }
-    let inspector = node.inspector();
-    let space = inspector.disk_space()?;
-    let room = DiskSpace { free: space.free.saturating_sub(inspector.min_free_bytes()), ..space };
+    let space = node.disk_space()?;
+    let room = DiskSpace { free: space.free.saturating_sub(node.min_free_bytes()), ..space };
     is_low(room, data_bytes)
         .then(|| FindingKind::DiskLow.at(own, format!("the disk has only {} MiB left for writes", room.free >> 20)))
 }

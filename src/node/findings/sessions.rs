@@ -3,8 +3,8 @@
 use causeway_protocol::format::report::Symptom;
 use causeway_protocol::replica::{LinkView, View};
 
-use super::{FindingKind, peer_name};
-use crate::NodeHandle;
+use super::FindingKind;
+use crate::{NodeHandle, peer_name};
 
 pub(super) fn symptoms(node: &NodeHandle, view: &View) -> Vec<Symptom> {
     let own = node.members().own.0;

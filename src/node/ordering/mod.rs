@@ -158,7 +158,7 @@ impl OrderedWrites {
     }
 
     /// Whether the node may have had the majority setting, and has started without `CAUSEWAY_REDIS_ORDERED`.
-    pub(super) fn lacks_setting(&self) -> bool {
+    pub fn lacks_setting(&self) -> bool {
         self.lacks_setting.load(Ordering::Relaxed)
     }
 

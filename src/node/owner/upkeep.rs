@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use causeway_protocol::causality::VersionVector;
-use causeway_protocol::replica::{DiskShortage, Input};
+use causeway_protocol::replica::{DiskShortage, Input, LinkId};
 use causeway_storage::{Damage, StorageError};
 
 use super::Owner;
@@ -102,7 +102,7 @@ impl Owner {
         self.transfer_receiver.end_if_over(&view);
         let sections = self.storage.disk().log_sections();
         self.trimming.follow_peers(&sections, &view, Instant::now());
-        self.catch_up_rates.follow(self.trimming.backlogs.links());
+        self.observer.catching_up(&Vec::from_iter(self.trimming.backlogs.links().map(LinkId)));
         // A store that failed accepts no more changes.
         if view.read_only {
             return None;

@@ -100,15 +100,15 @@ impl Transfers {
         totals.received_bytes += bytes;
     }
 
-    pub(crate) fn totals(&self) -> TransferTotals {
+    pub fn totals(&self) -> TransferTotals {
         *self.totals.lock()
     }
 
-    pub(crate) fn sending(&self) -> Vec<Option<TransferProgress>> {
+    pub fn sending(&self) -> Vec<Option<TransferProgress>> {
         self.sending.lock().clone()
     }
 
-    pub(crate) fn incoming(&self) -> Option<TransferProgress> {
+    pub fn incoming(&self) -> Option<TransferProgress> {
         *self.incoming.lock()
     }
 }

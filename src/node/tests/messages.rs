@@ -130,7 +130,7 @@ async fn removals_are_silent() {
     node.write(Write::new(vec![ending("old", WallMs(1_000))])).await.unwrap();
     assert_eq!(sink.take(), ["sadd s", "del s", "sadd s", "set old", "expire old", "expired old"]);
     assert!(node.disk().sweeps() > 0);
-    spawn_workers(&node);
+    spawn_workers(&node, Arc::new(NoObserver));
     wait_until(|| node.disk().sweeps() == 0 && sink.storage.siblings("old").unwrap().is_empty()).await;
     node.write(write("last", "v")).await.unwrap();
     assert_eq!(sink.take(), ["set last"]);

@@ -74,7 +74,7 @@ async fn chunked_state_becomes_visible_atomically() {
 
     assert_eq!(give(&node, peer.chunk(None, 2)).await, up_to("b"));
     assert_eq!(shown(&node, "a"), None, "not before all of it is here");
-    let progress = node.inspector().status().incoming.unwrap();
+    let progress = node.transfers().incoming().unwrap();
     assert_eq!((progress.peer, progress.keys, progress.bytes, progress.all_keys), (peer.node, 2, 100, 4));
     node.write(write("e", "meanwhile")).await.unwrap();
     assert_eq!(give(&node, peer.chunk(None, 2)).await, up_to("b"), "it came before");
@@ -88,7 +88,7 @@ async fn chunked_state_becomes_visible_atomically() {
     let view = node.view();
     assert!(view.ancestry.includes(&view.vector, &peer.vector()));
     assert_eq!((view.totals.keys, view.totals.conflicts, view.installations), (5, 1, 1));
-    assert_eq!(node.inspector().status().incoming, None);
+    assert_eq!(node.transfers().incoming(), None);
     node.write(write("b", "settled")).await.unwrap();
     assert_eq!(node.snapshot().unwrap().siblings("b").unwrap().len(), 1);
 }
@@ -150,7 +150,7 @@ async fn write_during_installation_waits_and_survives() {
     let installing = spawn_give(&node, peer.chunk(Some("a"), 5));
     // The whole state was received, and its installation waits for the commit. A new write waits for the installation,
     // or just precedes it.
-    wait_until(|| node.inspector().status().incoming.is_some_and(|progress| progress.keys == 2)).await;
+    wait_until(|| node.transfers().incoming().is_some_and(|progress| progress.keys == 2)).await;
     let other = Peer::of(2, 8, &[("c", "3")]).await;
     let after = spawn_write(&node, "a", "after");
     node.until_waiting(2).await;
@@ -192,7 +192,7 @@ async fn failed_transfer_start_leaves_no_transfer() {
     let again = Peer { transfer: 9, ..peer };
     node.receive_chunk(again.chunk(None, 1), 100).await.unwrap_err();
     assert!(!node.health().is_receiving_state());
-    assert_eq!(node.inspector().status().moved.received_keys, 1, "only of chunks that were taken");
+    assert_eq!(node.transfers().totals().received_keys, 1, "only of chunks that were taken");
     node.storage.fail.store(false, Ordering::SeqCst);
     assert_eq!(give(&node, again.chunk(None, 2)).await, ChunkOutcome::All);
 }

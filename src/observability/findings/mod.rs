@@ -5,7 +5,7 @@ mod rules;
 
 use std::time::Duration;
 
-use causeway_node::NodeHandle;
+use causeway_node::Inspector;
 use causeway_util::background::{Worker, WorkerState};
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
@@ -22,16 +22,16 @@ const EXTRA_VERDICTS: u32 = 8;
 const EXTRA_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Starts the checks on the current runtime.
-pub fn spawn_workers(node: &NodeHandle, sources: SymptomSources) {
+pub fn spawn_workers(inspector: &Inspector, sources: SymptomSources) {
     let now = Instant::now();
     let (rules, log) = Default::default();
-    FindingWorker { node: node.clone(), sources, rules, log, started: now }.spawn();
-    PartitionWorker { node: node.clone(), were_away: Vec::new(), verdicts_left: 0, fell_asleep: now }.spawn();
+    FindingWorker { inspector: inspector.clone(), sources, rules, log, started: now }.spawn();
+    PartitionWorker { inspector: inspector.clone(), were_away: Vec::new(), verdicts_left: 0, fell_asleep: now }.spawn();
 }
 
 /// The regular check.
 struct FindingWorker {
-    node: NodeHandle,
+    inspector: Inspector,
     sources: SymptomSources,
     rules: SymptomRules,
     log: FindingLog,
@@ -43,13 +43,12 @@ impl Worker for FindingWorker {
     const START_DELAY: Duration = INTERVAL;
 
     async fn work(&mut self) -> WorkerState {
-        let node = &self.node;
-        self.rules.apply(node, &self.sources);
-        let inspector = node.inspector();
+        let inspector = self.inspector.clone();
+        self.rules.apply(&inspector, &self.sources);
         // Fetches fresh reports, because a peer's last report may be some seconds old and name a fault that is over. A node whose
         // disk is stalled also needs them, to know whether a peer still serves clients. If the backup seems stale, the follower
         // may have reported a newer horizon to a peer.
-        if self.log.has_findings() || node.health().disk_stall().is_some() || inspector.is_backup_stale() {
+        if self.log.has_findings() || inspector.node().health().disk_stall().is_some() || inspector.is_backup_stale() {
             inspector.ask_reachable_peers().await;
         }
         // An error needs no log line here, because the store logs its own errors.
@@ -62,7 +61,7 @@ impl Worker for FindingWorker {
 
 /// With the regular check alone, the history would miss a short partition, and show a long one as up to three seconds too long.
 struct PartitionWorker {
-    node: NodeHandle,
+    inspector: Inspector,
     were_away: Vec<bool>,
     verdicts_left: u32,
     fell_asleep: Instant,
@@ -75,14 +74,14 @@ impl Worker for PartitionWorker {
     async fn work(&mut self) -> WorkerState {
         // The links of a node that was frozen show no change, but its peers have missed it.
         let was_frozen = self.fell_asleep.elapsed() > INTERVAL;
-        let are_away = Vec::from_iter(self.node.view().links.iter().map(|link| link.away_since.is_some()));
+        let are_away = Vec::from_iter(self.inspector.node().view().links.iter().map(|link| link.away_since.is_some()));
         if was_frozen || are_away.iter().zip(&self.were_away).any(|(is_away, was_away)| is_away != was_away) {
             self.verdicts_left = EXTRA_VERDICTS;
         }
         self.were_away = are_away;
         if self.verdicts_left > 0 {
             self.verdicts_left -= 1;
-            let inspector = self.node.inspector();
+            let inspector = self.inspector.clone();
             inspector.ask_reachable_peers().await;
             drop(spawn_blocking(move || inspector.findings()).await);
         }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use causeway_net::security::auth::RejectReason;
 use causeway_net::security::secrets::FileGauges;
-use causeway_node::{FindingKind, NodeHandle};
+use causeway_node::{FindingKind, Inspector, NodeHandle};
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::group::reports::Standing;
 use causeway_protocol::format::report::Symptom;
@@ -36,8 +36,9 @@ pub(super) struct SymptomRules {
 }
 
 impl SymptomRules {
-    pub(super) fn apply(&mut self, node: &NodeHandle, sources: &SymptomSources) {
-        self.note_incidents(node, sources);
+    pub(super) fn apply(&mut self, inspector: &Inspector, sources: &SymptomSources) {
+        self.note_incidents(inspector, sources);
+        let node = inspector.node();
         let own = node.members().own.0;
         let mut symptoms = self.lagging_voters(node);
         let FileGauges { invalid_secrets, invalid_tokens, invalid_tls, expiry } = &sources.files;
@@ -57,17 +58,17 @@ impl SymptomRules {
         if self.increase(text, sources.lost_spans.iter().map(IntCounter::get).sum()) > 0 {
             self.spans_lost = Some(Instant::now());
         }
-        if self.spans_lost.is_some_and(|at| at.elapsed() < LOST_SPANS_LIFETIME.min(node.incidents().lifetime())) {
+        if self.spans_lost.is_some_and(|at| at.elapsed() < LOST_SPANS_LIFETIME.min(inspector.incidents().lifetime())) {
             symptoms.push(FindingKind::SpansLost.at(own, text));
         }
-        node.inspector().set_checked_symptoms(symptoms);
+        inspector.set_checked_symptoms(symptoms);
     }
 
-    fn note_incidents(&mut self, node: &NodeHandle, sources: &SymptomSources) {
+    fn note_incidents(&mut self, inspector: &Inspector, sources: &SymptomSources) {
         let mut note = |kind, text: &str, count| {
             let events = self.increase(text, count);
             if events > 0 {
-                node.incidents().note(kind, text, None, events);
+                inspector.incidents().note(kind, text, None, events);
             }
         };
         for (reason, count) in counts_by_label(&sources.peer_refusals) {
@@ -78,7 +79,7 @@ impl SymptomRules {
             }
         }
         note(FindingKind::LogLinesLost, "log lines were dropped", sources.lost_log_lines.get());
-        note(FindingKind::DamageFound, "reads have found damaged records", node.inspector().damage().found);
+        note(FindingKind::DamageFound, "reads have found damaged records", inspector.node().damage().found);
     }
 
     /// Returns by how much the count of a symptom's events has grown since the last check.

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use causeway_node::{
-    FindingKind, NodeHandle, NodeOptions, NodeStatus, ServiceState, TransferProgress, TransferTotals, wall_now,
+    FindingKind, Inspector, NodeHandle, NodeOptions, NodeStatus, ServiceState, TransferProgress, TransferTotals,
+    wall_now,
 };
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::group::reports::Standing;
@@ -19,6 +20,7 @@ use super::{NodeMetrics, seconds_since};
 
 pub(super) struct NodeCollector {
     pub(super) node: NodeHandle,
+    pub(super) inspector: Inspector,
     pub(super) metrics: Arc<NodeMetrics>,
     /// When the collector was attached to the node. It stands for the node's start, on the monotonic clock.
     pub(super) attached: Instant,
@@ -26,7 +28,7 @@ pub(super) struct NodeCollector {
 
 impl NodeCollector {
     pub(super) fn collect(&self, scrape: &mut Scrape) {
-        let status = self.node.inspector().status();
+        let status = self.inspector.status();
         self.add_node(&status.view, scrape);
         self.add_findings(scrape);
         self.add_backup(scrape);
@@ -87,14 +89,14 @@ impl NodeCollector {
         gauge("causeway_incarnations", "Most incarnations (starts followed by a write) of any node.", incarnations);
         gauge("causeway_read_only", "1 after a failed commit, until a restart.", view.read_only.into());
         gauge("causeway_primary", "1 while this node is the primary.", self.node.roles().is_primary().into());
-        let differing = self.node.inspector().differently_ordered_peers().len() as f64;
+        let differing = self.inspector.differently_ordered_peers().len() as f64;
         gauge("causeway_ordered_differing_peers", "Peers with other settings for ordered databases.", differing);
         gauge("causeway_clock_ahead_seconds", "How far the newest op is ahead of this node's clock.", ahead);
         gauge("causeway_unknown_members", "Nodes that pushed to this node and are not in CAUSEWAY_PEERS.", unknown);
     }
 
     fn add_findings(&self, scrape: &mut Scrape) {
-        let found = self.node.inspector().last_finding_kinds();
+        let found = self.inspector.last_finding_kinds();
         for kind in FindingKind::ALL {
             let labels = [("kind", kind.name()), ("severity", kind.severity().name())];
             let count = found.iter().filter(|found| *found == kind).count();
@@ -108,7 +110,7 @@ impl NodeCollector {
     }
 
     fn add_backup(&self, scrape: &mut Scrape) {
-        let progress = self.node.inspector().backup().progress;
+        let progress = self.inspector.backup().progress;
         let age = progress.map_or(f64::INFINITY, |progress| progress.age_ms as f64 / 1e3);
         scrape.gauge("causeway_backup_age_seconds", "Age of the continuous backup; infinite if unknown.", &[], age);
     }
@@ -145,7 +147,7 @@ impl NodeCollector {
     }
 
     fn add_storage(&self, view: &View, scrape: &mut Scrape) {
-        let Damage { keys, log, found } = self.node.inspector().damage();
+        let Damage { keys, log, found } = self.node.damage();
         for (part, damaged) in [("keys", keys), ("log", log)] {
             scrape.gauge("causeway_damage", "1 while this part has known damage.", &[("part", part)], damaged.into());
         }
@@ -164,9 +166,9 @@ impl NodeCollector {
         if let Ok(bytes) = self.node.disk().disk_bytes() {
             gauge("causeway_disk_bytes", "Size of the node's data on disk.", bytes);
         }
-        let reserve = self.node.inspector().min_free_bytes();
+        let reserve = self.node.min_free_bytes();
         gauge("causeway_disk_reserve_bytes", "With less available space, the node refuses writes.", reserve);
-        if let Some(space) = self.node.inspector().disk_space() {
+        if let Some(space) = self.node.disk_space() {
             gauge("causeway_disk_size_bytes", "Size of the data's file system.", space.size);
             gauge("causeway_disk_free_bytes", "Available space on the data's file system.", space.free);
         }
@@ -231,10 +233,10 @@ impl NodeCollector {
         gauge("causeway_peer_away", "1 while the peer does not answer.", link.away_since.is_some().into());
         gauge("causeway_peer_since_heard_seconds", "Time since the peer's last message, or since the start.", silence);
         gauge("causeway_peer_to_ship_ops", "Ops in this node's log that the peer lacks.", ops as f64);
-        if let Ok(Some(bytes)) = self.node.inspector().op_bytes(&lacks) {
+        if let Ok(Some(bytes)) = self.inspector.op_bytes(&lacks) {
             gauge("causeway_peer_to_ship_bytes", "Encoded size of the ops that the peer lacks.", bytes as f64);
         }
-        let oldest = if lacks.is_empty() { Some(now) } else { self.node.inspector().oldest(&lacks).ok().flatten() };
+        let oldest = if lacks.is_empty() { Some(now) } else { self.inspector.oldest(&lacks).ok().flatten() };
         if let Some(age) = oldest.map(|oldest| seconds_since(oldest, now)) {
             gauge("causeway_peer_to_ship_oldest_seconds", "Age of the oldest op that the peer lacks, or 0.", age);
         }

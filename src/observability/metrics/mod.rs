@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use causeway_node::{NodeHandle, NodeOptions, Observer, PushAttempt, wall_now};
+use causeway_node::{Inspector, NodeOptions, Observer, PushAttempt, wall_now};
 use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::replica::{OpRange, Visible};
 use collector::NodeCollector;
@@ -113,8 +113,9 @@ impl NodeMetrics {
     }
 
     /// Registers the metrics that are read from the node at each scrape.
-    pub fn attach(self: &Arc<Self>, registry: &Registry, node: NodeHandle) {
-        let collector = NodeCollector { node, metrics: self.clone(), attached: Instant::now() };
+    pub fn attach(self: &Arc<Self>, registry: &Registry, inspector: Inspector) {
+        let node = inspector.node().clone();
+        let collector = NodeCollector { node, inspector, metrics: self.clone(), attached: Instant::now() };
         scrape::register(registry, move |scrape| collector.collect(scrape));
     }
 }

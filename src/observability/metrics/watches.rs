@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use causeway_node::{DiskReserveReached, FindingKind, NodeHandle};
+use causeway_node::{DiskReserveReached, FindingKind, Inspector};
 use causeway_util::background::{Worker, WorkerState};
 use tokio::time::Instant;
 
@@ -22,17 +22,17 @@ pub struct LimitWatch {
 
 /// Watches the limits and the disk of a node.
 pub struct LimitWorker {
-    node: NodeHandle,
+    inspector: Inspector,
     limits: Vec<(LimitWatch, OverloadWatch)>,
     reserve: DiskReserveWatch,
     was_stalled: bool,
 }
 
 impl LimitWorker {
-    pub fn new(limits: Vec<LimitWatch>, node: NodeHandle) -> Self {
+    pub fn new(limits: Vec<LimitWatch>, inspector: Inspector) -> Self {
         // The count begins at 0, so refusals before the first check are included.
         let limits = limits.into_iter().map(|limit| (limit, OverloadWatch::default())).collect();
-        Self { node, limits, reserve: DiskReserveWatch::default(), was_stalled: false }
+        Self { inspector, limits, reserve: DiskReserveWatch::default(), was_stalled: false }
     }
 }
 
@@ -40,7 +40,7 @@ impl Worker for LimitWorker {
     const NAME: &str = "the check of the limits";
 
     async fn work(&mut self) -> WorkerState {
-        let node = &self.node;
+        let node = self.inspector.node();
         // This worker logs a stall, because the check for findings reads from the disk and may hang before it can log anything.
         let is_stalled = node.health().disk_stall().is_some();
         if is_stalled && !self.was_stalled {
@@ -51,7 +51,7 @@ impl Worker for LimitWorker {
             let refused = (limit.refused)();
             if refused > overload.refused {
                 let text = format!("requests were refused, because too many {}", limit.what);
-                node.incidents().note(FindingKind::Overloaded, &text, None, refused - overload.refused);
+                self.inspector.incidents().note(FindingKind::Overloaded, &text, None, refused - overload.refused);
             }
             match overload.check(refused, Instant::now()) {
                 Some(LimitChange::Began) => tracing::warn!("overloaded: too many {}; some are refused", limit.what),

@@ -37,7 +37,8 @@ fn is_master(call: &Call, state: ServiceState) -> bool {
         return false;
     }
     if state == ServiceState::Stalled {
-        return node.roles().directory(SentinelDemand::None).is_available || !node.inspector().reaches_serving_peer();
+        return node.roles().directory(SentinelDemand::None).is_available
+            || !call.server.inspector.reaches_serving_peer();
     }
     if state != ServiceState::ReadOnly {
         return state == ServiceState::Serving;

@@ -11,7 +11,7 @@ use crate::server::ServerState;
 
 pub(crate) fn outcome_of(server: &ServerState, result: BatchResult) -> BatchOutcome {
     let BatchResult { finished, replies, mut session, dot, .. } = result;
-    server.options.metrics.record_refusals(&replies, server.node.incidents());
+    server.options.metrics.record_refusals(&replies, server.inspector.incidents());
     BatchOutcome::Ran(BatchReplies {
         finished,
         bytes: replies.bytes.into(),

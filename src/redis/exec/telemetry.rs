@@ -32,7 +32,7 @@ pub(crate) fn record_replies(server: &ServerState, steps: &[Step], replies: &Rep
             metrics.count_call(spec.index(), spec.name);
         }
     }
-    metrics.record_errors(replies, server.node.incidents());
+    metrics.record_errors(replies, server.inspector.incidents());
 }
 
 pub(crate) struct BatchTelemetry<'a> {

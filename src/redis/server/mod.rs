@@ -15,7 +15,7 @@ use std::time::Instant;
 use causeway_net::listen::{ListenOptions, ListenerMetrics};
 use causeway_net::security::auth::ClientAccess;
 use causeway_net::shards::Sharding;
-use causeway_node::NodeHandle;
+use causeway_node::{Inspector, NodeHandle};
 use causeway_util::budget::{Budget, Lease};
 use opentelemetry_sdk::trace::Sampler;
 
@@ -68,6 +68,7 @@ pub struct RedisOptions {
 
 pub(crate) struct ServerState {
     pub(crate) node: NodeHandle,
+    pub(crate) inspector: Inspector,
     pub(crate) options: RedisOptions,
     pub(crate) cursors: ScanCursors,
     pub(crate) permits: PermitQueues,
@@ -91,13 +92,20 @@ pub(crate) struct ServerState {
 
 impl ServerState {
     /// `commands` is the number of rows in the command table.
-    pub(crate) fn new(node: NodeHandle, options: RedisOptions, listener: &ListenOptions, commands: usize) -> Self {
+    pub(crate) fn new(
+        node: NodeHandle,
+        inspector: Inspector,
+        options: RedisOptions,
+        listener: &ListenOptions,
+        commands: usize,
+    ) -> Self {
         let tracking = Arc::new(TrackingTable::new(options.pubsub_bytes / 2));
         let broker = Broker::start(options.pubsub_bytes, tracking.clone(), options.metrics.dropped_subscribers.clone());
         Self {
             forwarding: Forwarding::new(&node),
             permits: PermitQueues::new(node.account().clone()),
             node,
+            inspector,
             slow_readers: SlowReaders::new(options.answers.clone()),
             unread_notices: Budget::new(options.pubsub_bytes / 2),
             options,

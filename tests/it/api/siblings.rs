@@ -58,7 +58,11 @@ async fn default_resolution_can_be_newest() {
     let cluster = conflict().await;
     let newest = cluster.nodes[0].get("/read?key=key&resolve=newest").await.body;
     for node in &cluster.nodes {
-        let router = router(node.handle.clone(), HttpOptions { resolve: Resolve::Newest, ..HttpOptions::default() });
+        let router = router(
+            node.handle.clone(),
+            node.inspector.clone(),
+            HttpOptions { resolve: Resolve::Newest, ..HttpOptions::default() },
+        );
         let api = Api::new(spawn_server(router).await);
         assert_eq!(api.get("/read?key=key").await.body, newest);
         assert_eq!(send_ok(api.read_many("", ["key"])).await.json()["values"]["key"], newest);

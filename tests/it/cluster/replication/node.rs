@@ -10,7 +10,9 @@ use axum::http::{HeaderMap, Method, StatusCode};
 use causeway_http::HttpOptions;
 use causeway_net::listen::{self, ListenOptions, ListenerEnd};
 use causeway_net::security::guard::PeerGuard;
-use causeway_node::{NodeHandle, NodeOptions, Observer, ObserverPair, PushAttempt, RunningNode};
+use causeway_node::{
+    Inspector, NodeHandle, NodeOptions, Observer, ObserverPair, PushAttempt, Recorder, RunningNode, StatusOptions,
+};
 use causeway_observability::telemetry::{LogFormat, Telemetry, TraceOptions, subscriber};
 use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::replica::{COMMON_OP_BYTES, ClusterId, LinkView, OpRange, Recovered, ReplicaOptions};
@@ -88,6 +90,8 @@ impl Setup {
         let runtime = Background(Some(runtime_with(Dispatch::new(subscriber))));
         let tries = Arc::new(Tries::default());
         let observer = Arc::new(ObserverPair(tries.clone(), telemetry.observer()));
+        let recorder = Recorder::new(StatusOptions::default());
+        let observer = Arc::new(ObserverPair(recorder.clone(), observer));
         let identity = StoreIdentity { cluster: self.cluster.to_owned(), node: NodeId(self.id) };
         let (storage, recovered) = until_opened(|| DiskStorage::open_with(&self.directory, &identity, self.disk)).await;
         // Some nodes list no peers, and would found clusters of their own.
@@ -96,14 +100,15 @@ impl Setup {
         let storage = Arc::new(storage);
         let mut running = self.start_on(storage.clone(), recovered, observer.clone());
         let handle = running.handle.clone();
+        let inspector = Inspector::new(handle.clone(), recorder);
         telemetry.attach(handle.clone());
         let urls: Vec<_> = self.peers.iter().map(|(_, port)| format!("http://127.0.0.1:{port}")).collect();
-        let senders =
-            runtime.inside(|| causeway_replication::spawn(&urls, &mut running, observer, self.senders.clone()));
+        let senders = runtime
+            .inside(|| causeway_replication::spawn(&urls, &mut running, &inspector, observer, self.senders.clone()));
         let options = HttpOptions { sampler: telemetry.sampler(), ..HttpOptions::default() };
         let guard = PeerGuard::new(self.senders.keys.clone(), getrandom::u64().unwrap(), &Registry::new());
-        let for_peers = causeway_replication::router(handle.clone(), guard, COMMON_OP_BYTES);
-        let router = causeway_http::router(handle.clone(), options).merge(for_peers);
+        let for_peers = causeway_replication::router(handle.clone(), inspector.clone(), guard, COMMON_OP_BYTES);
+        let router = causeway_http::router(handle.clone(), inspector, options).merge(for_peers);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let listen = ListenOptions { stop_grace: Duration::from_millis(100), ..ListenOptions::default() };

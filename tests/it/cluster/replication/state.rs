@@ -100,7 +100,7 @@ async fn node_behind_trimmed_logs_gets_state_while_serving() {
     assert_eq!((answer.status, answer.header("causeway-catching-up")), (200, None));
     assert_eq!(filled.api.status().await["catching_up"], Value::Null);
     giver.api.until_status(|status| status["peers"][0]["state_transfer"].is_null()).await;
-    let (sent, received) = (giver.handle.inspector().status().moved, filled.handle.inspector().status().moved);
+    let (sent, received) = (giver.handle.transfers().totals(), filled.handle.transfers().totals());
     assert_eq!((sent.sent_keys, received.received_keys), (KEYS as u64, KEYS as u64));
     assert_eq!((sent.sent_bytes, received.received_bytes), (received.received_bytes, sent.sent_bytes));
     // One transfer was enough. From then on, the nodes send single ops again.
@@ -121,7 +121,7 @@ async fn state_transfer_resumes_after_a_cut() {
         plan.heal();
     }
     until_same(&nodes, 0).await;
-    let moved = nodes[0].handle.inspector().status().moved;
+    let moved = nodes[0].handle.transfers().totals();
     assert!(moved.sent_keys < 2 * KEYS as u64, "it went on where it was: {moved:?}");
     assert_eq!(nodes[1].handle.view().installations, 1);
 }
@@ -139,7 +139,7 @@ async fn state_transfer_to_a_full_node_resumes_after_a_cut() {
     nodes[0].until_away(0).await;
     plan.heal();
     until_same(&nodes, 0).await;
-    let moved = nodes[0].handle.inspector().status().moved;
+    let moved = nodes[0].handle.transfers().totals();
     assert!(moved.sent_keys < KEYS as u64 + 100, "it went on where it was: {moved:?}");
 }
 

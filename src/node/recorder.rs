@@ -1,0 +1,87 @@
+//! [`Recorder`]: the observer that keeps a node's recent events for its [`Inspector`](crate::Inspector).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::replica::{LinkId, OpRange};
+
+use crate::findings::{CatchUpRates, FindingKind, Incidents};
+use crate::history::History;
+use crate::{NodeIncident, Observer, wall_now};
+
+#[derive(Clone, Debug)]
+pub struct StatusOptions {
+    /// How long an incident remains a finding.
+    pub incident_lifetime: Duration,
+    /// The age above which the continuous backup is a finding; `None` if no backup is expected.
+    pub backup_max_age_ms: Option<u64>,
+    /// The settings that all nodes should share, by the names of their variables.
+    pub shared_settings: BTreeMap<String, String>,
+}
+
+impl Default for StatusOptions {
+    fn default() -> Self {
+        Self { incident_lifetime: Duration::MAX, backup_max_age_ms: None, shared_settings: BTreeMap::new() }
+    }
+}
+
+/// Start the node with this among its observers, and then pass it to [`Inspector::new`](crate::Inspector::new).
+pub struct Recorder {
+    pub(crate) options: StatusOptions,
+    pub(crate) history: History,
+    pub(crate) incidents: Incidents,
+    pub(crate) catch_up_rates: CatchUpRates,
+}
+
+impl Recorder {
+    pub fn new(options: StatusOptions) -> Arc<Self> {
+        let incidents = Incidents::new(options.incident_lifetime);
+        Arc::new(Self { options, history: History::default(), incidents, catch_up_rates: CatchUpRates::default() })
+    }
+}
+
+impl Observer for Recorder {
+    fn advancing(&self, after: u64, through: u64) {
+        self.history.visible(after, through, wall_now());
+    }
+
+    fn acknowledged(&self, peer: NodeId, _ops: &[OpRange], _by_state: bool, latencies: &[(u64, Duration)]) {
+        if !latencies.is_empty() {
+            self.history.acknowledged(peer, latencies, wall_now());
+        }
+    }
+
+    fn catching_up(&self, links: &[LinkId]) {
+        self.catch_up_rates.follow(links.iter().map(|link| link.0));
+    }
+
+    fn incident(&self, incident: NodeIncident<'_>) {
+        let note = |kind, text, key, events| self.incidents.note(kind, text, key, events);
+        match incident {
+            NodeIncident::DoublePop(key) => {
+                let text = "consumers got elements that another node gave out, too";
+                note(FindingKind::DoublePops, text, Some(&**key), 1);
+            }
+            NodeIncident::LostUpdate(key) => {
+                let text = "updates were lost, because two nodes changed a key at once";
+                note(FindingKind::LostUpdates, text, Some(&**key), 1);
+            }
+            NodeIncident::ConcurrentOrderedWrite { key, cause } => {
+                note(FindingKind::ConcurrentOrderedWrites, cause, Some(&**key), 1);
+            }
+            NodeIncident::UnknownOverlap => {
+                let text = "it is unknown whether both sides of a partition have written the same keys";
+                note(FindingKind::WroteApart, text, None, 1);
+            }
+            NodeIncident::ForcedExpiry { keys } => {
+                let text = "the disk is low, so expired values were removed without waiting for all members";
+                note(FindingKind::ExpiryForced, text, None, keys);
+            }
+            NodeIncident::CacheExcess => {
+                note(FindingKind::CacheExcess, "the caches were far over their limit", None, 1)
+            }
+        }
+    }
+}
