@@ -19,9 +19,7 @@ use causeway_http::HttpOptions;
 use causeway_net::listen::{ExpressThread, Workers};
 use causeway_net::security::guard::PeerGuard;
 use causeway_net::security::secrets;
-use causeway_node::{
-    AdmissionLimit, Inspector, NodeHandle, NodeOptions, Observer, ObserverPair, Recorder, RunningNode, StatusOptions,
-};
+use causeway_node::{AdmissionLimit, NodeHandle, NodeOptions, Observer, ObserverPair, RunningNode};
 use causeway_observability::findings::{self, SymptomSources};
 use causeway_observability::metrics::clock::ClockWorker;
 use causeway_observability::metrics::{self, NodeMetrics};
@@ -30,6 +28,7 @@ use causeway_protocol::replica::{COMMON_OP_BYTES, CacheSettings, ReplicaOptions,
 use causeway_protocol::types::RemovalBudgets;
 use causeway_redis::RedisMetrics;
 use causeway_replication::SenderOptions;
+use causeway_status::{Inspector, Recorder, StatusOptions};
 use causeway_storage::{DiskOptions, DiskStorage, OpenError, StoreIdentity};
 use causeway_util::background::{self, Worker};
 use causeway_util::budget::Account;

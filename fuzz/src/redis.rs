@@ -7,14 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use causeway_net::listen::{Endpoints, ListenOptions, WireProtocol};
-use causeway_node::{
-    AdmissionLimit, Inspector, NoObserver, NodeHandle, NodeOptions, Recorder, RunningNode, StatusOptions, start,
-};
+use causeway_node::{AdmissionLimit, NoObserver, NodeHandle, NodeOptions, RunningNode, start};
 use causeway_observability::requests::RequestMetrics;
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::replica::{ReplicaOptions, Seed};
 use causeway_redis::scripts::ScriptLimits;
 use causeway_redis::{MasterNames, RedisLimits, RedisMetrics, RedisOptions, RedisServer};
+use causeway_status::{Inspector, Recorder, StatusOptions};
 use causeway_storage::{DiskStorage, StoreIdentity};
 use causeway_util::budget::Budget;
 use prometheus::Registry;

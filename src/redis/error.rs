@@ -2,9 +2,10 @@
 
 use std::borrow::Cow;
 
-use causeway_node::{Incidents, OrderRefusal, PatternTooLong, SubmitError};
+use causeway_node::{OrderRefusal, PatternTooLong, SubmitError};
 use causeway_protocol::replica::WriteError;
 use causeway_protocol::types::{Interruption, KeyspaceError, Limit};
+use causeway_status::Incidents;
 use causeway_storage::StorageError;
 
 use crate::retry::{BatchDemand, RetryReason};

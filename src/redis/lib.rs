@@ -54,8 +54,9 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use causeway_net::listen::{ConnectionRefusal, Endpoints, ListenOptions, WireProtocol};
-use causeway_node::{Inspector, NodeHandle};
+use causeway_node::NodeHandle;
 use causeway_observability::requests::RequestMetrics;
+use causeway_status::Inspector;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use prometheus::Registry;

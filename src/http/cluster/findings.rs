@@ -2,8 +2,9 @@
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use causeway_node::{EndedFinding, Finding, FindingKind, PastEvents, PrimaryChange, wall_now};
+use causeway_node::wall_now;
 use causeway_protocol::causality::WallMs;
+use causeway_status::{EndedFinding, Finding, FindingKind, PastEvents, PrimaryChange};
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -2,7 +2,7 @@
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use causeway_node::STEP_MS;
+use causeway_status::STEP_MS;
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -19,7 +19,8 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::State;
 use axum::routing::{get, post};
-use causeway_node::{Inspector, NodeHandle};
+use causeway_node::NodeHandle;
+use causeway_status::Inspector;
 use tokio::sync::Semaphore;
 
 use super::common::answers::AnswerMemory;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use causeway_node::Inspector;
 use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::format::report::{DamageReport, LinkReport, TransferReport, UnknownMember};
 use causeway_protocol::replica::{LinkId, Protocol, View};
+use causeway_status::Inspector;
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -4,11 +4,12 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::Uri;
 use axum::response::Response;
-use causeway_node::{PeerReport, REPORT_TIMEOUT, wall_now};
+use causeway_node::wall_now;
 use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::format::report::{NodeReport, WriteReceipt};
 use causeway_protocol::format::{self, MAX_COUNTER};
 use causeway_protocol::replica::{LinkView, OpRange, View};
+use causeway_status::{PeerReport, REPORT_TIMEOUT};
 use serde::Serialize;
 use utoipa::ToSchema;
 

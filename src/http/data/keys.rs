@@ -12,8 +12,8 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
-use causeway_node::ConflictWalk;
 use causeway_protocol::types::key_name::skip_database;
+use causeway_status::ConflictWalk;
 use serde::Serialize;
 use utoipa::ToSchema;
 

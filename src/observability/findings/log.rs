@@ -1,6 +1,6 @@
 //! Logs a finding when two checks in a row have it, and again when it is over.
 
-use causeway_node::Finding;
+use causeway_status::Finding;
 
 #[derive(Default)]
 pub(super) struct FindingLog {

@@ -5,7 +5,7 @@ mod rules;
 
 use std::time::Duration;
 
-use causeway_node::Inspector;
+use causeway_status::Inspector;
 use causeway_util::background::{Worker, WorkerState};
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;

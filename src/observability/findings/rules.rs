@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use causeway_net::security::auth::RejectReason;
 use causeway_net::security::secrets::FileGauges;
-use causeway_node::{FindingKind, Inspector, NodeHandle};
+use causeway_node::NodeHandle;
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::group::reports::Standing;
 use causeway_protocol::format::report::Symptom;
+use causeway_status::{FindingKind, Inspector};
 use prometheus::{IntCounter, IntCounterVec};
 
 use crate::register::counts_by_label;

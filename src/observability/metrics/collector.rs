@@ -6,13 +6,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
-use causeway_node::{
-    FindingKind, Inspector, NodeHandle, NodeOptions, NodeStatus, ServiceState, TransferProgress, TransferTotals,
-    wall_now,
-};
+use causeway_node::{NodeHandle, NodeOptions, ServiceState, TransferProgress, TransferTotals, wall_now};
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::group::reports::Standing;
 use causeway_protocol::replica::{LinkId, LinkView, OpRange, View};
+use causeway_status::{FindingKind, Inspector, NodeStatus};
 use causeway_storage::Damage;
 
 use super::scrape::Scrape;

@@ -17,9 +17,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use causeway_node::{Inspector, NodeOptions, Observer, PushAttempt, wall_now};
+use causeway_node::{NodeOptions, Observer, PushAttempt, wall_now};
 use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::replica::{OpRange, Visible};
+use causeway_status::Inspector;
 use collector::NodeCollector;
 use parking_lot::Mutex;
 use prometheus::{Histogram, IntCounter, IntCounterVec, Opts, Registry};

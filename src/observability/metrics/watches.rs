@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use causeway_node::{DiskReserveReached, FindingKind, Inspector};
+use causeway_node::DiskReserveReached;
+use causeway_status::{FindingKind, Inspector};
 use causeway_util::background::{Worker, WorkerState};
 use tokio::time::Instant;
 

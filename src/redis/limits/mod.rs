@@ -7,9 +7,9 @@ pub(crate) mod permit;
 
 use std::time::Duration;
 
-use causeway_node::{FindingKind, Incidents};
 use causeway_protocol::types::KeyspaceLimits;
 use causeway_protocol::types::key_name::stored_key;
+use causeway_status::{FindingKind, Incidents};
 use causeway_util::throttle::Throttle;
 use prometheus::IntCounterVec;
 

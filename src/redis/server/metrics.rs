@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use causeway_node::Incidents;
 use causeway_observability::register::{counter, counter_by, counts_by_label, histogram_by};
 use causeway_observability::requests::{RequestMetrics, SECONDS};
+use causeway_status::Incidents;
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, Opts, Registry};
 
 use crate::error::SETTINGS;

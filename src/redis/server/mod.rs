@@ -15,7 +15,8 @@ use std::time::Instant;
 use causeway_net::listen::{ListenOptions, ListenerMetrics};
 use causeway_net::security::auth::ClientAccess;
 use causeway_net::shards::Sharding;
-use causeway_node::{Inspector, NodeHandle};
+use causeway_node::NodeHandle;
+use causeway_status::Inspector;
 use causeway_util::budget::{Budget, Lease};
 use opentelemetry_sdk::trace::Sampler;
 

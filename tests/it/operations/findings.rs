@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use causeway_node::FindingKind;
+use causeway_status::FindingKind;
 use causeway_testkit::redis::caches::CACHE;
 use causeway_testkit::redis::ordered::{MAJORITY, split, until_primary_among};
 use causeway_testkit::redis::{Client, RedisNode, cluster, with_all};

@@ -10,13 +10,12 @@ use axum::http::{HeaderMap, Method, StatusCode};
 use causeway_http::HttpOptions;
 use causeway_net::listen::{self, ListenOptions, ListenerEnd};
 use causeway_net::security::guard::PeerGuard;
-use causeway_node::{
-    Inspector, NodeHandle, NodeOptions, Observer, ObserverPair, PushAttempt, Recorder, RunningNode, StatusOptions,
-};
+use causeway_node::{NodeHandle, NodeOptions, Observer, ObserverPair, PushAttempt, RunningNode};
 use causeway_observability::telemetry::{LogFormat, Telemetry, TraceOptions, subscriber};
 use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::replica::{COMMON_OP_BYTES, ClusterId, LinkView, OpRange, Recovered, ReplicaOptions};
 use causeway_replication::SenderOptions;
+use causeway_status::{Inspector, Recorder, StatusOptions};
 use causeway_storage::{DiskOptions, DiskStorage, Storage, StoreIdentity};
 use causeway_testkit::{Api, HANG_TIMEOUT, Link, until};
 use prometheus::Registry;

@@ -2,13 +2,14 @@
 
 use std::time::Instant;
 
+use causeway_node::{CatchUp, Loading, NodeHandle, peer_name, wall_now};
 use causeway_protocol::format::report::Symptom;
 use causeway_protocol::replica::{CLOCK_AGREEMENT_MS, ClusterId, LinkId, LinkView, View};
 use causeway_storage::{DiskSpace, MAX_DISK_WAIT};
 
 use super::reported::DAMAGED_KEYS;
 use super::{FindingKind, add_key};
-use crate::{CatchUp, Inspector, Loading, NodeHandle, peer_name, wall_now};
+use crate::Inspector;
 
 const MAX_SKEW_MS: u64 = 1_000;
 

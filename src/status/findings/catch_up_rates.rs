@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use causeway_node::{NodeHandle, peer_name};
 use causeway_protocol::format::report::Symptom;
 use causeway_protocol::replica::View;
 use parking_lot::Mutex;
 
 use super::FindingKind;
-use crate::{NodeHandle, peer_name};
 
 /// The rates are averages over at least this time.
 const WINDOW: Duration = Duration::from_secs(10);

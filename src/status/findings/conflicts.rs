@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use causeway_node::NodeHandle;
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::replica::DatabaseSet;
 use causeway_protocol::types::key_name::{database_of, skip_database};
@@ -12,7 +13,6 @@ use causeway_protocol::types::{Key, Siblings, Unreadable};
 use causeway_storage::{Snapshot, StoredKeys};
 
 use super::{Finding, FindingKind, add_key};
-use crate::NodeHandle;
 
 /// The most keys that one walk reads.
 const MAX_VISITS: usize = 1_000;

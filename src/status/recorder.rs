@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use causeway_node::{NodeIncident, Observer, wall_now};
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::replica::{LinkId, OpRange};
 
 use crate::findings::{CatchUpRates, FindingKind, Incidents};
 use crate::history::History;
-use crate::{NodeIncident, Observer, wall_now};
 
 #[derive(Clone, Debug)]
 pub struct StatusOptions {

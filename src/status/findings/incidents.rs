@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use causeway_node::wall_now;
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::report::Symptom;
 use causeway_protocol::types::key_name::database_of;
 use parking_lot::Mutex;
 
 use super::{FindingKind, add_key};
-use crate::wall_now;
 
 pub struct Incidents {
     lifetime: Duration,

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use causeway_node::{NodeHandle, ServiceState, TransferProgress, TransferTotals, unreadable_for, wall_now};
 use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::format;
 use causeway_protocol::format::report::{
@@ -14,7 +15,6 @@ use causeway_storage::{BatchLimit, Damage, StorageError, StoredOp};
 use crate::findings::{FindingSources, Incidents};
 use crate::peer_reports::PeerReports;
 use crate::recorder::Recorder;
-use crate::{NodeHandle, ServiceState, TransferProgress, TransferTotals, unreadable_for, wall_now};
 
 /// A handle for reports, findings, receipts, latencies and sizes. Cheap to clone.
 #[derive(Clone)]

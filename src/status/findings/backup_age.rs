@@ -16,12 +16,13 @@
 
 use std::time::{Duration, Instant};
 
+use causeway_node::wall_now;
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::format::report::{BackupProgress, BackupReport};
 use parking_lot::Mutex;
 
 use super::{Finding, FindingKind};
-use crate::{Inspector, wall_now};
+use crate::Inspector;
 
 /// An unknown backup is a finding once a node has run this long, or as long as the limit on the backup's age if that is shorter.
 /// A follower needs some seconds to find a node again after a restart of the cluster.

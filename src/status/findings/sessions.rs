@@ -1,10 +1,10 @@
 //! The symptoms of session databases whose setting can't work yet.
 
+use causeway_node::{NodeHandle, peer_name};
 use causeway_protocol::format::report::Symptom;
 use causeway_protocol::replica::{LinkView, View};
 
 use super::FindingKind;
-use crate::{NodeHandle, peer_name};
 
 pub(super) fn symptoms(node: &NodeHandle, view: &View) -> Vec<Symptom> {
     let own = node.members().own.0;

@@ -22,6 +22,7 @@ mod verdict;
 use std::sync::Arc;
 use std::time::Duration;
 
+use causeway_node::wall_now;
 use causeway_protocol::format::report::{NodeReport, Symptom};
 use causeway_storage::StorageError;
 use parking_lot::Mutex;
@@ -35,7 +36,7 @@ use self::history::FindingHistory;
 pub use self::history::{EndedFinding, PastEvents, PrimaryChange};
 pub use self::incidents::Incidents;
 pub use self::kind::{FindingKind, Severity};
-use super::{Inspector, wall_now};
+use crate::Inspector;
 
 /// The verdict ignores a peer's report that is older than this. A node asks its peers for reports every 15 s.
 const MAX_REPORT_AGE: Duration = Duration::from_secs(20);
@@ -188,7 +189,7 @@ impl Inspector {
         current
     }
 
-    /// Whether clients could write at a peer, by its last report. Unlike [`Roles`](crate::Roles), this needs no Sentinel settings.
+    /// Whether clients could write at a peer, by its last report. Unlike [`Roles`](causeway_node::Roles), this needs no Sentinel settings.
     pub fn reaches_serving_peer(&self) -> bool {
         use FindingKind::{
             CatchUpStalled, CatchingUp, DiskFull, DiskStalled, Draining, Loading, NoMajority, ReadOnly, Removed,

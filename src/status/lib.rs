@@ -1,0 +1,18 @@
+//! What a node tells people about itself and its cluster: node reports, findings, receipts and latencies.
+//!
+//! The [`Recorder`] observes the node, and keeps its recent events. The [`Inspector`] combines these with the node's present state
+//! and with the reports of its peers. `http`, `redis`, `replication` and `observability` share one inspector.
+//!
+//! Promise: no read or write of a key depends on this crate. It must not know HTTP, sockets or telemetry.
+
+mod findings;
+mod history;
+mod inspector;
+mod peer_reports;
+mod recorder;
+
+pub use findings::{ConflictWalk, EndedFinding, Finding, FindingKind, Incidents, PastEvents, PrimaryChange, Severity};
+pub use history::STEP_MS;
+pub use inspector::{Inspector, NodeStatus, ProcessUsage};
+pub use peer_reports::{PeerReport, PendingReport, REPORT_TIMEOUT};
+pub use recorder::{Recorder, StatusOptions};
