@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use causeway_consensus::ReplicaTask;
 use causeway_protocol::causality::VersionVector;
 use causeway_protocol::replica::{
-    AcceptedWrite, Input, InstalledState, Push, PushAnswer, Rejection, RequestId, Write, WriteError,
+    AcceptedWrite, Input, InstalledState, Push, PushAnswer, Rejection, RequestId, StagedState, Write, WriteError,
 };
 use causeway_protocol::types::Key;
 use causeway_storage::{StateBuilder, StorageError};
@@ -14,10 +14,12 @@ use tokio::sync::oneshot;
 
 use super::permits::Permit;
 use super::replies::{ReplyBatches, ReplySender};
-use super::state_transfer::TransferProgress;
-use super::transaction::Transaction;
 
 pub(super) type WriteReply = Result<AcceptedWrite, WriteError>;
+
+/// Runs on a writer thread, and returns the write to stage, if any. The owner sends the time at which it has done so.
+pub(super) type Transaction =
+    Box<dyn FnOnce(StagedState<'_>, &mut Permit) -> Option<(Write, oneshot::Sender<Instant>)> + Send>;
 
 pub(super) enum Command {
     Write(Write, AdmittedRequest<WriteReply>),
@@ -32,7 +34,6 @@ pub(super) enum Command {
     /// All chunks of a state transfer have arrived.
     Install {
         builder: Box<StateBuilder>,
-        progress: TransferProgress,
         reply: oneshot::Sender<Result<(), StorageError>>,
     },
     /// See [`StagingPause`](super::backlog::StagingPause).

@@ -24,7 +24,7 @@ use super::permits::RequestQueue;
 use super::recent_deletes::RecentDeletes;
 use super::replies::ReplySender;
 use super::state_transfer::TransferReceiver;
-use super::tombstones::TombstoneQueue;
+use super::tombstone_queue::TombstoneQueue;
 use super::{
     Caches, Contacts, DiskReads, DiskReserveReached, KeyCounter, KeyWaiters, KeyspaceEvents, MessageOutlet, NodeHealth,
     OrderedWrites, Overloaded, Permit, ReadPoolFull, Roles, Transfers, Views,

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::admission::{Admission, SubmitError};
 use super::catch_up::{CatchUp, CatchUpStatus, StalledJoin};
 use super::disk_reserve::{DiskReserveReached, Spender};
-use super::membership::Loading;
+use super::loading::Loading;
 use super::state_transfer::Transfers;
 use super::views::Views;
 

@@ -17,6 +17,8 @@ mod backlog;
 mod backups;
 mod caches;
 mod catch_up;
+mod chunks;
+mod clock;
 mod command;
 mod committer;
 mod contacts;
@@ -32,10 +34,12 @@ mod inbox;
 mod key_counts;
 mod key_warnings;
 mod keyspace_events;
+mod loading;
 mod membership;
 mod messages;
 mod observer;
 mod ordering;
+mod ordering_setup;
 mod owner;
 mod peer_backlogs;
 mod permits;
@@ -48,6 +52,7 @@ mod state_transfer;
 mod sweeping;
 #[cfg(test)]
 mod tests;
+mod tombstone_queue;
 mod tombstones;
 mod transaction;
 mod trimming;
@@ -57,16 +62,14 @@ mod waiters;
 mod workers;
 mod writers;
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 pub use admission::{Draining, SubmitError};
 pub use backups::UndoOutcome;
 pub use caches::{CacheFull, Caches};
 pub use catch_up::{CatchUp, StalledJoin};
 pub use causeway_consensus::{ConsensusGroup, Proposal, RunMode};
-use causeway_protocol::causality::WallMs;
 pub use causeway_protocol::format::role::{ClientAddress, OrderedSettings, SentinelDemand};
 pub use causeway_protocol::roles::{Directory, ListedPeer};
+pub use clock::wall_now;
 pub use contacts::{BootId, Contacts, PeerTraffic, peer_name};
 pub use disk_reads::{DiskReads, KeyPart, MAX_LOADED_RECORDS, POOL_READ_BYTES, ReadPoolFull, WantedRecord};
 pub use disk_reserve::{DiskReserveReached, Growth};
@@ -76,7 +79,7 @@ pub use handle::{ConfiguredMembers, NodeHandle, PushError};
 pub use health::{NodeHealth, ServiceState};
 pub use key_counts::KeyCounter;
 pub use keyspace_events::KeyspaceEvents;
-pub use membership::Loading;
+pub use loading::Loading;
 pub use messages::{KeyChanges, MessageOutlet, MessageSink};
 pub use observer::{NoObserver, NodeIncident, Observer, ObserverPair, PushAttempt};
 pub use ordering::{BatchRunner, OrderRefusal, OrderedWrite, OrderedWrites};
@@ -92,8 +95,3 @@ pub use views::{ContextNotReached, OriginGap, Views};
 pub use waiters::{KeyWaiters, WaitTarget, Waiter};
 pub use workers::spawn_workers;
 pub use writers::TRANSACTION_STACK_BYTES;
-
-/// The time by this machine's clock.
-pub fn wall_now() -> WallMs {
-    WallMs(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64)
-}

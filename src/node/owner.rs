@@ -30,8 +30,8 @@ use super::observer::Observer;
 use super::recent_deletes::RecentDeletes;
 use super::removed_nodes::RemovedNodes;
 use super::replies::ReplyBatches;
-use super::state_transfer::{TransferProgress, TransferReceiver};
-use super::tombstones::TombstoneQueue;
+use super::state_transfer::TransferReceiver;
+use super::tombstone_queue::TombstoneQueue;
 use super::trimming::{CHECK_INTERVAL, TrimPolicy};
 use super::versions::PeerVersions;
 use super::waiters::KeyWaiters;
@@ -91,7 +91,6 @@ pub(super) struct OwnerState {
 struct Installation {
     /// `None` once the committer has it.
     builder: Option<Box<StateBuilder>>,
-    progress: TransferProgress,
     reply: oneshot::Sender<Result<(), StorageError>>,
 }
 
@@ -203,9 +202,9 @@ impl Owner {
                 let _ = staged.send(self.replica.checkpoint().position);
             }
             Command::Input(input) => self.feed(input),
-            Command::Install { builder, progress, reply } => {
+            Command::Install { builder, reply } => {
                 debug_assert!(self.state.installation.is_none(), "no transfer begins before the last one is installed");
-                self.state.installation = Some(Installation { builder: Some(builder), progress, reply });
+                self.state.installation = Some(Installation { builder: Some(builder), reply });
             }
             Command::Done(outcome) => {
                 debug_assert!(self.state.committing, "only work that was begun ends");
@@ -265,32 +264,23 @@ impl Owner {
     }
 
     fn installed(&mut self, outcome: Result<Box<InstalledState>, StorageError>) {
-        let Some(Installation { progress, reply, .. }) = self.state.installation.take() else { return };
+        let Some(Installation { reply, .. }) = self.state.installation.take() else { return };
         assert!(self.state.staged.is_empty(), "an op was staged on a state that is being replaced");
-        let TransferProgress { peer, began, keys, bytes, .. } = progress;
-        let outcome = match outcome {
-            Ok(installed) => {
-                self.advance(installed.checkpoint.position);
-                // This must come first, because the answers below tell peers whether this node still wants a state.
-                self.note_damage();
-                self.disk_reserve.note_installed_state();
-                self.caches.note_installed_state();
-                self.note_shortage();
-                self.lose_messages();
-                self.warnings.state_transfer(&self.view.borrow());
-                self.recent_deletes.forget_through(&installed.checkpoint.vector);
-                self.feed(Input::Installed(installed));
-                self.waiters.all_changed();
-                let took_ms = wall_now().0.saturating_sub(began.0);
-                tracing::info!(%peer, keys, bytes, took_ms, "a peer's state was merged into this node's");
-                Ok(())
-            }
-            Err(error) => {
-                tracing::error!(%peer, %error, "a peer's state could not be installed");
-                Err(error)
-            }
-        };
-        let _ = reply.send(outcome);
+        let _ = reply.send(outcome.map(|installed| self.take_over(installed)));
+    }
+
+    fn take_over(&mut self, installed: Box<InstalledState>) {
+        self.advance(installed.checkpoint.position);
+        // This must come first, because the answers below tell peers whether this node still wants a state.
+        self.note_damage();
+        self.disk_reserve.note_installed_state();
+        self.caches.note_installed_state();
+        self.note_shortage();
+        self.lose_messages();
+        self.warnings.state_transfer(&self.view.borrow());
+        self.recent_deletes.forget_through(&installed.checkpoint.vector);
+        self.feed(Input::Installed(installed));
+        self.waiters.all_changed();
     }
 
     fn next_work(&mut self) -> Option<Work> {

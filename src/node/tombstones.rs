@@ -1,119 +1,24 @@
 //! The worker that removes tombstones as soon as their resets are [spent](StableOps). Otherwise [`expiry`](super::expiry) removes them
 //! after a week.
 //!
-//! Each node queues the tombstones that it writes. The queue is bounded and volatile. If it has
+//! Each node [queues](super::tombstone_queue) the tombstones that it writes. If the queue has
 //! overflowed, as while a member is away, the node walks over all keys once the peers have caught up. The replica checks each
 //! tombstone again, so nothing here is needed for exact counts.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
-use causeway_protocol::causality::Dot;
-use causeway_protocol::replica::{Visible, Write, WriteError};
+use causeway_protocol::replica::{Write, WriteError};
 use causeway_protocol::types::key_name::database_of;
-use causeway_protocol::types::{Address, Change, Name, NameRange, RecordClass, Siblings, StableOps, Unreadable, Value};
+use causeway_protocol::types::{Address, Change, Name, NameRange, RecordClass, Siblings, StableOps, Unreadable};
 use causeway_util::background::{Worker, WorkerState};
-use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 
+use super::tombstone_queue::TombstoneBatch;
 use super::{NodeHandle, SubmitError};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The limit for the memory of the queue.
-const MAX_QUEUED_BYTES: usize = 8 << 20;
-/// About the memory of a queued tombstone, besides its key and name.
-const TOMBSTONE_BYTES: usize = 96;
-/// The limits of one op. Clients' writes wait while the owner reads its records.
-const MAX_RECORDS: usize = 512;
-const MAX_BYTES: usize = 256 << 10;
 /// The most records that a walk reads from one snapshot.
 const MAX_VISITS: usize = 4_096;
-
-#[derive(Default)]
-pub(super) struct TombstoneQueue(Mutex<QueuedTombstones>);
-
-#[derive(Default)]
-struct QueuedTombstones {
-    /// The address of each tombstone with the op that wrote it, in the order of the log.
-    addresses: VecDeque<(Dot, Address)>,
-    bytes: usize,
-    /// The last op with tombstones that are not in the queue.
-    missed: Option<Dot>,
-}
-
-fn bytes_of(Address { key, element }: &Address) -> usize {
-    TOMBSTONE_BYTES + key.len() + element.as_ref().map_or(0, |name| name.as_bytes().len())
-}
-
-impl TombstoneQueue {
-    /// Queues the tombstones of an op that this node has written.
-    pub(super) fn note(&self, Visible { op, from, .. }: &Visible) {
-        if from.is_some() {
-            return;
-        }
-        for entry in &op.entries {
-            let elements = entry.elements.iter().filter(|element| element.value == Some(Value::Tombstone));
-            let of_key = (entry.value == Some(Value::Tombstone)).then_some(None);
-            for element in elements.map(|element| Some(element.name.clone())).chain(of_key) {
-                self.push(op.dot, Address { key: entry.key.clone(), element });
-            }
-        }
-    }
-
-    fn push(&self, op: Dot, address: Address) {
-        let mut queue = self.0.lock();
-        if queue.bytes > MAX_QUEUED_BYTES {
-            queue.missed = Some(op);
-        } else {
-            queue.bytes += bytes_of(&address);
-            queue.addresses.push_back((op, address));
-        }
-    }
-
-    /// Dequeues tombstones that stable ops have written, as many as one op may remove. Also returns the op that wrote the last one.
-    fn take(&self, stable: &StableOps) -> Option<(Dot, Vec<Address>)> {
-        let mut queue = self.0.lock();
-        let mut batch = TombstoneBatch::default();
-        let mut last = None;
-        while !batch.is_full()
-            && let Some((op, address)) = queue.addresses.pop_front_if(|(op, _)| stable.has(*op))
-        {
-            queue.bytes -= bytes_of(&address);
-            batch.push(address);
-            last = Some(op);
-        }
-        if queue.addresses.is_empty() {
-            queue.addresses.shrink_to(MAX_RECORDS);
-        }
-        Some((last?, batch.addresses))
-    }
-
-    /// Returns the last op whose tombstones are not in the queue, once it is stable.
-    fn take_missed(&self, stable: &StableOps) -> Option<Dot> {
-        self.0.lock().missed.take_if(|op| stable.has(*op))
-    }
-
-    fn note_missed(&self, op: Dot) {
-        self.0.lock().missed.get_or_insert(op);
-    }
-}
-
-#[derive(Default)]
-struct TombstoneBatch {
-    addresses: Vec<Address>,
-    bytes: usize,
-}
-
-impl TombstoneBatch {
-    fn push(&mut self, address: Address) {
-        self.bytes += bytes_of(&address);
-        self.addresses.push(address);
-    }
-
-    fn is_full(&self) -> bool {
-        self.addresses.len() >= MAX_RECORDS || self.bytes >= MAX_BYTES
-    }
-}
 
 pub(crate) struct TombstoneWorker {
     pub(crate) node: NodeHandle,

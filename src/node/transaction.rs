@@ -15,15 +15,10 @@ use causeway_storage::{CountedKeys, Snapshot, StorageError};
 use tokio::sync::oneshot;
 
 use super::admission::{Demand, RequestKind, SubmitError};
-use super::command::Command;
+use super::command::{Command, Transaction};
 use super::disk_reserve::Growth;
 use super::handle::NodeHandle;
 use super::key_warnings::warn_of_resets;
-use super::permits::Permit;
-
-/// Runs on a writer thread, and returns the write to stage, if any. The owner sends the time at which it has done so.
-pub(super) type Transaction =
-    Box<dyn FnOnce(StagedState<'_>, &mut Permit) -> Option<(Write, oneshot::Sender<Instant>)> + Send>;
 
 /// What a transaction has decided to write.
 pub struct TransactionWrite {

@@ -14,14 +14,13 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
-use super::RunnerSlot;
+use super::{OrderedWrites, RunnerSlot};
 use crate::admission::{Admission, Demand};
 use crate::command::Command;
-use crate::handle::NodeComponents;
 use crate::inbox::Inbox;
 use crate::{NodeHealth, Permit, Views};
 
-pub(super) struct NodeHost {
+pub(crate) struct NodeHost {
     inbox: Arc<Inbox>,
     storage: Arc<dyn Storage>,
     views: Arc<Views>,
@@ -32,14 +31,19 @@ pub(super) struct NodeHost {
 }
 
 impl NodeHost {
-    pub(super) fn new(node: &NodeComponents, journal: JournalFile) -> Self {
+    pub(crate) fn new(
+        ordering: &OrderedWrites,
+        inbox: Arc<Inbox>,
+        storage: Arc<dyn Storage>,
+        journal: JournalFile,
+    ) -> Self {
         Self {
-            inbox: node.inbox.clone(),
-            storage: node.storage.clone(),
-            views: node.views.clone(),
-            health: node.health.clone(),
-            admission: node.admission.clone(),
-            runner: node.ordering.runner.clone(),
+            inbox,
+            storage,
+            views: ordering.views.clone(),
+            health: ordering.health.clone(),
+            admission: ordering.health.admission.clone(),
+            runner: ordering.runner.clone(),
             journal: Arc::new(Mutex::new(journal)),
         }
     }

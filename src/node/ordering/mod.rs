@@ -7,28 +7,26 @@
 
 mod host;
 
-use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use causeway_consensus::{ConsensusGroup, GroupNetwork, GroupOptions, RunMode, WriteRoute};
+use causeway_consensus::{ConsensusGroup, GroupNetwork, RunMode, WriteRoute};
 use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format::forwarding::{BatchOutcome, ForwardedBatch};
 use causeway_protocol::format::group::reports::{ApartWrites, GroupStatus, Standing};
 use causeway_protocol::format::role::OrderedSettings;
 use causeway_protocol::replica::View;
-use causeway_storage::JournalFile;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use host::NodeHost;
+pub(super) use host::NodeHost;
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, RwLockReadGuard};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::apart::ApartHistory;
 use super::roles::OrderedRole;
-use super::{NodeHandle, NodeHealth, Roles, StalledJoin, SubmitError, Views};
+use super::{NodeHealth, Roles, StalledJoin, SubmitError, Views};
 
 /// The pause after a batch was declined, before the caller tries again. Also how often a resigning node checks if it is still needed.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -76,7 +74,7 @@ pub struct OrderedWrites {
     pub(super) apart: Arc<Mutex<ApartHistory>>,
     /// Each write of this node's clients holds a read lock. A node that stops takes the write lock, and never releases it.
     gate: RwLock<()>,
-    lacks_setting: AtomicBool,
+    pub(super) lacks_setting: AtomicBool,
 }
 
 /// A client's write for which the node has chosen a route.
@@ -85,63 +83,6 @@ pub struct OrderedWrite<'a> {
     route: WriteRoute,
     is_forwarded: bool,
     _gate: RwLockReadGuard<'a, ()>,
-}
-
-impl NodeHandle {
-    /// Turns ordered databases on, before any peer can ask for a report. `address` is this node's own URL, and `seed` are random
-    /// bits of this process. `has_setting` says whether `CAUSEWAY_REDIS_ORDERED` is set. Reads the journal.
-    pub fn enable_ordering(
-        &self,
-        settings: OrderedSettings,
-        has_setting: bool,
-        address: String,
-        seed: u64,
-    ) -> io::Result<()> {
-        let members = self.members();
-        let ids = self.view().links.iter().map(|link| link.node).collect::<Vec<_>>();
-        let options = GroupOptions {
-            address,
-            peers: ids.into_iter().zip(members.addresses.iter().cloned()).collect(),
-            removed: (*members.removed).clone(),
-            needs_majority: settings.needs_majority,
-            account: self.account().clone(),
-            ..GroupOptions::new(members.own, seed)
-        };
-        let mut journal = self.disk().journal();
-        if !self.check_setting(&journal, has_setting)? {
-            journal.set_needs_majority(settings.needs_majority)?;
-        }
-        if !settings.needs_majority && members.count > 1 {
-            let history = ApartHistory::recover(members.own, &self.view(), self.disk());
-            *self.ordering().apart.lock() = history;
-        }
-        let stored = journal.read()?;
-        let group = ConsensusGroup::new(options, Arc::new(NodeHost::new(&self.shared, journal)), stored.as_deref());
-        self.roles().order(OrderedRole { settings, group: group.into() });
-        Ok(())
-    }
-
-    /// Removes the journal. Call this at a start without ordered databases: the peers then count this node's voter as dead, so
-    /// that voter must never return. `has_setting` says whether `CAUSEWAY_REDIS_ORDERED` is set, even if only to `none`.
-    pub fn disable_ordering(&self, has_setting: bool) -> io::Result<()> {
-        let journal = self.disk().journal();
-        let was_ordered = journal.remove()?;
-        if !self.check_setting(&journal, has_setting)? && was_ordered {
-            tracing::info!("this node has no ordered databases any more, and has left their group");
-        }
-        Ok(())
-    }
-
-    /// Returns whether the node may have lost the majority setting. It then reports a finding, and leaves the directory's marks as
-    /// they are, so that the next start finds the same.
-    fn check_setting(&self, journal: &JournalFile, has_setting: bool) -> io::Result<bool> {
-        let lacks_setting = !has_setting && journal.may_have_needed_majority()?;
-        self.ordering().lacks_setting.store(lacks_setting, Ordering::Relaxed);
-        if !lacks_setting {
-            journal.forget_removal()?;
-        }
-        Ok(lacks_setting)
-    }
 }
 
 impl OrderedWrites {

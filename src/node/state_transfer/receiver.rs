@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 
 use super::progress::{TransferProgress, Transfers};
 use crate::backlog::StagingPause;
-use crate::handle::NodeComponents;
+use crate::inbox::Inbox;
 use crate::wall_now;
 
 /// How long a silent sender keeps others from taking over.
@@ -61,6 +61,14 @@ pub(crate) struct TransferReceiver {
     used_reserve: Mutex<Option<Instant>>,
     /// Counts the memory of the new state, for as long as there is one.
     memory: Mutex<Lease>,
+}
+
+/// The parts of the node that a chunk needs.
+pub(crate) struct ReceivingNode<'a> {
+    pub(crate) own: NodeId,
+    pub(crate) storage: &'a dyn Storage,
+    pub(crate) inbox: &'a Inbox,
+    pub(crate) account: &'a Account,
 }
 
 /// The room that the disk has for a chunk.
@@ -148,7 +156,7 @@ impl TransferReceiver {
         chunk: TransferChunk,
         bytes: u64,
         view: &View,
-        node: &NodeComponents,
+        node: &ReceivingNode<'_>,
     ) -> Result<ReceiveAction, StorageError> {
         let sender = chunk.push.sender.node;
         let open = self.try_open().filter(|_| !self.is_installing.load(Ordering::SeqCst));
@@ -157,7 +165,7 @@ impl TransferReceiver {
             let with = self.transfers.incoming().map_or(sender, |progress| progress.peer);
             return Ok(ReceiveAction::Answer(ChunkOutcome::Busy { with }));
         };
-        if let Some(outcome) = self.begin(&mut open, &chunk, node.members.own, view, &*node.storage)? {
+        if let Some(outcome) = self.begin(&mut open, &chunk, node.own, view, node.storage)? {
             return Ok(ReceiveAction::Answer(outcome));
         }
         let Some(incoming) = open.as_mut() else { return Ok(ReceiveAction::Answer(ChunkOutcome::UpTo(None))) };
@@ -303,7 +311,7 @@ impl TransferReceiver {
 
 impl OpenTransfer {
     /// Takes the next chunk. Returns whether it was the last.
-    fn put(&mut self, chunk: TransferChunk, bytes: u64, node: &NodeComponents) -> Result<bool, StorageError> {
+    fn put(&mut self, chunk: TransferChunk, bytes: u64, node: &ReceivingNode<'_>) -> Result<bool, StorageError> {
         let TransferChunk { keys, is_last, .. } = chunk;
         let count = count_keys(&keys);
         let through = keys.last().map(|(key, _)| key.clone()).or_else(|| self.through.clone());
@@ -314,8 +322,7 @@ impl OpenTransfer {
         if !is_last {
             return Ok(false);
         }
-        let make_room =
-            || (StagingPause::begin(&node.inbox, &node.admission.account), node.storage.disk().free_write_buffers());
+        let make_room = || (StagingPause::begin(node.inbox, node.account), node.storage.disk().free_write_buffers());
         for _ in 0..MAX_ROUNDS {
             let replayed = self.builder.replay_log(make_room)?;
             if replayed.count <= FEW_OPS.count && replayed.bytes <= FEW_OPS.bytes {
