@@ -35,12 +35,12 @@ use causeway_protocol::types::OpSize;
 use causeway_util::budget::Account;
 
 use crate::caches::{CacheFull, Caches};
-use crate::disk_reads::{DiskReads, ReadPoolFull};
-use crate::disk_reserve::{DiskReserve, DiskReserveReached, Growth, SpaceDemand, Spender};
-use crate::permits::{Overloaded, Permit, RequestQueue};
-use crate::removed_nodes::NodeRemoved;
-use crate::versions::{OlderPeer, VersionCheck};
-use crate::views::Views;
+use crate::channels::views::Views;
+use crate::limits::disk_reads::{DiskReads, ReadPoolFull};
+use crate::limits::disk_reserve::{DiskReserve, DiskReserveReached, Growth, SpaceDemand, Spender};
+use crate::limits::permits::{Overloaded, Permit, RequestQueue};
+use crate::peers::removed_nodes::NodeRemoved;
+use crate::peers::versions::{OlderPeer, VersionCheck};
 
 /// This node takes no client writes because it is being drained. Nothing changed.
 #[derive(Clone, Copy, Debug, thiserror::Error)]

@@ -11,29 +11,36 @@ use causeway_storage::Storage;
 use causeway_util::budget::Account;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::admission::Admission;
-use super::catch_up::CatchUpTracker;
-use super::command::Command;
-use super::committer::Committer;
-use super::disk_reserve::{DiskReserve, SpaceWatch};
-use super::draining::Drain;
-use super::handle::{ConfiguredMembers, NodeComponents, NodeHandle};
-use super::inbox::Inbox;
-use super::key_warnings::KeyWarnings;
-use super::membership::StoredMembership;
-use super::observer::Observer;
-use super::owner::{Owner, OwnerState};
-use super::permits::{AdmissionLimit, RequestQueue};
-use super::recent_deletes::RecentDeletes;
-use super::removed_nodes::RemovedNodes;
-use super::state_transfer::{TransferReceiver, Transfers};
-use super::trimming::TrimPolicy;
-use super::versions::{PeerVersions, VersionCheck};
-use super::writers::Writers;
-use super::{
-    Caches, Contacts, DiskReads, KeyCounter, KeyspaceEvents, MessageOutlet, NodeHealth, OrderedWrites, Roles, Views,
-    wall_now,
-};
+use crate::admission::Admission;
+use crate::caches::Caches;
+use crate::channels::command::Command;
+use crate::channels::inbox::Inbox;
+use crate::channels::views::Views;
+use crate::clock::wall_now;
+use crate::events::keyspace_events::KeyspaceEvents;
+use crate::events::messages::MessageOutlet;
+use crate::events::recent_deletes::RecentDeletes;
+use crate::handle::key_counts::KeyCounter;
+use crate::handle::{ConfiguredMembers, NodeComponents, NodeHandle};
+use crate::limits::disk_reads::DiskReads;
+use crate::limits::disk_reserve::{DiskReserve, SpaceWatch};
+use crate::limits::permits::{AdmissionLimit, RequestQueue};
+use crate::observer::Observer;
+use crate::owner::committer::Committer;
+use crate::owner::key_warnings::KeyWarnings;
+use crate::owner::membership::StoredMembership;
+use crate::owner::trimming::TrimPolicy;
+use crate::owner::writers::Writers;
+use crate::owner::{Owner, OwnerState};
+use crate::peers::catch_up::CatchUpTracker;
+use crate::peers::contacts::Contacts;
+use crate::peers::removed_nodes::RemovedNodes;
+use crate::peers::state_transfer::{TransferReceiver, Transfers};
+use crate::peers::versions::{PeerVersions, VersionCheck};
+use crate::service::draining::Drain;
+use crate::service::health::NodeHealth;
+use crate::service::ordering::OrderedWrites;
+use crate::service::roles::Roles;
 
 #[derive(Clone, Debug)]
 pub struct NodeOptions {

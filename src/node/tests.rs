@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 
 use self::gated::{FREE_BYTES, GatedStorage};
 use super::*;
-use crate::writers::ROUND_TIME;
+use crate::owner::writers::ROUND_TIME;
 
 type AnyError = Box<dyn std::error::Error + Send + Sync>;
 

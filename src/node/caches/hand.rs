@@ -22,7 +22,7 @@ const MAX_RECORDS: u64 = 256;
 const MAX_KEY_BYTES: usize = 256 << 10;
 
 #[derive(Default)]
-pub(super) struct Hand {
+pub(crate) struct Hand {
     database: usize,
     /// The last key that the hand has passed in `database`.
     after: Option<Key>,
@@ -31,23 +31,23 @@ pub(super) struct Hand {
     sample: Vec<u64>,
     spared: usize,
     /// How many laps have ended since the last victim.
-    pub(super) idle_laps: u32,
+    pub(crate) idle_laps: u32,
 }
 
-pub(super) struct Victim {
-    pub(super) key: Key,
+pub(crate) struct Victim {
+    pub(crate) key: Key,
     /// The dots of the siblings that the hand saw. If the key is written afterwards, it is not evicted.
-    pub(super) dots: Vec<Dot>,
-    pub(super) has_expired: bool,
+    pub(crate) dots: Vec<Dot>,
+    pub(crate) has_expired: bool,
 }
 
 /// What a round of the hand looks at.
-pub(super) struct CacheKeys<'a> {
-    pub(super) snapshot: &'a dyn Snapshot,
-    pub(super) databases: DatabaseSet,
-    pub(super) reads: &'a RecentReads,
-    pub(super) now: WallMs,
-    pub(super) spares_live_keys: bool,
+pub(crate) struct CacheKeys<'a> {
+    pub(crate) snapshot: &'a dyn Snapshot,
+    pub(crate) databases: DatabaseSet,
+    pub(crate) reads: &'a RecentReads,
+    pub(crate) now: WallMs,
+    pub(crate) spares_live_keys: bool,
 }
 
 impl CacheKeys<'_> {
@@ -58,7 +58,7 @@ impl CacheKeys<'_> {
 
 impl Hand {
     /// Moves the hand and returns its victims. Stops at `wanted_bytes`, at a limit of the round, or at the end of the database.
-    pub(super) fn round(&mut self, keys: &CacheKeys<'_>, wanted_bytes: u64) -> Result<Vec<Victim>, Unreadable> {
+    pub(crate) fn round(&mut self, keys: &CacheKeys<'_>, wanted_bytes: u64) -> Result<Vec<Victim>, Unreadable> {
         let mut victims = Vec::new();
         let mut bytes = 0;
         let mut records = 0;

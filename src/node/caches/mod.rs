@@ -21,14 +21,10 @@
 //! `INFO` and `CONFIG GET` give the eviction policy of the selected database, because Sidekiq and BullMQ expect `noeviction` in theirs.
 
 mod allowance;
-mod clean_up;
 mod endings;
-mod eviction;
-mod excess;
-mod hand;
+pub(crate) mod hand;
 mod recent_reads;
 mod size;
-mod upkeep;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -46,8 +42,7 @@ use tokio::time::timeout;
 use self::allowance::Allowance;
 use self::recent_reads::RecentReads;
 use self::size::CacheSize;
-pub(crate) use self::upkeep::spawn_workers;
-use super::views::Views;
+use crate::channels::views::Views;
 
 /// How long a client's write waits for room.
 const WRITE_PATIENCE: Duration = Duration::from_secs(10);
@@ -67,40 +62,40 @@ pub struct Caches {
     own: NodeId,
     configured: DatabaseSet,
     views: Arc<Views>,
-    size: CacheSize,
-    reads: RecentReads,
+    pub(crate) size: CacheSize,
+    pub(crate) reads: RecentReads,
     /// The position in the log that the next op gets.
     next_position: AtomicU64,
     /// [`max_bytes`](Self::max_bytes), or less while the disk is nearly full.
-    limit: AtomicU64,
+    pub(crate) limit: AtomicU64,
     allowance: Allowance,
-    is_near_headroom: AtomicBool,
+    pub(crate) is_near_headroom: AtomicBool,
     /// The room for caches on this node's disk.
-    room: Mutex<CacheRoom>,
+    pub(crate) room: Mutex<CacheRoom>,
     /// Whether a write has waited in vain, and the caches have been full since then. Further writes then fail at once.
-    has_waited_in_vain: AtomicBool,
+    pub(crate) has_waited_in_vain: AtomicBool,
     /// Whether a write has had to wait for room, and the caches have been full since then.
-    has_waiting_write: AtomicBool,
-    over_limit: Notify,
+    pub(crate) has_waiting_write: AtomicBool,
+    pub(crate) over_limit: Notify,
     /// Is notified whenever there may be room again.
-    changed: Notify,
+    pub(crate) changed: Notify,
     hits: AtomicU64,
     misses: AtomicU64,
-    evicted_keys: AtomicU64,
+    pub(crate) evicted_keys: AtomicU64,
 }
 
 /// Returns the size from which every node evicts.
-fn shared_limit(limit: u64) -> u64 {
+pub(crate) fn shared_limit(limit: u64) -> u64 {
     limit + limit / 25
 }
 
 /// Returns the size from which writes wait.
-fn hard_limit(limit: u64) -> u64 {
+pub(crate) fn hard_limit(limit: u64) -> u64 {
     limit + limit / 25 * 2
 }
 
 impl Caches {
-    pub(super) fn new(own: NodeId, members: usize, settings: CacheSettings, views: Arc<Views>) -> Self {
+    pub(crate) fn new(own: NodeId, members: usize, settings: CacheSettings, views: Arc<Views>) -> Self {
         let view = views.latest().clone();
         let configured = settings.databases;
         let max_bytes = view.max_cache_bytes;
@@ -183,7 +178,7 @@ impl Caches {
     }
 
     /// Slows down a peer's writes to caches while this node frees space for them.
-    pub(super) async fn pace(&self, ops: &[Arc<Op>]) {
+    pub(crate) async fn pace(&self, ops: &[Arc<Op>]) {
         let is_freeing = || *self.room.lock() != CacheRoom::Free && self.size.bytes() > 0;
         let adds = |op: &Arc<Op>| op.adding_entries().any(|entry| self.configured.has_key(&entry.key));
         if is_freeing() && ops.iter().any(adds) {
@@ -216,7 +211,7 @@ impl Caches {
         self.size.bytes().saturating_sub(hard_limit(self.max_bytes()))
     }
 
-    fn check_room(&self) -> Result<(), CacheFull> {
+    pub(crate) fn check_room(&self) -> Result<(), CacheFull> {
         if self.least_room() != CacheRoom::Free {
             Err(CacheFull::NearReserve)
         } else if self.above_hard_limit() > 0 && !self.allowance.is_left() {
@@ -231,12 +226,12 @@ impl Caches {
     }
 
     /// Whether the caches hold data while the disk is nearly full. The store then frees space even at a high cost.
-    pub(super) fn is_short_of_disk(&self) -> bool {
+    pub(crate) fn is_short_of_disk(&self) -> bool {
         self.is_limited_by_disk() && self.size.bytes() > 0
     }
 
     /// Calls `commit`, which must store the batch, and counts what that changes in the caches.
-    pub(super) fn follow_commit(
+    pub(crate) fn follow_commit(
         &self,
         batch: &CommitBatch,
         storage: &dyn Storage,
@@ -265,7 +260,7 @@ impl Caches {
         Ok(())
     }
 
-    pub(super) fn note_installed_state(&self) {
+    pub(crate) fn note_installed_state(&self) {
         self.size.doubt();
     }
 }

@@ -15,13 +15,13 @@ const MAX_BUCKETS: u64 = 1 << 17;
 /// The low 48 bits of a slot hold the position, which suffices for 40,000 state transfers. The high bits come from the key's hash.
 const POSITION_MASK: u64 = (1 << 48) - 1;
 
-pub(super) struct RecentReads {
+pub(crate) struct RecentReads {
     buckets: Box<[Bucket]>,
     hasher: RandomState,
 }
 
 impl RecentReads {
-    pub(super) fn new(cache_bytes: u64) -> Self {
+    pub(crate) fn new(cache_bytes: u64) -> Self {
         let buckets = (cache_bytes / BYTES_PER_BUCKET).clamp(1, MAX_BUCKETS);
         Self { buckets: (0..buckets).map(|_| Bucket::default()).collect(), hasher: RandomState::new() }
     }
@@ -32,7 +32,7 @@ impl RecentReads {
         (&self.buckets[(hash & POSITION_MASK) as usize % self.buckets.len()], hash & !POSITION_MASK)
     }
 
-    pub(super) fn note(&self, key: &str, position: u64) {
+    pub(crate) fn note(&self, key: &str, position: u64) {
         let (bucket, name) = self.bucket(key);
         let own_then_oldest = |slot: &&AtomicU64| {
             let read = slot.load(Relaxed);
@@ -42,7 +42,7 @@ impl RecentReads {
         slot.store(name | position & POSITION_MASK, Relaxed);
     }
 
-    pub(super) fn last(&self, key: &str) -> Option<u64> {
+    pub(crate) fn last(&self, key: &str) -> Option<u64> {
         let (bucket, name) = self.bucket(key);
         let read = bucket.iter().map(|slot| slot.load(Relaxed)).find(|read| read & !POSITION_MASK == name)?;
         Some(read & POSITION_MASK)

@@ -22,7 +22,7 @@ use super::endings::Endings;
 const SAMPLED_ELEMENTS: usize = 256;
 
 #[derive(Default)]
-pub(super) struct CacheSize {
+pub(crate) struct CacheSize {
     /// The databases that the size covers, one bit each.
     databases: AtomicU16,
     bytes: AtomicI64,
@@ -47,43 +47,43 @@ impl SizeChange {
 
 /// The bytes by which a commit has changed the keys of the caches.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Turnover {
+pub(crate) struct Turnover {
     /// Of the keys that have shrunk, through the ops of any node.
-    pub(super) freed: i64,
+    pub(crate) freed: i64,
     /// Of the keys that have grown, and that this node has written.
-    pub(super) added_here: i64,
+    pub(crate) added_here: i64,
 }
 
 impl CacheSize {
-    pub(super) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.bytes.load(Relaxed).try_into().unwrap_or(0)
     }
 
     /// Call this regularly; see [`Endings::expired_bytes`].
-    pub(super) fn expired_bytes(&self, now: WallMs) -> u64 {
+    pub(crate) fn expired_bytes(&self, now: WallMs) -> u64 {
         self.endings.lock().expired_bytes(now, self.bytes())
     }
 
-    pub(super) fn databases(&self) -> DatabaseSet {
+    pub(crate) fn databases(&self) -> DatabaseSet {
         DatabaseSet(self.databases.load(Relaxed))
     }
 
-    pub(super) fn doubt(&self) {
+    pub(crate) fn doubt(&self) {
         self.is_in_doubt.store(true, Relaxed);
     }
 
-    pub(super) fn is_in_doubt(&self) -> bool {
+    pub(crate) fn is_in_doubt(&self) -> bool {
         self.is_in_doubt.load(Relaxed)
     }
 
     /// Returns a snapshot, and the size that the caches have in it. Waits for a commit that is under way.
-    pub(super) fn with_snapshot(&self, storage: &dyn Storage) -> Result<(Arc<dyn Snapshot>, u64), StorageError> {
+    pub(crate) fn with_snapshot(&self, storage: &dyn Storage) -> Result<(Arc<dyn Snapshot>, u64), StorageError> {
         let _between_commits = self.growth_since_count.lock();
         Ok((storage.snapshot()?, self.bytes()))
     }
 
     /// Counts the keys of these databases. That may take long; calls must not overlap.
-    pub(super) fn count(&self, databases: DatabaseSet, storage: &dyn Storage) -> Result<(), Unreadable> {
+    pub(crate) fn count(&self, databases: DatabaseSet, storage: &dyn Storage) -> Result<(), Unreadable> {
         let snapshot = {
             let mut growth_since_count = self.growth_since_count.lock();
             if self.databases.swap(databases.0, Relaxed) != databases.0 {
@@ -111,7 +111,7 @@ impl CacheSize {
     }
 
     /// Calls `commit`, which must store these appends, and adds their difference.
-    pub(super) fn follow_commit(
+    pub(crate) fn follow_commit(
         &self,
         own: NodeId,
         appends: &[Append],
@@ -221,7 +221,7 @@ fn growth_of_elements(key: &str, updates: &[&KeyUpdate], before: &dyn KeyStates)
 }
 
 /// Returns the bytes of a key with its elements, without reading many of these.
-pub(super) fn estimated_bytes(key: &str, siblings: &Siblings, records: &dyn KeyStates) -> Result<i64, Unreadable> {
+pub(crate) fn estimated_bytes(key: &str, siblings: &Siblings, records: &dyn KeyStates) -> Result<i64, Unreadable> {
     whole_bytes(key, siblings, records, SAMPLED_ELEMENTS)
 }
 

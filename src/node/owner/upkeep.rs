@@ -10,8 +10,8 @@ use causeway_protocol::replica::{DiskShortage, Input, LinkId};
 use causeway_storage::{Damage, StorageError};
 
 use super::Owner;
-use crate::committer::{IdentityChange, Work};
-use crate::wall_now;
+use super::committer::{IdentityChange, Work};
+use crate::clock::wall_now;
 
 /// How long the disk is low before the replica hears of it, and forces removals. The trim of the log may free enough.
 const TRIM_FIRST: Duration = Duration::from_secs(3);

@@ -10,6 +10,24 @@ use causeway_testkit::tree;
 /// The modules of the protocol's crate. Each may import only earlier ones.
 const PROTOCOL_LAYERS: [&str; 6] = ["causality", "types", "replica", "format", "roles", "members"];
 
+/// The modules of the node's crate. Each may import only earlier ones.
+const NODE_LAYERS: [&str; 14] = [
+    "clock",
+    "glob",
+    "observer",
+    "limits",
+    "channels",
+    "events",
+    "caches",
+    "peers",
+    "admission",
+    "service",
+    "owner",
+    "handle",
+    "workers",
+    "start",
+];
+
 /// The modules of the Redis crate. Each may import only earlier ones.
 const REDIS_LAYERS: [&str; 14] = [
     "retry",
@@ -45,7 +63,7 @@ const BOUNDARY: [&str; 9] = [
     "src/protocol/format",
     "src/protocol/replica/protocol.rs",
     "src/storage/disk/migration",
-    "src/node/versions.rs",
+    "src/node/peers/versions.rs",
 ];
 
 /// The documented names at the top of lsm-tree that the engine uses.
@@ -277,6 +295,11 @@ fn too_long(source: &Source) -> Vec<String> {
 #[test]
 fn modules_of_the_protocol_import_only_earlier_ones() {
     assert_layers("src/protocol", &PROTOCOL_LAYERS);
+}
+
+#[test]
+fn modules_of_the_node_import_only_earlier_ones() {
+    assert_layers("src/node", &NODE_LAYERS);
 }
 
 #[test]

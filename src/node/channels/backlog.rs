@@ -1,0 +1,96 @@
+//! The backlog: the ops that are staged or being committed, and the commands that the owner holds back.
+//!
+//! A staged record takes about a kilobyte until its commit, however short it is. So admission, which counts bytes, does not bound
+//! this memory. The owner stages nothing more while the backlog has many records or a large op. Other writes lose little by that:
+//! their commit would have come after this one anyway.
+//!
+//! The committer flushes the write buffers before and after a large op. While a state transfer replays an op of more than 2 MiB,
+//! or catches up with writes that have outrun it, the owner stages nothing either. All writes on this node then wait.
+
+use std::collections::VecDeque;
+
+use causeway_protocol::replica::Append;
+use causeway_util::budget::{Account, ORDINARY_BYTES};
+use tokio::sync::{OwnedMutexGuard, oneshot};
+
+use super::command::Command;
+use super::inbox::Inbox;
+
+/// A large op counts as so many records.
+const FULL_RECORDS: usize = 32_768;
+
+#[derive(Default)]
+pub(crate) struct Backlog {
+    staged_records: usize,
+    committing_records: usize,
+    has_staged_large_op: bool,
+    /// Whether a [`StagingPause`] lasts.
+    pub(crate) is_paused: bool,
+    /// Transactions, and all other commands. The two take turns, so that neither clients nor peers can keep the others out.
+    held: [VecDeque<Command>; 2],
+    next_queue: usize,
+}
+
+impl Backlog {
+    pub(crate) fn note_staged(&mut self, Append { op, states, .. }: &Append) {
+        let records = states.iter().map(|update| 1 + update.elements.len()).sum();
+        self.has_staged_large_op |= op.weight() > ORDINARY_BYTES;
+        self.staged_records += if self.has_staged_large_op { FULL_RECORDS } else { records };
+    }
+
+    /// Returns whether the commit has a large op.
+    pub(crate) fn begin_commit(&mut self) -> bool {
+        self.committing_records = std::mem::take(&mut self.staged_records);
+        std::mem::take(&mut self.has_staged_large_op)
+    }
+
+    pub(crate) fn end_commit(&mut self) {
+        self.committing_records = 0;
+    }
+
+    /// Call this when the staged ops are dropped.
+    pub(crate) fn note_failure(&mut self) {
+        (self.staged_records, self.has_staged_large_op) = (0, false);
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_paused || self.staged_records + self.committing_records >= FULL_RECORDS
+    }
+
+    pub(crate) fn holds_commands(&self) -> bool {
+        self.held.iter().any(|queue| !queue.is_empty())
+    }
+
+    pub(crate) fn hold(&mut self, command: Command) {
+        self.held[usize::from(matches!(command, Command::Transaction(..)))].push_back(command);
+    }
+
+    pub(crate) fn release(&mut self) -> Option<Command> {
+        let queue = if self.held[self.next_queue].is_empty() { 1 - self.next_queue } else { self.next_queue };
+        self.next_queue = 1 - queue;
+        self.held[queue].pop_front()
+    }
+}
+
+/// Gives the replay of a state transfer the room of a large op. The backlog counts as full until this is dropped.
+pub(crate) struct StagingPause<'a> {
+    inbox: &'a Inbox,
+    _turn: OwnedMutexGuard<()>,
+}
+
+impl<'a> StagingPause<'a> {
+    /// Blocks until it has the large turn and the backlog has no large op, or the node stops.
+    pub(crate) fn begin(inbox: &'a Inbox, account: &Account) -> Self {
+        let _turn = account.large_turn().blocking_lock_owned();
+        let (begin, begun) = oneshot::channel();
+        let _ = inbox.send(Command::Pause(begin));
+        let _ = begun.blocking_recv();
+        Self { inbox, _turn }
+    }
+}
+
+impl Drop for StagingPause<'_> {
+    fn drop(&mut self) {
+        let _ = self.inbox.send(Command::EndPause);
+    }
+}

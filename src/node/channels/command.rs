@@ -1,0 +1,133 @@
+//! The messages that the owner receives.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use causeway_consensus::ReplicaTask;
+use causeway_protocol::causality::VersionVector;
+use causeway_protocol::replica::{
+    AcceptedWrite, Input, InstalledState, Push, PushAnswer, Rejection, RequestId, StagedState, Write, WriteError,
+};
+use causeway_protocol::types::Key;
+use causeway_storage::{StateBuilder, StorageError};
+use tokio::sync::oneshot;
+
+use super::replies::{ReplyBatches, ReplySender};
+use crate::limits::permits::Permit;
+
+pub(crate) type WriteReply = Result<AcceptedWrite, WriteError>;
+
+/// Runs on a writer thread, and returns the write to stage, if any. The owner sends the time at which it has done so.
+pub(crate) type Transaction =
+    Box<dyn FnOnce(StagedState<'_>, &mut Permit) -> Option<(Write, oneshot::Sender<Instant>)> + Send>;
+
+pub(crate) enum Command {
+    Write(Write, AdmittedRequest<WriteReply>),
+    Transaction(Transaction, AdmittedRequest<WriteReply>),
+    /// The primary computes the next entry of its group.
+    ComputeEntry(ReplicaTask),
+    Push(Push, AdmittedRequest<Result<PushAnswer, Rejection>>),
+    /// The keys of [`Input::FoundSuspects`]. The reply is the position of the last op that is staged afterwards.
+    CleanUp(Vec<Key>, oneshot::Sender<u64>),
+    /// An input that needs no reply. The owner passes it to the replica unchanged.
+    Input(Input),
+    /// All chunks of a state transfer have arrived.
+    Install {
+        builder: Box<StateBuilder>,
+        reply: oneshot::Sender<Result<(), StorageError>>,
+    },
+    /// See [`StagingPause`](super::backlog::StagingPause).
+    Pause(oneshot::Sender<()>),
+    EndPause,
+    /// The committer has finished its work and is idle.
+    Done(WorkOutcome),
+    Stop,
+}
+
+impl Command {
+    pub(crate) fn is_write(&self) -> bool {
+        matches!(self, Self::Write(..) | Self::Transaction(..))
+    }
+
+    /// Whether the command reads or writes keys, or must wait for its turn like a write.
+    pub(crate) fn uses_keys(&self) -> bool {
+        self.is_write()
+            || matches!(
+                self,
+                Self::ComputeEntry(_)
+                    | Self::Push(..)
+                    | Self::CleanUp(..)
+                    | Self::Pause(_)
+                    | Self::Input(Input::Committed { .. })
+            )
+    }
+
+    pub(crate) fn is_digest(&self) -> bool {
+        matches!(self, Self::Push(push, _) if push.ops.is_empty())
+    }
+
+    /// Whether the command may [wait for others](super::gathering). A digest may not, because it measures the round trip.
+    pub(crate) fn may_gather(&self) -> bool {
+        match self {
+            Self::Push(..) => !self.is_digest(),
+            Self::Input(Input::Answered { .. }) => true,
+            _ => self.is_write(),
+        }
+    }
+}
+
+pub(crate) struct CommitEnd {
+    /// The log position of the commit's last op.
+    pub(crate) through: u64,
+    pub(crate) is_synced: bool,
+    pub(crate) duration: Duration,
+}
+
+/// The result of one piece of the committer's work.
+pub(crate) enum WorkOutcome {
+    Commit(Result<CommitEnd, StorageError>),
+    /// The new floor of the log.
+    Trim(Result<VersionVector, StorageError>),
+    Install(Result<Box<InstalledState>, StorageError>),
+    /// A change of the directory's identity file.
+    Identity(Result<(), StorageError>),
+    DirectoryCheck(Result<(), StorageError>),
+}
+
+/// A request on its way through the owner, with its permit. It keeps the permit until it is answered, even if the
+/// requester has gone, because it uses memory until then.
+pub(crate) struct AdmittedRequest<T> {
+    pub(crate) reply: ReplySender<T>,
+    pub(crate) permit: Permit,
+}
+
+/// The requests of one kind that the replica has yet to answer.
+pub(crate) struct OpenRequests<T> {
+    last_id: u64,
+    open: BTreeMap<RequestId, AdmittedRequest<T>>,
+}
+
+impl<T> Default for OpenRequests<T> {
+    fn default() -> Self {
+        Self { last_id: 0, open: BTreeMap::new() }
+    }
+}
+
+impl<T: Send + 'static> OpenRequests<T> {
+    pub(crate) fn len(&self) -> usize {
+        self.open.len()
+    }
+
+    pub(crate) fn insert(&mut self, request: AdmittedRequest<T>) -> RequestId {
+        self.last_id += 1;
+        self.open.insert(RequestId(self.last_id), request);
+        RequestId(self.last_id)
+    }
+
+    pub(crate) fn answer(&mut self, id: RequestId, outcome: T, batches: &mut ReplyBatches) {
+        debug_assert!(self.open.contains_key(&id), "the replica answers each request once");
+        let Some(AdmittedRequest { reply, permit }) = self.open.remove(&id) else { return };
+        permit.answered(Instant::now());
+        reply.give(outcome, batches);
+    }
+}

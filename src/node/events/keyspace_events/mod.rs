@@ -1,0 +1,279 @@
+//! Keyspace notifications. No op holds them: each node derives its own, and only while it has subscribers for them.
+//!
+//! The committer derives the events of each [`commit`]. They wait in a queue until the owner makes their op visible, and
+//! leave just before its messages. A worker announces the keys that expire, from a [`schedule`]. Its events join the same
+//! queue, so the events of a key keep their order.
+//!
+//! A node that may be behind announces only the ends before its [present](causeway_protocol::replica::View::present), because
+//! renewals of the other keys may be on their way.
+//!
+//! The committer and that worker also send invalidations to the clients that track keys. Invalidations need no order, so they skip
+//! the queue.
+
+mod commit;
+mod schedule;
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering::SeqCst};
+use std::time::Duration;
+
+use causeway_protocol::causality::Dot;
+use causeway_protocol::replica::{Append, Checkpoint, MonoMs};
+use causeway_protocol::types::key_name::{database_of, name_of};
+use causeway_protocol::types::{EventFlags, Key, KeyCause, KeyEvent, Message, Siblings, Unreadable};
+use causeway_storage::{CommitBatch, Snapshot, Storage, StorageError};
+use causeway_util::background::{Worker, WorkerState};
+use parking_lot::Mutex;
+use tokio::task::{JoinHandle, spawn_blocking};
+
+use self::commit::CommitEvents;
+use self::schedule::{Deadline, ExpirySchedule, MAX_BYTES};
+use super::messages::{KeyChanges, MessageOutlet, MessageSink};
+use crate::channels::views::Views;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The most keys that a task handles while it keeps commits waiting, and the most events in one delivery.
+const BATCH_KEYS: usize = 256;
+/// The pause between two batches of expired keys. It gives subscribers time to read while many keys expire at once.
+const BATCH_PAUSE: Duration = Duration::from_millis(1);
+/// If cluster time goes back by more than this, the schedule is rebuilt: expired keys are visible again, so their expiry must be
+/// announced again.
+const MAX_CLOCK_STEP_BACK_MS: u64 = 1_000;
+/// How often all tracked keys are invalidated while the node holds back the announcement of keys that it already hides.
+const FLUSH_INTERVAL_MS: u64 = 1_000;
+
+pub struct KeyspaceEvents {
+    flags: AtomicU16,
+    storage: Arc<dyn Storage>,
+    views: Arc<Views>,
+    outlet: Arc<MessageOutlet>,
+    state: Mutex<EventState>,
+}
+
+struct EventState {
+    schedule: ExpirySchedule,
+    /// During a commit, the snapshot from before the commit. A walk must use it, because the schedule does not reflect the commit yet.
+    before_commit: Option<Arc<dyn Snapshot>>,
+    /// Events, each with the op that must be visible first. Events from the schedule have no op, and wait only for earlier events.
+    queue: VecDeque<(Option<Dot>, Key, KeyEvent)>,
+    /// When all tracked keys were last invalidated because of keys that are held back.
+    flushed: MonoMs,
+}
+
+impl KeyspaceEvents {
+    pub(crate) fn new(storage: Arc<dyn Storage>, views: Arc<Views>, outlet: Arc<MessageOutlet>) -> Self {
+        let schedule = ExpirySchedule::new(views.latest().time.at(MonoMs(0)), MAX_BYTES);
+        let state = EventState { schedule, before_commit: None, queue: VecDeque::new(), flushed: MonoMs(0) };
+        Self { flags: AtomicU16::new(0), storage, views, outlet, state: state.into() }
+    }
+
+    pub fn flags(&self) -> EventFlags {
+        EventFlags(self.flags.load(SeqCst))
+    }
+
+    /// Replaces the flags, if `may_replace` allows it for the present ones. Returns whether it did.
+    pub fn set_flags(&self, flags: EventFlags, may_replace: impl Fn(EventFlags) -> bool) -> bool {
+        let replace = |old| may_replace(EventFlags(old)).then_some(flags.0);
+        self.flags.fetch_update(SeqCst, SeqCst, replace).is_ok()
+    }
+
+    /// Starts the worker that sends the event `expired` whenever it is due.
+    pub fn start_announcing_expired(self: &Arc<Self>) {
+        ExpiryAnnouncer { events: self.clone(), walk: None }.spawn();
+    }
+
+    /// Returns the flags, or none if nobody listens.
+    fn wanted(&self) -> EventFlags {
+        let has_subscribers = self.outlet.sink().is_some_and(|sink| sink.has_event_subscribers());
+        EventFlags(if has_subscribers { self.flags.load(SeqCst) } else { 0 })
+    }
+
+    fn trackers(&self) -> Option<&dyn MessageSink> {
+        self.outlet.sink().filter(|sink| sink.has_trackers())
+    }
+
+    fn needs_schedule(&self) -> bool {
+        self.wanted().sends(KeyEvent::EXPIRED) || self.trackers().is_some()
+    }
+
+    /// Commits a batch, and queues its events.
+    pub(crate) fn commit(&self, batch: &CommitBatch, checkpoint: &Checkpoint) -> Result<(), StorageError> {
+        debug_assert!(self.state.lock().queue.is_empty(), "the events of the last commit have left");
+        let disk = self.storage.disk();
+        let before = disk.snapshot()?;
+        self.state.lock().before_commit = Some(before.clone());
+        let outcome = self.storage.commit(batch, checkpoint);
+        let mut state = self.state.lock();
+        state.before_commit = None;
+        outcome?;
+        // Looks for subscribers only after the commit. A client that subscribes during the commit may still read the old state,
+        // so it needs the events.
+        let flags = self.wanted();
+        let trackers = self.trackers();
+        if !self.needs_schedule() {
+            state.schedule.clear();
+        }
+        if (flags.has_channels() || trackers.is_some())
+            && let Err(error) =
+                state.derive(batch.appends(), [&*before, &*disk.snapshot()?], flags, trackers, &self.views)
+        {
+            tracing::warn!(%error, "keyspace notifications are missing, so subscribers are disconnected");
+            state.schedule.clear();
+            self.outlet.sink().into_iter().for_each(|sink| sink.lose());
+        }
+        Ok(())
+    }
+
+    /// Sends the events of an op that has become visible.
+    pub(crate) fn deliver(&self, op: Dot) {
+        self.send_ready(&mut self.state.lock(), Some(op));
+    }
+
+    /// Forgets what was derived from a state that the node has replaced.
+    pub(crate) fn reset(&self) {
+        let mut state = self.state.lock();
+        state.schedule.clear();
+        state.queue.clear();
+    }
+
+    fn send_ready(&self, state: &mut EventState, op: Option<Dot>) {
+        let ready = state.queue.iter().take_while(|(awaited, ..)| awaited.is_none() || *awaited == op).count();
+        let Some(sink) = self.outlet.sink().filter(|_| ready > 0) else { return };
+        let flags = self.wanted();
+        let mut events = state.queue.drain(..ready);
+        while events.len() > 0 {
+            let batch = events.by_ref().take(BATCH_KEYS);
+            sink.deliver(&Vec::from_iter(batch.flat_map(|(_, key, event)| messages(&key, event, flags))));
+        }
+    }
+
+    /// Announces a batch of the keys that have expired. Returns whether more may be due.
+    fn announce_expired(&self) -> bool {
+        let mut state = self.state.lock();
+        let now = self.views.cluster_time();
+        if !self.needs_schedule() || now.0 + MAX_CLOCK_STEP_BACK_MS < state.schedule.time().0 {
+            state.schedule = ExpirySchedule::new(now, MAX_BYTES);
+            return false;
+        }
+        let keys = state.schedule.take_ended(self.views.present(), BATCH_KEYS);
+        let is_full = keys.len() == BATCH_KEYS;
+        if let Some(trackers) = self.trackers() {
+            if !keys.is_empty() {
+                trackers.invalidate(KeyChanges::Expired(&keys));
+            }
+            let holds_back = state.schedule.has_ended(now) && self.views.may_be_behind();
+            if holds_back && self.views.mono_time().since(state.flushed) >= FLUSH_INTERVAL_MS {
+                state.flushed = self.views.mono_time();
+                trackers.invalidate(KeyChanges::All);
+            }
+        }
+        if self.wanted().sends(KeyEvent::EXPIRED) {
+            state.queue.extend(keys.into_iter().map(|key| (None, key, KeyEvent::EXPIRED)));
+        }
+        self.send_ready(&mut state, None);
+        is_full
+    }
+
+    /// Returns the state to walk over, if the schedule needs a walk.
+    fn begin_walk(&self) -> Option<Arc<dyn Snapshot>> {
+        let mut state = self.needs_schedule().then(|| self.state.lock())?;
+        let snapshot = state.before_commit.clone().or_else(|| self.storage.disk().snapshot().ok())?;
+        state.schedule.begin_walk(self.views.cluster_time()).then_some(snapshot)
+    }
+
+    /// Fills the schedule. Commits go on meanwhile.
+    fn walk(&self, snapshot: &dyn Snapshot) {
+        let deadline = |record: Result<(Key, Siblings), StorageError>| -> Result<Deadline, Unreadable> {
+            let (key, siblings) = record?;
+            Ok((siblings.last_end(&key, snapshot.records())?, key))
+        };
+        // The store logs a damaged record. The keys after it are announced only if they are written again.
+        let mut deadlines = snapshot.walk("", None).map_while(|record| deadline(record).ok());
+        loop {
+            let batch = Vec::from_iter(deadlines.by_ref().take(BATCH_KEYS));
+            let is_last = batch.len() < BATCH_KEYS;
+            let mut state = self.state.lock();
+            if !state.schedule.add_walked(batch) || is_last {
+                return state.schedule.end_walk();
+            }
+        }
+    }
+}
+
+struct ExpiryAnnouncer {
+    events: Arc<KeyspaceEvents>,
+    /// The last walk that fills the schedule.
+    walk: Option<JoinHandle<()>>,
+}
+
+impl Worker for ExpiryAnnouncer {
+    const NAME: &str = "the announcer of expired keys";
+
+    async fn work(&mut self) -> WorkerState {
+        // Uses a blocking thread, because a commit may hold the lock of `state` while it reads from the disk.
+        let events = self.events.clone();
+        let may_walk = self.walk.as_ref().is_none_or(JoinHandle::is_finished);
+        let round =
+            spawn_blocking(move || (events.announce_expired(), may_walk.then(|| events.begin_walk()).flatten()));
+        let Ok((is_busy, snapshot)) = round.await else { return WorkerState::Failed };
+        if let Some(snapshot) = snapshot {
+            let events = self.events.clone();
+            self.walk = Some(spawn_blocking(move || events.walk(&*snapshot)));
+        }
+        WorkerState::Idle(if is_busy { BATCH_PAUSE } else { CHECK_INTERVAL })
+    }
+}
+
+impl EventState {
+    fn derive(
+        &mut self,
+        appends: &[Append],
+        states: [&dyn Snapshot; 2],
+        flags: EventFlags,
+        trackers: Option<&dyn MessageSink>,
+        views: &Views,
+    ) -> Result<(), Unreadable> {
+        let [before, after] = states.map(Snapshot::records);
+        let now = views.cluster_time().max(self.schedule.time());
+        let present = if views.may_be_behind() { views.present().min(now) } else { now };
+        let schedule = &mut self.schedule;
+        let mut commit = CommitEvents { before, after, now, present, schedule, written: HashMap::new() };
+        for Append { op, states, .. } in appends {
+            let mut changed = Vec::new();
+            for (entry, update) in op.entries.iter().zip(states) {
+                let events = commit.of_entry(op, entry, update)?;
+                if entry.removes_only_tombstones() {
+                    continue;
+                }
+                // A delete without events needs no invalidation of its key. Either it removes a value whose expiry was announced
+                // already, or it belongs to a flush, which invalidates all keys below.
+                let is_silent_delete = events.is_empty() && update.after.values == 0;
+                changed.extend(trackers.filter(|_| !is_silent_delete).map(|_| update.key.clone()));
+                let wanted = events.into_iter().filter(|event| flags.sends(*event));
+                self.queue.extend(wanted.map(|event| (Some(op.dot), update.key.clone(), event)));
+            }
+            let Some(trackers) = trackers else { continue };
+            if op.entries.iter().any(|entry| entry.cause == Some(KeyCause::Flush)) {
+                trackers.invalidate(KeyChanges::All);
+            }
+            if !changed.is_empty() {
+                trackers.invalidate(KeyChanges::Written(op.dot, &changed));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn messages(key: &str, event: KeyEvent, flags: EventFlags) -> impl Iterator<Item = Message> + use<> {
+    let database = database_of(key);
+    let name = name_of(key);
+    let event = event.name.as_bytes();
+    let message = |kind: &str, subject: &[u8], payload: &[u8]| Message {
+        channel: [format!("__{kind}@{database}__:").as_bytes(), subject].concat().into(),
+        payload: payload.into(),
+        is_sharded: false,
+    };
+    let of_key = flags.has(b'K').then(|| message("keyspace", &name, event));
+    of_key.into_iter().chain(flags.has(b'E').then(|| message("keyevent", event, &name)))
+}

@@ -1,0 +1,52 @@
+//! Hands the messages of visible ops to this node's subscribers.
+//!
+//! An op becomes visible once, after its dependencies, so its messages are delivered once and in causal order. The ops that
+//! a node replays at its start, or gets as part of a state, deliver nothing.
+
+use std::sync::{Arc, OnceLock};
+
+use causeway_protocol::causality::Dot;
+use causeway_protocol::types::{Key, Message};
+
+/// Takes the messages for a node's subscribers. The owner and the committer call it, so its methods must return at once.
+pub trait MessageSink: Send + Sync + 'static {
+    /// Takes the messages of an op. Readers see the op already, and its writer has no answer yet.
+    fn deliver(&self, messages: &[Message]);
+
+    /// Takes messages that have arrived too late to be delivered. Their subscribers must learn of the gap.
+    fn skip(&self, messages: &[Message]);
+
+    /// Tells that messages may be missing, because the node has installed a state or a commit has failed.
+    fn lose(&self);
+
+    /// Whether a subscription may match a keyspace notification.
+    fn has_event_subscribers(&self) -> bool;
+
+    /// Whether a client keeps copies of keys, and must hear of their changes.
+    fn has_trackers(&self) -> bool;
+
+    /// Takes keys whose values have changed. For a commit, the call ends before the view has its ops.
+    fn invalidate(&self, changes: KeyChanges<'_>);
+}
+
+pub enum KeyChanges<'a> {
+    Written(Dot, &'a [Key]),
+    Expired(&'a [Key]),
+    /// Any key may have changed, as after the flush of a database.
+    All,
+}
+
+/// The way to the node's subscribers. It has no sink if the node has no Redis port.
+#[derive(Default)]
+pub struct MessageOutlet(OnceLock<Arc<dyn MessageSink>>);
+
+impl MessageOutlet {
+    /// Sends all later messages to `sink`. A node has one sink; further calls have no effect.
+    pub fn set_sink(&self, sink: Arc<dyn MessageSink>) {
+        self.0.get_or_init(|| sink);
+    }
+
+    pub(crate) fn sink(&self) -> Option<&dyn MessageSink> {
+        self.0.get().map(Arc::as_ref)
+    }
+}

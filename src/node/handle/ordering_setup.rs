@@ -1,0 +1,72 @@
+//! Turns the ordered databases of a node on or off, at its start.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use causeway_consensus::{ConsensusGroup, GroupOptions};
+use causeway_protocol::format::role::OrderedSettings;
+use causeway_storage::JournalFile;
+
+use super::NodeHandle;
+use crate::service::apart::ApartHistory;
+use crate::service::ordering::NodeHost;
+use crate::service::roles::OrderedRole;
+
+impl NodeHandle {
+    /// Turns ordered databases on, before any peer can ask for a report. `address` is this node's own URL, and `seed` are random
+    /// bits of this process. `has_setting` says whether `CAUSEWAY_REDIS_ORDERED` is set. Reads the journal.
+    pub fn enable_ordering(
+        &self,
+        settings: OrderedSettings,
+        has_setting: bool,
+        address: String,
+        seed: u64,
+    ) -> io::Result<()> {
+        let members = self.members();
+        let ids = self.view().links.iter().map(|link| link.node).collect::<Vec<_>>();
+        let options = GroupOptions {
+            address,
+            peers: ids.into_iter().zip(members.addresses.iter().cloned()).collect(),
+            removed: (*members.removed).clone(),
+            needs_majority: settings.needs_majority,
+            account: self.account().clone(),
+            ..GroupOptions::new(members.own, seed)
+        };
+        let mut journal = self.disk().journal();
+        if !self.check_setting(&journal, has_setting)? {
+            journal.set_needs_majority(settings.needs_majority)?;
+        }
+        if !settings.needs_majority && members.count > 1 {
+            let history = ApartHistory::recover(members.own, &self.view(), self.disk());
+            *self.ordering().apart.lock() = history;
+        }
+        let stored = journal.read()?;
+        let host = NodeHost::new(self.ordering(), self.shared.inbox.clone(), self.shared.storage.clone(), journal);
+        let group = ConsensusGroup::new(options, Arc::new(host), stored.as_deref());
+        self.roles().order(OrderedRole { settings, group: group.into() });
+        Ok(())
+    }
+
+    /// Removes the journal. Call this at a start without ordered databases: the peers then count this node's voter as dead, so
+    /// that voter must never return. `has_setting` says whether `CAUSEWAY_REDIS_ORDERED` is set, even if only to `none`.
+    pub fn disable_ordering(&self, has_setting: bool) -> io::Result<()> {
+        let journal = self.disk().journal();
+        let was_ordered = journal.remove()?;
+        if !self.check_setting(&journal, has_setting)? && was_ordered {
+            tracing::info!("this node has no ordered databases any more, and has left their group");
+        }
+        Ok(())
+    }
+
+    /// Returns whether the node may have lost the majority setting. It then reports a finding, and leaves the directory's marks as
+    /// they are, so that the next start finds the same.
+    fn check_setting(&self, journal: &JournalFile, has_setting: bool) -> io::Result<bool> {
+        let lacks_setting = !has_setting && journal.may_have_needed_majority()?;
+        self.ordering().lacks_setting.store(lacks_setting, Ordering::Relaxed);
+        if !lacks_setting {
+            journal.forget_removal()?;
+        }
+        Ok(lacks_setting)
+    }
+}

@@ -1,0 +1,133 @@
+//! Reports double pops, lost updates and concurrent ordered writes as incidents, and logs their counts. No line names a key, because
+//! a key can be a secret, such as a session id. Only findings name keys, to clients whose tokens may read them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::replica::{View, Visible};
+use causeway_protocol::types::Key;
+use causeway_protocol::types::key_name::database_of;
+use causeway_util::throttle::Throttle;
+use parking_lot::Mutex;
+
+use crate::observer::{NodeIncident, Observer};
+use crate::service::apart::{ApartHistory, Overlap};
+
+/// The least time between two log lines about one kind of event.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+struct EventCount {
+    since_start: u64,
+    lines: Throttle,
+}
+
+impl EventCount {
+    fn new() -> Self {
+        Self { since_start: 0, lines: Throttle::new(LOG_INTERVAL) }
+    }
+
+    /// Counts an event. Returns the count if a log line is due.
+    fn add(&mut self) -> Option<u64> {
+        self.since_start += 1;
+        self.lines.allows().then_some(self.since_start)
+    }
+}
+
+pub(crate) struct KeyWarnings {
+    observer: Arc<dyn Observer>,
+    apart: Arc<Mutex<ApartHistory>>,
+    double_pops: EventCount,
+    lost_updates: EventCount,
+    apart_writes: EventCount,
+    concurrent_writes: EventCount,
+}
+
+impl KeyWarnings {
+    pub(crate) fn new(observer: Arc<dyn Observer>, apart: Arc<Mutex<ApartHistory>>) -> Self {
+        Self {
+            observer,
+            apart,
+            double_pops: EventCount::new(),
+            lost_updates: EventCount::new(),
+            apart_writes: EventCount::new(),
+            concurrent_writes: EventCount::new(),
+        }
+    }
+
+    pub(crate) fn double_pop(&mut self, key: &Key) {
+        self.observer.incident(NodeIncident::DoublePop(key));
+        if let Some(count) = self.double_pops.add() {
+            tracing::warn!(
+                count,
+                database = database_of(key),
+                "consumers at this node and at a peer got the same element: see the finding 'double-pops'"
+            );
+        }
+    }
+
+    pub(crate) fn lost_update(&mut self, key: &Key) {
+        self.observer.incident(NodeIncident::LostUpdate(key));
+        if let Some(count) = self.lost_updates.add() {
+            tracing::warn!(
+                count,
+                database = database_of(key),
+                "an update was lost, because two nodes changed a key at once: see the finding 'lost-updates'"
+            );
+        }
+    }
+
+    /// Records a write apart of this node, or compares another ordered op with these writes.
+    pub(crate) fn ordered_op(&mut self, visible: &Visible, view: &View) {
+        let op = &*visible.op;
+        if visible.from.is_none() {
+            if self.apart.lock().record(op, visible.received) {
+                self.apart_writes.lines.reset();
+            }
+            if let Some(count) = self.apart_writes.add() {
+                tracing::info!(count, "this node has written apart: the writes merge when it has a primary again");
+            }
+            return;
+        }
+        // No partition gives two groups, so their writes are a fault whatever their keys.
+        let other_writer = visible.concurrent_with.map(|dot| dot.origin.node);
+        if op.dot.origin.node == NodeId::GROUP && other_writer == Some(NodeId::GROUP) {
+            let keys = op.entries.iter().map(|entry| &entry.key);
+            self.concurrent_write("two primaries have written, each with a majority", keys);
+        }
+        let overlap = self.apart.lock().compare(op, &view.ancestry);
+        match overlap {
+            Overlap::None => {}
+            Overlap::Merged(count) => tracing::info!(count, "the writes that this node ran apart have merged"),
+            Overlap::Keys(keys) => self.concurrent_write("both sides of a partition have written the same keys", keys),
+            Overlap::Unknown => self.observer.incident(NodeIncident::UnknownOverlap),
+        }
+    }
+
+    /// `before` is the view without the peer's state.
+    pub(crate) fn state_transfer(&self, before: &View) {
+        if self.apart.lock().awaits_other_side(before) {
+            self.observer.incident(NodeIncident::UnknownOverlap);
+        }
+    }
+
+    fn concurrent_write<'a>(&mut self, cause: &'static str, keys: impl IntoIterator<Item = &'a Key>) {
+        for key in keys {
+            self.observer.incident(NodeIncident::ConcurrentOrderedWrite { key, cause });
+            if let Some(count) = self.concurrent_writes.add() {
+                tracing::warn!(
+                    count,
+                    database = database_of(key),
+                    "{cause}: see the finding 'concurrent-ordered-writes'"
+                );
+            }
+        }
+    }
+}
+
+pub(crate) fn warn_of_resets(key: &str) {
+    tracing::warn!(
+        database = database_of(key),
+        "a delete took more incremented elements than one write can name: concurrent increments of the rest may bring back earlier ones"
+    );
+}

@@ -1,0 +1,33 @@
+//! Stores the end of the node's loading, and its cluster id. The replica has the rules for both.
+
+use causeway_protocol::replica::{ClusterId, View};
+use causeway_storage::DiskStorage;
+
+use super::committer::IdentityChange;
+
+/// What the identity file says, or will say when the committer has written it.
+pub(crate) struct StoredMembership {
+    is_loading: bool,
+    cluster_id: Option<ClusterId>,
+    /// The id that this node gives its cluster, if that is up to this node.
+    new_id: ClusterId,
+}
+
+impl StoredMembership {
+    pub(crate) fn at_start(disk: &DiskStorage, new_id: ClusterId) -> Self {
+        Self { is_loading: disk.is_loading(), cluster_id: disk.cluster_id(), new_id }
+    }
+
+    /// Returns what to store, if the view has changed since the last call.
+    pub(crate) fn take_change(&mut self, view: &View) -> Option<IdentityChange> {
+        let wanted = view.cluster_id.or(view.makes_cluster_id.then_some(self.new_id));
+        if let Some(id) = wanted.filter(|_| wanted != self.cluster_id) {
+            tracing::info!("this node's cluster has the id {id}");
+            self.cluster_id = wanted;
+            return Some(IdentityChange::ClusterId(id));
+        }
+        let has_loaded = self.is_loading && !view.is_loading;
+        self.is_loading = view.is_loading;
+        has_loaded.then_some(IdentityChange::Loaded)
+    }
+}

@@ -1,0 +1,152 @@
+//! Whether a node has caught up, since its start, with the peers that it reaches.
+//!
+//! The node has caught up with a peer when it has its first [horizon](PeerContact) for it: it has all ops that the peer's *first*
+//! answer named. The node does not wait for a peer that is away, or that stops pushing. But if that answer comes late, the node
+//! catches up again.
+//!
+//! Once the node has caught up with a peer, that is final. Otherwise a partition that heals would take the nodes of both sides out
+//! of service.
+//!
+//! A node is *new* until it has caught up once, in any start on its data directory. It may lack all data, so two rules are
+//! stricter. It does not serve while it is [stalled](CatchUp::Stalled). And empty peers, which may be new themselves, prove
+//! nothing as long as another peer has not answered.
+//! A new node is *joining* while it catches up.
+
+#[cfg(test)]
+mod tests;
+
+use causeway_protocol::causality::{NodeId, VersionVector};
+use causeway_protocol::replica::{LinkView, MonoMs, PeerContact, PeerFlow, SILENCE_MS};
+use tokio::sync::watch;
+
+/// In a busy cluster, each answer names a few ops that are just on their way. So a node that already serves goes on
+/// serving for this long after a peer's late first answer. It sends its clients away only if ops are still missing then.
+const IN_FLIGHT_MS: u64 = 500;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CatchUp {
+    /// A peer has neither answered nor failed yet, or is sending ops that this node missed.
+    UnderWay,
+    /// This peer answers, but does not send what this node missed: it can't reach this node, or does not list it. The node
+    /// serves what it has, unless it is new.
+    Stalled(NodeId),
+    /// The node has caught up with no peer, and no peer answers, except empty peers that a new node ignores. It serves what it has.
+    CutOff,
+    /// The node has caught up with a peer, and with all others that answer. Or it has no peers.
+    Done,
+}
+
+impl CatchUp {
+    /// Whether the node may lack older ops of a peer that it reaches.
+    pub fn is_behind(self) -> bool {
+        matches!(self, Self::UnderWay | Self::Stalled(_))
+    }
+}
+
+/// A new node can't catch up, because `peer` answers its requests but pushes no ops to it.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error(
+    "this node is new and can't catch up, because node {peer} answers but sends nothing: add this node to CAUSEWAY_PEERS \
+     of the other nodes and restart them, or let them reach its port"
+)]
+pub struct StalledJoin {
+    pub(crate) peer: NodeId,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct CatchUpStatus {
+    pub(crate) state: CatchUp,
+    /// Whether the node has never caught up.
+    pub(crate) is_new: bool,
+    /// Whether the state was [`CatchUp::Done`] at some time since the start.
+    pub(crate) was_done: bool,
+}
+
+/// Follows the owner's views, and publishes the node's [`CatchUp`].
+pub(crate) struct CatchUpTracker {
+    has_joined: bool,
+    /// For each link with whose peer the node has caught up, whether the peer was empty then.
+    was_empty: Vec<Option<bool>>,
+    status: watch::Sender<CatchUpStatus>,
+}
+
+impl CatchUpTracker {
+    pub(crate) fn new(peers: usize, is_new: bool) -> Self {
+        let state = if peers == 0 { CatchUp::Done } else { CatchUp::UnderWay };
+        let status = watch::Sender::new(CatchUpStatus { state, is_new, was_done: peers == 0 });
+        Self { has_joined: false, was_empty: vec![None; peers], status }
+    }
+
+    pub(crate) fn subscribe(&self) -> watch::Receiver<CatchUpStatus> {
+        self.status.subscribe()
+    }
+
+    /// Returns `true` once, when a new node has caught up with a peer.
+    pub(crate) fn take_joined(&mut self) -> bool {
+        std::mem::take(&mut self.has_joined)
+    }
+
+    /// Updates the status from the links of a view. The view must be published already, so that a node never reports that it has
+    /// caught up before readers can see the ops.
+    pub(crate) fn note_links(&mut self, now: MonoMs, links: &[LinkView]) {
+        if self.has_reached_all() {
+            return;
+        }
+        for (was_empty, link) in self.was_empty.iter_mut().zip(links).filter(|(_, link)| link.contact.has_caught_up) {
+            was_empty.get_or_insert_with(|| link.vector.as_ref().is_some_and(VersionVector::is_empty));
+        }
+        let before = *self.status.borrow();
+        let state = self.state_at(now, links, before);
+        if state == before.state {
+            return;
+        }
+        let is_done = state == CatchUp::Done;
+        self.has_joined |= is_done && before.is_new;
+        self.status.send_replace(CatchUpStatus {
+            state,
+            is_new: before.is_new && !is_done,
+            was_done: before.was_done || is_done,
+        });
+        match state {
+            CatchUp::UnderWay => tracing::info!("this node is catching up with its peers"),
+            CatchUp::Stalled(peer) if before.is_new => tracing::warn!("{}", StalledJoin { peer }),
+            CatchUp::Stalled(peer) => {
+                tracing::warn!("this node can't catch up: node {peer} answers, but sends nothing")
+            }
+            CatchUp::CutOff => tracing::info!("this node waits for its peers, and serves clients meanwhile"),
+            CatchUp::Done => tracing::info!(after_ms = now.0, "this node has caught up with its peers"),
+        }
+    }
+
+    fn has_reached_all(&self) -> bool {
+        self.was_empty.iter().all(Option::is_some)
+    }
+
+    fn state_at(&self, now: MonoMs, links: &[LinkView], before: CatchUpStatus) -> CatchUp {
+        let is_new = before.is_new;
+        let mut stalling_peer = None;
+        for link in links.iter().filter(|link| !link.contact.has_caught_up) {
+            let PeerContact { awaits_since, answered, .. } = link.contact;
+            if before.state == CatchUp::Done && awaits_since.is_none_or(|since| now.since(since) < IN_FLIGHT_MS) {
+                continue;
+            }
+            // A new node stays stalled for a while after the peer's last answer, because the peer may be restarting with this
+            // node in its list of peers.
+            let may_return = is_new && answered.is_some_and(|answered| now.since(answered) < SILENCE_MS);
+            match link.contact.flow(now) {
+                PeerFlow::Sending => return CatchUp::UnderWay,
+                PeerFlow::Unknown if link.away_since.is_none() => return CatchUp::UnderWay,
+                PeerFlow::Stalled => stalling_peer = stalling_peer.or(link.node),
+                PeerFlow::Away if may_return => stalling_peer = stalling_peer.or(link.node),
+                PeerFlow::Current | PeerFlow::Away | PeerFlow::Unknown => {}
+            }
+        }
+        let needs_data = is_new && !self.has_reached_all();
+        let has_reached_one = self.was_empty.iter().flatten().any(|was_empty| !(needs_data && *was_empty));
+        match stalling_peer {
+            Some(peer) => CatchUp::Stalled(peer),
+            None if has_reached_one => CatchUp::Done,
+            None => CatchUp::CutOff,
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! The peers that are catching up through a state transfer, and the ops that they still lack: their *backlogs*.
+//!
+//! Clients may write more than the log's limit during one transfer. If a node then trimmed these ops, the peer would need another
+//! transfer, and so on for ever. So every node keeps a peer's backlog from the start of its transfer, whoever sends that, until the backlog is
+//! small. That ends early if the peer makes no progress, or if the disk runs short of room.
+
+use std::time::{Duration, Instant};
+
+use causeway_protocol::causality::Dot;
+use causeway_protocol::replica::{LinkView, View};
+use causeway_storage::LogSection;
+
+/// A peer that makes no progress for so long loses its backlog. This outlasts a short cut or a restart.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// The backlog of each peer, in the configured order.
+#[derive(Default)]
+pub(crate) struct PeerBacklogs(Vec<Option<PeerBacklog>>);
+
+struct PeerBacklog {
+    /// The first op of each origin that the peer lacked at the last check.
+    awaited: Vec<Dot>,
+    advanced: Instant,
+}
+
+impl PeerBacklogs {
+    /// Follows the peers' progress. A backlog ends when it has at most `small_bytes` in the closed `sections`.
+    pub(crate) fn update(&mut self, view: &View, sections: &[LogSection], small_bytes: u64, now: Instant) {
+        self.0.resize_with(view.links.len(), || None);
+        for (backlog, link) in self.0.iter_mut().zip(&view.links) {
+            if link.is_receiving_state && link.away_since.is_none() {
+                *backlog = Some(PeerBacklog { awaited: awaited(view, link), advanced: now });
+            } else if let Some(known) = backlog {
+                let before = std::mem::replace(&mut known.awaited, awaited(view, link));
+                if before.iter().any(|dot| !known.awaited.contains(dot)) {
+                    known.advanced = now;
+                }
+                let lacked = sections.iter().rev().take_while(|section| !view.has(link, &section.vector));
+                let is_small =
+                    !link.is_receiving_state && lacked.map(|section| section.bytes).sum::<u64>() <= small_bytes;
+                backlog.take_if(|known| is_small || now - known.advanced >= PATIENCE);
+            }
+        }
+    }
+
+    /// Iterates over the indexes of the links whose peers are catching up.
+    pub(crate) fn links(&self) -> impl Iterator<Item = usize> {
+        self.0.iter().enumerate().filter(|(_, backlog)| backlog.is_some()).map(|(link, _)| link)
+    }
+
+    pub(crate) fn include(&self, section: &LogSection, view: &View) -> bool {
+        self.links().any(|link| !view.has(&view.links[link], &section.vector))
+    }
+}
+
+fn awaited(view: &View, link: &LinkView) -> Vec<Dot> {
+    view.lacks(link).iter().map(|ops| ops.origin.dot(ops.first)).collect()
+}

@@ -1,0 +1,201 @@
+//! The writes that this node has run apart: its own ops with the mark of an ordered write.
+//!
+//! Such a write is normal in a partition. It matters only if another side has written the same key. Each op that is concurrent with
+//! one of this node arrives here after it. So the writer alone can find all such keys, by comparing the ordered ops of other origins
+//! with its own:
+//!
+//! ```text
+//! g1 <- g2 (id) <- g3 (cart)      the group's ops lack a1 and a2
+//!   ^-- a1 (id) <- a2 (page)      this node wrote apart: it reports `id` when g2 arrives
+//! ```
+//!
+//! The node can't tell if it has forgotten the keys of an op that the other writer lacked, or if a state transfer hides the other
+//! side's ops.
+
+use std::collections::HashMap;
+use std::hash::BuildHasher;
+
+use causeway_protocol::causality::{Ancestry, Dot, NodeId, Origin, VersionVector, WallMs};
+use causeway_protocol::format;
+use causeway_protocol::format::group::reports::ApartWrites;
+use causeway_protocol::replica::{Op, OpRange, View};
+use causeway_protocol::types::Key;
+use causeway_storage::{BatchLimit, DiskStorage};
+
+/// An incident ends when the node has not written apart for so long.
+const INCIDENT_GAP_MS: u64 = 60_000;
+/// The most keys that the node remembers. They take about 4 MiB.
+const MAX_KEYS: usize = 100_000;
+/// A start reads at most so much of the node's last ops.
+const RECOVERY_LIMIT: BatchLimit = BatchLimit { ops: 4_096, bytes: 8 << 20 };
+
+#[derive(Default)]
+pub(crate) struct ApartHistory {
+    /// `None` if the node has not written apart since its start.
+    pub(crate) counts: Option<ApartWrites>,
+    /// The last write apart of each key, by the key's hash.
+    keys: HashMap<u64, Dot>,
+    /// The own ops that may have run apart, and whose keys are unknown.
+    forgotten: VersionVector,
+    /// The ops of `keys` and of `forgotten`.
+    all: VersionVector,
+    /// The number of writes apart since the last op of the group that depended on `all`.
+    unmerged: u64,
+    /// An origin whose ops depend on `all`. Its further ops need no comparison.
+    informed: Option<Origin>,
+}
+
+/// How an ordered op of another origin relates to this node's writes apart.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Overlap<'a> {
+    None,
+    /// The op is the group's first that depends on this many writes apart.
+    Merged(u64),
+    /// Both have written these keys concurrently.
+    Keys(Vec<&'a Key>),
+    Unknown,
+}
+
+impl ApartHistory {
+    /// Reads the last ops of the node's previous process from the log, because a node can restart during a partition.
+    pub(crate) fn recover(own: NodeId, view: &View, disk: &DiskStorage) -> Self {
+        let mut history = Self::default();
+        let mut ops = Vec::new();
+        for last in view.vector.entries_of(own) {
+            let read = last_ops(last, RECOVERY_LIMIT.ops as u64, view, disk);
+            match last.counter - read.len() as u64 {
+                0 => view.ancestry.parents(last.origin).iter().for_each(|parent| history.forgotten.raise(*parent)),
+                unread => history.forgotten.raise(last.origin.dot(unread)),
+            }
+            ops.extend(read.into_iter().filter(|op| op.is_ordered));
+        }
+        history.all = history.forgotten.clone();
+        ops.iter().for_each(|op| history.remember(op));
+        if !ops.is_empty() {
+            // Only learns whether the writes have merged. The previous process has reported their overlap.
+            for op in view.vector.entries_of(NodeId::GROUP).flat_map(|last| last_ops(last, 1, view, disk)) {
+                history.compare(&op, &view.ancestry);
+            }
+        }
+        history
+    }
+
+    /// Records a write apart. Returns whether it is the first of a partition, as far as the node knows.
+    pub(crate) fn record(&mut self, op: &Op, now: WallMs) -> bool {
+        let is_first = self.unmerged == 0 || self.counts.is_none();
+        let counts = self.counts.get_or_insert_default();
+        if now.0.abs_diff(counts.last_written_ms) >= INCIDENT_GAP_MS {
+            counts.first_written_ms = now.0;
+        }
+        counts.last_written_ms = now.0;
+        counts.writes += 1;
+        self.remember(op);
+        is_first
+    }
+
+    fn remember(&mut self, op: &Op) {
+        if self.unmerged == 0 {
+            self.forget();
+        }
+        self.all.raise(op.dot);
+        self.unmerged += 1;
+        self.informed = None;
+        for entry in &op.entries {
+            self.keys.insert(self.keys.hasher().hash_one(&entry.key), op.dot);
+            if self.keys.len() > MAX_KEYS {
+                return self.forget();
+            }
+        }
+    }
+
+    fn forget(&mut self) {
+        self.keys.clear();
+        self.forgotten = self.all.clone();
+    }
+
+    /// Compares an ordered op that has come from a peer or from the group.
+    pub(crate) fn compare<'a>(&mut self, op: &'a Op, ancestry: &Ancestry) -> Overlap<'a> {
+        if self.all.is_empty() || self.informed == Some(op.dot.origin) {
+            return Overlap::None;
+        }
+        // An ordered op names its writer's whole version vector.
+        let of_writer: VersionVector = op.deps.iter().copied().chain([op.dot]).collect();
+        if ancestry.includes(&of_writer, &self.all) {
+            self.informed = Some(op.dot.origin);
+            let has_merged = op.dot.origin.node == NodeId::GROUP && self.unmerged > 0;
+            return if has_merged { Overlap::Merged(std::mem::take(&mut self.unmerged)) } else { Overlap::None };
+        }
+        let is_concurrent = |key: &&Key| {
+            self.keys.get(&self.keys.hasher().hash_one(key)).is_some_and(|own| !ancestry.covers(&of_writer, *own))
+        };
+        let keys = Vec::from_iter(op.entries.iter().map(|entry| &entry.key).filter(is_concurrent));
+        if !keys.is_empty() {
+            Overlap::Keys(keys)
+        } else if ancestry.includes(&of_writer, &self.forgotten) {
+            Overlap::None
+        } else {
+            Overlap::Unknown
+        }
+    }
+
+    /// Whether a peer may have ordered ops that are concurrent with a write apart, and that this node has not compared.
+    pub(crate) fn awaits_other_side(&self, view: &View) -> bool {
+        let is_stable = |dot| view.stable_ops.as_ref().is_some_and(|stable| stable.has(dot));
+        self.unmerged > 0 && !self.all.entries().all(is_stable)
+    }
+}
+
+/// Returns up to `count` ops that end with `last`. Returns fewer if they are large, and none if they can't be read.
+fn last_ops(last: Dot, count: u64, view: &View, disk: &DiskStorage) -> Vec<Op> {
+    let in_log = last.counter.saturating_sub(view.ancestry.covered_up_to(&view.floor, last.origin));
+    let range = |count: u64| [OpRange { origin: last.origin, first: last.counter - count + 1, last: last.counter }];
+    let mut counts = std::iter::successors(Some(count.min(in_log)), |count| Some(count / 2)).take_while(|it| *it > 0);
+    let is_short = |bytes| bytes <= RECOVERY_LIMIT.bytes as u64;
+    let fits = |count: &u64| disk.has_ops(&range(*count)) && disk.op_bytes(&range(*count)).is_ok_and(is_short);
+    let stored = counts.find(fits).and_then(|count| disk.ops(&range(count), RECOVERY_LIMIT).ok()).unwrap_or_default();
+    let ops: Result<Vec<Op>, _> = stored.iter().map(|op| format::op::decode(&op.bytes)).collect();
+    ops.ok().filter(|ops| ops.last().is_some_and(|op| op.dot == last)).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use causeway_protocol::causality::{Hlc, Incarnation};
+    use causeway_protocol::types::Entry;
+
+    use super::*;
+
+    fn op(node: NodeId, counter: u64, deps: &[&Op], keys: impl IntoIterator<Item = usize>) -> Op {
+        let entries = keys.into_iter().map(|key| Entry::new(key.to_string().into(), None, Vec::new())).collect();
+        let plain = Op::new(Origin::new(node, Incarnation(1)).dot(counter), Hlc::default(), entries);
+        Op { deps: deps.iter().map(|op| op.dot).collect(), is_ordered: true, ..plain }
+    }
+
+    #[test]
+    fn only_concurrent_writes_of_one_key_overlap() {
+        let mut history = ApartHistory::default();
+        let ancestry = Ancestry::new();
+        let first = op(NodeId(2), 1, &[], [1]);
+        let second = op(NodeId(2), 2, &[], [2]);
+        assert!(history.record(&first, WallMs(1)));
+        assert!(!history.record(&second, WallMs(2)));
+
+        assert_eq!(history.compare(&op(NodeId::GROUP, 1, &[], [3]), &ancestry), Overlap::None);
+        let both = op(NodeId::GROUP, 2, &[&first], [1, 2]);
+        assert_eq!(history.compare(&both, &ancestry), Overlap::Keys(vec![&"2".into()]));
+        assert_eq!(history.compare(&op(NodeId::GROUP, 3, &[&second], [2]), &ancestry), Overlap::Merged(2));
+
+        assert!(history.record(&op(NodeId(2), 3, &[], [4]), WallMs(3)));
+        assert_eq!(history.compare(&op(NodeId::GROUP, 4, &[&second], [2]), &ancestry), Overlap::None);
+        assert_eq!(history.compare(&op(NodeId(1), 1, &[], [2]), &ancestry), Overlap::Unknown);
+    }
+
+    #[test]
+    fn overlap_is_unknown_beyond_the_limit_of_keys() {
+        let other = op(NodeId::GROUP, 1, &[], [0]);
+        for (keys, overlap) in [(MAX_KEYS, Overlap::None), (MAX_KEYS + 1, Overlap::Unknown)] {
+            let mut history = ApartHistory::default();
+            history.record(&op(NodeId(2), 1, &[], 1..=keys), WallMs(1));
+            assert_eq!(history.compare(&other, &Ancestry::new()), overlap);
+        }
+    }
+}

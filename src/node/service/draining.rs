@@ -1,0 +1,141 @@
+//! Draining: a node that is to be stopped for good takes no more client writes, so that the other nodes can get all it
+//! has. Reads and replication go on. Draining is not stored: a restart ends it.
+//!
+//! Only the node that wrote a stale value to a cache is sure to clean it up. So a node with caches drains in three stages. First
+//! the peers get its writes. Then it gets all ops that the peers have by then, which include each delete that is concurrent with
+//! its writes, and it cleans up. The drain ends when the peers have the clean-ups.
+
+use std::sync::atomic::Ordering;
+
+use causeway_protocol::causality::{NodeId, VersionVector, WallMs};
+use causeway_protocol::replica::{LinkId, OpRange, View};
+use parking_lot::Mutex;
+
+use crate::admission::Admission;
+use crate::clock::wall_now;
+use crate::peers::contacts::Contacts;
+
+#[derive(Clone, Debug)]
+pub struct DrainProgress {
+    pub since: WallMs,
+    /// Writes that were accepted before the drain and are not answered yet. The clean-up of the caches counts as one.
+    pub writes_under_way: usize,
+    /// The configured peers that don't answer, or that lack ops which they must get before the drain ends.
+    pub behind: Vec<PeerBehind>,
+    /// Whether there are other configured nodes, and all of them are known to have everything.
+    pub done: bool,
+}
+
+/// A peer that is not known to have everything.
+#[derive(Clone, Debug)]
+pub struct PeerBehind {
+    /// Its id, if known.
+    pub node: Option<NodeId>,
+    /// Its configured address.
+    pub address: String,
+    /// How many ops it lacks by its last statement; `None` if it never made one. Can be 0 if the peer is away.
+    pub ops: Option<u64>,
+    /// Since when it does not answer.
+    pub away_since: Option<WallMs>,
+    /// Why it does not answer.
+    pub why: Option<String>,
+}
+
+/// The drain of this node, if one is under way.
+#[derive(Debug, Default)]
+pub(crate) struct Drain(Mutex<Option<DrainStart>>);
+
+#[derive(Debug)]
+struct DrainStart {
+    since: WallMs,
+    stage: DrainStage,
+}
+
+#[derive(Debug)]
+enum DrainStage {
+    /// The writes from before the drain are not all answered yet.
+    Writing,
+    /// The peers must get these ops, and a clean-up follows.
+    Sending(VersionVector),
+    /// This node must get the ops of these version vectors, and clean up after them.
+    CleaningUp(Vec<VersionVector>),
+    /// The peers must get these ops.
+    Ending(VersionVector),
+}
+
+impl DrainStage {
+    /// Returns the stage that follows, if this one has ended.
+    fn next(&self, view: &View, writes_under_way: usize) -> Option<Self> {
+        match self {
+            Self::Writing if writes_under_way > 0 => None,
+            Self::Writing if view.cache_agreement.undisputed.is_empty() => Some(Self::Ending(view.vector.clone())),
+            Self::Writing => Some(Self::Sending(view.vector.clone())),
+            Self::Sending(ops) => {
+                let of_peers = view.links.iter().filter_map(|link| link.vector.clone());
+                view.all_have(ops).then(|| Self::CleaningUp(of_peers.collect()))
+            }
+            Self::CleaningUp(of_peers) => {
+                let is_clean = of_peers.iter().all(|ops| view.includes(ops))
+                    && !view.suspects.concern(view.cache_agreement.undisputed);
+                (is_clean || view.read_only).then(|| Self::Ending(view.vector.clone()))
+            }
+            Self::Ending(_) => None,
+        }
+    }
+}
+
+impl Drain {
+    pub(crate) fn set(&self, admission: &Admission, is_draining: bool) {
+        let mut began = self.0.lock();
+        admission.is_draining.store(is_draining, Ordering::SeqCst);
+        let since = began.take().map_or_else(wall_now, |before| before.since);
+        *began = is_draining.then_some(DrainStart { since, stage: DrainStage::Writing });
+    }
+
+    /// Returns `None` if the node is not being drained.
+    pub(crate) fn progress(
+        &self,
+        admission: &Admission,
+        addresses: &[String],
+        contacts: &Contacts,
+    ) -> Option<DrainProgress> {
+        let Admission { views, writes, .. } = admission;
+        let mut began = self.0.lock();
+        let DrainStart { since, stage } = began.as_mut()?;
+        let mut writes_under_way = writes.requests();
+        // The view is read after the count, so it includes all writes answered by then.
+        let view = views.latest().clone();
+        if !view.cache_agreement.undisputed.is_empty() {
+            // Asks the peers to sync their last writes to caches at once, so that the drain need not wait for their timers.
+            views.hurry();
+        }
+        while let Some(next) = stage.next(&view, writes_under_way) {
+            *stage = next;
+        }
+        let all = match &*stage {
+            DrainStage::Sending(ops) | DrainStage::Ending(ops) => ops,
+            DrainStage::Writing | DrainStage::CleaningUp(_) => &view.vector,
+        };
+        writes_under_way += usize::from(matches!(stage, DrainStage::CleaningUp(_)));
+        let behind = peers_behind(&view, all, addresses, contacts);
+        let done = writes_under_way == 0 && behind.is_empty() && !view.links.is_empty();
+        Some(DrainProgress { since: *since, writes_under_way, behind, done })
+    }
+}
+
+fn peers_behind(view: &View, all: &VersionVector, addresses: &[String], contacts: &Contacts) -> Vec<PeerBehind> {
+    let behind = view.links.iter().enumerate().filter_map(|(index, link)| {
+        let lacks = view.lacks_of(link, all);
+        let has_all = link.vector.is_some() && lacks.is_empty();
+        // A peer that is away may have lost its disk since its last statement.
+        let is_heard = link.away_since.is_none();
+        (!has_all || !is_heard).then(|| PeerBehind {
+            node: link.node,
+            address: addresses.get(index).cloned().unwrap_or_default(),
+            ops: link.vector.as_ref().map(|_| lacks.iter().map(OpRange::count).sum()),
+            away_since: link.away_since,
+            why: link.away_since.and_then(|_| contacts.failure(LinkId(index))),
+        })
+    });
+    behind.collect()
+}

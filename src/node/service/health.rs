@@ -1,0 +1,210 @@
+//! What this node can do for clients at the moment: for writes, health checks, and the choice of the primary.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use causeway_protocol::roles::Fitness;
+use causeway_storage::DiskWaits;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::loading::Loading;
+use crate::admission::{Admission, SubmitError};
+use crate::channels::views::Views;
+use crate::limits::disk_reserve::{DiskReserveReached, Spender};
+use crate::peers::catch_up::{CatchUp, CatchUpStatus, StalledJoin};
+use crate::peers::state_transfer::Transfers;
+
+/// The longest time for which a request waits for the end of the loading, right after the start.
+const LOADING_WAIT: Duration = Duration::from_millis(400);
+
+/// What a node can do for clients. If several states apply, the one that is listed last here counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServiceState {
+    /// The node accepts writes, and has caught up or can't.
+    Serving,
+    /// The disk hangs. Writes wait for it, and reads go on.
+    Stalled,
+    /// The node is loading, may lack writes from before its start, or does not vote for its ordered databases yet.
+    CatchingUp,
+    Draining,
+    /// A commit failed, the node's id has no incarnation left, the disk reserve is reached, or the node is removed.
+    ReadOnly,
+}
+
+impl ServiceState {
+    pub const ALL: [Self; 5] = [Self::Serving, Self::Stalled, Self::CatchingUp, Self::Draining, Self::ReadOnly];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Serving => "serving",
+            Self::Stalled => "stalled",
+            Self::CatchingUp => "catching-up",
+            Self::Draining => "draining",
+            Self::ReadOnly => "read-only",
+        }
+    }
+}
+
+pub struct NodeHealth {
+    pub(crate) views: Arc<Views>,
+    pub(crate) admission: Arc<Admission>,
+    pub(crate) disk_waits: Arc<DiskWaits>,
+    pub(crate) catch_up: watch::Receiver<CatchUpStatus>,
+    pub(crate) transfers: Arc<Transfers>,
+    /// Set from the start of a node with ordered databases until it [is ready](causeway_consensus::GroupView::is_ready).
+    pub(crate) awaits_group: AtomicBool,
+    /// Saves each request a look at the view, because loading never begins again.
+    pub(crate) has_loaded: AtomicBool,
+    pub(crate) addresses: Arc<[String]>,
+}
+
+impl NodeHealth {
+    pub fn state(&self) -> ServiceState {
+        match self.state_of_store() {
+            ServiceState::Serving if self.awaits_group() => ServiceState::CatchingUp,
+            ServiceState::Serving if self.disk_stall().is_some() => ServiceState::Stalled,
+            state => state,
+        }
+    }
+
+    /// Returns how long the node has been waiting for its disk, if that is over [the limit](causeway_storage::MAX_DISK_WAIT).
+    pub fn disk_stall(&self) -> Option<Duration> {
+        self.disk_waits.stall()
+    }
+
+    pub fn awaits_group(&self) -> bool {
+        self.awaits_group.load(Ordering::Relaxed)
+    }
+
+    /// Returns the state without regard to the group or to a stalled disk. The group detects a stall with its own watchdog.
+    fn state_of_store(&self) -> ServiceState {
+        let view = self.views.latest().clone();
+        if view.read_only || view.out_of_incarnations || self.has_room().is_err() || self.is_removed() {
+            ServiceState::ReadOnly
+        } else if self.is_draining() {
+            ServiceState::Draining
+        } else if self.catch_up() == CatchUp::UnderWay || self.is_joining() {
+            ServiceState::CatchingUp
+        } else {
+            ServiceState::Serving
+        }
+    }
+
+    /// Whether the node is fit to be the group's primary. It stays so if it catches up again for a peer that answers late: the
+    /// group has its own log, and that peer may have a narrow link.
+    pub(crate) fn serves_group(&self) -> bool {
+        match self.state_of_store() {
+            ServiceState::CatchingUp => self.catches_up_again(),
+            state => state == ServiceState::Serving,
+        }
+    }
+
+    pub(crate) fn fitness(&self) -> Fitness {
+        match self.state() {
+            ServiceState::Serving => Fitness::Serving,
+            ServiceState::Stalled => Fitness::ReadOnly,
+            ServiceState::ReadOnly if !self.is_draining() && !self.is_removed() => Fitness::ReadOnly,
+            ServiceState::CatchingUp | ServiceState::ReadOnly | ServiceState::Draining => Fitness::Unfit,
+        }
+    }
+
+    /// Returns the reason why the node takes no write at all, if there is one.
+    pub fn check_writable(&self) -> Result<(), SubmitError> {
+        self.admission.check_writable()
+    }
+
+    /// Checks whether the disk has space for writes.
+    pub fn has_room(&self) -> Result<(), DiskReserveReached> {
+        self.admission.disk_reserve.take(0, Spender::ClientWrite)
+    }
+
+    /// Fails if the disk is too full to take ops from peers. The ops of a forwarded write could then not come back to this node.
+    pub(crate) fn check_takes_ops(&self) -> Result<(), SubmitError> {
+        if self.admission.disk_reserve.refuses_peers() { Ok(self.has_room()?) } else { Ok(()) }
+    }
+
+    /// Whether the node has left the service, because its peers agree that it is removed.
+    pub fn is_removed(&self) -> bool {
+        self.views.latest().agreed_removals.has_this_node()
+    }
+
+    pub fn is_draining(&self) -> bool {
+        self.admission.check_not_draining().is_err()
+    }
+
+    /// Whether a state transfer to this node is under way. Costs nothing.
+    pub fn is_receiving_state(&self) -> bool {
+        self.transfers.is_receiving_state()
+    }
+
+    pub fn catch_up(&self) -> CatchUp {
+        self.catch_up.borrow().state
+    }
+
+    /// Whether the node had caught up, and then a further peer has answered.
+    pub fn catches_up_again(&self) -> bool {
+        let CatchUpStatus { state, was_done, .. } = *self.catch_up.borrow();
+        was_done && state == CatchUp::UnderWay && !self.is_loading()
+    }
+
+    /// Whether the node has created its data directory, and may still lack the cluster's data.
+    pub fn is_loading(&self) -> bool {
+        if self.has_loaded.load(Ordering::Acquire) {
+            return false;
+        }
+        let is_loading = self.views.latest().is_loading;
+        self.has_loaded.fetch_or(!is_loading, Ordering::Release);
+        is_loading
+    }
+
+    pub fn check_loaded(&self) -> Result<(), Loading> {
+        if !self.is_loading() {
+            return Ok(());
+        }
+        let catch_up = self.catch_up();
+        Err(Loading::of(&self.views.latest(), &self.addresses, catch_up))
+    }
+
+    /// Like [`check_loaded`](Self::check_loaded), but waits briefly during the first 2 s. A new cluster then refuses no request.
+    pub async fn until_loaded(&self) -> Result<(), Loading> {
+        if let Some(left) = self.views.start_wait_left().filter(|_| self.is_loading()) {
+            Box::pin(self.views.until(left.min(LOADING_WAIT), |view| !view.is_loading)).await;
+        }
+        self.check_loaded()
+    }
+
+    /// Whether the node has never caught up on its directory, and a peer belongs to another cluster. The node's own data is then
+    /// likely the wrong one.
+    pub fn is_foreign(&self) -> bool {
+        self.catch_up.borrow().is_new && self.views.latest().links.iter().any(|link| link.foreign.is_some())
+    }
+
+    /// Whether the node is loading or foreign, or has never caught up and may lack ops of a peer that answers.
+    pub(crate) fn is_joining(&self) -> bool {
+        let CatchUpStatus { state, is_new, .. } = *self.catch_up.borrow();
+        (is_new && state.is_behind()) || self.is_loading() || self.is_foreign()
+    }
+
+    pub fn check_join(&self) -> Result<(), StalledJoin> {
+        match *self.catch_up.borrow() {
+            CatchUpStatus { state: CatchUp::Stalled(peer), is_new: true, .. } => Err(StalledJoin { peer }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether reads may lack older writes of a peer: after the start, or during any state transfer to this node.
+    pub fn expects_older_writes(&self) -> bool {
+        self.catch_up().is_behind() || self.is_receiving_state() || self.is_loading()
+    }
+
+    /// Waits while the node is catching up, but only during the first 2 s after its start. A loading node waits less.
+    pub async fn wait_for_catch_up(&self) {
+        let Ok(()) = self.until_loaded().await else { return };
+        let Some(left) = self.views.start_wait_left() else { return };
+        let mut status = self.catch_up.clone();
+        // After the time limit, and on a node that has ended, the request goes on with what the node has.
+        let _ = timeout(left, status.wait_for(|status| status.state != CatchUp::UnderWay)).await;
+    }
+}

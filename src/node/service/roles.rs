@@ -1,0 +1,175 @@
+//! Which nodes the Sentinel names `nearest`, `local` and `primary` stand for. docs/redis/failover.md describes them for users.
+//!
+//! A node with a [`ClientAddress`] or ordered databases asks each peer for its [`RoleReport`] several times a second;
+//! `replication` makes the calls. [`causeway_protocol::roles`] has the rule. Its results are the [`Directory`], from which the Redis port
+//! answers. A role report also carries the voter report for the [consensus group](super::ordering). If there is a group, it names
+//! the primary. Nothing is stored.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use causeway_consensus::{ConsensusGroup, PeerNews};
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::format::role::{ClientAddress, OrderedSettings, RoleReport, SentinelDemand};
+use causeway_protocol::replica::LinkId;
+use causeway_protocol::roles::{Directory, Fitness, RoleChoice};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::health::NodeHealth;
+use crate::channels::views::Views;
+
+pub struct Roles {
+    own: NodeId,
+    views: Arc<Views>,
+    health: Arc<NodeHealth>,
+    choice: Mutex<RoleChoice>,
+    directory: watch::Sender<Directory>,
+    ordered: OnceLock<OrderedRole>,
+    has_resigned: AtomicBool,
+}
+
+/// The settings and the consensus group of a node with ordered databases.
+pub(crate) struct OrderedRole {
+    pub(crate) settings: OrderedSettings,
+    pub(crate) group: Arc<ConsensusGroup>,
+}
+
+impl Roles {
+    pub(crate) fn new(own: NodeId, peers: usize, views: Arc<Views>, health: Arc<NodeHealth>) -> Self {
+        Self {
+            own,
+            views,
+            health,
+            choice: Mutex::new(RoleChoice::new(own, peers)),
+            directory: watch::Sender::default(),
+            ordered: OnceLock::new(),
+            has_resigned: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) fn own(&self) -> NodeId {
+        self.own
+    }
+
+    pub(crate) fn order(&self, ordered: OrderedRole) {
+        let has_peers = !self.views.latest().links.is_empty();
+        self.health.awaits_group.store(has_peers, Ordering::Relaxed);
+        self.ordered.get_or_init(|| ordered);
+        self.choose(|_| {});
+    }
+
+    pub(crate) fn ordered(&self) -> Option<&OrderedRole> {
+        self.ordered.get()
+    }
+
+    /// Sets the addresses by which clients reach this node. The node then takes part in the choice of the primary.
+    pub fn advertise(&self, redis: ClientAddress, sentinel: Option<ClientAddress>) {
+        self.choose(|choice| choice.advertise(redis, sentinel));
+    }
+
+    /// Tells the peers that this node has no Redis port. Their group then does not wait for it.
+    pub fn set_http_only(&self) {
+        self.choose(RoleChoice::set_http_only);
+    }
+
+    /// Passes on a peer's report and how long it took; `None` if the peer does not answer.
+    pub fn hear(&self, link: LinkId, answer: Option<(RoleReport, Duration)>) {
+        if let Some(ordered) = self.ordered() {
+            let news = answer.as_ref().and_then(|(report, took)| Some((self.news_in(report, link)?, *took)));
+            ordered.group.hear(link, news);
+        }
+        self.choose(|choice| choice.hear(link, answer));
+    }
+
+    /// Returns what a role report tells the group. A report without a voter report comes from a peer that has no ordered
+    /// databases, or from one whose release is too old. So the peer counts as an outsider only once it has answered a push in
+    /// this node's protocol.
+    fn news_in(&self, report: &RoleReport, link: LinkId) -> Option<PeerNews> {
+        if report.node == self.own.0 {
+            return None;
+        }
+        if let Some(voter) = &report.voter {
+            return Some(PeerNews::Voter(voter.clone().into()));
+        }
+        if report.is_http_only {
+            return Some(PeerNews::HttpOnly(NodeId(report.node)));
+        }
+        let has_answered_push = self.views.latest().links[link.0].protocol.is_some();
+        has_answered_push.then_some(PeerNews::Outsider(NodeId(report.node)))
+    }
+
+    /// Returns the report for this node's peers.
+    pub fn report(&self) -> RoleReport {
+        self.choose(|_| {})
+    }
+
+    /// Returns the directory for a client that asks for these names.
+    pub fn directory(&self, demand: SentinelDemand) -> Directory {
+        self.choose(|choice| choice.note_demand(demand));
+        self.directory.borrow().clone()
+    }
+
+    /// The receiver sees a change of the node's [health](NodeHealth) only after the next call of a method of this module.
+    pub fn watch_directory(&self) -> watch::Receiver<Directory> {
+        self.directory.subscribe()
+    }
+
+    pub fn is_primary(&self) -> bool {
+        self.report().claims()
+    }
+
+    /// Makes this node unfit to be the primary, for good.
+    pub(crate) fn resign(&self) {
+        self.has_resigned.store(true, Ordering::Relaxed);
+        self.choose(|_| {});
+    }
+
+    /// Runs `change`, chooses the roles again, publishes the directory, and returns this node's report.
+    pub(crate) fn choose(&self, change: impl FnOnce(&mut RoleChoice)) -> RoleReport {
+        let mut choice = self.choice.lock();
+        change(&mut choice);
+        let before = choice.report().primary;
+        let now = self.views.mono_time();
+        let is_unavailable = self.ordered().is_some_and(|ordered| self.follow_group(ordered, &mut choice));
+        let fitness = match self.health.fitness() {
+            _ if self.has_resigned.load(Ordering::Relaxed) => Fitness::Unfit,
+            Fitness::Serving if is_unavailable => Fitness::Local,
+            Fitness::ReadOnly if is_unavailable => Fitness::LocalReadOnly,
+            fitness => fitness,
+        };
+        choice.decide(now, fitness);
+        let report = choice.report();
+        let directory = choice.directory();
+        if let Some(primary) = report.primary.filter(|primary| Some(*primary) != before) {
+            tracing::info!(term = report.term, "node {primary} is the primary");
+        }
+        self.directory.send_if_modified(|published| {
+            let is_new = *published != *directory;
+            if shares_address(directory) && !shares_address(published) {
+                tracing::warn!(
+                    "a peer has the same CAUSEWAY_REDIS_ADVERTISE, so clients get the wrong node: give each its own"
+                );
+            }
+            published.clone_from(directory);
+            is_new
+        });
+        report.clone()
+    }
+
+    /// Passes the group's status to `choice`, and its readiness to the node's health. Returns whether clients of ordered
+    /// databases should use another node.
+    fn follow_group(&self, ordered: &OrderedRole, choice: &mut RoleChoice) -> bool {
+        let group = ordered.group.views().borrow().clone();
+        choice.appoint(ordered.group.report(), &group.status);
+        if group.is_ready {
+            self.health.awaits_group.store(false, Ordering::Relaxed);
+        }
+        group.is_unavailable
+    }
+}
+
+fn shares_address(directory: &Directory) -> bool {
+    directory.peers.iter().any(|peer| directory.own.as_ref() == Some(&peer.redis))
+}

@@ -1,8 +1,0 @@
-//! The node's side of a state transfer: it receives a peer's chunks, and records the progress in both directions.
-//! `replication::state_transfer` sends the chunks.
-
-mod progress;
-mod receiver;
-
-pub use progress::{TransferProgress, TransferTotals, Transfers};
-pub(super) use receiver::{ChunkSpace, ReceiveAction, ReceivingNode, TransferReceiver};

@@ -1,0 +1,138 @@
+//! The workers of a node that has caches: they sync the log, watch the disk, count the size, evict, and clean up.
+
+mod clean_up;
+mod eviction;
+mod excess;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use causeway_protocol::replica::{CacheRoom, Input};
+use causeway_util::background::{Worker, WorkerState};
+use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
+
+use self::clean_up::CleanUpWorker;
+use self::eviction::EvictionWorker;
+use crate::handle::NodeHandle;
+use crate::observer::Observer;
+
+/// With the time that a sync takes, a power cut loses less than a second of writes.
+const SYNC_INTERVAL: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// After a count, the next one waits so many times as long as it took.
+const COUNT_PAUSE_FACTOR: u32 = 10;
+
+/// The headroom has the bytes that a compaction may take, and some more for the writes that are under way.
+const MAX_COMPACTION_BYTES: u64 = 1_280 << 20;
+const UNDER_WAY_BYTES: u64 = 64 << 20;
+/// Near the headroom, the limit falls by an eighth in each such interval. The store needs that time to give space back.
+const SHRINK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Starts the workers of the caches, if the node has any caches.
+pub(super) fn spawn_workers(node: &NodeHandle, observer: Arc<dyn Observer>) {
+    if node.caches().configured().is_empty() {
+        return;
+    }
+    if node.caches().configured().has(0) {
+        tracing::warn!("database 0 is a cache (CAUSEWAY_REDIS_CACHE), so the keys of the HTTP API are evicted, too");
+    }
+    LogSyncWorker { node: node.clone() }.spawn();
+    HeadroomWorker { node: node.clone(), next_shrink: Instant::now() }.spawn();
+    CacheSizeWorker { node: node.clone(), next_count: Instant::now() }.spawn();
+    EvictionWorker::new(node.clone(), observer).spawn();
+    CleanUpWorker { node: node.clone() }.spawn();
+}
+
+/// Syncs the ops whose commits have skipped the sync.
+struct LogSyncWorker {
+    node: NodeHandle,
+}
+
+impl Worker for LogSyncWorker {
+    const NAME: &str = "the sync of the log";
+
+    async fn work(&mut self) -> WorkerState {
+        let view = self.node.view();
+        let syncing = self.node.clone();
+        // After a failure, the store's next check makes the node read-only.
+        if view.synced.is_some() && matches!(spawn_blocking(move || syncing.disk().sync_log()).await, Ok(Ok(()))) {
+            self.node.shared.inbox.feed(Input::Synced(view.after_sync()));
+        }
+        WorkerState::Idle(SYNC_INTERVAL)
+    }
+
+    fn wakeup(&self) -> Option<&Notify> {
+        Some(&self.node.views().sync_requests)
+    }
+}
+
+/// Lowers the limit of the caches while the free space of the disk is near the headroom.
+struct HeadroomWorker {
+    node: NodeHandle,
+    next_shrink: Instant,
+}
+
+impl Worker for HeadroomWorker {
+    const NAME: &str = "the check of the disk's space for caches";
+
+    async fn work(&mut self) -> WorkerState {
+        let node = &self.node;
+        let caches = node.caches();
+        let asking = node.clone();
+        let space = spawn_blocking(move || asking.shared.storage.disk_space()).await;
+        let free = if let Ok(Ok(space)) = space { space.free } else { u64::MAX };
+        let spare = free.saturating_sub(node.min_free_bytes());
+        let headroom = UNDER_WAY_BYTES + node.disk().key_bytes().min(MAX_COMPACTION_BYTES);
+        let is_near = spare < headroom + headroom / 4;
+        let is_within = spare < headroom;
+        if !is_near {
+            caches.limit.store(caches.max_bytes(), Relaxed);
+        } else if self.next_shrink <= Instant::now() {
+            caches.limit.store(caches.max_bytes().min(caches.size.bytes() / 8 * 7), Relaxed);
+            self.next_shrink = Instant::now() + SHRINK_INTERVAL;
+        }
+        caches.is_near_headroom.store(is_near, Relaxed);
+        let room = match is_within {
+            false => CacheRoom::Free,
+            true if spare > 0 && caches.limit.load(Relaxed) > 0 => CacheRoom::Awaited,
+            true => CacheRoom::Exhausted,
+        };
+        if std::mem::replace(&mut *caches.room.lock(), room) != room {
+            node.shared.inbox.feed(Input::CacheRoom(room));
+        }
+        if caches.check_room().is_ok() {
+            caches.has_waited_in_vain.store(false, Relaxed);
+            caches.has_waiting_write.store(false, Relaxed);
+        }
+        // A peer's disk may have room again, too.
+        caches.changed.notify_waiters();
+        WorkerState::Idle(CHECK_INTERVAL)
+    }
+}
+
+/// Counts the bytes of the caches when their databases have changed, or their size is in doubt.
+struct CacheSizeWorker {
+    node: NodeHandle,
+    next_count: Instant,
+}
+
+impl Worker for CacheSizeWorker {
+    const NAME: &str = "the count of the caches' size";
+
+    async fn work(&mut self) -> WorkerState {
+        let size = &self.node.caches().size;
+        let databases = self.node.view().caches;
+        if databases != size.databases() || (size.is_in_doubt() && self.next_count <= Instant::now()) {
+            let counting = self.node.clone();
+            let began = Instant::now();
+            let count = move || counting.caches().size.count(databases, &*counting.shared.storage);
+            if !matches!(spawn_blocking(count).await, Ok(Ok(()))) {
+                size.doubt();
+            }
+            self.next_count = Instant::now() + began.elapsed() * COUNT_PAUSE_FACTOR;
+        }
+        WorkerState::Idle(CHECK_INTERVAL)
+    }
+}

@@ -1,0 +1,24 @@
+//! The [workers](Worker) that every node runs. They free space, and use the node through its handle as clients do.
+
+mod caches;
+mod expiry;
+mod sweeping;
+mod tombstones;
+
+use std::sync::Arc;
+
+use causeway_util::background::Worker;
+
+use self::expiry::ExpiryWorker;
+use self::sweeping::SweepWorker;
+use self::tombstones::TombstoneWorker;
+use crate::handle::NodeHandle;
+use crate::observer::Observer;
+
+/// Starts the workers on the current runtime. They keep the store open until the runtime stops.
+pub fn spawn_workers(node: &NodeHandle, observer: Arc<dyn Observer>) {
+    ExpiryWorker { node: node.clone(), observer: observer.clone() }.spawn();
+    TombstoneWorker { node: node.clone() }.spawn();
+    SweepWorker::new(node.clone()).spawn();
+    caches::spawn_workers(node, observer);
+}

@@ -1,0 +1,59 @@
+//! The worker that lets the store free the space of bulk removals, and migrate the elements of format 8. It writes no ops, so
+//! it also runs on a node that is cut off or drained.
+
+use std::time::{Duration, Instant};
+
+use causeway_storage::StorageError;
+use causeway_util::background::{Worker, WorkerState};
+use tokio::task::spawn_blocking;
+
+use crate::handle::NodeHandle;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// With at most this many pending sweeps, the worker pauses after each round for as long as the round took. With more, it does not pause.
+const FEW_SWEEPS: usize = 4;
+/// While ops are written, the pauses are so many times as long.
+const BUSY_FACTOR: u32 = 4;
+
+pub(super) struct SweepWorker {
+    node: NodeHandle,
+    is_failing: bool,
+    /// The position of the log after the last round.
+    position: u64,
+}
+
+impl SweepWorker {
+    pub(super) fn new(node: NodeHandle) -> Self {
+        Self { node, is_failing: false, position: 0 }
+    }
+}
+
+impl Worker for SweepWorker {
+    const NAME: &str = "the sweep of removed elements";
+
+    async fn work(&mut self) -> WorkerState {
+        let sweeping = self.node.clone();
+        let began = Instant::now();
+        let round = spawn_blocking(move || sweep(&sweeping)).await;
+        if !self.is_failing
+            && let Ok(Err(error)) = &round
+        {
+            tracing::warn!("can't free or migrate the records of elements; the node keeps trying: {error}");
+        }
+        self.is_failing = matches!(round, Ok(Err(_)));
+        let before = std::mem::replace(&mut self.position, self.node.view().position);
+        let pause = began.elapsed() * if self.position > before { BUSY_FACTOR } else { 1 };
+        match round {
+            Ok(Ok(true)) if self.node.disk().sweeps() > FEW_SWEEPS => WorkerState::Busy,
+            Ok(Ok(true)) => WorkerState::Idle(pause.min(CHECK_INTERVAL)),
+            _ => WorkerState::Idle(CHECK_INTERVAL),
+        }
+    }
+}
+
+/// Does one round of the work. Returns whether the store has advanced a sweep.
+fn sweep(node: &NodeHandle) -> Result<bool, StorageError> {
+    let storage = node.disk();
+    Ok(storage.sweeps() > 0 && storage.sweep()?)
+}
