@@ -1,6 +1,7 @@
 //! Starts the components of a node, each with its own options from the configuration, and stops them in order. Only wiring.
 
 mod allocator;
+mod options;
 mod servers;
 mod signals;
 
@@ -19,19 +20,16 @@ use causeway_http::HttpOptions;
 use causeway_net::listen::{ExpressThread, Workers};
 use causeway_net::security::guard::PeerGuard;
 use causeway_net::security::secrets;
-use causeway_node::{AdmissionLimit, NodeHandle, NodeOptions, Observer, ObserverPair, RunningNode};
+use causeway_node::{NodeHandle, NodeOptions, Observer, ObserverPair, RunningNode};
 use causeway_observability::findings::{self, SymptomSources};
 use causeway_observability::metrics::clock::ClockWorker;
 use causeway_observability::metrics::{self, NodeMetrics};
 use causeway_observability::telemetry::{LogFormat, LogQueue, Telemetry, TelemetryError};
-use causeway_protocol::replica::{COMMON_OP_BYTES, CacheSettings, ReplicaOptions, Seed};
-use causeway_protocol::types::RemovalBudgets;
 use causeway_redis::RedisMetrics;
 use causeway_replication::SenderOptions;
-use causeway_status::{Inspector, Recorder, StatusOptions};
+use causeway_status::{Inspector, Recorder};
 use causeway_storage::{DiskOptions, DiskStorage, OpenError, StoreIdentity};
 use causeway_util::background::{self, Worker};
-use causeway_util::budget::Account;
 use futures_util::future::join_all;
 use prometheus::Registry;
 use tokio::runtime::{Handle, Runtime};
@@ -40,6 +38,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
 use tracing::{Instrument, Span, error, info, info_span, warn};
 
+use self::options::{node_options, sender_options, status_options};
 use self::servers::{ListenerTask, ServerComponents, bind, http_options, serve};
 use self::signals::Signals;
 
@@ -158,8 +157,7 @@ async fn start_and_stop(
     let options = node_options(&config)?;
     let metrics = Arc::new(NodeMetrics::register(&registry, options.clone(), REVISION));
     let recorder = Recorder::new(status_options(&config));
-    let observer = Arc::new(ObserverPair(telemetry.observer(), metrics.clone()));
-    let observer: Arc<dyn Observer> = Arc::new(ObserverPair(recorder.clone(), observer));
+    let observer = observe_with(recorder.clone(), &telemetry, metrics.clone());
     let start = info_span!("start");
     let opening = open_node(config.clone(), options, observer.clone(), start.clone());
     let mut running = tokio::select! {
@@ -211,14 +209,8 @@ async fn start_and_stop(
     Ok(run_until_signal(signals, changes.run(config.stops_on_change), running, servers, stop, telemetry).await)
 }
 
-fn sender_options(config: &Config, roles: Option<&ExpressThread>) -> SenderOptions {
-    SenderOptions {
-        state_bytes_per_second: NonZero::new(config.replication.state_bytes_per_second),
-        compresses: config.replication.compresses,
-        idle_timeout: Duration::from_millis(config.keep_alive_ms / 2),
-        role_runtime: roles.and_then(|express| express.workers.runtimes().next()),
-        ..SenderOptions::default()
-    }
+fn observe_with(recorder: Arc<Recorder>, telemetry: &Telemetry, metrics: Arc<NodeMetrics>) -> Arc<dyn Observer> {
+    Arc::new(ObserverPair(recorder, Arc::new(ObserverPair(telemetry.observer(), metrics))))
 }
 
 fn spawn_check_for_findings(
@@ -280,48 +272,6 @@ async fn run_until_signal(
     }
 }
 
-fn node_options(config: &Config) -> Result<NodeOptions, StartError> {
-    let peers = config.peers.iter().map(|peer| peer.id).collect();
-    Ok(NodeOptions {
-        replica: ReplicaOptions {
-            removed: config.removed.clone(),
-            max_siblings: config.limits.siblings,
-            max_op_bytes: max_op_bytes(config),
-            max_waiting_ops: config.replication.delivery_buffer_ops,
-            max_waiting_bytes: config.replication.delivery_buffer_bytes,
-            dot_cache_bytes: config.disk.cache_bytes / 3,
-            forward_after_ms: config.replication.forward_after_ms,
-            expiry_wait_ms: config.replication.expiry_wait_ms,
-            max_message_age_ms: config.replication.max_message_age_ms,
-            sessions: config.kinds.sessions,
-            caches: CacheSettings {
-                databases: config.kinds.caches,
-                max_bytes: if config.kinds.caches.is_empty() { 0 } else { config.redis_cache_max_bytes },
-            },
-            digest_interval_ms: config.replication.digest_interval_ms,
-            ..ReplicaOptions::new(&config.cluster, config.node, peers)
-        },
-        seed: Seed { boot: getrandom::u64()?, random: getrandom::u64()? },
-        admission: AdmissionLimit {
-            requests: config.waiting.requests,
-            bytes: config.waiting.bytes,
-            wait: Duration::from_millis(config.waiting.ms),
-        },
-        account: Account::new(config.account_bytes()),
-        addresses: config.peers.iter().map(|peer| peer.url.clone()).collect(),
-        min_free_bytes: config.disk.min_free_bytes,
-        max_log_bytes: config.disk.max_log_bytes,
-    })
-}
-
-fn status_options(config: &Config) -> StatusOptions {
-    StatusOptions {
-        incident_lifetime: Duration::from_millis(config.findings.incident_ms),
-        backup_max_age_ms: config.findings.backup_max_age_ms,
-        shared_settings: config.shared_settings(),
-    }
-}
-
 /// Starts the node on a blocking thread, within `span`.
 fn open_node(
     config: Arc<Config>,
@@ -373,12 +323,6 @@ fn start_node(config: &Config, options: NodeOptions, observer: Arc<dyn Observer>
 /// Returns an absolute path: its meaning does not depend on the working directory.
 fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
-}
-
-/// Returns the size limit of an op. Besides what its commands write, an op has *resets*, which cancel the increments of the
-/// elements that it removes.
-fn max_op_bytes(config: &Config) -> usize {
-    (config.max_result_bytes + RemovalBudgets::default().resets.bytes).max(COMMON_OP_BYTES)
 }
 
 /// Logs the URLs of the console and the traces. It first waits up to 10 s for the peers and a primary, so that this line comes last

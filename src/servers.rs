@@ -27,7 +27,8 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::warn;
 
-use super::{REQUESTS_GRACE, REVISION, StartError, max_op_bytes};
+use super::options::max_op_bytes;
+use super::{REQUESTS_GRACE, REVISION, StartError};
 
 pub(super) struct Listeners {
     clients: TcpListener,
