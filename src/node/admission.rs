@@ -24,8 +24,8 @@
 //! A transaction passes twice: before it runs, and with the write that it has decided on. The owner can't wait in between, so the
 //! caller loads the records, reserves the memory and waits for the caches itself.
 //!
-//! The node's workers write like clients. Two of their writes are never refused, because they only free space: the clean-up of stale
-//! values in caches, and the primary's removal of expired values. Its ops are checked when they are committed.
+//! The node's workers write like clients, with two exceptions that only free space. The clean-up of stale values in caches is never
+//! refused. The primary's removal of expired values is checked only when its ops are committed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -150,6 +150,7 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
+    /// Waits for what the request needs, and then checks it.
     pub(crate) async fn admit(&self, demand: Demand<'_>) -> Result<Permit, SubmitError> {
         let mut permit = Permit::default();
         self.prepare(demand, &mut permit).await?;
