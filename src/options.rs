@@ -10,7 +10,7 @@ use causeway_protocol::replica::{COMMON_OP_BYTES, CacheSettings, ReplicaOptions,
 use causeway_protocol::types::RemovalBudgets;
 use causeway_replication::SenderOptions;
 use causeway_status::StatusOptions;
-use causeway_util::budget::Account;
+use causeway_util::budget::MemoryPool;
 
 pub(super) fn node_options(config: &Config) -> Result<NodeOptions, getrandom::Error> {
     let peers = config.peers.iter().map(|peer| peer.id).collect();
@@ -39,7 +39,7 @@ pub(super) fn node_options(config: &Config) -> Result<NodeOptions, getrandom::Er
             bytes: config.waiting.bytes,
             wait: Duration::from_millis(config.waiting.ms),
         },
-        account: Account::new(config.account_bytes()),
+        memory_pool: MemoryPool::new(config.memory_pool_bytes()),
         addresses: config.peers.iter().map(|peer| peer.url.clone()).collect(),
         min_free_bytes: config.disk.min_free_bytes,
         max_log_bytes: config.disk.max_log_bytes,

@@ -185,7 +185,7 @@ fn port_budgets(config: &Config, node: &NodeHandle, api: &HttpOptions) -> [[Arc<
     [(config.max_bodies_bytes, api.limits.largest_request_bytes()), (config.max_answers_bytes, 0)].map(
         |(limit, least)| {
             let reserve = if config.redis_listen.is_some() { limit / 8 } else { 0 };
-            node.account().shared_budgets(limit.max(least + reserve), reserve)
+            node.memory_pool().shared_budgets(limit.max(least + reserve), reserve)
         },
     )
 }

@@ -57,7 +57,7 @@ impl ConsensusGroup {
             voters: stored.as_ref().map(|stored| stored.applied.members.voters.clone()),
             is_suspended: context.is_suspended(),
             was_member: journal.is_some(),
-            largest_write: context.options.account.largest_write(),
+            largest_write: context.options.memory_pool.largest_write(),
             ..VoterReport::default()
         };
         Self {

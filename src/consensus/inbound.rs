@@ -127,11 +127,11 @@ fn reuses_an_id(member: &MemberState, entry: &GroupEntry) -> bool {
 /// Returns how many of the first entries this node may take.
 fn ready_entries(entries: &[GroupEntry], log: &GroupLog, view: &View) -> usize {
     let Some(first) = entries.first() else { return 0 };
-    let has_room = log.unapplied_bytes() < MAX_UNAPPLIED_BYTES;
+    let has_capacity = log.unapplied_bytes() < MAX_UNAPPLIED_BYTES;
     let mut before = log.writes_before(first.id.index);
     for (ready, entry) in entries.iter().enumerate() {
         let Some(writes) = entry.writes() else { continue };
-        let is_ready = log.has(entry.id) || (has_room && has_dependencies(writes, before, view));
+        let is_ready = log.has(entry.id) || (has_capacity && has_dependencies(writes, before, view));
         if !is_ready {
             return ready;
         }

@@ -103,16 +103,16 @@ impl Journal {
     pub(crate) async fn keep_writing(&self, host: &dyn GroupHost) {
         // How many more bytes may be appended to the file. It starts at 0, so that the first write replaces the file,
         // whose end may be torn.
-        let mut room = 0;
+        let mut capacity = 0;
         let mut has_failed = false;
         loop {
             let waiting = std::mem::take(&mut self.writer.lock().waiting);
             while !self.writer.lock().is_closed {
-                let Err(error) = self.write(host, &mut room).await else { break };
+                let Err(error) = self.write(host, &mut capacity).await else { break };
                 if !std::mem::replace(&mut has_failed, true) {
                     tracing::error!(%error, "the journal of the ordered databases can't be written: this node does not vote");
                 }
-                room = 0;
+                capacity = 0;
                 sleep(RETRY_PAUSE).await;
             }
             if self.writer.lock().is_closed {
@@ -128,17 +128,17 @@ impl Journal {
         }
     }
 
-    async fn write(&self, host: &dyn GroupHost, room: &mut usize) -> io::Result<()> {
+    async fn write(&self, host: &dyn GroupHost, capacity: &mut usize) -> io::Result<()> {
         let (begins_file, record) = {
             let mut log = self.log.lock();
-            let begins_file = *room == 0 || !log.can_continue_file();
+            let begins_file = *capacity == 0 || !log.can_continue_file();
             (begins_file, log.take_record(begins_file))
         };
         let size = record.entries.iter().map(GroupEntry::size).sum();
         self.writer.lock().deadline.get_or_insert(Instant::now() + disk_timeout(size));
         let pieces = compute(size, move || journal::encode(&record)).await;
         let bytes = pieces.iter().map(Bytes::len).sum();
-        *room = if begins_file { MAX_GROWTH_BYTES.max(bytes) } else { room.saturating_sub(bytes) };
+        *capacity = if begins_file { MAX_GROWTH_BYTES.max(bytes) } else { capacity.saturating_sub(bytes) };
         host.write_journal(if begins_file { JournalWrite::Replace(pieces) } else { JournalWrite::Append(pieces) }).await
     }
 }
@@ -170,9 +170,9 @@ impl RaftLogReader<RaftTypes> for RaftLog {
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<EntryOf<RaftTypes>>> {
         let mut bytes = 0;
         let fits = |entry: &&GroupEntry| {
-            let has_room = bytes < FULL_APPEND_BYTES;
+            let has_capacity = bytes < FULL_APPEND_BYTES;
             bytes += entry.size();
-            has_room
+            has_capacity
         };
         Ok(self.0.log.lock().range(start..end).take_while(fits).map(raft::raft_entry).collect())
     }

@@ -49,7 +49,7 @@ impl Leadership {
         let ProposalBundle { first, settled_before, vector, batches, .. } = bundle;
         // A client must not write on a state that lacks what it has read.
         if timeout(HOLD, self.context.until_has(&vector)).await.is_err()
-            || self.running_bytes.load(Ordering::Relaxed) >= self.context.options.account.size() / 4
+            || self.running_bytes.load(Ordering::Relaxed) >= self.context.options.memory_pool.size() / 4
         {
             return GroupAnswer::Declined;
         }

@@ -37,7 +37,10 @@ async fn deliver(context: &GroupContext, entries: &[GroupEntry], note_taken: imp
     if let Some(bytes) = longest_op_of_peers(context, entries).filter(|bytes| *bytes > Op::LONG_ENCODING_BYTES) {
         // A push may be decoding the same op, which takes much memory.
         note_taken(true);
-        lock = Some((context.options.account.large_turn().lock_owned().await, Instant::now() + disk_timeout(bytes)));
+        lock = Some((
+            context.options.memory_pool.large_work_lock().lock_owned().await,
+            Instant::now() + disk_timeout(bytes),
+        ));
     }
     let mut lacking = Vec::new();
     let durable = context.durable();
@@ -51,7 +54,7 @@ async fn deliver(context: &GroupContext, entries: &[GroupEntry], note_taken: imp
     }
     context.host.load(lacking.iter().flat_map(|(_, ops)| ops).cloned().collect()).await;
     let heaviest = lacking.iter().flat_map(|(_, ops)| ops).map(|op| op.weight()).max();
-    let _claim = context.options.account.claim_for_write(heaviest.unwrap_or(0), 0).await;
+    let _large_reservation = context.options.memory_pool.reserve_for_write(heaviest.unwrap_or(0), 0).await;
     let wanted = last.vector_after();
     loop {
         note_taken(lacking.iter().all(|(primary, ops)| context.host.deliver(*primary, ops.clone())));

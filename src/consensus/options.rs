@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use causeway_protocol::causality::NodeId;
-use causeway_util::budget::Account;
+use causeway_util::budget::MemoryPool;
 
 #[derive(Clone, Debug)]
 pub struct GroupOptions {
@@ -22,7 +22,7 @@ pub struct GroupOptions {
     pub log_period: Duration,
     pub log_bytes: usize,
     /// Committed ops claim their memory here.
-    pub account: Arc<Account>,
+    pub memory_pool: Arc<MemoryPool>,
     /// Random bits, new for every start.
     pub seed: u64,
 }
@@ -38,7 +38,7 @@ impl GroupOptions {
             needs_majority: false,
             log_period: Duration::from_secs(30),
             log_bytes: 32 << 20,
-            account: Account::unlimited(),
+            memory_pool: MemoryPool::unlimited(),
             seed,
         }
     }

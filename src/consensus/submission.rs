@@ -36,7 +36,7 @@ const SPACING: Duration = Duration::from_millis(2);
 const MAX_ATTEMPTS: usize = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// After so long, a request for replies is not repeated. A client should not wait much longer for them than for a new primary.
-const FETCH_PATIENCE: Duration = Duration::from_secs(5);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a batch at the primary. If `unwanted` resolves while the batch still waits for a bundle, the outcome is `Declined`.
 pub(crate) async fn submit(
@@ -89,7 +89,7 @@ async fn fetch(member: &RaftMember, id: BatchId, keeper: VoterId) -> Option<Batc
         return member.state.kept.take(id);
     }
     let (address, began) = (member.address_of(keeper), Instant::now());
-    for _ in (0..MAX_ATTEMPTS).take_while(|_| began.elapsed() < FETCH_PATIENCE) {
+    for _ in (0..MAX_ATTEMPTS).take_while(|_| began.elapsed() < FETCH_TIMEOUT) {
         let request = member.state.request(keeper, GroupCall::FetchReplies(id));
         match member.state.context.call(&address, request, 0, CALL_TIMEOUT).await {
             Ok(GroupAnswer::Outcome(_, outcome)) => {

@@ -129,13 +129,13 @@ fn first_wait_preference_is_used() {
 
 #[test]
 fn value_budget_admits_first_value_and_stops_at_overflow() {
-    let mut room = ValueBudget::new(10);
-    assert!(room.takes(100));
-    assert!(room.takes(0));
-    assert!(!room.takes(1));
-    let mut room = ValueBudget::new(10);
-    assert!(room.takes(4) && room.takes(6));
-    assert!(!room.takes(1) && !room.takes(1));
+    let mut budget = ValueBudget::new(10);
+    assert!(budget.takes(100));
+    assert!(budget.takes(0));
+    assert!(!budget.takes(1));
+    let mut budget = ValueBudget::new(10);
+    assert!(budget.takes(4) && budget.takes(6));
+    assert!(!budget.takes(1) && !budget.takes(1));
 }
 
 #[test]

@@ -8,7 +8,7 @@
 //! | the versions of the peers | a write that needs a newer protocol | 2 s after the start | it goes on |
 //! | room in the [caches](Caches) | a write or a push that adds to a cache | 10 s; a push 0.5 s | [`CacheFull`]; a push goes on |
 //! | the [read pool](DiskReads) | a write and ops, while reads are slow | until the disk counts as stalled | [`ReadPoolFull`] |
-//! | [memory](Account) | a large write, and the last chunk of a state | 2 s | it goes on |
+//! | [memory](MemoryPool) | a large write, and the last chunk of a state | 2 s | it goes on |
 //! | a slot in the [queue](RequestQueue) | a transaction | no limit | |
 //!
 //! It then [passes](Admission::grant) these checks, in this order:
@@ -32,7 +32,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use causeway_protocol::replica::{Op, Write, WriteError};
 use causeway_protocol::types::OpSize;
-use causeway_util::budget::Account;
+use causeway_util::budget::MemoryPool;
 
 use crate::caches::{CacheFull, Caches};
 use crate::channels::views::Views;
@@ -142,7 +142,7 @@ pub(crate) struct Admission {
     pub(crate) versions: VersionCheck,
     pub(crate) caches: Arc<Caches>,
     pub(crate) disk_reads: DiskReads,
-    pub(crate) account: Arc<Account>,
+    pub(crate) memory_pool: Arc<MemoryPool>,
     pub(crate) writes: Arc<RequestQueue>,
     pub(crate) pushes: Arc<RequestQueue>,
     pub(crate) disk_reserve: Arc<DiskReserve>,
@@ -171,11 +171,11 @@ impl Admission {
             RequestKind::Write(write) => {
                 self.versions.wait_for_versions(write).await;
                 if self.caches.holds_back(write) {
-                    Box::pin(self.caches.until_room()).await?;
+                    Box::pin(self.caches.until_capacity()).await?;
                 }
                 self.disk_reads.load_for_write(write).await?;
                 let weight = OpSize { bytes: demand.bytes, keys: write.entries.len(), elements: 0 }.weight();
-                permit.memory = self.account.claim_for_write(weight, demand.bytes).await;
+                permit.memory = self.memory_pool.reserve_for_write(weight, demand.bytes).await;
             }
             RequestKind::Transaction => {
                 self.check_not_draining()?;
@@ -188,7 +188,7 @@ impl Admission {
             RequestKind::Committed(ops) => self.disk_reads.load_for_ops(ops).await?,
             // After the last chunk, the node replays its recent ops on the new state. Any of them may be a large write.
             RequestKind::Chunk { is_last: true } => {
-                permit.memory = Some(Box::pin(self.account.claim_for_unknown_write()).await);
+                permit.memory = Some(Box::pin(self.memory_pool.reserve_for_unknown_write()).await);
             }
             RequestKind::Chunk { is_last: false }
             | RequestKind::Announced

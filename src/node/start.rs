@@ -8,7 +8,7 @@ use std::time::Instant;
 use causeway_protocol::causality::{MAX_INCARNATIONS, NodeId};
 use causeway_protocol::replica::{ClusterId, MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder, View};
 use causeway_storage::Storage;
-use causeway_util::budget::Account;
+use causeway_util::budget::MemoryPool;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::admission::Admission;
@@ -47,7 +47,7 @@ pub struct NodeOptions {
     pub replica: ReplicaOptions,
     pub seed: Seed,
     pub admission: AdmissionLimit,
-    pub account: Arc<Account>,
+    pub memory_pool: Arc<MemoryPool>,
     /// The addresses of the peers, in the order of `replica.peers`, for people to see.
     pub addresses: Vec<String>,
     /// The disk reserve: with fewer free bytes the node takes only deletes from clients. 0: there is none.
@@ -59,8 +59,8 @@ pub struct NodeOptions {
 impl NodeOptions {
     /// Returns options without addresses, a disk reserve or a limit of memory, for a log of 1 GiB.
     pub fn new(replica: ReplicaOptions, seed: Seed, admission: AdmissionLimit) -> Self {
-        let account = Account::unlimited();
-        Self { replica, seed, admission, account, addresses: Vec::new(), min_free_bytes: 0, max_log_bytes: 1 << 30 }
+        let memory_pool = MemoryPool::unlimited();
+        Self { replica, seed, admission, memory_pool, addresses: Vec::new(), min_free_bytes: 0, max_log_bytes: 1 << 30 }
     }
 }
 
@@ -183,7 +183,7 @@ fn components(
         versions: VersionCheck::new(storage.clone(), views.clone(), addresses.clone()),
         caches: Arc::new(Caches::new(own, peers.len() + 1, options.replica.caches, views.clone())),
         disk_reads: DiskReads::new(storage.clone()),
-        account: options.account.clone(),
+        memory_pool: options.memory_pool.clone(),
         writes,
         pushes,
         disk_reserve,
@@ -204,7 +204,7 @@ fn components(
         members: ConfiguredMembers { cluster, own, count: peers.len() + 1, addresses, removed: removed.into() },
         max_log_bytes: options.max_log_bytes,
         ordering: OrderedWrites::new(views.clone(), health.clone(), roles.clone()),
-        transfer_receiver: Arc::new(TransferReceiver::new(transfers.clone(), &options.account)),
+        transfer_receiver: Arc::new(TransferReceiver::new(transfers.clone(), &options.memory_pool)),
         events: Arc::new(KeyspaceEvents::new(storage.clone(), views.clone(), messages.clone())),
         drain: Drain::default(),
         waiters: Arc::default(),

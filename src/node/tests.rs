@@ -68,7 +68,7 @@ impl Drop for TestNode {
     }
 }
 
-const ROOMY: AdmissionLimit = AdmissionLimit { requests: 1_000, bytes: 1 << 20, wait: Duration::from_millis(20) };
+const AMPLE_LIMIT: AdmissionLimit = AdmissionLimit { requests: 1_000, bytes: 1 << 20, wait: Duration::from_millis(20) };
 
 fn write(key: &str, value: &str) -> Write {
     Write::new(vec![(key.into(), Some(value.into()).into())])
@@ -98,7 +98,7 @@ async fn wait_until(condition: impl Fn() -> bool) {
 
 #[tokio::test]
 async fn acknowledged_write_is_visible_at_once() {
-    let node = TestNode::start(options(ROOMY));
+    let node = TestNode::start(options(AMPLE_LIMIT));
     let written = node.write(write("k", "v")).await.unwrap();
     assert_eq!(node.snapshot().unwrap().siblings("k").unwrap().latest().unwrap().value, "v".into());
     node.views().reached(&written.context.wait, Duration::ZERO).await.unwrap();
@@ -107,7 +107,7 @@ async fn acknowledged_write_is_visible_at_once() {
 
 #[tokio::test]
 async fn writes_during_a_commit_form_the_next_group() {
-    let node = TestNode::start(options(ROOMY));
+    let node = TestNode::start(options(AMPLE_LIMIT));
     let held = node.storage.gate.lock().await;
     let writes: Vec<_> = (0..20).map(|index| spawn_write(&node, "k", &index.to_string())).collect();
     node.until_waiting(20).await;
@@ -133,7 +133,7 @@ async fn nothing_is_staged_beside_many_records_or_a_large_op() {
     let cases =
         [(keys(32_767), false), (keys(32_768), true), (weighing(16 << 20), false), (weighing((16 << 20) + 1), true)];
     for (first, is_full) in cases {
-        let node = TestNode::start(options(ROOMY));
+        let node = TestNode::start(options(AMPLE_LIMIT));
         let held = node.storage.gate.lock().await;
         let handle = node.handle.clone();
         let first = tokio::spawn(async move { handle.write(first).await });
@@ -164,7 +164,7 @@ async fn nothing_is_staged_beside_many_records_or_a_large_op() {
 
 #[tokio::test]
 async fn large_write_is_staged_during_a_commit() {
-    let node = TestNode::start(options(ROOMY));
+    let node = TestNode::start(options(AMPLE_LIMIT));
     let held = node.storage.gate.lock().await;
     let mut writes = Vec::new();
     // The first write goes to the disk, and each of the others must see the one before.
@@ -187,7 +187,7 @@ async fn large_write_is_staged_during_a_commit() {
 
 #[tokio::test]
 async fn a_panic_of_one_writer_ends_the_node() {
-    let node = TestNode::start(options(ROOMY));
+    let node = TestNode::start(options(AMPLE_LIMIT));
     let decide = |_: &KeyReader<'_>| -> Result<((), Write), AnyError> { panic!("a bug") };
     assert!(node.transact(1, None, decide).await.is_err());
     assert!(node.running.take().unwrap().ended.await.is_err());
@@ -197,7 +197,7 @@ async fn a_panic_of_one_writer_ends_the_node() {
 
 #[tokio::test]
 async fn log_waiter_wakes_on_commit_and_on_stop() {
-    let node = TestNode::start(options(ROOMY));
+    let node = TestNode::start(options(AMPLE_LIMIT));
     let held = node.storage.gate.lock().await;
     let spawn_waiter = |position| {
         let handle = node.handle.clone();
@@ -220,7 +220,7 @@ async fn log_waiter_wakes_on_commit_and_on_stop() {
 
 #[tokio::test]
 async fn failed_commit_makes_the_node_read_only() {
-    let node = TestNode::start(options(ROOMY));
+    let node = TestNode::start(options(AMPLE_LIMIT));
     node.write(write("k", "before")).await.unwrap();
     node.storage.fail.store(true, Ordering::SeqCst);
     let unknown = node.write(write("k", "lost")).await;
@@ -234,7 +234,7 @@ async fn failed_commit_makes_the_node_read_only() {
 
 #[tokio::test]
 async fn a_read_only_node_trims_nothing() {
-    let node = TestNode::start(NodeOptions { max_log_bytes: 0, ..options(ROOMY) });
+    let node = TestNode::start(NodeOptions { max_log_bytes: 0, ..options(AMPLE_LIMIT) });
     // The hold keeps the ops in the log, so there is always something to trim.
     let _hold = node.disk().hold_log();
     for value in ["1", "2"] {
@@ -252,7 +252,7 @@ async fn a_read_only_node_trims_nothing() {
 
 #[tokio::test]
 async fn past_its_limit_a_node_refuses_at_once_and_recovers() {
-    let node = TestNode::start(options(AdmissionLimit { requests: 2, ..ROOMY }));
+    let node = TestNode::start(options(AdmissionLimit { requests: 2, ..AMPLE_LIMIT }));
     let held = node.storage.gate.lock().await;
     let waiting: Vec<_> = (0..2).map(|_| spawn_write(&node, "k", "v")).collect();
     node.until_waiting(2).await;
@@ -266,7 +266,7 @@ async fn past_its_limit_a_node_refuses_at_once_and_recovers() {
 
 #[tokio::test]
 async fn draining_node_refuses_writes_before_their_body() {
-    let node = TestNode::start(options(ROOMY));
+    let node = TestNode::start(options(AMPLE_LIMIT));
     node.reserve(1).unwrap();
     node.set_draining(true);
     assert!(matches!(node.reserve(1), Err(SubmitError::Draining(_))));
@@ -277,7 +277,8 @@ async fn draining_node_refuses_writes_before_their_body() {
 #[tokio::test]
 async fn a_refused_write_takes_no_disk_space_from_others() {
     let min_free_bytes = FREE_BYTES - 1_000;
-    let node = TestNode::start(NodeOptions { min_free_bytes, ..options(AdmissionLimit { requests: 1, ..ROOMY }) });
+    let node =
+        TestNode::start(NodeOptions { min_free_bytes, ..options(AdmissionLimit { requests: 1, ..AMPLE_LIMIT }) });
     let large = || node.write(write("k", &"v".repeat(400)));
     let only_permit = node.reserve(1).unwrap();
     for _ in 0..3 {
@@ -290,7 +291,7 @@ async fn a_refused_write_takes_no_disk_space_from_others() {
 /// Pushes are admitted however many client writes wait.
 #[tokio::test]
 async fn writes_that_wait_do_not_keep_pushes_out() {
-    let node = TestNode::start(options(AdmissionLimit { requests: 1, ..ROOMY }));
+    let node = TestNode::start(options(AdmissionLimit { requests: 1, ..AMPLE_LIMIT }));
     let held = node.storage.gate.lock().await;
     let waiting = spawn_write(&node, "k", "v");
     node.until_waiting(1).await;
@@ -305,7 +306,7 @@ async fn writes_that_wait_do_not_keep_pushes_out() {
 
 #[tokio::test]
 async fn abandoned_writes_hold_permits_until_committed() {
-    let node = TestNode::start(options(AdmissionLimit { requests: 2, ..ROOMY }));
+    let node = TestNode::start(options(AdmissionLimit { requests: 2, ..AMPLE_LIMIT }));
     let held = node.storage.gate.lock().await;
     for _ in 0..2 {
         let gone = tokio::time::timeout(Duration::from_millis(1), node.write(write("k", "v"))).await;
@@ -319,7 +320,7 @@ async fn abandoned_writes_hold_permits_until_committed() {
 
 #[tokio::test]
 async fn stop_finishes_admitted_writes() {
-    let node = TestNode::start(options(ROOMY));
+    let node = TestNode::start(options(AMPLE_LIMIT));
     let held = node.storage.gate.lock().await;
     let under_way = spawn_write(&node, "k", "v");
     node.until_waiting(1).await;
@@ -332,7 +333,7 @@ async fn stop_finishes_admitted_writes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_stops_while_clients_go_on_writing() {
-    let node = TestNode::start(options(ROOMY));
+    let node = TestNode::start(options(AMPLE_LIMIT));
     let keep_writing = |handle: NodeHandle| async move { while handle.write(write("k", "v")).await.is_ok() {} };
     let clients: Vec<_> = (0..50).map(|_| tokio::spawn(keep_writing(node.handle.clone()))).collect();
     wait_until(|| node.view().vector.len() == 1).await;
@@ -347,7 +348,7 @@ async fn a_node_stops_while_clients_go_on_writing() {
 #[tokio::test]
 async fn other_commands_overtake_slow_transactions() {
     const TRANSACTIONS: usize = 8;
-    let node = TestNode::start(options(ROOMY));
+    let node = TestNode::start(options(AMPLE_LIMIT));
     let (all_queued, queueing) = mpsc::channel::<()>();
     let queueing = Arc::new(Mutex::new(queueing));
     let runs = Arc::new(Mutex::new(Vec::new()));

@@ -10,4 +10,4 @@ pub mod usage;
 use std::time::Duration;
 
 /// Nodes that are started together may take so long to listen. Until then, a peer that can't be reached is no cause for a warning.
-const START_PATIENCE: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);

@@ -56,7 +56,7 @@ pub(crate) struct Socket<'a> {
 
 impl<'a> Socket<'a> {
     pub(crate) fn new(server: &'a ServerState, client: &'a ClientEntry, stream: &'a mut dyn ClientStream) -> Self {
-        let queue = |budget: &Arc<Budget>| ByteQueue::new(budget.lease(ALLOWANCE_BYTES));
+        let queue = |budget: &Arc<Budget>| ByteQueue::new(budget.new_reservation(ALLOWANCE_BYTES));
         let input = queue(&server.options.bodies);
         let output = queue(&server.options.answers);
         Self {
@@ -89,7 +89,7 @@ impl<'a> Socket<'a> {
     async fn wait_for_reader(&mut self) -> io::Result<()> {
         let ServerState { options, slow_readers, clients, .. } = self.server;
         let unread = self.output.len();
-        let may_run_ahead = self.is_trusted && self.output.large_lease.is_none();
+        let may_run_ahead = self.is_trusted && self.output.large_reply_reservation.is_none();
         tokio::select! {
             biased;
             moved = self.until(Self::has_reply_capacity) => moved?,
@@ -121,13 +121,13 @@ impl<'a> Socket<'a> {
     }
 
     fn has_reply_capacity(&self) -> bool {
-        let ByteQueue { lease, large_lease, .. } = &self.output;
-        large_lease.is_none()
-            && (lease.is_within_allowance() || (self.is_trusted && has_pipeline_capacity(&lease.budget)))
+        let ByteQueue { reservation, large_reply_reservation, .. } = &self.output;
+        large_reply_reservation.is_none()
+            && (reservation.is_within_allowance() || (self.is_trusted && has_pipeline_capacity(&reservation.budget)))
     }
 
     fn may_read_ahead(&self) -> bool {
-        self.is_trusted && has_pipeline_capacity(&self.input.lease.budget)
+        self.is_trusted && has_pipeline_capacity(&self.input.reservation.budget)
     }
 
     /// Writes and reads until a condition holds. Is cancel safe.
@@ -180,8 +180,8 @@ impl<'a> Socket<'a> {
         if session.grant.as_ref().is_some_and(|grant| !self.server.options.clients.stands(grant)) {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
-        if let Some((queued, lease)) = self.client.notices.take() {
-            self.output.push_notices(notices::encode(queued, &session), lease);
+        if let Some((queued, reservation)) = self.client.notices.take() {
+            self.output.push_notices(notices::encode(queued, &session), reservation);
         }
         Ok(())
     }

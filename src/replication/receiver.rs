@@ -19,7 +19,7 @@ use causeway_protocol::format::group::calls;
 use causeway_protocol::format::{FormatError, message, state_transfer};
 use causeway_protocol::replica::{Op, Rejection};
 use causeway_status::Inspector;
-use causeway_util::budget::{Budget, Lease};
+use causeway_util::budget::{Budget, Reservation};
 use futures_util::StreamExt;
 use parking_lot::Mutex;
 use tokio::time::error::Elapsed;
@@ -62,7 +62,7 @@ struct Endpoint {
     max_push_bytes: usize,
     max_body_bytes: usize,
     /// The memory budget for all bodies. A body counts from its read until its answer.
-    room: Arc<Budget>,
+    budget: Arc<Budget>,
     /// The refusals of messages of other versions that were logged.
     logged: Arc<Mutex<BTreeSet<String>>>,
 }
@@ -72,14 +72,14 @@ pub fn router(node: NodeHandle, inspector: Inspector, guard: PeerGuard, max_op_b
     let max_push_bytes = max_op_bytes + ENVELOPE_BYTES;
     let max_body_bytes = max_push_bytes.max(COMMON_BODY_BYTES);
     // The calls of the group have a budget of their own. A call may wait for a push, so it must not hold the memory that the push needs.
-    let [room, room_of_group] = [(); 2].map(|()| node.account().budget(node.account().size() / 4));
+    let [budget, group_budget] = [(); 2].map(|()| node.memory_pool().budget(node.memory_pool().size() / 4));
     let report = Router::new().route(REPORT_CALL, post(reports::answer)).with_state(ReportEndpoint::new(inspector));
     let role = Router::new().route(ROLE_CALL, post(roles::answer)).with_state(node.clone());
     let calls = Router::new().route(CALL, post(push)).route(TRANSFER_CALL, post(chunk));
     let calls = calls.route_layer(from_fn_with_state(node.clone(), report_if_slow));
     let counting = from_fn_with_state(node.clone(), traffic::count_call);
-    let endpoint = Endpoint { node, max_push_bytes, max_body_bytes, room, logged: Arc::default() };
-    let group_endpoint = Endpoint { room: room_of_group, ..endpoint.clone() };
+    let endpoint = Endpoint { node, max_push_bytes, max_body_bytes, budget, logged: Arc::default() };
+    let group_endpoint = Endpoint { budget: group_budget, ..endpoint.clone() };
     let group = Router::new().route(GROUP_CALL, post(group_call)).with_state(group_endpoint);
     let calls = calls.with_state(endpoint).merge(report).merge(role).merge(group);
     // The guard covers every call.
@@ -101,29 +101,34 @@ async fn report_if_slow(State(node): State<NodeHandle>, request: Request, next: 
 }
 
 async fn push(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {
-    let ReceivedCall { body, room, arrived } = endpoint.receive(request, endpoint.max_push_bytes).await?;
+    let ReceivedCall { body, reservation, arrived } = endpoint.receive(request, endpoint.max_push_bytes).await?;
     let length = body.len();
     to_its_end(length, async move {
-        let account = endpoint.node.account();
+        let memory_pool = endpoint.node.memory_pool();
         // The node stages only one large op at a time, so the push waits for its turn before it is decoded.
-        let _turn = if length > Op::LONG_ENCODING_BYTES { Some(account.large_turn().lock_owned().await) } else { None };
+        let _guard = if length > Op::LONG_ENCODING_BYTES {
+            Some(memory_pool.large_work_lock().lock_owned().await)
+        } else {
+            None
+        };
         let push = decode(body, message::decode_push).await?.inspect_err(|error| endpoint.log_refusal(error))?;
         let weight = push.ops.iter().map(|op| op.weight()).max().unwrap_or(0);
-        if weight > account.largest_write() {
-            let limit = format!("a write may weigh at most {} bytes (CAUSEWAY_MEMORY_BYTES)", account.largest_write());
+        if weight > memory_pool.largest_write() {
+            let limit =
+                format!("a write may weigh at most {} bytes (CAUSEWAY_MEMORY_BYTES)", memory_pool.largest_write());
             return Err(CallRefusal::Bad(StatusCode::PAYLOAD_TOO_LARGE, limit));
         }
-        let _claim = account.claim_for_write(weight, room.charged()).await;
+        let _large_reservation = memory_pool.reserve_for_write(weight, reservation.charged()).await;
         Ok(respond_with_work_time(arrived, message::encode_answer(&endpoint.node.push(push).await?)))
     })
     .await
 }
 
 async fn chunk(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {
-    let ReceivedCall { body, room, arrived } = endpoint.receive(request, endpoint.max_body_bytes).await?;
+    let ReceivedCall { body, reservation, arrived } = endpoint.receive(request, endpoint.max_body_bytes).await?;
     let length = body.len();
     to_its_end(length, async move {
-        let _room = room;
+        let _reservation = reservation;
         let chunk =
             decode(body, state_transfer::decode_chunk).await?.inspect_err(|error| endpoint.log_refusal(error))?;
         Ok(respond_with_work_time(
@@ -145,7 +150,7 @@ async fn to_its_end(
 
 async fn group_call(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {
     let length = check(request.headers(), endpoint.max_body_bytes + ENTRY_ENVELOPE_BYTES)?;
-    let (Some(group), Some(_room)) = (endpoint.node.ordering().group(), endpoint.take_room(length)) else {
+    let (Some(group), Some(_reservation)) = (endpoint.node.ordering().group(), endpoint.try_reserve(length)) else {
         skip(request.into_body()).await;
         return Ok(respond(calls::encode_answer(&calls::GroupAnswer::Declined)));
     };
@@ -162,33 +167,33 @@ async fn skip(body: Body) {
 /// A push or a chunk, unpacked.
 struct ReceivedCall {
     body: Vec<u8>,
-    room: Lease,
+    reservation: Reservation,
     arrived: Instant,
 }
 
 impl Endpoint {
-    fn take_room(&self, length: usize) -> Option<Lease> {
-        let mut lease = self.room.lease(SHORT_BYTES);
-        (lease.try_take(length) || lease.try_overdraw(length)).then_some(lease)
+    fn try_reserve(&self, length: usize) -> Option<Reservation> {
+        let mut reservation = self.budget.new_reservation(SHORT_BYTES);
+        (reservation.try_take(length) || reservation.try_overdraw(length)).then_some(reservation)
     }
 
     /// Reads a body, and then waits for the memory to decode it. In the other order, the sender would take the wait for a network cut.
     async fn receive(&self, request: Request, most_bytes: usize) -> Result<ReceivedCall, CallRefusal> {
         let length = check(request.headers(), most_bytes)?;
-        let mut room = self.room.lease(COPIES * SHORT_BYTES);
+        let mut reservation = self.budget.new_reservation(COPIES * SHORT_BYTES);
         let busy = |_| CallRefusal::Busy("other pushes use all the memory for pushes".to_owned());
-        timeout(PUSH_TIMEOUT, room.take(length)).await.map_err(busy)?;
+        timeout(PUSH_TIMEOUT, reservation.take(length)).await.map_err(busy)?;
         // The read fails unless the body matches its signature.
         let body = read(request.into_body(), length).await?;
         let arrived = Instant::now();
         let Some(size) = compression::unpacked_size(&body) else {
-            room.take(COPIES * length).await;
-            return Ok(ReceivedCall { body, room, arrived });
+            reservation.take(COPIES * length).await;
+            return Ok(ReceivedCall { body, reservation, arrived });
         };
         check_length(size, most_bytes.min(compression::MAX_BYTES))?;
-        room.take(COPIES * size.max(length)).await;
+        reservation.take(COPIES * size.max(length)).await;
         // The closure owns the lease, so the memory stays counted while the blocking thread runs, even if the sender gives up.
-        let unpack = move || compression::unpack(&body, size).map(|body| ReceivedCall { body, room, arrived });
+        let unpack = move || compression::unpack(&body, size).map(|body| ReceivedCall { body, reservation, arrived });
         let unpacked = tokio::task::spawn_blocking(unpack).await.map_err(CallRefusal::internal)?;
         unpacked
             .map_err(|error| CallRefusal::Bad(StatusCode::BAD_REQUEST, format!("the body can't be unpacked: {error}")))

@@ -75,18 +75,18 @@ const MAX_ANSWERING: usize = 32;
 #[derive(Clone)]
 pub(super) struct ReportEndpoint {
     inspector: Inspector,
-    room: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 impl ReportEndpoint {
     pub(super) fn new(inspector: Inspector) -> Self {
-        Self { inspector, room: Arc::new(Semaphore::new(MAX_ANSWERING)) }
+        Self { inspector, permits: Arc::new(Semaphore::new(MAX_ANSWERING)) }
     }
 }
 
 pub(super) async fn answer(State(endpoint): State<ReportEndpoint>, request: Request) -> Result<Response, CallRefusal> {
-    let ReportEndpoint { inspector, room } = endpoint;
-    let Ok(_place) = room.try_acquire() else {
+    let ReportEndpoint { inspector, permits } = endpoint;
+    let Ok(_place) = permits.try_acquire() else {
         return Ok((StatusCode::SERVICE_UNAVAILABLE, "too many report requests at once").into_response());
     };
     let about = read_request(inspector.node(), request).await?.about;

@@ -14,7 +14,7 @@ use causeway_protocol::format::message;
 use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome};
 use causeway_protocol::replica::{LinkId, OpRange, Push, PushAnswer, SendOrder};
 use causeway_storage::{BatchLimit, StoredOp};
-use causeway_util::budget::{Budget, Lease};
+use causeway_util::budget::{Budget, Reservation};
 use reqwest::StatusCode;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -63,7 +63,7 @@ struct OpenPush {
     wanted: Vec<OpRange>,
     carried: Vec<OpRange>,
     bytes: usize,
-    _memory: Lease,
+    _memory: Reservation,
     span: Span,
     /// Has one task, which ends when the push is dropped.
     exchange: JoinSet<Result<PushAnswer, PushFailure>>,
@@ -77,7 +77,7 @@ impl Sender {
             pace: TransferPace::new(transport.options.state_bytes_per_second),
             transport: Arc::new(transport),
             under_way: VecDeque::new(),
-            bodies: handle.account().budget(handle.account().size()),
+            bodies: handle.memory_pool().budget(handle.memory_pool().size()),
             handle,
             observer,
             transfer: None,
@@ -88,12 +88,12 @@ impl Sender {
     /// Carries out orders until the node has ended.
     pub(super) async fn run(mut self, mut orders: mpsc::Receiver<SendOrder>) {
         loop {
-            let has_room = self.under_way.iter().map(|push| push.bytes).sum::<usize>() < self.limit.bytes;
+            let has_capacity = self.under_way.iter().map(|push| push.bytes).sum::<usize>() < self.limit.bytes;
             let has_transfer = self.transfer.is_some();
             tokio::select! {
                 biased;
                 Some(outcome) = self.oldest_outcome() => self.end_oldest(outcome, &mut orders),
-                order = orders.recv(), if has_room => match order {
+                order = orders.recv(), if has_capacity => match order {
                     Some(order) => self.carry_out(order).await,
                     None => return,
                 },
@@ -144,7 +144,7 @@ impl Sender {
             order.state |= !order.probe && order.ops.iter().any(|ops| ops.origin == origin && ops.first <= counter);
         }
         if let Some(transfer) = &mut self.transfer {
-            transfer.hold.take_if(|_| !self.handle.has_room_for_backlogs());
+            transfer.hold.take_if(|_| !self.handle.has_capacity_for_backlogs());
         }
         let transfer = self.transfer.as_ref();
         if transfer.is_some_and(|transfer| order.push.to.is_some_and(|to| to != transfer.progress.peer)) {
@@ -204,7 +204,7 @@ impl Sender {
         };
         let mut exchange = JoinSet::new();
         exchange.spawn(send.instrument(span.clone()));
-        let mut memory = self.bodies.lease(MAX_COPIED_BYTES);
+        let mut memory = self.bodies.new_reservation(MAX_COPIED_BYTES);
         memory.resize(bytes);
         self.under_way.push_back(OpenPush { expected, wanted, carried, bytes, _memory: memory, span, exchange });
     }

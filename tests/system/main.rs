@@ -40,10 +40,10 @@ mod faults {
     mod disk_faults {
         mod bound;
         mod calls;
+        mod capacity;
         mod full;
         mod power_cuts;
         mod reserve;
-        mod room;
         mod slow_progress;
         mod slow_reads;
         mod stalls;

@@ -95,7 +95,7 @@ impl Memory {
 
     /// Returns the size of the [account](causeway_util::budget::Account): half of the memory, and more if settings ask for more.
     /// `port_bytes` is the sum of the limits for bodies and answers.
-    pub(super) fn account_bytes(self, limits: Limits, result_bytes: usize, port_bytes: usize) -> usize {
+    pub(super) fn memory_pool_bytes(self, limits: Limits, result_bytes: usize, port_bytes: usize) -> usize {
         let largest_request = OpSize { bytes: limits.request_bytes, keys: limits.entries, elements: 0 }.weight();
         // The ops of a peer with the same limits must fit, and a node adds a little to what a command writes.
         let largest_write = largest_request.max(result_bytes + result_bytes / 4);

@@ -145,8 +145,12 @@ impl Config {
     }
 
     /// Returns how much of the node's memory all requests, replies and ops in progress may use together.
-    pub fn account_bytes(&self) -> usize {
-        self.memory.account_bytes(self.limits, self.max_result_bytes, self.max_bodies_bytes + self.max_answers_bytes)
+    pub fn memory_pool_bytes(&self) -> usize {
+        self.memory.memory_pool_bytes(
+            self.limits,
+            self.max_result_bytes,
+            self.max_bodies_bytes + self.max_answers_bytes,
+        )
     }
 }
 

@@ -177,11 +177,11 @@ impl RedisClient {
         let send = async { writer.write_all(&commands.bytes).await.and(writer.flush().await) };
         let receive = async {
             let mut replies = Vec::with_capacity(count);
-            let mut room = budget;
+            let mut capacity = budget;
             *reply_bytes = 0;
             for _ in 0..count {
-                let (reply, bytes) = read_reply(reader, room).await?;
-                room -= if reply.is_ok() { bytes } else { 0 };
+                let (reply, bytes) = read_reply(reader, capacity).await?;
+                capacity -= if reply.is_ok() { bytes } else { 0 };
                 *reply_bytes += bytes;
                 replies.push(reply);
             }
@@ -214,8 +214,8 @@ fn flatten(reply: RawReply) -> Reply {
     Ok(reply?.into_iter().filter_map(word).collect())
 }
 
-/// Returns a reply and its size in memory. A reply of more than `room` is skipped.
-async fn read_reply(reader: &mut (impl AsyncBufReadExt + Unpin), room: usize) -> io::Result<(RawReply, usize)> {
+/// Returns a reply and its size in memory. A reply of more than `capacity` is skipped.
+async fn read_reply(reader: &mut (impl AsyncBufReadExt + Unpin), capacity: usize) -> io::Result<(RawReply, usize)> {
     let foreign = || io::Error::other("the server does not speak the Redis protocol");
     let mut items = Vec::new();
     let mut error = None;
@@ -250,16 +250,16 @@ async fn read_reply(reader: &mut (impl AsyncBufReadExt + Unpin), room: usize) ->
             b'$' => {
                 let length = length()? as usize;
                 bytes += length;
-                let mut item = vec![0; if bytes <= room { length } else { 0 }];
+                let mut item = vec![0; if bytes <= capacity { length } else { 0 }];
                 reader.read_exact(&mut item).await?;
                 skip(reader, length - item.len() + 2).await?;
                 ReplyItem::Word(item)
             }
             _ => return Err(foreign()),
         };
-        items.extend((bytes <= room).then_some(item));
+        items.extend((bytes <= capacity).then_some(item));
     }
-    let error = error.or_else(|| (bytes > room).then(|| format!("a reply of {bytes} bytes is too large")));
+    let error = error.or_else(|| (bytes > capacity).then(|| format!("a reply of {bytes} bytes is too large")));
     Ok((error.map_or(Ok(items), Err), bytes))
 }
 
@@ -285,7 +285,7 @@ mod tests {
     async fn replies_are_flattened_or_skipped_whole() {
         let mut bytes =
             &b"*2\r\n$1\r\n0\r\n*3\r\n$2\r\n\r\n\r\n$-1\r\n:7\r\n*2\r\n+OK\r\n-ERR a\r\n$3\r\nabc\r\n$0\r\n\r\n"[..];
-        let mut next = async |room| flatten(read_reply(&mut bytes, room).await.unwrap().0);
+        let mut next = async |capacity| flatten(read_reply(&mut bytes, capacity).await.unwrap().0);
         assert_eq!(next(1_000).await.unwrap(), [&b"0"[..], b"\r\n", b"7"]);
         assert_eq!(next(1_000).await.unwrap_err(), "ERR a");
         assert_eq!(next(ITEM_BYTES + 2).await.unwrap_err(), "a reply of 51 bytes is too large");

@@ -8,7 +8,7 @@ use super::TERM;
 use crate::open_batches::OpenBatches;
 
 const OWN: u64 = 1;
-const OUTCOME: BatchOutcome = BatchOutcome::NeedsReplyRoom(1);
+const OUTCOME: BatchOutcome = BatchOutcome::NeedsReplyCapacity(1);
 
 #[derive(Debug)]
 enum Event {

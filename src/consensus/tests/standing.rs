@@ -86,8 +86,8 @@ fn node_with_a_full_disk_writes_by_itself_only_in_a_partition() {
     let mut rule = StandingRule::default();
     assert_eq!(standings(&mut rule, &Scene::well(), full), [Searching, CutOff]);
     assert_eq!(standings(&mut rule, &Scene::well(), full), [CutOff; 2]);
-    let with_room = routes(&mut rule, &Scene::well(), SideState::NoWriter, [9_999, 1]);
-    assert_eq!(with_room, [Wait, WriteRoute::Apart(voter(0))]);
+    let with_capacity = routes(&mut rule, &Scene::well(), SideState::NoWriter, [9_999, 1]);
+    assert_eq!(with_capacity, [Wait, WriteRoute::Apart(voter(0))]);
 }
 
 #[test]

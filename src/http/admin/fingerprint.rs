@@ -142,12 +142,12 @@ fn whole(state: &AdminState, walk: &FingerprintWalk) -> Result<StoreFingerprint,
 
 fn of_bucket(state: &AdminState, walk: &FingerprintWalk, bucket: u8) -> Result<BucketFingerprint, Problem> {
     let limits = &state.options.limits;
-    let mut room = ValueBudget::new(limits.answer_bytes);
+    let mut budget = ValueBudget::new(limits.answer_bytes);
     let mut keys = Vec::new();
     let mut left_out = 0;
     walk.each(|key, siblings| {
         if bucket_of(&key) != bucket {
-        } else if left_out == 0 && keys.len() < limits.entries && room.takes(key.len()) {
+        } else if left_out == 0 && keys.len() < limits.entries && budget.takes(key.len()) {
             let fingerprint = text(walk.fingerprint(&key, siblings)?);
             keys.push(KeyFingerprint { key, fingerprint });
         } else {

@@ -81,7 +81,7 @@ pub(super) async fn ready(State(state): SharedAdminState) -> Result<Healthy, Pro
     if state.node.health().is_draining() {
         return Err(Draining.into());
     }
-    state.node.health().has_room()?;
+    state.node.health().has_capacity()?;
     Ok(HEALTHY)
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
 use axum::response::Response;
-use causeway_util::budget::{Budget, Lease};
+use causeway_util::budget::{Budget, Reservation};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
@@ -26,7 +26,7 @@ const MAX_RUNNING: usize = 8;
 
 /// How many more may wait for their turn, and for how long.
 const MAX_WAITING: usize = 256;
-const TURN_TIMEOUT: Duration = Duration::from_secs(1);
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Counts the large answers of a node.
 pub(crate) struct AnswerMemory {
@@ -48,8 +48,8 @@ impl AnswerMemory {
         if body.len() <= SHORT_BYTES {
             return Ok(body);
         }
-        let lease = self.budget.try_lease(body.len()).ok_or_else(|| self.full())?;
-        Ok(Bytes::from_owner(CountedBody { body, _lease: lease }))
+        let reservation = self.budget.try_reserve(body.len()).ok_or_else(|| self.full())?;
+        Ok(Bytes::from_owner(CountedBody { body, _reservation: reservation }))
     }
 
     /// Counts the memory of a complete answer until the answer is dropped.
@@ -77,9 +77,9 @@ impl AnswerMemory {
         bytes: usize,
         read: impl FnOnce() -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
-        let turn = self.turn(bytes).await?;
+        let permit = self.acquire_permits(bytes).await?;
         blocking(move || {
-            let _turn = turn;
+            let _permit = permit;
             read()
         })
         .await
@@ -90,22 +90,22 @@ impl AnswerMemory {
         if piece.len() <= SHORT_BYTES {
             return Some(piece);
         }
-        let mut lease = self.budget.lease(0);
-        timeout(max_wait, lease.take(piece.len())).await.ok()?;
-        Some(Bytes::from_owner(CountedBody { body: piece, _lease: lease }))
+        let mut reservation = self.budget.new_reservation(0);
+        timeout(max_wait, reservation.take(piece.len())).await.ok()?;
+        Some(Bytes::from_owner(CountedBody { body: piece, _reservation: reservation }))
     }
 
     /// Waits for permission to make an answer with up to `bytes` of values.
-    async fn turn(&self, bytes: usize) -> Result<[OwnedSemaphorePermit; 2], Problem> {
+    async fn acquire_permits(&self, bytes: usize) -> Result<[OwnedSemaphorePermit; 2], Problem> {
         // The finished answer would be refused.
-        if bytes > 0 && !self.budget.has_room_for(bytes) {
+        if bytes > 0 && !self.budget.has_capacity_for(bytes) {
             return Err(self.full());
         }
         let busy =
             || self.refusal(format!("{} requests for many keys are running or waiting", MAX_RUNNING + MAX_WAITING));
         let place = self.places.clone().try_acquire_owned().map_err(|_| busy())?;
-        match timeout(TURN_TIMEOUT, self.making.clone().acquire_owned()).await {
-            Ok(Ok(turn)) => Ok([turn, place]),
+        match timeout(PERMIT_TIMEOUT, self.making.clone().acquire_owned()).await {
+            Ok(Ok(permit)) => Ok([permit, place]),
             _ => Err(busy()),
         }
     }
@@ -124,7 +124,7 @@ impl AnswerMemory {
 
 struct CountedBody {
     body: Bytes,
-    _lease: Lease,
+    _reservation: Reservation,
 }
 
 impl AsRef<[u8]> for CountedBody {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
 use axum::http::header::{CONTENT_LENGTH, HeaderMap};
-use causeway_util::budget::Lease;
+use causeway_util::budget::Reservation;
 use causeway_util::text;
 use futures_util::StreamExt;
 use tokio::time::{Instant, timeout};
@@ -59,8 +59,8 @@ pub(crate) const OF_VALUE: &[Kind] = &[
 pub(crate) const OF_BYTES: &[Kind] = &[Kind::RequestTooLarge, Kind::BodyTooSlow, Kind::BadBody, Kind::Overloaded];
 
 /// Counts the memory of entries that were not parsed from a body. Their keys have `bytes` in all.
-pub(crate) fn hold_entries(options: &HttpOptions, entries: usize, bytes: usize) -> Result<Lease, Problem> {
-    let mut held = options.bodies.lease(0);
+pub(crate) fn hold_entries(options: &HttpOptions, entries: usize, bytes: usize) -> Result<Reservation, Problem> {
+    let mut held = options.bodies.new_reservation(0);
     grow(&mut held, bytes + entries * ENTRY_BYTES, options)?;
     Ok(held)
 }
@@ -68,7 +68,7 @@ pub(crate) fn hold_entries(options: &HttpOptions, entries: usize, bytes: usize) 
 /// The unparsed body of a request. Its memory counts until this value is dropped.
 pub(crate) struct RequestBody<'a> {
     bytes: Bytes,
-    held: Lease,
+    held: Reservation,
     options: &'a HttpOptions,
 }
 
@@ -83,7 +83,7 @@ impl RequestBody<'_> {
     }
 
     /// Drops the body after the caller has parsed `entries` entries from it. Returns the lease that counts the memory of the entries.
-    pub(crate) fn made_into(self, entries: usize) -> Result<Lease, Problem> {
+    pub(crate) fn made_into(self, entries: usize) -> Result<Reservation, Problem> {
         let Self { bytes, mut held, options } = self;
         drop(bytes);
         grow(&mut held, entries * ENTRY_BYTES, options)?;
@@ -189,7 +189,7 @@ impl BodyLimit<'_> {
 }
 
 async fn collect<'a>(options: &'a HttpOptions, body: Body, limit: BodyLimit<'_>) -> Result<RequestBody<'a>, Problem> {
-    let mut held = options.bodies.lease(0);
+    let mut held = options.bodies.new_reservation(0);
     let announced = body.size_hint().exact().map_or(limit.bytes(), |bytes| bytes as usize);
     let mut frames = body.into_data_stream();
     let mut first = Bytes::new();
@@ -261,7 +261,7 @@ impl BodyProgress {
 }
 
 /// Counts more memory of a body, or of the entries parsed from it. After a refusal, the request must end.
-fn grow(held: &mut Lease, bytes: usize, options: &HttpOptions) -> Result<(), Problem> {
+fn grow(held: &mut Reservation, bytes: usize, options: &HttpOptions) -> Result<(), Problem> {
     if held.grow(bytes) <= options.bodies.capacity() {
         return Ok(());
     }

@@ -205,7 +205,7 @@ impl From<SubmitError> for Problem {
         let detail = error.to_string();
         match error {
             SubmitError::Draining(draining) => draining.into(),
-            SubmitError::DiskFull(no_room) => no_room.into(),
+            SubmitError::DiskFull(no_capacity) => no_capacity.into(),
             SubmitError::CacheFull(_) => Self::new(Kind::Overloaded, detail).set_by("CAUSEWAY_REDIS_CACHE_MAX_BYTES"),
             SubmitError::Overloaded(_) => Self::new(Kind::Overloaded, detail).set_by("CAUSEWAY_MAX_WAITING"),
             SubmitError::ReadPoolFull(full) => full.into(),

@@ -19,14 +19,14 @@ pub(crate) struct ValueReader<'a> {
     /// Cluster time.
     now: WallMs,
     max_bytes: usize,
-    room: ValueBudget,
+    budget: ValueBudget,
     /// Whether a collection was too large. Finding that out costs as much as a full answer, so the reader then tries no other.
     has_met_too_large: bool,
 }
 
 impl<'a> ValueReader<'a> {
     pub(crate) fn new(snapshot: &'a dyn Snapshot, now: WallMs, max_bytes: usize) -> Self {
-        Self { snapshot, now, max_bytes, room: ValueBudget::new(max_bytes), has_met_too_large: false }
+        Self { snapshot, now, max_bytes, budget: ValueBudget::new(max_bytes), has_met_too_large: false }
     }
 
     /// Returns the values that clients see of a key.
@@ -63,14 +63,14 @@ impl<'a> ValueReader<'a> {
         encoding: Encoding,
     ) -> Result<Option<EncodedValue>, Problem> {
         let ShownValue::Collection(collection) = value else {
-            return Ok(self.room.takes(value.size()).then(|| encoding.encode(value)));
+            return Ok(self.budget.takes(value.size()).then(|| encoding.encode(value)));
         };
         if self.has_met_too_large {
             return Ok(None);
         }
         let packed = collection.to_msgpack(key, self.snapshot.records(), self.max_bytes)?;
         self.has_met_too_large = packed.is_none();
-        let fits = self.room.takes(packed.as_ref().map_or(0, Vec::len));
+        let fits = self.budget.takes(packed.as_ref().map_or(0, Vec::len));
         Ok(fits.then(|| EncodedValue::of_collection(packed.as_deref())))
     }
 

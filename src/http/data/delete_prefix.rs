@@ -215,7 +215,7 @@ impl DeleteBatch {
         let mut deleted = 0;
         let mut more = false;
         let reader = ValueReader::new(snapshot, now, 0);
-        let mut room = ValueBudget::new(limits.request_bytes);
+        let mut budget = ValueBudget::new(limits.request_bytes);
         let mut spared = Vec::new();
         let mut walk = snapshot.walk(&scope.prefix, None);
         while let Some((key, siblings)) = walk.next().transpose()? {
@@ -230,7 +230,7 @@ impl DeleteBatch {
             if !siblings.deletable().chain(siblings.births.iter()).any(is_replaced) {
                 continue;
             }
-            if entries.len() == limits.entries || !room.takes(key.len() + siblings.len() * size_of::<Dot>()) {
+            if entries.len() == limits.entries || !budget.takes(key.len() + siblings.len() * size_of::<Dot>()) {
                 more = true;
                 break;
             }

@@ -276,7 +276,7 @@ fn read_elements(
     let glob = query.pattern.as_deref().map_or(Glob::ALL, Glob::checked);
     let pattern_bytes = query.pattern.as_ref().map_or(0, Vec::len);
     let mut views = Vec::new();
-    let mut room = ValueBudget::new(max_bytes);
+    let mut budget = ValueBudget::new(max_bytes);
     let mut work = 0;
     let mut last = None;
     for element in collection.elements(key, records, &query.range(collection.kind)?) {
@@ -288,7 +288,7 @@ fn read_elements(
             let losers = if wants_hidden { collection.losing_values(key, records, &element)? } else { Vec::new() };
             let words = words_of(&element).map_or(0, Iterator::count);
             let hidden_bytes: usize = losers.iter().map(|sibling| sibling.value.size()).sum();
-            if !room.takes(element.name.len() + element.value.len() + words * WORD_BYTES + hidden_bytes) {
+            if !budget.takes(element.name.len() + element.value.len() + words * WORD_BYTES + hidden_bytes) {
                 return Ok((views, last.as_ref().map(cursor)));
             }
             let hidden = losers.iter().filter_map(|sibling| HiddenView::new(sibling, encoding)).collect();

@@ -110,8 +110,8 @@ fn answer(state: &DataState, session: &RequestSession, key: &str, limit: usize) 
     let SessionState { catching_up, snapshot, context } = session.blocking_state(state, ReadScope::Key(key))?;
     let keyspace = Keyspace::new(snapshot.records(), READ_ONLY, state.node.cluster_time());
     let mut list = GroupList { groups: Vec::new(), more: false, context: &context.text };
-    let room = ValueBudget::new(state.options.limits.answer_bytes);
-    list.fill(&keyspace, key, limit, room).map_err(|error| problem_of(error, key))?;
+    let budget = ValueBudget::new(state.options.limits.answer_bytes);
+    list.fill(&keyspace, key, limit, budget).map_err(|error| problem_of(error, key))?;
     Ok(view::json_of_state(catching_up, &list, list.context))
 }
 
@@ -121,7 +121,7 @@ impl GroupList<'_> {
         keyspace: &Keyspace,
         key: &str,
         limit: usize,
-        mut room: ValueBudget,
+        mut budget: ValueBudget,
     ) -> Result<(), KeyspaceError> {
         if keyspace.outline(key)?.is_none() {
             return Ok(());
@@ -129,7 +129,7 @@ impl GroupList<'_> {
         let stream = keyspace.stream_summary(key)?;
         for found in keyspace.groups(key)? {
             let (name, group) = found?;
-            if self.groups.len() == limit || !room.takes(name.len()) {
+            if self.groups.len() == limit || !budget.takes(name.len()) {
                 self.more = true;
                 break;
             }

@@ -248,13 +248,13 @@ impl WatchStream {
         if !changes.iter().any(|change| change.needs_store(&self.keys)) {
             return piece(changes, |change| Ok(change.event(&self.keys)));
         }
-        let turn = self.state.collection_readers.clone().acquire_owned().await;
+        let permit = self.state.collection_readers.clone().acquire_owned().await;
         let state = self.state.clone();
         let keys = self.keys.clone();
         let mut rest = std::mem::take(changes);
         let detail = self.detail;
         let read = blocking(move || {
-            let _turn = turn;
+            let _permit = permit;
             let snapshot = state.node.snapshot()?;
             let mut reader =
                 CollectionReader::new(&*snapshot, state.node.cluster_time(), &state.options.limits, detail);

@@ -15,7 +15,7 @@ use causeway_protocol::replica::{AcceptedWrite, IdempotentRequest, Replaces, Tra
 use causeway_protocol::types::key_name::{database_of, name_of};
 use causeway_protocol::types::{Change, Key};
 use causeway_status::FindingKind;
-use causeway_util::budget::Lease;
+use causeway_util::budget::Reservation;
 use serde::Serialize;
 use tracing::Span;
 use utoipa::ToSchema;
@@ -75,7 +75,7 @@ impl<'a> WriteRequest<'a> {
     }
 
     /// Waits for the client's context, writes, and waits for acknowledgements. `held` counts the memory of the entries.
-    pub(super) async fn submit(self, entries: Vec<(Key, Change)>, held: Lease) -> Result<WriteOutcome, Problem> {
+    pub(super) async fn submit(self, entries: Vec<(Key, Change)>, held: Reservation) -> Result<WriteOutcome, Problem> {
         if let Some(sharding) = &self.state.options.sharding {
             entries.iter().try_for_each(|(key, _)| check_shard(sharding, key))?;
         }
@@ -84,7 +84,11 @@ impl<'a> WriteRequest<'a> {
 
     /// Like [`submit`](Self::submit), but does not check the keys' slots. Use it for keys that the node has found in its store,
     /// which after a restore may belong to other shards.
-    pub(super) async fn submit_stored(self, entries: Vec<(Key, Change)>, held: Lease) -> Result<WriteOutcome, Problem> {
+    pub(super) async fn submit_stored(
+        self,
+        entries: Vec<(Key, Change)>,
+        held: Reservation,
+    ) -> Result<WriteOutcome, Problem> {
         let DataState { node, options, .. } = self.state;
         spans::note_key(options, entries.first().map(|(key, _)| &**key));
         let needs_data = |(key, change): &(Key, Change)| {

@@ -32,7 +32,7 @@ use std::time::Duration;
 
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::report::CacheReport;
-use causeway_protocol::replica::{CacheRoom, CacheSettings, DatabaseSet, Op, Write};
+use causeway_protocol::replica::{CacheCapacity, CacheSettings, DatabaseSet, Op, Write};
 use causeway_protocol::types::{Change, Key};
 use causeway_storage::{CommitBatch, Storage, StorageError};
 use parking_lot::Mutex;
@@ -45,9 +45,9 @@ use self::size::CacheSize;
 use crate::channels::views::Views;
 
 /// How long a client's write waits for room.
-const WRITE_PATIENCE: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a peer's push waits for room. The wait is short, because its ops exist already and other ops may depend on them.
-const PUSH_PATIENCE: Duration = Duration::from_millis(500);
+const PUSH_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A write has waited too long for room in the caches. Nothing changed.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
@@ -71,7 +71,7 @@ pub struct Caches {
     allowance: Allowance,
     pub(crate) is_near_headroom: AtomicBool,
     /// The room for caches on this node's disk.
-    pub(crate) room: Mutex<CacheRoom>,
+    pub(crate) capacity: Mutex<CacheCapacity>,
     /// Whether a write has waited in vain, and the caches have been full since then. Further writes then fail at once.
     pub(crate) has_waited_in_vain: AtomicBool,
     /// Whether a write has had to wait for room, and the caches have been full since then.
@@ -109,7 +109,7 @@ impl Caches {
             limit: max_bytes.into(),
             allowance: Allowance::new(members),
             is_near_headroom: false.into(),
-            room: Mutex::default(),
+            capacity: Mutex::default(),
             has_waited_in_vain: false.into(),
             has_waiting_write: false.into(),
             over_limit: Notify::new(),
@@ -156,37 +156,37 @@ impl Caches {
         }
     }
 
-    /// Whether the write must [wait](Self::until_room) first.
+    /// Whether the write must [wait](Self::until_capacity) first.
     pub fn holds_back(&self, write: &Write) -> bool {
         let adds = |(key, change): &(Key, Change)| {
             self.configured.has_key(key) && !change.only_removes() && !change.is_touch()
         };
-        !self.configured.is_empty() && write.entries.iter().any(adds) && self.check_room().is_err()
+        !self.configured.is_empty() && write.entries.iter().any(adds) && self.check_capacity().is_err()
     }
 
-    pub async fn until_room(&self) -> Result<(), CacheFull> {
-        let is_hopeless = || self.least_room() == CacheRoom::Exhausted || self.has_waited_in_vain.load(Relaxed);
+    pub async fn until_capacity(&self) -> Result<(), CacheFull> {
+        let is_hopeless = || self.least_capacity() == CacheCapacity::Exhausted || self.has_waited_in_vain.load(Relaxed);
         // The check that ends the wait decides. At a later one, another write may have taken the room.
-        let mut room = Ok(());
+        let mut capacity = Ok(());
         let is_decided = || {
-            room = self.check_room();
-            self.has_waiting_write.fetch_or(room.is_err(), Relaxed);
-            room.is_ok() || is_hopeless()
+            capacity = self.check_capacity();
+            self.has_waiting_write.fetch_or(capacity.is_err(), Relaxed);
+            capacity.is_ok() || is_hopeless()
         };
-        self.until(WRITE_PATIENCE, is_decided).await;
-        room.inspect_err(|_| self.has_waited_in_vain.store(true, Relaxed))
+        self.until(WRITE_TIMEOUT, is_decided).await;
+        capacity.inspect_err(|_| self.has_waited_in_vain.store(true, Relaxed))
     }
 
     /// Slows down a peer's writes to caches while this node frees space for them.
     pub(crate) async fn pace(&self, ops: &[Arc<Op>]) {
-        let is_freeing = || *self.room.lock() != CacheRoom::Free && self.size.bytes() > 0;
+        let is_freeing = || *self.capacity.lock() != CacheCapacity::Free && self.size.bytes() > 0;
         let adds = |op: &Arc<Op>| op.adding_entries().any(|entry| self.configured.has_key(&entry.key));
         if is_freeing() && ops.iter().any(adds) {
-            Box::pin(self.until(PUSH_PATIENCE, || !is_freeing())).await;
+            Box::pin(self.until(PUSH_TIMEOUT, || !is_freeing())).await;
         }
     }
 
-    async fn until(&self, patience: Duration, mut condition: impl FnMut() -> bool) {
+    async fn until(&self, max_wait: Duration, mut condition: impl FnMut() -> bool) {
         let waiting = async {
             loop {
                 let changed = self.changed.notified();
@@ -196,14 +196,14 @@ impl Caches {
                 changed.await;
             }
         };
-        let _ = timeout(patience, waiting).await;
+        let _ = timeout(max_wait, waiting).await;
     }
 
     /// Returns the least room on the disks of this node and of the peers that it reaches.
-    fn least_room(&self) -> CacheRoom {
-        let own = *self.room.lock();
+    fn least_capacity(&self) -> CacheCapacity {
+        let own = *self.capacity.lock();
         let view = self.views.latest();
-        view.links.iter().filter(|link| link.away_since.is_none()).map(|link| link.cache_room).fold(own, Ord::max)
+        view.links.iter().filter(|link| link.away_since.is_none()).map(|link| link.cache_capacity).fold(own, Ord::max)
     }
 
     /// Returns the bytes by which the caches exceed the size from which writes wait.
@@ -211,8 +211,8 @@ impl Caches {
         self.size.bytes().saturating_sub(hard_limit(self.max_bytes()))
     }
 
-    pub(crate) fn check_room(&self) -> Result<(), CacheFull> {
-        if self.least_room() != CacheRoom::Free {
+    pub(crate) fn check_capacity(&self) -> Result<(), CacheFull> {
+        if self.least_capacity() != CacheCapacity::Free {
             Err(CacheFull::NearReserve)
         } else if self.above_hard_limit() > 0 && !self.allowance.is_left() {
             Err(CacheFull::OverLimit)

@@ -10,7 +10,7 @@
 use std::collections::VecDeque;
 
 use causeway_protocol::replica::Append;
-use causeway_util::budget::{Account, ORDINARY_BYTES};
+use causeway_util::budget::{MemoryPool, ORDINARY_BYTES};
 use tokio::sync::{OwnedMutexGuard, oneshot};
 
 use super::command::Command;
@@ -75,17 +75,17 @@ impl Backlog {
 /// Gives the replay of a state transfer the room of a large op. The backlog counts as full until this is dropped.
 pub(crate) struct StagingPause<'a> {
     inbox: &'a Inbox,
-    _turn: OwnedMutexGuard<()>,
+    _guard: OwnedMutexGuard<()>,
 }
 
 impl<'a> StagingPause<'a> {
     /// Blocks until it has the large turn and the backlog has no large op, or the node stops.
-    pub(crate) fn begin(inbox: &'a Inbox, account: &Account) -> Self {
-        let _turn = account.large_turn().blocking_lock_owned();
+    pub(crate) fn begin(inbox: &'a Inbox, memory_pool: &MemoryPool) -> Self {
+        let _guard = memory_pool.large_work_lock().blocking_lock_owned();
         let (begin, begun) = oneshot::channel();
         let _ = inbox.send(Command::Pause(begin));
         let _ = begun.blocking_recv();
-        Self { inbox, _turn }
+        Self { inbox, _guard }
     }
 }
 

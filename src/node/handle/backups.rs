@@ -71,7 +71,7 @@ impl NodeHandle {
         E: From<SubmitError> + From<StorageError> + From<KeyspaceError> + Send + 'static,
     {
         let weight = keys.iter().map(SavedKey::weight).sum();
-        let _claim = self.account().claim_for_write(weight, weight).await;
+        let _large_reservation = self.memory_pool().reserve_for_write(weight, weight).await;
         let names = keys.iter().map(|saved| saved.key.clone()).collect();
         let node = self.clone();
         // Searches most of the log before the transaction. The transaction blocks other writes, and then searches only the newest ops.

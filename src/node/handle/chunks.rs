@@ -24,7 +24,7 @@ impl NodeHandle {
         let answer = self.push(push.clone()).await?;
         let kind = RequestKind::Chunk { is_last: chunk.is_last };
         let (space, _permit) = match self.shared.admission.admit(Demand { kind, bytes }).await {
-            Ok(permit) if self.health().has_room().is_ok() => (ChunkSpace::Ample, Some(permit)),
+            Ok(permit) if self.health().has_capacity().is_ok() => (ChunkSpace::Ample, Some(permit)),
             Ok(permit) => (ChunkSpace::InReserve, Some(permit)),
             Err(SubmitError::DiskFull(_)) => (ChunkSpace::Lacking, None),
             Err(refusal) => return Err(refusal.into()),
@@ -38,7 +38,7 @@ impl NodeHandle {
                 // This answer ends the transfer. After a failure the peer would keep its snapshot, and the space of that.
                 return Ok(ReceiveAction::Answer(ChunkOutcome::Busy { with: own }));
             }
-            let node = ReceivingNode { own, storage, inbox: &shared.inbox, account: &shared.admission.account };
+            let node = ReceivingNode { own, storage, inbox: &shared.inbox, memory_pool: &shared.admission.memory_pool };
             shared.transfer_receiver.take(chunk, bytes as u64, &view, &node)
         });
         match receiving.await.map_err(|_| PushError::Stopping)?.map_err(failed)? {
@@ -52,7 +52,7 @@ impl NodeHandle {
 
     async fn install(&self, builder: Box<StateBuilder>, progress: TransferProgress) -> Result<(), PushError> {
         // The installation replays the last ops.
-        let _turn = self.account().large_turn().lock_owned().await;
+        let _guard = self.memory_pool().large_work_lock().lock_owned().await;
         let (reply, outcome) = oneshot::channel();
         self.shared.inbox.send(Command::Install { builder, reply }).map_err(|_| PushError::Stopping)?;
         let outcome = outcome.await;

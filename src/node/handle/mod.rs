@@ -17,7 +17,7 @@ use causeway_protocol::replica::{
     AcceptedWrite, Input, LinkId, LinkView, Push, PushAnswer, Rejection, View, Write, WriteError,
 };
 use causeway_storage::{Damage, DiskSpace, DiskStorage, Snapshot, Storage, StorageError};
-use causeway_util::budget::Account;
+use causeway_util::budget::MemoryPool;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
@@ -118,8 +118,8 @@ impl NodeHandle {
         &self.shared.members
     }
 
-    pub fn account(&self) -> &Arc<Account> {
-        &self.shared.admission.account
+    pub fn memory_pool(&self) -> &Arc<MemoryPool> {
+        &self.shared.admission.memory_pool
     }
 
     pub fn views(&self) -> &Views {
@@ -241,8 +241,8 @@ impl NodeHandle {
     }
 
     /// Whether the disk has room for a log beyond its limit.
-    pub fn has_room_for_backlogs(&self) -> bool {
-        self.shared.admission.disk_reserve.has_room_for_backlogs()
+    pub fn has_capacity_for_backlogs(&self) -> bool {
+        self.shared.admission.disk_reserve.has_capacity_for_backlogs()
     }
 
     /// Reports that a push or a chunk has been under way for a while, so that its sender does not count as stalled.

@@ -30,7 +30,7 @@ impl NodeHandle {
             peers: ids.into_iter().zip(members.addresses.iter().cloned()).collect(),
             removed: (*members.removed).clone(),
             needs_majority: settings.needs_majority,
-            account: self.account().clone(),
+            memory_pool: self.memory_pool().clone(),
             ..GroupOptions::new(members.own, seed)
         };
         let mut journal = self.disk().journal();

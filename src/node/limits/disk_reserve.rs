@@ -219,12 +219,12 @@ impl DiskReserve {
     }
 
     pub(crate) fn shortage(&self, is_receiving_state: bool) -> DiskShortage {
-        let has_room = self.take(0, Spender::ClientWrite).is_ok();
-        let refuses_peers = self.refuses_peers.fetch_and(!has_room, Ordering::Relaxed);
+        let has_capacity = self.take(0, Spender::ClientWrite).is_ok();
+        let refuses_peers = self.refuses_peers.fetch_and(!has_capacity, Ordering::Relaxed);
         // During a state transfer, a few ops of a peer may fit, which clears `refuses_peers`. The node must keep asking for the
         // state, or the peer would abort the transfer.
         let awaits_state = is_receiving_state && self.asks_for_state.load(Ordering::Relaxed);
-        let asks_for_state = !has_room && (refuses_peers || awaits_state);
+        let asks_for_state = !has_capacity && (refuses_peers || awaits_state);
         self.asks_for_state.store(asks_for_state, Ordering::Relaxed);
         if asks_for_state {
             return DiskShortage::PeerOps;
@@ -233,12 +233,12 @@ impl DiskReserve {
     }
 
     /// Whether the log may exceed its limit for a peer that is catching up. That ends a whole reserve before the disk is low.
-    pub(crate) fn has_room_for_backlogs(&self) -> bool {
+    pub(crate) fn has_capacity_for_backlogs(&self) -> bool {
         self.free.load(Ordering::Relaxed) / 3 >= self.min_free
     }
 
     /// Whether the largest refused write of a client still does not fit. It can be larger than the reserve.
-    pub(crate) fn lacks_room_for_a_write(&self) -> bool {
+    pub(crate) fn lacks_capacity_for_a_write(&self) -> bool {
         let if_met = |needed| (needed <= self.free.load(Ordering::Relaxed)).then_some(0);
         self.needed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, if_met).is_err()
     }
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn each_spender_leaves_room_for_the_next() {
+    fn each_spender_leaves_capacity_for_the_next() {
         let (reserve, ..) = reserve(125);
         let shares =
             [(ClientWrite, 25, 100), (PeerWrite, 25, 75), (Touch, 13, 62), (PeerState, 12, 50), (Delete, 25, 25)];
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn exempt_writes_leave_room_for_deletes() {
+    fn exempt_writes_leave_capacity_for_deletes() {
         let (reserve, ..) = reserve(99);
         assert!(reserve.takes_exempt(62, 0));
         assert!(!reserve.takes_exempt(1, 0));
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn exempt_writes_add_a_sixteenth_until_the_disk_has_room_again() {
+    fn exempt_writes_add_a_sixteenth_until_the_disk_has_capacity_again() {
         let (reserve, free, _) = reserve(110);
         assert!(reserve.takes_exempt(10, 10), "it does not use the reserve");
         assert!(reserve.takes_exempt(6, 6));
@@ -349,19 +349,19 @@ mod tests {
     }
 
     #[test]
-    fn room_is_lacking_until_the_refused_write_fits() {
+    fn capacity_is_lacking_until_the_refused_write_fits() {
         let (reserve, free, _) = reserve(210);
-        assert!(!reserve.lacks_room_for_a_write());
+        assert!(!reserve.lacks_capacity_for_a_write());
         assert!(reserve.take(120, ClientWrite).is_err());
         for (bytes, is_lacking) in [(219, true), (220, false), (210, false)] {
             free.store(bytes, Ordering::Relaxed);
             reserve.check();
-            assert_eq!(reserve.lacks_room_for_a_write(), is_lacking, "{bytes}");
+            assert_eq!(reserve.lacks_capacity_for_a_write(), is_lacking, "{bytes}");
         }
     }
 
     #[test]
-    fn disk_is_low_below_twice_the_reserve_and_full_without_room_for_peers() {
+    fn disk_is_low_below_twice_the_reserve_and_full_without_capacity_for_peers() {
         let (reserve, free, _) = reserve(200);
         let shortage_at = |bytes| {
             free.store(bytes, Ordering::Relaxed);

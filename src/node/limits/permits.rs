@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::{Duration, Instant};
 
-use causeway_util::budget::{Budget, Claim, Lease};
+use causeway_util::budget::{Budget, LargeReservation, Reservation};
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 
@@ -45,7 +45,7 @@ pub struct Overloaded {
 pub struct Permit {
     pub(crate) slot: Option<QueueSlot>,
     /// The memory of a large write.
-    pub(crate) memory: Option<Claim>,
+    pub(crate) memory: Option<LargeReservation>,
 }
 
 impl Permit {
@@ -109,7 +109,7 @@ impl RequestQueue {
         check(self.requests() + 1, self.bytes() + self.counted(bytes))?;
         let requests = self.requests.fetch_add(1, SeqCst) + 1;
         // If another thread was quicker, dropping the slot undoes both additions.
-        let mut slot = QueueSlot { queue: self.clone(), bytes: self.bytes.lease(0), since: Instant::now() };
+        let mut slot = QueueSlot { queue: self.clone(), bytes: self.bytes.new_reservation(0), since: Instant::now() };
         check(requests, slot.bytes.grow(self.counted(bytes)))?;
         Ok(slot)
     }
@@ -141,7 +141,7 @@ impl RequestQueue {
 /// The right of one request to wait for the disk, until it is dropped.
 pub(crate) struct QueueSlot {
     queue: Arc<RequestQueue>,
-    bytes: Lease,
+    bytes: Reservation,
     since: Instant,
 }
 

@@ -337,7 +337,7 @@ impl Owner {
                 | Input::Ask { .. }
                 | Input::Hurry
                 | Input::Relaying
-                | Input::CacheRoom(_)
+                | Input::CacheCapacity(_)
                 | Input::RoundTrip { .. }
         );
         let effects = self.replica.handle(now, input, &*self.storage);

@@ -30,7 +30,7 @@ pub(crate) struct TrimPolicy {
     /// The size of the keys, if the disk is low on space.
     pub(crate) low_on_space: Option<u64>,
     /// Whether the disk has room for a log beyond its size limit.
-    pub(crate) has_room_for_backlogs: bool,
+    pub(crate) has_capacity_for_backlogs: bool,
     pub(crate) backlogs: PeerBacklogs,
     /// Whether the last check closed a section. The next one must trim, even if as much has been written again.
     has_closed: bool,
@@ -46,7 +46,7 @@ impl TrimPolicy {
             max_bytes,
             keeps_what_peers_lack: false,
             low_on_space: None,
-            has_room_for_backlogs: true,
+            has_capacity_for_backlogs: true,
             backlogs: PeerBacklogs::default(),
             has_closed: false,
             next_check: Instant::now(),
@@ -91,7 +91,7 @@ impl TrimPolicy {
         let open_bytes = (self.max_bytes / 16).max(MIN_SECTION_BYTES);
         let max_bytes = self.max_bytes.saturating_sub(open_bytes).min(self.low_on_space.unwrap_or(u64::MAX));
         let gone = sections.iter().take_while(|section| {
-            let keeps_backlogs = self.has_room_for_backlogs && self.low_on_space.is_none();
+            let keeps_backlogs = self.has_capacity_for_backlogs && self.low_on_space.is_none();
             let is_needed = || self.keeps_what_peers_lack || (keeps_backlogs && self.backlogs.include(section, view));
             let is_too_much = bytes > max_bytes && !is_needed();
             bytes -= section.bytes;
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn backlog_goes_after_twenty_seconds_without_progress_or_if_the_disk_lacks_room() {
+    fn backlog_goes_after_twenty_seconds_without_progress_or_if_the_disk_lacks_capacity() {
         let (log, start, view) = (sections(&[8 * MIB; 8], 0), Instant::now(), peers(&[Some(0)]));
         let mut trimming = during_a_transfer(&log, start);
         for (ms, through) in [(19_999, None), (20_000, Some(50))] {
@@ -201,7 +201,7 @@ mod tests {
             assert_eq!(trimming.through(&log, &view, NOW), through);
         }
         let mut trimming = during_a_transfer(&log, start);
-        trimming.has_room_for_backlogs = false;
+        trimming.has_capacity_for_backlogs = false;
         assert_eq!(trimming.through(&log, &view, NOW), Some(50));
     }
 

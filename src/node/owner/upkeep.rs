@@ -75,7 +75,7 @@ impl Owner {
     pub(super) fn note_shortage(&mut self) {
         let shortage = self.disk_reserve.shortage(self.transfer_receiver.is_receiving());
         let is_low = shortage != DiskShortage::Nothing
-            || self.disk_reserve.lacks_room_for_a_write()
+            || self.disk_reserve.lacks_capacity_for_a_write()
             || self.caches.is_short_of_disk();
         self.replica.set_time(self.now());
         self.state.low_since =
@@ -84,7 +84,7 @@ impl Owner {
             shortage == DiskShortage::Low && self.state.low_since.is_some_and(|since| since.elapsed() < TRIM_FIRST);
         self.replica.set_disk_shortage(if is_trimming { DiskShortage::Nothing } else { shortage });
         self.storage.disk().set_low_on_space(is_low);
-        self.trimming.has_room_for_backlogs = self.disk_reserve.has_room_for_backlogs();
+        self.trimming.has_capacity_for_backlogs = self.disk_reserve.has_capacity_for_backlogs();
         self.trimming.low_on_space = is_low.then(|| self.storage.disk().key_bytes());
     }
 

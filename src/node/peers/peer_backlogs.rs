@@ -11,7 +11,7 @@ use causeway_protocol::replica::{LinkView, View};
 use causeway_storage::LogSection;
 
 /// A peer that makes no progress for so long loses its backlog. This outlasts a short cut or a restart.
-const PATIENCE: Duration = Duration::from_secs(20);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The backlog of each peer, in the configured order.
 #[derive(Default)]
@@ -38,7 +38,7 @@ impl PeerBacklogs {
                 let lacked = sections.iter().rev().take_while(|section| !view.has(link, &section.vector));
                 let is_small =
                     !link.is_receiving_state && lacked.map(|section| section.bytes).sum::<u64>() <= small_bytes;
-                backlog.take_if(|known| is_small || now - known.advanced >= PATIENCE);
+                backlog.take_if(|known| is_small || now - known.advanced >= PROGRESS_TIMEOUT);
             }
         }
     }

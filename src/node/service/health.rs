@@ -81,7 +81,7 @@ impl NodeHealth {
     /// Returns the state without regard to the group or to a stalled disk. The group detects a stall with its own watchdog.
     fn state_of_store(&self) -> ServiceState {
         let view = self.views.latest().clone();
-        if view.read_only || view.out_of_incarnations || self.has_room().is_err() || self.is_removed() {
+        if view.read_only || view.out_of_incarnations || self.has_capacity().is_err() || self.is_removed() {
             ServiceState::ReadOnly
         } else if self.is_draining() {
             ServiceState::Draining
@@ -116,13 +116,13 @@ impl NodeHealth {
     }
 
     /// Checks whether the disk has space for writes.
-    pub fn has_room(&self) -> Result<(), DiskReserveReached> {
+    pub fn has_capacity(&self) -> Result<(), DiskReserveReached> {
         self.admission.disk_reserve.take(0, Spender::ClientWrite)
     }
 
     /// Fails if the disk is too full to take ops from peers. The ops of a forwarded write could then not come back to this node.
     pub(crate) fn check_takes_ops(&self) -> Result<(), SubmitError> {
-        if self.admission.disk_reserve.refuses_peers() { Ok(self.has_room()?) } else { Ok(()) }
+        if self.admission.disk_reserve.refuses_peers() { Ok(self.has_capacity()?) } else { Ok(()) }
     }
 
     /// Whether the node has left the service, because its peers agree that it is removed.

@@ -56,7 +56,7 @@ impl RecordingSink {
 }
 
 fn start_with_sink(flags: &str) -> (TestNode, Arc<RecordingSink>) {
-    let node = TestNode::start(options(AdmissionLimit { bytes: 64 << 20, ..ROOMY }));
+    let node = TestNode::start(options(AdmissionLimit { bytes: 64 << 20, ..AMPLE_LIMIT }));
     let storage = node.storage.clone();
     let sink = Arc::new(RecordingSink { storage, has_subscribers: true.into(), heard: Mutex::default() });
     node.messages().set_sink(sink.clone());
@@ -96,7 +96,7 @@ async fn sink_gets_a_message_between_its_commit_and_its_answer() {
 
 #[tokio::test]
 async fn message_may_not_use_the_disk_reserve() {
-    let node = TestNode::start(NodeOptions { min_free_bytes: FREE_BYTES, ..options(ROOMY) });
+    let node = TestNode::start(NodeOptions { min_free_bytes: FREE_BYTES, ..options(AMPLE_LIMIT) });
     let delete = || Write::new(vec![("k".into(), None.into())]);
     for changes in [Write::new(Vec::new()), delete()] {
         let empty = Message { channel: [].into(), payload: [].into(), is_sharded: false };

@@ -3,7 +3,7 @@
 use causeway_protocol::format;
 use causeway_protocol::format::state_transfer::{ChunkOutcome, StateHead, TransferChunk};
 use causeway_storage::KeyChunk;
-use causeway_util::budget::Account;
+use causeway_util::budget::MemoryPool;
 
 use super::*;
 
@@ -19,7 +19,7 @@ struct Peer {
 impl Peer {
     /// A node that wrote these values.
     async fn of(id: u32, transfer: u64, written: &[(&str, &str)]) -> Self {
-        let mut options = options(ROOMY);
+        let mut options = options(AMPLE_LIMIT);
         options.replica.node = NodeId(id);
         options.seed = Seed { boot: u64::from(id), random: u64::from(id) };
         let node = TestNode::start(options);
@@ -69,7 +69,7 @@ fn shown(node: &NodeHandle, key: &str) -> Option<String> {
 #[tokio::test]
 async fn chunked_state_becomes_visible_atomically() {
     let peer = Peer::of(1, 7, &[("a", "1"), ("b", "2"), ("c", "3"), ("d", "4")]).await;
-    let node = TestNode::start(options(ROOMY));
+    let node = TestNode::start(options(AMPLE_LIMIT));
     node.write(write("b", "own")).await.unwrap();
 
     assert_eq!(give(&node, peer.chunk(None, 2)).await, up_to("b"));
@@ -94,12 +94,12 @@ async fn chunked_state_becomes_visible_atomically() {
 }
 
 #[tokio::test]
-async fn new_state_counts_against_the_account() {
+async fn new_state_counts_against_the_memory_pool() {
     let peer = Peer::of(1, 7, &[("a", "1"), ("b", "2")]).await;
-    let mut options = options(ROOMY);
-    options.account = Account::new(600);
+    let mut options = options(AMPLE_LIMIT);
+    options.memory_pool = MemoryPool::new(600);
     let node = TestNode::start(options);
-    let fits = |bytes| node.account().try_claim(bytes).is_some();
+    let fits = |bytes| node.memory_pool().try_reserve_large(bytes).is_some();
 
     assert_eq!(give(&node, peer.chunk(None, 1)).await, up_to("a"));
     assert!(fits(500) && !fits(501));
@@ -110,7 +110,7 @@ async fn new_state_counts_against_the_account() {
 #[tokio::test]
 async fn transfer_needs_first_chunk_and_skips_known_state() {
     let peer = Peer::of(1, 7, &[("a", "1"), ("b", "2")]).await;
-    let node = TestNode::start(options(ROOMY));
+    let node = TestNode::start(options(AMPLE_LIMIT));
     assert_eq!(give(&node, peer.chunk(Some("a"), 1)).await, ChunkOutcome::UpTo(None));
     assert_eq!(give(&node, peer.chunk(None, 2)).await, ChunkOutcome::All);
     assert_eq!(give(&node, peer.chunk(None, 1)).await, ChunkOutcome::All, "all of it was here before");
@@ -121,7 +121,7 @@ async fn transfer_needs_first_chunk_and_skips_known_state() {
 async fn transfer_has_one_sender_which_may_restart() {
     let one = Peer::of(1, 7, &[("a", "1"), ("b", "2")]).await;
     let other = Peer::of(2, 8, &[("c", "3"), ("d", "4")]).await;
-    let node = TestNode::start(options(ROOMY));
+    let node = TestNode::start(options(AMPLE_LIMIT));
     assert_eq!(give(&node, one.chunk(None, 1)).await, up_to("a"));
     assert_eq!(give(&node, other.chunk(None, 1)).await, ChunkOutcome::Busy { with: one.node });
     let again = Peer { transfer: 9, ..one };
@@ -133,7 +133,7 @@ async fn transfer_has_one_sender_which_may_restart() {
 async fn duplicate_sender_cannot_interrupt_a_transfer() {
     let one = Peer::of(1, 7, &[("a", "1"), ("b", "2")]).await;
     let copy = Peer { transfer: 8, boot: 9, ..Peer::of(1, 7, &[("a", "1"), ("b", "3")]).await };
-    let node = TestNode::start(options(ROOMY));
+    let node = TestNode::start(options(AMPLE_LIMIT));
     assert_eq!(give(&node, one.chunk(None, 1)).await, up_to("a"));
     assert_eq!(give(&node, copy.chunk(None, 1)).await, ChunkOutcome::Busy { with: one.node });
     assert_eq!(give(&node, one.chunk(Some("a"), 1)).await, ChunkOutcome::All, "else neither got to its end");
@@ -142,7 +142,7 @@ async fn duplicate_sender_cannot_interrupt_a_transfer() {
 #[tokio::test]
 async fn write_during_installation_waits_and_survives() {
     let peer = Peer::of(1, 7, &[("a", "1"), ("b", "2")]).await;
-    let node = TestNode::start(options(ROOMY));
+    let node = TestNode::start(options(AMPLE_LIMIT));
     assert_eq!(give(&node, peer.chunk(None, 1)).await, up_to("a"));
     let held = node.storage.gate.lock().await;
     let before = spawn_write(&node, "a", "before");
@@ -171,7 +171,7 @@ async fn write_during_installation_waits_and_survives() {
 #[tokio::test]
 async fn transfer_is_dropped_when_its_ops_arrive_first() {
     let peer = Peer::of(1, 7, &[("a", "1"), ("b", "2")]).await;
-    let node = TestNode::start(options(ROOMY));
+    let node = TestNode::start(options(AMPLE_LIMIT));
     assert_eq!(give(&node, peer.chunk(None, 1)).await, up_to("a"));
     assert!(node.health().is_receiving_state());
     let stored = peer.storage.disk().ops_after(0, BatchLimit { ops: 10, bytes: 1 << 20 }).unwrap();
@@ -186,7 +186,7 @@ async fn transfer_is_dropped_when_its_ops_arrive_first() {
 #[tokio::test]
 async fn failed_transfer_start_leaves_no_transfer() {
     let peer = Peer::of(1, 7, &[("a", "1"), ("b", "2")]).await;
-    let node = TestNode::start(options(ROOMY));
+    let node = TestNode::start(options(AMPLE_LIMIT));
     assert_eq!(give(&node, peer.chunk(None, 1)).await, up_to("a"));
     node.storage.fail.store(true, Ordering::SeqCst);
     let again = Peer { transfer: 9, ..peer };
@@ -201,7 +201,7 @@ async fn failed_transfer_start_leaves_no_transfer() {
 async fn busy_answer_names_sender_during_a_chunk_write() {
     let one = Peer::of(1, 7, &[("a", "1"), ("b", "2")]).await;
     let other = Peer::of(2, 8, &[("c", "3"), ("d", "4")]).await;
-    let node = TestNode::start(options(ROOMY));
+    let node = TestNode::start(options(AMPLE_LIMIT));
     assert_eq!(give(&node, one.chunk(None, 1)).await, up_to("a"));
     let held = node.storage.fill_gate.lock().await;
     let again = Peer { transfer: 9, ..one };
@@ -215,7 +215,7 @@ async fn busy_answer_names_sender_during_a_chunk_write() {
 #[tokio::test]
 async fn a_chunk_of_another_cluster_is_refused() {
     let peer = Peer::of(1, 7, &[("a", "1")]).await;
-    let node = TestNode::start(options(ROOMY));
+    let node = TestNode::start(options(AMPLE_LIMIT));
     let mut chunk = peer.chunk(None, 5);
     chunk.push.cluster = "other".into();
     let refused = node.receive_chunk(chunk, 100).await;

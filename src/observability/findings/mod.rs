@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use self::log::FindingLog;
 use self::rules::SymptomRules;
 pub use self::rules::SymptomSources;
-use crate::START_PATIENCE;
+use crate::START_TIMEOUT;
 
 const INTERVAL: Duration = Duration::from_secs(3);
 
@@ -53,7 +53,7 @@ impl Worker for FindingWorker {
         }
         // An error needs no log line here, because the store logs its own errors.
         if let Ok(Ok(findings)) = spawn_blocking(move || inspector.findings()).await {
-            self.log.note(findings, self.started.elapsed() >= START_PATIENCE);
+            self.log.note(findings, self.started.elapsed() >= START_TIMEOUT);
         }
         WorkerState::Idle(INTERVAL)
     }

@@ -16,7 +16,7 @@ use crate::register::counts_by_label;
 
 const CERTIFICATE_NOTICE_SECONDS: i64 = 7 * 24 * 3600;
 /// How long a voter must lag before that is a symptom. A busy voter may lag for a moment.
-const VOTER_PATIENCE: Duration = Duration::from_secs(10);
+const VOTER_LAG_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the symptom lasts after the last lost span. Lost spans harm no client, so this is shorter than the lifetime of an incident.
 const LOST_SPANS_LIFETIME: Duration = Duration::from_secs(30);
 
@@ -88,7 +88,7 @@ impl SymptomRules {
         count.saturating_sub(self.counts.insert(text.to_owned(), count).unwrap_or(0))
     }
 
-    /// Returns a symptom for each voter that has lagged for [`VOTER_PATIENCE`]. Only the primary reports lagging voters.
+    /// Returns a symptom for each voter that has lagged for [`VOTER_LAG_TIMEOUT`]. Only the primary reports lagging voters.
     fn lagging_voters(&mut self, node: &NodeHandle) -> Vec<Symptom> {
         let group = node.ordering().status().unwrap_or_default();
         let is_primary = group.standing == Standing::Led && group.primary == Some(node.members().own);
@@ -96,7 +96,7 @@ impl SymptomRules {
         self.lagging_since.retain(|voter, _| lagging.contains(&voter));
         let mut symptoms = Vec::new();
         for voter in lagging {
-            if self.lagging_since.entry(*voter).or_insert_with(Instant::now).elapsed() >= VOTER_PATIENCE {
+            if self.lagging_since.entry(*voter).or_insert_with(Instant::now).elapsed() >= VOTER_LAG_TIMEOUT {
                 symptoms
                     .push(FindingKind::VoterLags.at(voter.0, "the ordered databases don't keep up with the primary"));
             }

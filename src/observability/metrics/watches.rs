@@ -66,7 +66,7 @@ impl Worker for LimitWorker {
                 None => {}
             }
         }
-        self.reserve.check(node.health().has_room(), Instant::now());
+        self.reserve.check(node.health().has_capacity(), Instant::now());
         WorkerState::Idle(INTERVAL)
     }
 }

@@ -15,7 +15,7 @@ use tracing::Span;
 use super::recorded::{RecordedOps, SampledOp};
 use super::spans::{name, push};
 use super::worker::SpanEvent;
-use crate::START_PATIENCE;
+use crate::START_TIMEOUT;
 
 /// The queue of the thread that makes spans.
 pub(super) struct SpanQueue {
@@ -73,9 +73,9 @@ impl TelemetryObserver {
         }
     }
 
-    /// Warns of a peer that has not answered within [`START_PATIENCE`].
+    /// Warns of a peer that has not answered within [`START_TIMEOUT`].
     fn note_first_answer(&self, attempt: &PushAttempt) {
-        let is_decided = attempt.error.is_none() || self.started.elapsed() >= START_PATIENCE;
+        let is_decided = attempt.error.is_none() || self.started.elapsed() >= START_TIMEOUT;
         if is_decided
             && self.known.lock().insert(attempt.link)
             && let Some((error_type, error)) = &attempt.error

@@ -7,7 +7,7 @@ use std::sync::Arc;
 const CHUNK: usize = 256;
 
 /// How many entries the capacity of a chunk grows by.
-const ROOM: usize = CHUNK / 8;
+const GROWTH: usize = CHUNK / 8;
 
 #[derive(Clone, Debug)]
 pub(super) struct ChunkedMap<K, V> {
@@ -57,13 +57,13 @@ impl<K: Ord + Copy, V: Clone> ChunkedMap<K, V> {
             }
             Err(_) if entries.len() == CHUNK => {
                 let rest = entries.split_off(CHUNK / 2);
-                entries.shrink_to(CHUNK / 2 + ROOM);
+                entries.shrink_to(CHUNK / 2 + GROWTH);
                 self.put_chunk(number + 1, rest);
                 self.insert(key, value);
             }
             Err(place) => {
                 if entries.len() == entries.capacity() {
-                    entries.reserve_exact(ROOM);
+                    entries.reserve_exact(GROWTH);
                 }
                 entries.insert(place, (key, value));
                 chunk.first = entries[0].0;

@@ -14,16 +14,16 @@ use super::{FormatError, MAX_COUNTER, frame};
 use crate::causality::{Dot, Origin, VersionVector};
 
 /// The most items for which a list allocates room before it reads them. So a false length in the input can't cause a large allocation.
-const MAX_ROOM_AHEAD: usize = 64;
+const MAX_PREALLOCATED_ITEMS: usize = 64;
 
 /// Encodes `value` as CBOR, in a frame of `version`.
 pub(super) fn seal<T: Encode<()>>(version: u8, value: &T) -> Vec<u8> {
-    seal_with_room(version, 0, value)
+    seal_with_capacity(version, 0, value)
 }
 
 /// Like [`seal`], but allocates `more_bytes` beyond the usual capacity of a frame.
-pub(super) fn seal_with_room<T: Encode<()>>(version: u8, more_bytes: usize, value: &T) -> Vec<u8> {
-    frame::seal_with_room(version, more_bytes, |bytes| {
+pub(super) fn seal_with_capacity<T: Encode<()>>(version: u8, more_bytes: usize, value: &T) -> Vec<u8> {
+    frame::seal_with_capacity(version, more_bytes, |bytes| {
         minicbor::encode(value, Appended(bytes)).expect("writing to memory can't fail")
     })
 }
@@ -187,7 +187,7 @@ impl<C, T: Encode<C>> Encode<C> for List<'_, T> {
 impl<'b, C, T: Decode<'b, C>> Decode<'b, C> for List<'_, T> {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
         let read = from.array_iter_with(context)?;
-        let mut items = Vec::with_capacity(read.size_hint().0.min(MAX_ROOM_AHEAD));
+        let mut items = Vec::with_capacity(read.size_hint().0.min(MAX_PREALLOCATED_ITEMS));
         for item in read {
             items.push(item?);
         }

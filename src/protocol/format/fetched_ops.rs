@@ -70,7 +70,7 @@ impl OpSupply {
 
 impl FetchedOps {
     pub fn encode(&self) -> Vec<u8> {
-        dto::seal_with_room(VERSION, self.ops.0.len(), self)
+        dto::seal_with_capacity(VERSION, self.ops.0.len(), self)
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {

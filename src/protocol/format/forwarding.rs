@@ -129,7 +129,7 @@ pub enum BatchOutcome {
     Declined,
     /// The replies need this many bytes, which is more than [`ForwardedBatch::reply_bytes`].
     #[n(3)]
-    NeedsReplyRoom(#[n(0)] usize),
+    NeedsReplyCapacity(#[n(0)] usize),
     /// The primary lacks these scripts. Each is named by its SHA-1, in hexadecimal digits.
     #[n(4)]
     NeedsScripts(#[n(0)] Vec<ByteVec>),

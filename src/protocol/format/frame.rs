@@ -13,11 +13,11 @@ const USUAL_BYTES: usize = 256;
 
 /// Makes a frame of `version`; `write` appends the payload.
 pub fn seal(version: u8, write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
-    seal_with_room(version, 0, write)
+    seal_with_capacity(version, 0, write)
 }
 
 /// Like [`seal`], for a payload that has about `more_bytes` more than usual.
-pub(super) fn seal_with_room(version: u8, more_bytes: usize, write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+pub(super) fn seal_with_capacity(version: u8, more_bytes: usize, write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(USUAL_BYTES + more_bytes);
     bytes.push(version);
     write(&mut bytes);

@@ -11,7 +11,7 @@ use super::dto::List;
 use super::{FormatError, dto, op};
 use crate::causality::{Dot, Incarnation, NodeId, WallMs};
 use crate::replica::{
-    CacheRoom, CacheSettings, ClusterId, DatabaseSet, Echo, ForeignCluster, Protocol, Push, PushAnswer, Rejection,
+    CacheCapacity, CacheSettings, ClusterId, DatabaseSet, Echo, ForeignCluster, Protocol, Push, PushAnswer, Rejection,
     Statement, WithoutClusterId,
 };
 
@@ -238,8 +238,8 @@ fn write_statement(statement: &Statement) -> StatementDto {
         synced: statement.synced.as_ref().map(dto::write_vector),
         caches: Some(statement.caches.databases.0).filter(|bits| *bits != 0),
         max_cache_bytes: Some(statement.caches.max_bytes).filter(|bytes| *bytes != 0),
-        holds_cache_writes: statement.cache_room != CacheRoom::Free,
-        refuses_cache_writes: statement.cache_room == CacheRoom::Exhausted,
+        holds_cache_writes: statement.cache_capacity != CacheCapacity::Free,
+        refuses_cache_writes: statement.cache_capacity == CacheCapacity::Exhausted,
         wants_sync: statement.wants_sync,
         confirmed_time: statement.confirmed_time,
         removed: statement.removed.clone(),
@@ -275,10 +275,10 @@ fn read_statement(what: &'static str, dto: StatementDto) -> Result<Statement, Fo
             databases: DatabaseSet(dto.caches.unwrap_or(0)),
             max_bytes: dto.max_cache_bytes.unwrap_or(0),
         },
-        cache_room: match (dto.holds_cache_writes, dto.refuses_cache_writes) {
-            (false, _) => CacheRoom::Free,
-            (true, false) => CacheRoom::Awaited,
-            (true, true) => CacheRoom::Exhausted,
+        cache_capacity: match (dto.holds_cache_writes, dto.refuses_cache_writes) {
+            (false, _) => CacheCapacity::Free,
+            (true, false) => CacheCapacity::Awaited,
+            (true, true) => CacheCapacity::Exhausted,
         },
         wants_sync: dto.wants_sync,
         confirmed_time: dto.confirmed_time,

@@ -266,7 +266,7 @@ pub fn encode(op: &Op) -> Vec<u8> {
     /// The usual capacity of a frame has this much room for entries.
     const USUAL_BYTES: usize = 128;
     let bytes = op.entries.len() * ENTRY_BYTES + op.size();
-    dto::seal_with_room(version_of(op), bytes.saturating_sub(USUAL_BYTES), &OpDto::from(op))
+    dto::seal_with_capacity(version_of(op), bytes.saturating_sub(USUAL_BYTES), &OpDto::from(op))
 }
 
 /// Returns for each entry the offset at which its value ends in the bytes of [`encode()`]. The encoding of a text or of a binary

@@ -290,7 +290,7 @@ fn encode_with(siblings: &Siblings, pointers: &[ValuePointer], digests: &[(Dot, 
         digests: List::Borrowed(digests),
         births: List::Borrowed(siblings.births.as_slice()),
     };
-    dto::seal_with_room(
+    dto::seal_with_capacity(
         version_of(siblings),
         siblings.iter().map(|sibling| sibling.value.stored_bytes()).sum(),
         &record,

@@ -41,7 +41,7 @@ pub struct CacheAgreement {
 
 /// Whether the disk of a node has room for writes to caches. If not, writes to caches wait or fail at all nodes that reach this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum CacheRoom {
+pub enum CacheCapacity {
     #[default]
     Free,
     /// Evictions may make room soon.

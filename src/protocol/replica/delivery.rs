@@ -83,9 +83,10 @@ impl DeliveryBuffer {
 
     /// Keeps a new op until `missing` is staged.
     pub(super) fn insert(&mut self, received: ReceivedOp, missing: Dot) -> Result<(), BufferFull> {
-        let has_room = self.waiting.len() < self.max_ops && self.bytes + received.op.memory_bytes() <= self.max_bytes;
-        self.refused = (self.refused || !has_room) && self.is_over_half_full();
-        if !has_room {
+        let has_capacity =
+            self.waiting.len() < self.max_ops && self.bytes + received.op.memory_bytes() <= self.max_bytes;
+        self.refused = (self.refused || !has_capacity) && self.is_over_half_full();
+        if !has_capacity {
             return Err(BufferFull);
         }
         self.put_back(received, missing);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Unreadable;
-use super::caches::{CacheAgreement, CacheRoom, CacheSettings, SyncedOps};
+use super::caches::{CacheAgreement, CacheCapacity, CacheSettings, SyncedOps};
 use super::cluster_clock::ClusterTime;
 use super::cluster_id::{ClusterId, ForeignCluster};
 use super::horizon::{Horizon, PeerContact};
@@ -92,7 +92,7 @@ pub enum Input {
     /// A sync between commits has ended.
     Synced(SyncedOps),
     /// The room for caches on this node's disk has changed.
-    CacheRoom(CacheRoom),
+    CacheCapacity(CacheCapacity),
     /// A [search](View::suspect_search) has found these keys. Like a write or a push, this may stage ops.
     FoundSuspects(Vec<Key>),
     /// The search for these suspects has ended, and the shell has fed all keys that it found.
@@ -645,5 +645,5 @@ pub struct LinkView {
     /// The session databases that the peer last named, maybe before this node's start.
     pub sessions: DatabaseSet,
     /// The room for caches on the peer's disk, according to its newest statement.
-    pub cache_room: CacheRoom,
+    pub cache_capacity: CacheCapacity,
 }

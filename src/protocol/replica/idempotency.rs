@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_keys_make_room() {
+    fn the_oldest_keys_free_capacity() {
         let mut idempotency = IdempotencyCache::new(KeyedOps::default());
         let mut earlier = KeyedOps::default();
         let count = MAX_KEYS as u64 + 2;

@@ -149,7 +149,7 @@ impl Link {
             is_receiving_state: statement.is_some_and(|statement| statement.is_receiving_state),
             caches: self.caches,
             sessions: self.sessions,
-            cache_room: statement.map(|statement| statement.cache_room).unwrap_or_default(),
+            cache_capacity: statement.map(|statement| statement.cache_capacity).unwrap_or_default(),
         }
     }
 

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::caches::{CacheRoom, CacheSettings};
+use super::caches::{CacheCapacity, CacheSettings};
 use super::cluster_id::{ClusterId, ForeignCluster, WithoutClusterId};
 use super::op::Op;
 use super::protocol::Protocol;
@@ -41,7 +41,7 @@ pub struct Statement {
     /// The visible ops that are on the node's disk; `None` if all are.
     pub synced: Option<VersionVector>,
     pub caches: CacheSettings,
-    pub cache_room: CacheRoom,
+    pub cache_capacity: CacheCapacity,
     /// The session databases in the node's settings.
     pub sessions: DatabaseSet,
     /// In a push: whether the answer must wait until the receiver has synced.
@@ -72,7 +72,7 @@ impl Statement {
             removed: BTreeSet::new(),
             synced: None,
             caches: CacheSettings::default(),
-            cache_room: CacheRoom::Free,
+            cache_capacity: CacheCapacity::Free,
             sessions: DatabaseSet::default(),
             wants_sync: false,
             is_loading: false,

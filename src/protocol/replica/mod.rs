@@ -148,7 +148,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 pub use apply::{ApplyError, KeptBytes, KeyBefore};
-pub use caches::{CacheAgreement, CacheRoom, CacheSettings, SyncedOps};
+pub use caches::{CacheAgreement, CacheCapacity, CacheSettings, SyncedOps};
 pub use cluster_clock::{CLOCK_AGREEMENT_MS, ClusterTime};
 use cluster_clock::{ClusterClock, PeerTimes};
 pub use cluster_id::{ClusterId, ForeignCluster, WithoutClusterId};
@@ -390,7 +390,7 @@ impl Replica {
                 self.log.note_sync(synced);
                 self.answer_durable(&mut effects);
             }
-            Input::CacheRoom(room) => self.statements.cache_room = room,
+            Input::CacheCapacity(capacity) => self.statements.cache_capacity = capacity,
             Input::FoundSuspects(keys) => self.note_found_keys(keys, states),
             Input::Searched(suspects) => self.log.suspects_mut().remove(&suspects),
             Input::PersistFailed => self.persist_failed(&mut effects),

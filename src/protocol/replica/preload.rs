@@ -13,12 +13,12 @@ const KEYS_AT_ONCE: usize = 256;
 /// Preloads the records of the first of these ops. Returns how many ops that were: at least one, if there is one.
 pub(super) fn preload_first<'a>(ops: impl Iterator<Item = &'a Op> + Clone, states: &dyn KeyStates) -> usize {
     let mut keys = 0;
-    let has_room = |op: &&Op| {
+    let has_capacity = |op: &&Op| {
         let before = keys;
         keys += op.entries.len().max(1);
         before < KEYS_AT_ONCE
     };
-    let count = ops.clone().take_while(has_room).count();
+    let count = ops.clone().take_while(has_capacity).count();
     states.preload(&mut ops.take(count).flat_map(|op| &op.entries).flat_map(Entry::addresses));
     count
 }

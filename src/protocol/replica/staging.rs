@@ -130,12 +130,12 @@ impl Replica {
         let mut loaded = BTreeMap::new();
         loop {
             let dot = received.op.dot;
-            let has_room = most > 0 && bytes < DELIVERED_BYTES;
-            if has_room && self.buffer.len() > 0 && loaded.get(&dot.origin) < Some(&dot.counter) {
+            let has_capacity = most > 0 && bytes < DELIVERED_BYTES;
+            if has_capacity && self.buffer.len() > 0 && loaded.get(&dot.origin) < Some(&dot.counter) {
                 let ops = std::iter::once(&*received.op).chain(self.buffer.following(dot));
                 loaded.insert(dot.origin, dot.counter + preload_first(ops, states) as u64 - 1);
             }
-            let before = if has_room { self.before_op(&received.op, &mut scans, states) } else { Ok(None) };
+            let before = if has_capacity { self.before_op(&received.op, &mut scans, states) } else { Ok(None) };
             most = most.saturating_sub(1);
             bytes += received.op.memory_bytes();
             match before {

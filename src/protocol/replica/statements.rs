@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::ReplicaOptions;
-use super::caches::{CacheRoom, CacheSettings};
+use super::caches::{CacheCapacity, CacheSettings};
 use super::cluster_clock::ClusterTime;
 use super::cluster_id::{ClusterId, WithoutClusterId};
 use super::deferred::DeferredWork;
@@ -26,7 +26,7 @@ pub(super) struct OwnStatements {
     caches: CacheSettings,
     sessions: DatabaseSet,
     removed: BTreeSet<NodeId>,
-    pub(super) cache_room: CacheRoom,
+    pub(super) cache_capacity: CacheCapacity,
     pub(super) is_loading: bool,
     pub(super) is_receiving_state: bool,
     pub(super) cluster_id: Option<ClusterId>,
@@ -47,7 +47,7 @@ impl OwnStatements {
             caches: options.caches,
             sessions: options.sessions,
             removed: options.removed.clone(),
-            cache_room: CacheRoom::Free,
+            cache_capacity: CacheCapacity::Free,
             is_loading: options.is_loading && !options.peers.is_empty(),
             is_receiving_state: false,
             cluster_id: options.cluster_id,
@@ -80,7 +80,7 @@ impl OwnStatements {
             synced: log.synced().map(|synced| synced.vector.clone()),
             caches: self.caches,
             sessions: self.sessions,
-            cache_room: self.cache_room,
+            cache_capacity: self.cache_capacity,
             is_loading: self.is_loading,
             is_receiving_state: self.is_receiving_state,
             cluster_id: self.cluster_id,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use causeway_net::security::auth::Grant;
-use causeway_util::budget::{Budget, Lease};
+use causeway_util::budget::{Budget, Reservation};
 use parking_lot::Mutex;
 
 use super::session::ClientSession;
@@ -77,7 +77,7 @@ fn push(to: &mut ReplyBuffer, items: &[Reply], session: &ClientSession) {
 pub(crate) struct NoticeQueue {
     /// Whether the queue has notices. A connection can check this without the lock.
     has_notices: AtomicBool,
-    content: Mutex<Option<(Vec<Notice>, Lease)>>,
+    content: Mutex<Option<(Vec<Notice>, Reservation)>>,
 }
 
 impl NoticeQueue {
@@ -88,9 +88,9 @@ impl NoticeQueue {
     /// Appends a notice. If the budget is exhausted, drops all queued notices and returns `false`.
     pub(crate) fn push(&self, notice: Notice, budget: &Arc<Budget>) -> bool {
         let mut content = self.content.lock();
-        let (notices, lease) = content.get_or_insert_with(|| (Vec::new(), budget.lease(0)));
-        let bytes = lease.counted() + notice.memory_bytes();
-        lease.resize(bytes);
+        let (notices, reservation) = content.get_or_insert_with(|| (Vec::new(), budget.new_reservation(0)));
+        let bytes = reservation.counted() + notice.memory_bytes();
+        reservation.resize(bytes);
         // A short queue always fits, so that slow clients can't make a fast one lose its notices.
         let fits = bytes <= ALLOWANCE_BYTES || budget.used() <= budget.capacity();
         notices.push(notice);
@@ -100,7 +100,7 @@ impl NoticeQueue {
     }
 
     /// Empties the queue, and returns its notices. The caller must keep the reservation until they are sent.
-    pub(crate) fn take(&self) -> Option<(Vec<Notice>, Lease)> {
+    pub(crate) fn take(&self) -> Option<(Vec<Notice>, Reservation)> {
         let mut content = self.content.lock();
         self.has_notices.store(false, Ordering::Release);
         content.take()

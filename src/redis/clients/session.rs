@@ -9,7 +9,7 @@ use causeway_node::Waiter;
 use causeway_protocol::causality::Dot;
 use causeway_protocol::format::forwarding::AbsentKeys;
 use causeway_protocol::types::{Key, KeyVersion, Span, StreamId};
-use causeway_util::budget::Lease;
+use causeway_util::budget::Reservation;
 use tokio::time::Instant;
 
 use super::tracking_options::TrackingOptions;
@@ -111,7 +111,7 @@ pub(crate) struct BlockedPop {
     pub(crate) deadline: Instant,
     /// For `XREAD`, the id after which it reads each key.
     pub(crate) last_ids: Vec<StreamId>,
-    pub(crate) _lease: Lease,
+    pub(crate) _reservation: Reservation,
 }
 
 /// The name and version that a library has sent with `CLIENT SETINFO`.
@@ -127,7 +127,7 @@ pub(crate) struct Watchlist {
     /// The watched keys that had no value at `WATCH`.
     pub(crate) absent: Vec<AbsentKeys>,
     pub(crate) memory_bytes: usize,
-    pub(crate) lease: Option<Arc<Lease>>,
+    pub(crate) reservation: Option<Arc<Reservation>>,
 }
 
 impl ClientSession {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use causeway_util::budget::Lease;
+use causeway_util::budget::Reservation;
 
 use super::ClientEntry;
 
@@ -29,7 +29,7 @@ pub(crate) struct TrackingOptions {
     pub(crate) mode: TrackingMode,
     /// The prefixes for `BCAST`. No prefix begins with another.
     pub(crate) prefixes: BTreeSet<KeyName>,
-    pub(crate) _prefix_memory: Lease,
+    pub(crate) _prefix_memory: Reservation,
     pub(crate) redirect: Option<Arc<ClientEntry>>,
     /// Whether the client has chosen `NOLOOP`, and so gets no invalidations for its own writes.
     pub(crate) skips_own_writes: bool,

@@ -51,9 +51,10 @@ impl BlockedPop {
         timeout: Duration,
     ) -> Result<Self> {
         let keys = || keys.iter().map(AsRef::as_ref);
-        let lease = server.lease(keys().map(|key| WAITED_KEY_BYTES + key.len()).sum(), "to wait for so many keys")?;
+        let reservation =
+            server.reserve(keys().map(|key| WAITED_KEY_BYTES + key.len()).sum(), "to wait for so many keys")?;
         let waiter = server.node.waiters().waiter(keys().map(Key::from).collect(), awaited);
-        Ok(Self { waiter, deadline: Instant::now() + timeout, last_ids: Vec::new(), _lease: lease })
+        Ok(Self { waiter, deadline: Instant::now() + timeout, last_ids: Vec::new(), _reservation: reservation })
     }
 
     /// Returns the wait of an `XREAD`, already woken. The command has read a snapshot, so it must read again to see the

@@ -65,7 +65,7 @@ pub(super) fn remove(call: &mut Call, kind: CollectionType) -> Result<Reply> {
 
 /// Replaces the value of a key with a set or a sorted set of these members.
 pub(super) fn store(call: &mut Call, key: &str, kind: CollectionType, members: &ElementList) -> Result<Reply> {
-    call.keys.check_room_for(members.len())?;
+    call.keys.check_capacity_for(members.len())?;
     call.keys.overwrite(key, |keys| {
         keys.delete(key)?;
         keys.fill(key, kind, members.pairs().map(|(name, value)| (name.into(), value.into())))

@@ -157,7 +157,7 @@ pub(super) fn sort(call: &mut Call, is_read_only: bool) -> Result<Reply> {
 }
 
 fn store<'v>(call: &mut Call, key: &str, count: usize, values: impl Iterator<Item = &'v [u8]>) -> Result<Reply> {
-    call.keys.check_room_for(count)?;
+    call.keys.check_capacity_for(count)?;
     call.keys.overwrite(key, |keys| {
         keys.delete(key)?;
         for value in values {

@@ -122,9 +122,9 @@ fn turn_on(call: &mut Call, request: TrackingRequest) -> Result<()> {
         prefixes = [Arc::default()].into();
     }
     prefixes.extend(request.prefixes.iter().map(|prefix| Arc::from(*prefix)));
-    let no_room =
+    let no_capacity =
         || refusal("OOM", format!("the prefixes of all clients fill their memory ({SETTING})")).by_limit(SETTING);
-    let _prefix_memory = call.server.tracking.lease_for(prefixes.iter()).ok_or_else(no_room)?;
+    let _prefix_memory = call.server.tracking.reserve_for(prefixes.iter()).ok_or_else(no_capacity)?;
     let TrackingRequest { redirect, skips_own_writes, .. } = request;
     call.session.tracking = Some(TrackingOptions { mode, prefixes, _prefix_memory, redirect, skips_own_writes }.into());
     Ok(())

@@ -41,7 +41,7 @@ pub(super) fn watch(call: &mut Call) -> Result<Reply> {
     let limits = call.server.options.limits;
     within(watched.keys.len(), limits.entries, "watched keys", "CAUSEWAY_MAX_ENTRIES")?;
     within(watched.memory_bytes, limits.request_bytes, "bytes of watched keys", "CAUSEWAY_MAX_REQUEST_BYTES")?;
-    watched.lease = Some(Arc::new(call.server.lease(watched.memory_bytes, "for so many watched keys")?));
+    watched.reservation = Some(Arc::new(call.server.reserve(watched.memory_bytes, "for so many watched keys")?));
     Ok(OK)
 }
 

@@ -228,7 +228,7 @@ impl RedisConnection<'_> {
             // A write that changed nothing depends on what it read, such as another client's delete. `WAIT` must cover those ops.
             self.session.last_write = self.server.node.view().vector.entries().collect();
         }
-        self.socket.output.large_lease = result.reply_memory.take_large_lease();
+        self.socket.output.large_reply_reservation = result.reply_memory.take_large_reply_reservation();
     }
 
     fn changes_subscriptions(&self, steps: &[Step], result: &BatchResult) -> bool {

@@ -22,7 +22,7 @@
 use causeway_node::{MAX_LOADED_RECORDS, SubmitError, WantedRecord};
 use causeway_protocol::types::Key;
 use causeway_protocol::types::key_name::stored_key;
-use causeway_util::budget::Lease;
+use causeway_util::budget::Reservation;
 use tokio::sync::OwnedRwLockReadGuard;
 
 use super::batch::{BatchOrder, CommandBatch};
@@ -36,23 +36,23 @@ use crate::server::ServerState;
 
 /// Waits until replies of this size fit the memory budget.
 pub(crate) async fn wait_for_reply_memory(server: &ServerState, bytes: usize) -> ReplyMemory {
-    let mut lease = server.options.answers.lease(ALLOWANCE_BYTES);
-    if !lease.try_take(bytes) {
+    let mut reservation = server.options.answers.new_reservation(ALLOWANCE_BYTES);
+    if !reservation.try_take(bytes) {
         server.options.metrics.shared.delayed_answers.inc();
         tokio::select! {
             biased;
-            () = lease.take(bytes) => {}
+            () = reservation.take(bytes) => {}
             () = server.slow_readers.keep_closing_for(bytes, &server.clients) => {}
         }
     }
-    ReplyMemory::reserved(lease, bytes)
+    ReplyMemory::reserved(reservation, bytes)
 }
 
 /// Waits until the primary has memory for these steps. Keep the result until they have an outcome.
-pub(crate) async fn wait_to_forward(server: &ServerState, steps: &[Step]) -> Lease {
-    let mut lease = server.forwarding.in_flight.lease(ALLOWANCE_BYTES);
-    lease.take(steps.iter().map(Step::memory_bytes).sum()).await;
-    lease
+pub(crate) async fn wait_to_forward(server: &ServerState, steps: &[Step]) -> Reservation {
+    let mut reservation = server.forwarding.in_flight.new_reservation(ALLOWANCE_BYTES);
+    reservation.take(steps.iter().map(Step::memory_bytes).sum()).await;
+    reservation
 }
 
 impl Executor<'_> {
@@ -70,7 +70,7 @@ impl Executor<'_> {
             Box::pin(self.preload(place, batch.result.session.database)).await?;
         }
         if demand.needs_cache_space {
-            Box::pin(node.caches().until_room()).await.map_err(SubmitError::from)?;
+            Box::pin(node.caches().until_capacity()).await.map_err(SubmitError::from)?;
         }
         if demand.multi_op != MultiOpMode::None && self.multi_op_lock.is_none() {
             permit.shared_lock = Box::pin(self.lock_multi_op(demand.multi_op)).await?;

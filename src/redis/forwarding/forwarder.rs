@@ -110,7 +110,7 @@ impl Forwarder {
         }
         let _in_flight = tokio::select! {
             biased;
-            lease = wait_to_forward(server, steps) => lease,
+            reservation = wait_to_forward(server, steps) => reservation,
             () = cancellation.until_given_up(socket) => return Ok(Attempt::Refused(ABANDONED)),
         };
         // Encoding may compile a script, which can take long. So encode before opening the ordered write.
@@ -146,7 +146,7 @@ impl Forwarder {
                 Attempt::Retry(RetryReason::Primary)
             }
             // The replies of a transaction grow with each command. Doubling the reservation saves many round trips.
-            BatchOutcome::NeedsReplyRoom(bytes) => {
+            BatchOutcome::NeedsReplyCapacity(bytes) => {
                 Attempt::Retry(RetryReason::Resources(BatchDemand::for_replies(bytes.max(2 * reply_bytes))))
             }
         })

@@ -29,7 +29,11 @@ impl Requester for PeerRequester {
     type End = BatchOutcome;
 
     async fn reserve_replies(&mut self, bytes: usize) -> Result<ReplyMemory, BatchOutcome> {
-        if bytes == 0 { Ok(ReplyMemory::prepaid(self.reply_bytes)) } else { Err(BatchOutcome::NeedsReplyRoom(bytes)) }
+        if bytes == 0 {
+            Ok(ReplyMemory::prepaid(self.reply_bytes))
+        } else {
+            Err(BatchOutcome::NeedsReplyCapacity(bytes))
+        }
     }
 
     async fn forward(&mut self, _: &[Step], _: &mut Plan, _: &SharedSession) -> Result<Attempt, BatchOutcome> {
@@ -88,7 +92,7 @@ async fn run_first_steps(
             }
             // Only `XREADGROUP` can need more memory when it is partly written. Its earlier ops have delivered nothing,
             // so it may begin again.
-            Err(BatchOutcome::NeedsReplyRoom(_)) if total.finished > 0 => break,
+            Err(BatchOutcome::NeedsReplyCapacity(_)) if total.finished > 0 => break,
             Err(outcome) => {
                 let has_run = !may_decline || total.finished > 0;
                 debug_assert!(
@@ -110,7 +114,7 @@ async fn run_first_steps(
 fn is_for_next_primary(server: &ServerState, error: &CommandError) -> bool {
     match error.scope {
         ErrorScope::Unwritable => !server.node.view().out_of_incarnations,
-        ErrorScope::NoSpace => server.node.ordering().gives_way_for_room(),
+        ErrorScope::NoSpace => server.node.ordering().gives_way_for_capacity(),
         _ => false,
     }
 }

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use causeway_util::budget::{Budget, Lease, ORDINARY_BYTES};
+use causeway_util::budget::{Budget, ORDINARY_BYTES, Reservation};
 
 use crate::error::Result;
 use crate::retry::BatchDemand;
@@ -34,7 +34,7 @@ pub(crate) fn compact(bytes: Vec<u8>) -> Vec<u8> {
 
 /// The memory of a connection's commands, from their first byte until they have run.
 pub(crate) struct CommandMemory {
-    lease: Lease,
+    reservation: Reservation,
     /// The size that the budget has admitted. The commands may have grown since, because they are counted after
     /// parsing.
     admitted_bytes: usize,
@@ -42,22 +42,22 @@ pub(crate) struct CommandMemory {
 
 impl CommandMemory {
     pub(crate) fn new(bodies: &Arc<Budget>) -> Self {
-        Self { lease: bodies.lease(ALLOWANCE_BYTES), admitted_bytes: 0 }
+        Self { reservation: bodies.new_reservation(ALLOWANCE_BYTES), admitted_bytes: 0 }
     }
 
     pub(crate) fn is_within_allowance(&self) -> bool {
-        self.lease.is_within_allowance()
+        self.reservation.is_within_allowance()
     }
 
     /// Counts the current size of the commands, even if that exceeds the budget.
     pub(crate) fn resize(&mut self, bytes: usize) {
-        self.lease.resize(bytes);
+        self.reservation.resize(bytes);
         self.admitted_bytes = self.admitted_bytes.min(bytes);
     }
 
     /// Tries to reserve `bytes` for the commands. The connection may parse more input only if this returns `true`.
     pub(crate) fn admit(&mut self, bytes: usize) -> bool {
-        let has_capacity = bytes <= self.admitted_bytes || self.lease.try_take(bytes);
+        let has_capacity = bytes <= self.admitted_bytes || self.reservation.try_take(bytes);
         if has_capacity {
             self.admitted_bytes = bytes;
         }
@@ -66,7 +66,7 @@ impl CommandMemory {
 
     /// Like [`admit`](Self::admit), but waits for the memory.
     pub(crate) async fn wait_for(&mut self, bytes: usize) {
-        self.lease.take(bytes).await;
+        self.reservation.take(bytes).await;
         self.admitted_bytes = bytes;
     }
 }
@@ -74,7 +74,7 @@ impl CommandMemory {
 /// The memory of a batch's large replies, while they are encoded and while they wait for the disk.
 #[derive(Default)]
 pub(crate) struct ReplyMemory {
-    lease: Option<Lease>,
+    reservation: Option<Reservation>,
     pub(crate) bytes: usize,
     /// Whether the client's node has reserved this memory for a forwarded batch. The primary can't enlarge it.
     is_prepaid: bool,
@@ -82,11 +82,11 @@ pub(crate) struct ReplyMemory {
 
 impl ReplyMemory {
     pub(crate) fn prepaid(bytes: usize) -> Self {
-        Self { lease: None, bytes, is_prepaid: true }
+        Self { reservation: None, bytes, is_prepaid: true }
     }
 
-    pub(crate) fn reserved(lease: Lease, bytes: usize) -> Self {
-        Self { lease: Some(lease), bytes, is_prepaid: false }
+    pub(crate) fn reserved(reservation: Reservation, bytes: usize) -> Self {
+        Self { reservation: Some(reservation), bytes, is_prepaid: false }
     }
 
     /// Reserves memory for replies of this size. If that would need a wait, fails so that the batch is retried.
@@ -97,8 +97,8 @@ impl ReplyMemory {
         if self.is_prepaid {
             return Err(BatchDemand::for_replies(bytes).into());
         }
-        let lease = self.lease.get_or_insert_with(|| answers.lease(ALLOWANCE_BYTES));
-        if !lease.try_take(bytes) && !lease.try_overdraw(bytes) {
+        let reservation = self.reservation.get_or_insert_with(|| answers.new_reservation(ALLOWANCE_BYTES));
+        if !reservation.try_take(bytes) && !reservation.try_overdraw(bytes) {
             // The batch runs again. Doubling its reservation avoids many more retries.
             return Err(BatchDemand::for_replies(bytes.max(2 * self.bytes)).into());
         }
@@ -108,7 +108,7 @@ impl ReplyMemory {
 
     /// Takes the reservation if it is large, and so must last until the replies are sent. The socket counts smaller
     /// replies itself.
-    pub(crate) fn take_large_lease(&mut self) -> Option<Lease> {
-        self.lease.take_if(|lease| lease.is_overdraft() || self.bytes > ORDINARY_BYTES)
+    pub(crate) fn take_large_reply_reservation(&mut self) -> Option<Reservation> {
+        self.reservation.take_if(|reservation| reservation.is_overdraft() || self.bytes > ORDINARY_BYTES)
     }
 }

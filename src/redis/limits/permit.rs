@@ -11,7 +11,7 @@
 //! | large | a write, a reply and a script's memory up to their limits | 1 |
 //!
 //! A permit can be both long and large. It becomes large without a retry if no other batch has the large permit, and
-//! the [memory pool](Account) has enough memory. Large pushes from peers take the large permit, too.
+//! the [memory pool](MemoryPool) has enough memory. Large pushes from peers take the large permit, too.
 //!
 //! The keyspace counts the *work* of a read in units, such as one lookup.
 
@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 use causeway_node::{ConsensusGroup, Growth, OrderedSettings};
 use causeway_protocol::types::{Interruption, KeyspaceError, Limit, OpSize, Supervisor};
-use causeway_util::budget::{Account, Claim, ORDINARY_BYTES, WRITE_FACTOR};
+use causeway_util::budget::{LargeReservation, MemoryPool, ORDINARY_BYTES, WRITE_FACTOR};
 use tokio::sync::{Mutex, OwnedMutexGuard, OwnedRwLockReadGuard, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep_until, timeout};
 
@@ -56,7 +56,7 @@ pub(crate) struct PermitQueues {
     /// A separate queue for the scripts of proposed batches. These scripts wait while their primary is partitioned, and
     /// must not block scripts in other databases.
     long_proposed_script: Arc<Mutex<Option<Instant>>>,
-    account: Arc<Account>,
+    memory_pool: Arc<MemoryPool>,
 }
 
 /// All that admission has granted to a batch. The batch keeps it until its write is durable. The default is a short
@@ -75,7 +75,7 @@ pub(crate) struct BatchPermit {
     pub(crate) large: LargePermit,
 }
 
-pub(crate) type LargePermit = OnceCell<(OwnedMutexGuard<()>, Claim)>;
+pub(crate) type LargePermit = OnceCell<(OwnedMutexGuard<()>, LargeReservation)>;
 
 struct LongScriptPermit {
     next: OwnedMutexGuard<Option<Instant>>,
@@ -100,9 +100,9 @@ impl Drop for LongScriptPermit {
 }
 
 impl PermitQueues {
-    pub(crate) fn new(account: Arc<Account>) -> Self {
+    pub(crate) fn new(memory_pool: Arc<MemoryPool>) -> Self {
         let [scans, long_reads] = [(); 2].map(|()| Semaphore::new(READERS).into());
-        Self { scans, long_reads, long_script: Arc::default(), long_proposed_script: Arc::default(), account }
+        Self { scans, long_reads, long_script: Arc::default(), long_proposed_script: Arc::default(), memory_pool }
     }
 
     pub(crate) fn runs_long_script(&self) -> bool {
@@ -112,11 +112,12 @@ impl PermitQueues {
     /// Waits for the large permit and its memory. Call it before the other `wait_for_` methods: a fixed order prevents
     /// deadlocks.
     pub(crate) async fn wait_for_large(&self, permit: &mut BatchPermit, bytes: usize) {
-        permit.large = (self.account.large_turn().lock_owned().await, self.account.claim(bytes).await).into();
+        permit.large =
+            (self.memory_pool.large_work_lock().lock_owned().await, self.memory_pool.reserve_large(bytes).await).into();
     }
 
-    fn take_large(&self, bytes: usize) -> Option<(OwnedMutexGuard<()>, Claim)> {
-        Some((self.account.large_turn().try_lock_owned().ok()?, self.account.try_claim(bytes)?))
+    fn take_large(&self, bytes: usize) -> Option<(OwnedMutexGuard<()>, LargeReservation)> {
+        Some((self.memory_pool.large_work_lock().try_lock_owned().ok()?, self.memory_pool.try_reserve_large(bytes)?))
     }
 
     pub(crate) async fn wait_for_reader(&self, permit: &mut BatchPermit) {
@@ -299,7 +300,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_the_run_of_a_script_makes_a_pause_and_only_up_to_the_limit() {
-        let permits = PermitQueues::new(Account::unlimited());
+        let permits = PermitQueues::new(MemoryPool::unlimited());
         let [mut waiting, mut frozen] = [(); 2].map(|()| BatchPermit::default());
         permits.wait_for_long_script(&mut waiting, LIMIT, true).await.unwrap();
         permits.wait_for_long_script(&mut frozen, LIMIT, false).await.unwrap();

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 
 use causeway_protocol::types::Message;
-use causeway_util::budget::{Budget, Lease};
+use causeway_util::budget::{Budget, Reservation};
 use itertools::Itertools;
 use prometheus::IntCounterVec;
 use tokio::sync::oneshot;
@@ -19,9 +19,9 @@ const RUN_BYTES: usize = 64 << 10;
 
 pub(crate) enum Job {
     /// Delivers messages. The reservation counts them in the broker's queue.
-    Deliver(Vec<Message>, Lease),
+    Deliver(Vec<Message>, Reservation),
     /// Disconnects the subscribers of messages that can't be delivered.
-    Skip(Vec<Message>, Lease),
+    Skip(Vec<Message>, Reservation),
     Change(SubscriptionChange, oneshot::Sender<Result<ChangeOutcome, SubscriptionLimit>>),
     /// A barrier: the dispatcher drops the sender when all earlier jobs are done.
     Mark(oneshot::Sender<()>),
@@ -95,7 +95,7 @@ impl Dispatcher {
         }
         // A mailbox's queue may have twice the capacity that it needs.
         let places = audiences.iter().map(|(_, audience)| 2 * audience.len() * size_of::<Delivery>());
-        let mut _memory = self.unread.lease(0);
+        let mut _memory = self.unread.new_reservation(0);
         _memory.resize(messages.iter().map(memory_bytes).chain(places).sum());
         self.last_run += 1;
         let run = Arc::new(MessageRun { number: self.last_run, messages: messages.to_vec(), _memory });
@@ -172,13 +172,13 @@ impl Dispatcher {
 /// Joins the messages of consecutive jobs, so that runs are long under load. `ahead` keeps the job that has ended a run.
 fn next_job(jobs: &mpsc::Receiver<Job>, ahead: &mut Option<Job>) -> Option<Job> {
     let mut job = ahead.take().or_else(|| jobs.recv().ok())?;
-    while let Job::Deliver(messages, lease) = &mut job
-        && lease.counted() < RUN_BYTES
+    while let Job::Deliver(messages, reservation) = &mut job
+        && reservation.counted() < RUN_BYTES
     {
         match jobs.try_recv().ok() {
             Some(Job::Deliver(more, own)) => {
                 messages.extend(more);
-                lease.grow(own.counted());
+                reservation.grow(own.counted());
             }
             other => {
                 *ahead = other;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use causeway_protocol::types::Message;
-use causeway_util::budget::Lease;
+use causeway_util::budget::Reservation;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -19,7 +19,7 @@ pub(super) struct MessageRun {
     /// Never empty.
     pub(super) messages: Vec<Message>,
     /// Reserves the memory of the messages, and of their entries in all mailboxes.
-    pub(super) _memory: Lease,
+    pub(super) _memory: Reservation,
 }
 
 pub(super) struct Delivery {

@@ -104,8 +104,8 @@ impl MessageSink for Broker {
         if !self.shared.has_subscribers.load(Ordering::Acquire) {
             return;
         }
-        match self.queue.try_lease(messages.iter().map(memory_bytes).sum()) {
-            Some(lease) => self.send(Job::Deliver(messages.to_vec(), lease)),
+        match self.queue.try_reserve(messages.iter().map(memory_bytes).sum()) {
+            Some(reservation) => self.send(Job::Deliver(messages.to_vec(), reservation)),
             None => self.send(Job::DropAll("backlog")),
         }
     }
@@ -114,8 +114,8 @@ impl MessageSink for Broker {
         if !self.shared.has_subscribers.load(Ordering::Acquire) {
             return;
         }
-        match self.queue.try_lease(messages.iter().map(memory_bytes).sum()) {
-            Some(lease) => self.send(Job::Skip(messages.to_vec(), lease)),
+        match self.queue.try_reserve(messages.iter().map(memory_bytes).sum()) {
+            Some(reservation) => self.send(Job::Skip(messages.to_vec(), reservation)),
             None => self.send(Job::DropAll("gap")),
         }
     }

@@ -36,7 +36,7 @@ impl Forwarding {
             settings: ordered.filter(|_| is_shared).unwrap_or_default(),
             standalone: ordered.filter(|_| !is_shared).unwrap_or_default(),
             prepaid_batches: Semaphore::new(PREPAID_BATCHES),
-            in_flight: Budget::new(node.account().size() / 8 / node.members().count),
+            in_flight: Budget::new(node.memory_pool().size() / 8 / node.members().count),
             multi_op: MultiOpLock::default(),
             proposed_multi_op: MultiOpLock::default(),
         }

@@ -17,7 +17,7 @@ use causeway_net::security::auth::ClientAccess;
 use causeway_net::shards::Sharding;
 use causeway_node::NodeHandle;
 use causeway_status::Inspector;
-use causeway_util::budget::{Budget, Lease};
+use causeway_util::budget::{Budget, Reservation};
 use opentelemetry_sdk::trace::Sampler;
 
 use self::cursors::ScanCursors;
@@ -104,7 +104,7 @@ impl ServerState {
         let broker = Broker::start(options.pubsub_bytes, tracking.clone(), options.metrics.dropped_subscribers.clone());
         Self {
             forwarding: Forwarding::new(&node),
-            permits: PermitQueues::new(node.account().clone()),
+            permits: PermitQueues::new(node.memory_pool().clone()),
             node,
             inspector,
             slow_readers: SlowReaders::new(options.answers.clone()),
@@ -137,14 +137,14 @@ impl ServerState {
 
     /// Reserves memory that a connection keeps between commands. `purpose` completes the error message "there is no
     /// room …".
-    pub(crate) fn lease(&self, bytes: usize, purpose: &str) -> error::Result<Lease> {
-        let mut lease = self.options.bodies.lease(ALLOWANCE_BYTES);
-        lease.resize(bytes);
-        if !lease.fits() {
+    pub(crate) fn reserve(&self, bytes: usize, purpose: &str) -> error::Result<Reservation> {
+        let mut reservation = self.options.bodies.new_reservation(ALLOWANCE_BYTES);
+        reservation.resize(bytes);
+        if !reservation.fits() {
             self.options.metrics.shared.refused_bodies.inc();
             let setting = "CAUSEWAY_MAX_BODIES_BYTES";
             return Err(error::refusal("OOM", format!("there is no room {purpose} ({setting})")).by_limit(setting));
         }
-        Ok(lease)
+        Ok(reservation)
     }
 }

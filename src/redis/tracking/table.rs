@@ -8,7 +8,7 @@ use causeway_node::KeyChanges;
 use causeway_protocol::causality::Dot;
 use causeway_protocol::types::Key;
 use causeway_protocol::types::key_name::name_of;
-use causeway_util::budget::{Budget, Lease};
+use causeway_util::budget::{Budget, Reservation};
 use indexmap::IndexMap;
 use parking_lot::Mutex;
 
@@ -113,10 +113,10 @@ impl TrackingTable {
     }
 
     /// Reserves memory for a client's prefixes. Returns `None` if the budget is exhausted.
-    pub(crate) fn lease_for<'p>(&self, prefixes: impl Iterator<Item = &'p KeyName>) -> Option<Lease> {
-        let mut lease = self.prefix_memory.lease(PREFIX_ALLOWANCE_BYTES);
-        lease.resize(prefixes.map(|prefix| PREFIX_BYTES + prefix.len()).sum());
-        lease.fits().then_some(lease)
+    pub(crate) fn reserve_for<'p>(&self, prefixes: impl Iterator<Item = &'p KeyName>) -> Option<Reservation> {
+        let mut reservation = self.prefix_memory.new_reservation(PREFIX_ALLOWANCE_BYTES);
+        reservation.resize(prefixes.map(|prefix| PREFIX_BYTES + prefix.len()).sum());
+        reservation.fits().then_some(reservation)
     }
 
     pub(crate) fn has_trackers(&self) -> bool {

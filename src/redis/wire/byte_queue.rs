@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use causeway_util::budget::Lease;
+use causeway_util::budget::Reservation;
 
 use crate::limits::memory::{ALLOWANCE_BYTES, compact};
 
@@ -18,38 +18,39 @@ pub(crate) struct ByteQueue {
     offset: usize,
     /// The total length of the chunks, including the consumed part of the first one.
     pub(crate) bytes: usize,
-    pub(crate) lease: Lease,
-    /// The reservation of a large reply. It covers that reply instead of `lease`, until the queue is empty.
-    pub(crate) large_lease: Option<Lease>,
+    pub(crate) reservation: Reservation,
+    /// The reservation of a large reply. It covers that reply instead of `reservation`, until the queue is empty.
+    pub(crate) large_reply_reservation: Option<Reservation>,
     /// The reservation for queued notices, which have a budget of their own.
-    notice_lease: Option<Lease>,
+    notice_reservation: Option<Reservation>,
     spare: Vec<u8>,
 }
 
 impl ByteQueue {
-    pub(crate) fn new(lease: Lease) -> Self {
+    pub(crate) fn new(reservation: Reservation) -> Self {
         Self {
             chunks: VecDeque::new(),
             offset: 0,
             bytes: 0,
-            lease,
-            large_lease: None,
-            notice_lease: None,
+            reservation,
+            large_reply_reservation: None,
+            notice_reservation: None,
             spare: Vec::new(),
         }
     }
 
     fn count(&mut self) {
-        self.large_lease.take_if(|_| self.bytes == 0);
-        self.notice_lease.take_if(|lease| {
-            lease.resize(lease.counted().min(self.bytes));
+        self.large_reply_reservation.take_if(|_| self.bytes == 0);
+        self.notice_reservation.take_if(|reservation| {
+            reservation.resize(reservation.counted().min(self.bytes));
             self.bytes == 0
         });
-        self.lease.resize(self.bytes.saturating_sub(self.large_lease.as_ref().map_or(0, Lease::counted)));
+        self.reservation
+            .resize(self.bytes.saturating_sub(self.large_reply_reservation.as_ref().map_or(0, Reservation::counted)));
     }
 
     pub(crate) fn charged(&self) -> usize {
-        self.lease.charged() + self.large_lease.as_ref().map_or(0, Lease::charged)
+        self.reservation.charged() + self.large_reply_reservation.as_ref().map_or(0, Reservation::charged)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -76,11 +77,11 @@ impl ByteQueue {
         self.push(chunk);
     }
 
-    /// Appends encoded notices. `lease` comes from their queue, and keeps counting them until they are sent.
-    pub(crate) fn push_notices(&mut self, encoded: Vec<u8>, mut lease: Lease) {
-        let earlier = self.notice_lease.as_ref().map_or(0, Lease::counted);
-        lease.resize(earlier + encoded.len());
-        self.notice_lease = Some(lease);
+    /// Appends encoded notices. `reservation` comes from their queue, and keeps counting them until they are sent.
+    pub(crate) fn push_notices(&mut self, encoded: Vec<u8>, mut reservation: Reservation) {
+        let earlier = self.notice_reservation.as_ref().map_or(0, Reservation::counted);
+        reservation.resize(earlier + encoded.len());
+        self.notice_reservation = Some(reservation);
         self.push(encoded);
     }
 
@@ -93,7 +94,7 @@ impl ByteQueue {
             // A short chunk at the front usually leaves at once, so compacting it is not worth a copy.
             None if chunk.capacity() <= 2 * ALLOWANCE_BYTES => self.chunks.push_back(chunk),
             // The reservation already covers the spare capacity.
-            _ if self.large_lease.is_some() => self.chunks.push_back(chunk),
+            _ if self.large_reply_reservation.is_some() => self.chunks.push_back(chunk),
             _ => self.chunks.push_back(compact(chunk)),
         }
     }

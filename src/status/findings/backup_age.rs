@@ -26,7 +26,7 @@ use crate::Inspector;
 
 /// An unknown backup is a finding once a node has run this long, or as long as the limit on the backup's age if that is shorter.
 /// A follower needs some seconds to find a node again after a restart of the cluster.
-const FOLLOWER_PATIENCE_MS: u64 = 60_000;
+const AGENT_TIMEOUT_MS: u64 = 60_000;
 
 pub(super) struct BackupTracker {
     max_age_ms: Option<u64>,
@@ -114,7 +114,7 @@ pub(super) fn finding(backup: BackupReport) -> Option<Finding> {
         }
         None => {
             let message = "The continuous backup is unknown: no follower has reported one since the nodes started.";
-            (backup.uptime_ms, max_age_ms.min(FOLLOWER_PATIENCE_MS), message.to_owned())
+            (backup.uptime_ms, max_age_ms.min(AGENT_TIMEOUT_MS), message.to_owned())
         }
     };
     (waited_ms > limit_ms).then(|| Finding {

@@ -67,7 +67,7 @@ impl CatchUpRates {
         let written_bytes = counts.written - *measurement.first_written.get_or_insert(counts.written);
         measurement.add(counts);
         let [received, written] = measurement.rates?;
-        let cause = if written_bytes > node.max_log_bytes() && !node.has_room_for_backlogs() {
+        let cause = if written_bytes > node.max_log_bytes() && !node.has_capacity_for_backlogs() {
             "the disk has no room for the writes that it needs"
         } else if received < written {
             "its backlog grows"

@@ -123,19 +123,19 @@ fn removal(own: u32, view: &View, addresses: &[String]) -> Option<Symptom> {
 
 fn disk(node: &NodeHandle, data_bytes: u64) -> Option<Symptom> {
     let own = node.members().own.0;
-    if node.health().has_room().is_err() {
+    if node.health().has_capacity().is_err() {
         return Some(FindingKind::DiskFull.at(own, "the disk has reached its reserve (CAUSEWAY_MIN_FREE_BYTES)"));
     }
     let space = node.disk_space()?;
-    let room = DiskSpace { free: space.free.saturating_sub(node.min_free_bytes()), ..space };
-    is_low(room, data_bytes)
-        .then(|| FindingKind::DiskLow.at(own, format!("the disk has only {} MiB left for writes", room.free >> 20)))
+    let capacity = DiskSpace { free: space.free.saturating_sub(node.min_free_bytes()), ..space };
+    is_low(capacity, data_bytes)
+        .then(|| FindingKind::DiskLow.at(own, format!("the disk has only {} MiB left for writes", capacity.free >> 20)))
 }
 
 /// Whether the room is below a tenth of the disk, and also below the size of the data plus 1 GiB. A tenth of a large disk is
 /// plenty for a node with little data. The alert `CausewayDiskLow` has the same rule.
-fn is_low(room: DiskSpace, data_bytes: u64) -> bool {
-    room.free < room.size / 10 && room.free < data_bytes + (1 << 30)
+fn is_low(capacity: DiskSpace, data_bytes: u64) -> bool {
+    capacity.free < capacity.size / 10 && capacity.free < data_bytes + (1 << 30)
 }
 
 fn clock(own: u32, view: &View) -> Option<Symptom> {

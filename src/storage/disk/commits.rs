@@ -49,7 +49,7 @@ impl CommitState {
         let Self { value_file_gc, appender, keys, checkpoint: before, last_synced, ancestry, floor, .. } = self;
         let engine = keys.engine();
         let appends = &batch.appends;
-        engine.wait_for_room()?;
+        engine.wait_for_capacity()?;
         let needed = appends.iter().map(Append::min_protocol).max().unwrap_or_default();
         engine.directory.allow(needed)?;
         let wait = engine.directory.waits.begin();
@@ -72,7 +72,7 @@ impl CommitState {
         if checkpoint.suspects.postponed != before.suspects.postponed {
             // The clean-up of a cache is no longer postponed. Without this flush, the node would find it postponed again after a
             // crash. It would repeat the clean-up, and so remove the values that it has written to the cache since.
-            flush_if_room(engine, checkpoint)?;
+            flush_if_it_fits(engine, checkpoint)?;
         }
         if engine.is_full() {
             engine.seal(checkpoint);
@@ -90,7 +90,7 @@ impl CommitState {
         let stored = self.checkpoint.suspects.postponed;
         self.checkpoint.suspects.postponed = stored.union(caches);
         if self.checkpoint.suspects.postponed != stored {
-            flush_if_room(self.keys.engine(), &self.checkpoint)?;
+            flush_if_it_fits(self.keys.engine(), &self.checkpoint)?;
         }
         Ok(())
     }
@@ -98,7 +98,7 @@ impl CommitState {
     /// Runs one round of the garbage collection of value files.
     pub(super) fn free_value_files(&mut self, log: &OpLog, remover: &FileRemover) -> Result<(), StorageError> {
         let engine = self.keys.engine();
-        engine.wait_for_room()?;
+        engine.wait_for_capacity()?;
         self.value_file_gc.plan(engine, log.start(), &self.checkpoint, remover);
         if engine.allows_upkeep() {
             self.value_file_gc.advance(engine, GC_READ_PER_TRIM_BYTES);
@@ -155,8 +155,8 @@ impl CommitState {
     }
 }
 
-fn flush_if_room(engine: &Engine, checkpoint: &Checkpoint) -> Result<(), StorageError> {
-    if engine.seal_if_room(checkpoint) { engine.compactor.wait_for_flush() } else { Ok(()) }
+fn flush_if_it_fits(engine: &Engine, checkpoint: &Checkpoint) -> Result<(), StorageError> {
+    if engine.seal_if_it_fits(checkpoint) { engine.compactor.wait_for_flush() } else { Ok(()) }
 }
 
 /// The base of a log file that continues after this state.

@@ -37,7 +37,7 @@ impl DiskStorage {
         }
         let Some(mut round) = SweepRound::begin(engine) else { return Ok(has_counted) };
         drop(commits);
-        engine.wait_for_room()?;
+        engine.wait_for_capacity()?;
         if !engine.allows_upkeep() {
             return Ok(has_counted);
         }
@@ -59,7 +59,7 @@ impl DiskStorage {
         let commits = self.lock_commits()?;
         let engine = commits.keys.engine();
         if engine.buffer().record_count() > 0 {
-            engine.seal_if_room(&commits.checkpoint);
+            engine.seal_if_it_fits(&commits.checkpoint);
         }
         self.publish_flushed(&commits)
     }
@@ -96,7 +96,7 @@ impl DiskStorage {
         let mut commits = self.lock_commits()?;
         if self.open_section_bytes() > 0 {
             let CommitState { keys, checkpoint, floor, .. } = &*commits;
-            keys.engine().wait_for_room()?;
+            keys.engine().wait_for_capacity()?;
             if keys.engine().seal_for_upkeep(checkpoint) {
                 let position = checkpoint.position;
                 let base = base(keys, checkpoint, floor);

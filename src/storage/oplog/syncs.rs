@@ -14,7 +14,7 @@ use crate::files::FileResult;
 
 #[derive(Debug, Default)]
 pub(crate) struct LogSyncs {
-    turn: Mutex<()>,
+    sync_lock: Mutex<()>,
     has_failed: AtomicBool,
     unsynced: Mutex<Option<UnsyncedCommits>>,
 }
@@ -39,7 +39,7 @@ impl LogSyncs {
 
     /// Returns when all commits that were noted before the call are on the disk.
     pub(crate) fn sync(&self) -> io::Result<()> {
-        let _turn = self.turn.lock();
+        let _guard = self.sync_lock.lock();
         self.check()?;
         let Some(UnsyncedCommits { segment, end, .. }) = self.unsynced.lock().clone() else { return Ok(()) };
         segment.file.sync_data().at(&segment.path).inspect_err(|_| self.has_failed.store(true, SeqCst))?;

@@ -1,13 +1,13 @@
 //! Byte budgets: each bounds the memory of one kind of buffer, over all requests and connections. The budgets for requests and
-//! replies draw from one [`Account`].
+//! replies draw from one [`MemoryPool`].
 //!
-//! Without room, a buffer's user either refuses its request, or [waits](Lease::take). Two rules keep the waiting fair:
+//! Without room, a buffer's user either refuses its request, or [waits](Reservation::take). Two rules keep the waiting fair:
 //!
 //! - **Small buffers pass large ones.** The smallest is served first, and each leaves a quarter of its size free for smaller ones.
 //! - **No buffer starves.** One at a time may stay outside of the budget, in the order of arrival. This *overdraft* also ends the
 //!   deadlock of unfinished buffers that fill the budget together.
 
-mod account;
+mod pool;
 mod waitlist;
 
 use std::sync::Arc;
@@ -15,16 +15,16 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-pub use self::account::{Account, Claim, ORDINARY_BYTES, WRITE_FACTOR};
+pub use self::pool::{LargeReservation, MemoryPool, ORDINARY_BYTES, WRITE_FACTOR};
 use self::waitlist::Waitlist;
 
 /// A limit of bytes, as one *user* sees it. A user is a component of the node, such as the HTTP port or the Redis port.
 #[derive(Debug)]
 pub struct Budget {
-    account: Arc<Account>,
+    pool: Arc<MemoryPool>,
     limit: usize,
     own: Arc<BudgetUser>,
-    /// The other user of a [shared](Account::shared_budgets) limit.
+    /// The other user of a [shared](MemoryPool::shared_budgets) limit.
     other: Arc<BudgetUser>,
     /// The bytes that stay for the other user, even if it needs none now.
     reserve: usize,
@@ -47,9 +47,9 @@ impl BudgetUser {
 }
 
 impl Budget {
-    /// Returns a budget with an unlimited account of its own, so that no [`Claim`] reduces it.
+    /// Returns a budget with an unlimited account of its own, so that no [`LargeReservation`] reduces it.
     pub fn new(limit: usize) -> Arc<Self> {
-        Account::unlimited().budget(limit)
+        MemoryPool::unlimited().budget(limit)
     }
 
     pub fn limit(&self) -> usize {
@@ -62,14 +62,14 @@ impl Budget {
 
     /// The bytes that this user may have now, including those that it has.
     pub fn capacity(&self) -> usize {
-        self.limit.saturating_sub(self.other.used.load(SeqCst).max(self.reserve)).min(self.account.left_to(self))
+        self.limit.saturating_sub(self.other.used.load(SeqCst).max(self.reserve)).min(self.pool.left_to(self))
     }
 
     pub fn is_half_free(&self) -> bool {
         self.used() < self.capacity() / 2
     }
 
-    pub fn has_room_for(&self, bytes: usize) -> bool {
+    pub fn has_capacity_for(&self, bytes: usize) -> bool {
         self.admits(self.used(), bytes)
     }
 
@@ -80,17 +80,17 @@ impl Budget {
     }
 
     /// Returns an empty lease, whose first `allowance` bytes don't count.
-    pub fn lease(self: &Arc<Self>, allowance: usize) -> Lease {
-        Lease { budget: self.clone(), allowance, counted: 0, overdraft: None }
+    pub fn new_reservation(self: &Arc<Self>, allowance: usize) -> Reservation {
+        Reservation { budget: self.clone(), allowance, counted: 0, overdraft: None }
     }
 
     /// Counts a buffer if there is room for it. A buffer without room never counts, so it can't keep out another.
-    pub fn try_lease(self: &Arc<Self>, bytes: usize) -> Option<Lease> {
-        let mut lease = self.lease(0);
-        (bytes == 0 || lease.count_if(bytes, |others| self.admits(others, bytes))).then_some(lease)
+    pub fn try_reserve(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
+        let mut reservation = self.new_reservation(0);
+        (bytes == 0 || reservation.count_if(bytes, |others| self.admits(others, bytes))).then_some(reservation)
     }
 
-    /// Returns how many buffers [wait](Lease::take).
+    /// Returns how many buffers [wait](Reservation::take).
     pub fn waiting_buffers(&self) -> usize {
         self.own.waiting_buffers.length()
     }
@@ -107,12 +107,12 @@ impl Budget {
     fn wake(&self) {
         self.own.wake();
         self.other.wake();
-        self.account.note_freed();
+        self.pool.note_freed();
     }
 }
 
 /// The memory of one buffer. It counts until the lease is dropped, even if it does not [fit](Self::fits).
-pub struct Lease {
+pub struct Reservation {
     pub budget: Arc<Budget>,
     allowance: usize,
     counted: usize,
@@ -120,7 +120,7 @@ pub struct Lease {
     overdraft: Option<OwnedMutexGuard<()>>,
 }
 
-impl Lease {
+impl Reservation {
     /// The bytes beyond the allowance.
     pub fn counted(&self) -> usize {
         self.counted
@@ -180,7 +180,7 @@ impl Lease {
         }
         tokio::select! {
             biased;
-            () = user.waiting_buffers.until(counted, || self.take_room(counted).then_some(())) => {}
+            () = user.waiting_buffers.until(counted, || self.take_capacity(counted).then_some(())) => {}
             overdraft = user.overdraft.clone().lock_owned() => self.overdraw(overdraft, bytes),
         }
     }
@@ -192,7 +192,7 @@ impl Lease {
             self.resize(bytes);
             return true;
         }
-        self.budget.own.waiting_buffers.would_be_first(counted) && self.take_room(counted)
+        self.budget.own.waiting_buffers.would_be_first(counted) && self.take_capacity(counted)
     }
 
     /// Takes the overdraft and resizes the lease, unless the overdraft is in use. Returns whether it was resized.
@@ -206,7 +206,7 @@ impl Lease {
         self.resize(bytes);
     }
 
-    fn take_room(&mut self, counted: usize) -> bool {
+    fn take_capacity(&mut self, counted: usize) -> bool {
         let capacity = self.budget.capacity();
         self.count_if(counted, |others| others + counted + counted / 4 <= capacity)
     }
@@ -214,15 +214,15 @@ impl Lease {
     /// Sets the counted bytes if `fits` allows that, and returns whether it did. `fits` gets the bytes of the user's other buffers.
     fn count_if(&mut self, counted: usize, fits: impl Fn(usize) -> bool) -> bool {
         let resized = |used| Some(used - self.counted).filter(|others| fits(*others)).map(|others| others + counted);
-        let has_room = self.budget.own.used.fetch_update(SeqCst, SeqCst, resized).is_ok();
-        if has_room && counted < std::mem::replace(&mut self.counted, counted) {
+        let has_capacity = self.budget.own.used.fetch_update(SeqCst, SeqCst, resized).is_ok();
+        if has_capacity && counted < std::mem::replace(&mut self.counted, counted) {
             self.budget.wake();
         }
-        has_room
+        has_capacity
     }
 }
 
-impl Drop for Lease {
+impl Drop for Reservation {
     fn drop(&mut self) {
         if self.charged() > 0 {
             self.budget.own.used.fetch_sub(self.charged(), SeqCst);
@@ -239,13 +239,13 @@ mod tests {
 
     use super::*;
 
-    fn fill(budget: &Arc<Budget>) -> Vec<Lease> {
-        (0..200).map_while(|_| budget.try_lease(1)).collect()
+    fn fill(budget: &Arc<Budget>) -> Vec<Reservation> {
+        (0..200).map_while(|_| budget.try_reserve(1)).collect()
     }
 
     #[test]
     fn two_users_share_a_limit_and_neither_starves() {
-        let [one, other] = Account::unlimited().shared_budgets(100, 10);
+        let [one, other] = MemoryPool::unlimited().shared_budgets(100, 10);
         for (first, second) in [(&one, &other), (&other, &one)] {
             let mut flood = fill(first);
             let rest = fill(second);
@@ -257,18 +257,18 @@ mod tests {
     }
 
     /// Returns a task that has got its lease, or waits for it. Only a wake-up lets it go on.
-    async fn ask(budget: &Arc<Budget>, bytes: usize) -> JoinHandle<Lease> {
-        let mut lease = budget.lease(0);
+    async fn ask(budget: &Arc<Budget>, bytes: usize) -> JoinHandle<Reservation> {
+        let mut reservation = budget.new_reservation(0);
         let task = tokio::spawn(async move {
-            lease.take(bytes).await;
-            lease
+            reservation.take(bytes).await;
+            reservation
         });
         yield_now().await;
         task
     }
 
     #[tokio::test]
-    async fn small_buffers_pass_large_ones_and_find_room_beside_them() {
+    async fn small_buffers_pass_large_ones_and_find_capacity_beside_them() {
         let budget = Budget::new(100);
         let [first, overdraft] = [ask(&budget, 80).await.await.unwrap(), ask(&budget, 20).await.await.unwrap()];
         assert!(!first.is_overdraft() && overdraft.is_overdraft());
@@ -280,16 +280,16 @@ mod tests {
         drop((first, small));
         let medium = medium.await.unwrap();
         assert!(!large.is_finished() && !medium.is_overdraft());
-        assert!(!budget.lease(0).try_take(70) && budget.lease(0).try_take(10));
+        assert!(!budget.new_reservation(0).try_take(70) && budget.new_reservation(0).try_take(10));
         drop(overdraft);
         assert!(large.await.unwrap().is_overdraft());
     }
 
     #[tokio::test]
     async fn waiters_are_woken_by_the_other_user_and_by_a_waiter_that_gives_up() {
-        let [budget, other] = Account::unlimited().shared_budgets(100, 10);
+        let [budget, other] = MemoryPool::unlimited().shared_budgets(100, 10);
         let _overdraft = ask(&budget, 500).await.await.unwrap();
-        let held = other.try_lease(90);
+        let held = other.try_reserve(90);
         let waiters = [ask(&budget, 20).await, ask(&budget, 20).await, ask(&budget, 20).await];
         let condition = budget.clone();
         let condition =
@@ -300,7 +300,7 @@ mod tests {
         let [first, second, third] = waiters;
         first.abort();
         drop(held);
-        let _leases = (second.await.unwrap(), third.await.unwrap());
+        let _reservations = (second.await.unwrap(), third.await.unwrap());
         condition.await.unwrap();
         assert_eq!((budget.used(), budget.waiting_buffers()), (40, 0));
     }
@@ -308,11 +308,11 @@ mod tests {
     #[test]
     fn only_a_lone_buffer_may_exceed_the_limit() {
         let budget = Budget::new(100);
-        let mut large = budget.lease(0);
-        let mut small = budget.lease(10);
+        let mut large = budget.new_reservation(0);
+        let mut small = budget.new_reservation(10);
         large.resize(500);
         small.resize(10);
-        assert!(large.fits() && small.fits() && budget.try_lease(1).is_none());
+        assert!(large.fits() && small.fits() && budget.try_reserve(1).is_none());
         small.resize(11);
         assert!(!large.fits() && !small.fits());
         drop(large);

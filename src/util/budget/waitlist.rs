@@ -40,13 +40,13 @@ impl Waitlist {
         }
     }
 
-    /// Waits until the task is the first, and `take_room` succeeds. Can be cancelled.
-    pub(super) async fn until<T>(&self, rank: usize, mut take_room: impl FnMut() -> Option<T>) -> T {
+    /// Waits until the task is the first, and `take_capacity` succeeds. Can be cancelled.
+    pub(super) async fn until<T>(&self, rank: usize, mut take_capacity: impl FnMut() -> Option<T>) -> T {
         self.length.fetch_add(1, SeqCst);
         let place = ListPlace { list: self, key: (rank, self.arrivals.fetch_add(1, SeqCst)) };
         // The waker is there before the task looks, so it misses no room that is freed meanwhile.
         poll_fn(|context| {
-            place.is_first(context.waker()).then(&mut take_room).flatten().map_or(Poll::Pending, Poll::Ready)
+            place.is_first(context.waker()).then(&mut take_capacity).flatten().map_or(Poll::Pending, Poll::Ready)
         })
         .await
     }

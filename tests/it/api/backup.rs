@@ -85,8 +85,8 @@ async fn stalled_backup_client_is_disconnected() {
     let http = HttpOptions { backup_timeout: Duration::from_millis(100), ..HttpOptions::default() };
     let node = filled(Setup { http, ..Setup::default() }).await;
     let slow = [backup(&node).await, backup(&node).await];
-    let room = async || (backup(&node).await.status() == 200).then_some(());
-    until(room, async || "who takes nothing is waited for".to_owned()).await;
+    let capacity = async || (backup(&node).await.status() == 200).then_some(());
+    until(capacity, async || "who takes nothing is waited for".to_owned()).await;
     // A free place shows only that one of the two was cut off.
     let bodies = futures_util::future::join_all(slow.map(|response| response.bytes())).await;
     assert!(bodies.iter().any(Result::is_err), "a backup that was cut off must not look complete");

@@ -181,7 +181,7 @@ async fn a_node_that_is_cut_off_evicts_and_a_concurrent_write_survives() {
 }
 
 #[tokio::test]
-async fn expired_keys_make_room_before_any_other_goes() {
+async fn expired_keys_free_capacity_before_any_other_goes() {
     let node = RedisNode::start(&SMALL_CACHE).await;
     let mut client = connect(node.port);
     let value = "v".repeat(VALUE_BYTES);

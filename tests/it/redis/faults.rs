@@ -65,7 +65,7 @@ async fn pipeline_resumes_when_memory_is_freed() {
 }
 
 #[tokio::test]
-async fn watched_keys_need_room_in_memory() {
+async fn watched_keys_need_capacity_in_memory() {
     let (node, _) = Node::with_faults(Setup::default()).await;
     let server = server_with(node.handle.clone(), WIDE, Budget::new(200_000), Budget::new(1 << 20));
     // The command is within a connection's allowance, but its keys take ten times as much.

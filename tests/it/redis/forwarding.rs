@@ -3,7 +3,7 @@
 mod blocking;
 mod limits;
 mod parts;
-mod patience;
+mod timeouts;
 
 use std::collections::BTreeSet;
 use std::thread;

@@ -81,7 +81,7 @@ async fn pipeline_of_100_mb_each_way_is_sent_before_any_reply_is_read() {
 
 #[tokio::test]
 #[ignore = "takes long"]
-async fn pipeline_without_room_is_logged_and_gives_way_to_a_shorter_one() {
+async fn pipeline_without_capacity_is_logged_and_gives_way_to_a_shorter_one() {
     let node = RedisNode::start(&[]).await;
     let mut greedy = node.client().stream;
     greedy.set_write_timeout(None).unwrap();

@@ -18,20 +18,20 @@ const IDLE_CONNECTION_BYTES: usize = 12 << 10;
 const PROBES: usize = 100;
 
 /// The floods share this process's open files, and would disturb each other's figures.
-static TURN: Mutex<()> = Mutex::const_new(());
+static FLOOD_LOCK: Mutex<()> = Mutex::const_new(());
 
 struct Flood {
     node: RedisNode,
-    _turn: MutexGuard<'static, ()>,
+    _guard: MutexGuard<'static, ()>,
 }
 
 impl Flood {
     async fn start(settings: &[(&str, &str)]) -> Self {
-        let _turn = TURN.lock().await;
+        let _guard = FLOOD_LOCK.lock().await;
         causeway_net::listen::raise_open_files();
         let node = RedisNode::start(settings).await;
         node.client().call(&format!("MSET large {} medium {}", "v".repeat(MIB), "v".repeat(1_000)));
-        Self { node, _turn }
+        Self { node, _guard }
     }
 
     /// Runs a flood beside another client. The connections that it returns stay open for some more requests.
@@ -184,7 +184,7 @@ async fn commands_with_many_arguments_take_little_more_than_their_bytes() {
 async fn ten_thousand_subscribers_and_a_hundred_that_never_read() {
     const READERS: usize = 10_000;
     const DEAF: usize = 100;
-    let _turn = TURN.lock().await;
+    let _guard = FLOOD_LOCK.lock().await;
     assert!(causeway_net::listen::raise_open_files() >= 16_000, "this test needs 16,000 open files");
     let (cluster, ports) = causeway_testkit::redis::cluster(&[]).await;
     let subscribe = |channel: String| {

@@ -42,7 +42,7 @@ pub(super) struct CollectionReader<'a> {
     max_bytes: usize,
     max_event_bytes: usize,
     /// For the collections of the present event.
-    room: ValueBudget,
+    budget: ValueBudget,
     encoded: BTreeMap<(Key, CollectionType), EncodedValue>,
 }
 
@@ -58,12 +58,12 @@ impl<'a> CollectionReader<'a> {
     pub(super) fn new(snapshot: &'a dyn Snapshot, now: WallMs, limits: &HttpLimits, detail: CollectionDetail) -> Self {
         let max_bytes = limits.value_bytes;
         let max_event_bytes = limits.answer_bytes;
-        let room = ValueBudget::new(max_event_bytes);
-        Self { snapshot, now, detail, max_bytes, max_event_bytes, room, encoded: BTreeMap::new() }
+        let budget = ValueBudget::new(max_event_bytes);
+        Self { snapshot, now, detail, max_bytes, max_event_bytes, budget, encoded: BTreeMap::new() }
     }
 
     pub(super) fn begin_event(&mut self) {
-        self.room = ValueBudget::new(self.max_event_bytes);
+        self.budget = ValueBudget::new(self.max_event_bytes);
     }
 
     /// Returns the collection for the event of the op at `position` in the log.
@@ -94,7 +94,7 @@ impl<'a> CollectionReader<'a> {
     pub(super) fn encode(&mut self, key: &Key, collection: &Collection) -> Result<EncodedValue, Problem> {
         let too_large = EncodedValue::of_collection(None);
         let id = (key.clone(), collection.kind);
-        if self.room.is_spent() {
+        if self.budget.is_spent() {
             return Ok(too_large);
         }
         if !self.encoded.contains_key(&id) {
@@ -106,6 +106,6 @@ impl<'a> CollectionReader<'a> {
         let value = &self.encoded[&id];
         // The limit also bounds the time for an event, so a collection that was read in vain counts, too.
         let bytes = if value.too_large { self.max_bytes } else { value.base64.as_ref().map_or(0, String::len) };
-        Ok(if self.room.takes(bytes) { value.clone() } else { too_large })
+        Ok(if self.budget.takes(bytes) { value.clone() } else { too_large })
     }
 }

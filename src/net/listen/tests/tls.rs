@@ -36,7 +36,7 @@ async fn try_connect(address: SocketAddr) -> std::io::Result<TlsStream<TcpStream
 }
 
 /// Waits until the listener serves one more connection.
-async fn until_there_is_room(address: SocketAddr) {
+async fn until_there_is_capacity(address: SocketAddr) {
     let deadline = Instant::now() + DEADLINE;
     while try_connect(address).await.is_err() {
         assert!(Instant::now() < deadline, "there is no room");
@@ -82,7 +82,7 @@ async fn stalled_handshakes_time_out() {
         stream.write_all(b"\x16\x03\x01").await.unwrap();
         half_open.push(stream);
     }
-    until_there_is_room(listening.address).await;
+    until_there_is_capacity(listening.address).await;
     drop(half_open);
 }
 
@@ -94,7 +94,7 @@ async fn connection_that_never_reads_is_closed() {
     let mut stuck = connect(listening.address).await;
     stuck.write_all(b"GET /large HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
     // The next connection is served only after this one was closed.
-    until_there_is_room(listening.address).await;
+    until_there_is_capacity(listening.address).await;
     let mut rest = Vec::new();
     assert!(stuck.read_to_end(&mut rest).await.is_err());
 }

@@ -207,8 +207,8 @@ mod tests {
     }
 
     impl Model {
-        fn new(room: usize) -> Self {
-            let schedule = ExpirySchedule::new(WallMs(0), room * (ENTRY_BYTES + 4));
+        fn new(capacity: usize) -> Self {
+            let schedule = ExpirySchedule::new(WallMs(0), capacity * (ENTRY_BYTES + 4));
             Self { schedule, ends: BTreeMap::new(), walk: None, walks: 0, unheard: BTreeMap::new() }
         }
 
@@ -252,10 +252,10 @@ mod tests {
     proptest! {
         #[test]
         fn each_end_is_taken_once(
-            room in 1..16_usize,
+            capacity in 1..16_usize,
             steps in prop::collection::vec((0..20, 0..12_usize, 1..5_u64), 1..200),
         ) {
-            let mut model = Model::new(room);
+            let mut model = Model::new(capacity);
             let mut now = WallMs(0);
             for (action, key, amount) in steps {
                 match action {

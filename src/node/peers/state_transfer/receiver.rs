@@ -17,7 +17,7 @@ use causeway_protocol::format::state_transfer::{ChunkOutcome, StateHead, Transfe
 use causeway_protocol::replica::View;
 use causeway_protocol::types::Address;
 use causeway_storage::{MergeBase, PeerState, ReplayedOps, StateBuilder, Storage, StorageError};
-use causeway_util::budget::{Account, Lease};
+use causeway_util::budget::{MemoryPool, Reservation};
 use parking_lot::Mutex;
 
 use super::progress::{TransferProgress, Transfers};
@@ -43,7 +43,7 @@ const MAX_ROUNDS: usize = 32;
 
 /// A new state has write buffers, caches and compactions of its own. They count as one such part of the node's account, so that the
 /// budgets shrink further beside a large write.
-const PARTS_OF_ACCOUNT: usize = 6;
+const POOL_DIVISOR: usize = 6;
 
 /// Receives one state transfer at a time.
 pub(crate) struct TransferReceiver {
@@ -60,7 +60,7 @@ pub(crate) struct TransferReceiver {
     /// When a chunk last used the disk reserve.
     used_reserve: Mutex<Option<Instant>>,
     /// Counts the memory of the new state, for as long as there is one.
-    memory: Mutex<Lease>,
+    memory: Mutex<Reservation>,
 }
 
 /// The parts of the node that a chunk needs.
@@ -68,7 +68,7 @@ pub(crate) struct ReceivingNode<'a> {
     pub(crate) own: NodeId,
     pub(crate) storage: &'a dyn Storage,
     pub(crate) inbox: &'a Inbox,
-    pub(crate) account: &'a Account,
+    pub(crate) memory_pool: &'a MemoryPool,
 }
 
 /// The room that the disk has for a chunk.
@@ -99,9 +99,9 @@ pub(crate) enum ReceiveAction {
 }
 
 impl TransferReceiver {
-    pub(crate) fn new(transfers: Arc<Transfers>, account: &Arc<Account>) -> Self {
+    pub(crate) fn new(transfers: Arc<Transfers>, memory_pool: &Arc<MemoryPool>) -> Self {
         let (open, is_installing, idle_since, unfit, used_reserve) = Default::default();
-        let memory = account.budget(account.size() / PARTS_OF_ACCOUNT).lease(0).into();
+        let memory = memory_pool.budget(memory_pool.size() / POOL_DIVISOR).new_reservation(0).into();
         Self { transfers, open, is_installing, idle_since, unfit, used_reserve, memory }
     }
 
@@ -322,9 +322,10 @@ impl OpenTransfer {
         if !is_last {
             return Ok(false);
         }
-        let make_room = || (StagingPause::begin(node.inbox, node.account), node.storage.disk().free_write_buffers());
+        let free_memory =
+            || (StagingPause::begin(node.inbox, node.memory_pool), node.storage.disk().free_write_buffers());
         for _ in 0..MAX_ROUNDS {
-            let replayed = self.builder.replay_log(make_room)?;
+            let replayed = self.builder.replay_log(free_memory)?;
             if replayed.count <= FEW_OPS.count && replayed.bytes <= FEW_OPS.bytes {
                 break;
             }

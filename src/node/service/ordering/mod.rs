@@ -140,8 +140,8 @@ impl OrderedWrites {
     }
 
     /// Whether the disk is full, and a peer with room may be the primary in a moment.
-    pub fn gives_way_for_room(&self) -> bool {
-        self.health.has_room().is_err() && self.group().is_some_and(ConsensusGroup::may_have_successor)
+    pub fn gives_way_for_capacity(&self) -> bool {
+        self.health.has_capacity().is_err() && self.group().is_some_and(ConsensusGroup::may_have_successor)
     }
 
     pub fn set_runner(&self, runner: Weak<dyn BatchRunner>) {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use causeway_protocol::replica::{CacheRoom, Input};
+use causeway_protocol::replica::{CacheCapacity, Input};
 use causeway_util::background::{Worker, WorkerState};
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
@@ -94,15 +94,15 @@ impl Worker for HeadroomWorker {
             self.next_shrink = Instant::now() + SHRINK_INTERVAL;
         }
         caches.is_near_headroom.store(is_near, Relaxed);
-        let room = match is_within {
-            false => CacheRoom::Free,
-            true if spare > 0 && caches.limit.load(Relaxed) > 0 => CacheRoom::Awaited,
-            true => CacheRoom::Exhausted,
+        let capacity = match is_within {
+            false => CacheCapacity::Free,
+            true if spare > 0 && caches.limit.load(Relaxed) > 0 => CacheCapacity::Awaited,
+            true => CacheCapacity::Exhausted,
         };
-        if std::mem::replace(&mut *caches.room.lock(), room) != room {
-            node.shared.inbox.feed(Input::CacheRoom(room));
+        if std::mem::replace(&mut *caches.capacity.lock(), capacity) != capacity {
+            node.shared.inbox.feed(Input::CacheCapacity(capacity));
         }
-        if caches.check_room().is_ok() {
+        if caches.check_capacity().is_ok() {
             caches.has_waited_in_vain.store(false, Relaxed);
             caches.has_waiting_write.store(false, Relaxed);
         }

@@ -194,7 +194,7 @@ pub fn decode_request(bytes: &[u8]) -> Result<GroupRequest, FormatError> {
 }
 
 pub fn encode_answer(answer: &GroupAnswer) -> Vec<u8> {
-    dto::seal_with_room(VERSION, dto::length(answer), answer)
+    dto::seal_with_capacity(VERSION, dto::length(answer), answer)
 }
 
 pub fn decode_answer(bytes: &[u8]) -> Result<GroupAnswer, FormatError> {

@@ -212,7 +212,7 @@ impl<'a> Keyspace<'a> {
             let string = ShownValue::String(value.bytes()[..].into());
             return self.draft(to, Some(Item { value: string, expiry }), Edit::Write);
         };
-        self.check_room_for(self.len(from, collection.kind)? as usize)?;
+        self.check_capacity_for(self.len(from, collection.kind)? as usize)?;
         let elements = self.elements_to_write(from, collection.kind)?;
         self.overwrite(to, |keys| {
             keys.delete_stored(to)?;
@@ -335,7 +335,7 @@ impl<'a> Keyspace<'a> {
     }
 
     /// Fails early if the supervisor would refuse an op that writes this number of elements.
-    pub fn check_room_for(&self, elements: usize) -> Result<()> {
+    pub fn check_capacity_for(&self, elements: usize) -> Result<()> {
         self.ask_supervisor(OpSize { bytes: elements * ELEMENT_BYTES, keys: 1, elements })
     }
 

@@ -137,7 +137,7 @@ impl ElementCache {
             self.release(prefix, &all.remove(fastrand::usize(..MAX_STRETCHES)));
         }
         drop(shard);
-        self.make_room();
+        self.evict();
     }
 
     fn join_with_previous(&self, prefix: &ElementPrefix, all: &mut Vec<CachedStretch>, index: usize) {
@@ -198,11 +198,11 @@ impl ElementCache {
             return false;
         }
         drop(shard);
-        self.make_room();
+        self.evict();
         true
     }
 
-    fn make_room(&self) {
+    fn evict(&self) {
         // The hand goes around at most twice: the first pass clears `is_used`, and the second drops each stretch that was not used since.
         for _ in (0..2 * self.shards.len()).take_while(|_| self.bytes.load(Relaxed) > self.max_bytes) {
             let keys = &mut self.shards[self.hand.fetch_add(1, Relaxed) % self.shards.len()].lock().keys;

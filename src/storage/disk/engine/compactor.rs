@@ -31,7 +31,7 @@ use rustix::io::Errno;
 use super::mass_deletion::{MassDeletion, TreeSize};
 use super::read_versions::ReadVersions;
 use super::replaced_tables::ReplacedTables;
-use super::table_gc::{self, DiskRoom, GcAction, MAX_FULL_COMPACTION_BYTES, TableGc};
+use super::table_gc::{self, DiskCapacity, GcAction, MAX_FULL_COMPACTION_BYTES, TableGc};
 use super::tree_reader::table_error;
 use super::unfinished_tables::UnfinishedTables;
 use super::write_buffer::WriteBuffer;
@@ -227,7 +227,7 @@ impl Compactor {
     }
 
     /// Whether the disk and level 0 have room for the flush of a buffer that is not full.
-    pub(crate) fn has_room_for(&self, buffer: &WriteBuffer) -> bool {
+    pub(crate) fn has_capacity_for(&self, buffer: &WriteBuffer) -> bool {
         let sealed = self.shared.state.lock().sealed_bytes();
         sealed + buffer.memory_bytes() < self.shared.free_bytes()
             && self.shared.tree.l0_run_count() < MAX_L0_DEPTH_FOR_EARLY_FLUSH
@@ -246,9 +246,9 @@ impl Compactor {
     /// unless the disk is low on space.
     pub(crate) fn spare_bytes(&self) -> u64 {
         let is_low = self.shared.state.lock().is_low_on_space;
-        let room = is_low.then(|| self.shared.room()).filter(|room| !room.is_level_0_full);
+        let capacity = is_low.then(|| self.shared.capacity()).filter(|capacity| !capacity.is_level_0_full);
         // Only a quarter of the free space, because the next copy begins before the previous one has freed its file.
-        room.map_or(0, |room| room.free / 4)
+        capacity.map_or(0, |capacity| capacity.free / 4)
     }
 
     /// Waits until all sealed write buffers are flushed. Fails if they never will be, or if the disk is full.
@@ -262,10 +262,10 @@ impl Compactor {
         self.wait_until(|_, state| !state.limits_depth() || !is_due())
     }
 
-    pub(super) fn wait_for_room(&self, max_sealed_bytes: u64) -> Result<(), StorageError> {
+    pub(super) fn wait_for_capacity(&self, max_sealed_bytes: u64) -> Result<(), StorageError> {
         self.wait_until(|tree, state| {
-            let has_room = !state.limits_depth() || tree.l0_run_count() < MAX_L0_DEPTH;
-            has_room && state.sealed.len() < MAX_SEALED_BUFFERS && state.sealed_bytes() < max_sealed_bytes
+            let has_capacity = !state.limits_depth() || tree.l0_run_count() < MAX_L0_DEPTH;
+            has_capacity && state.sealed.len() < MAX_SEALED_BUFFERS && state.sealed_bytes() < max_sealed_bytes
         })
     }
 
@@ -402,12 +402,12 @@ impl CompactorShared {
         if self.awaits_end_of_deletion() {
             return Ok(());
         }
-        let room = self.room();
-        let action = table_gc.plan(tree, &versions.buffers(), room)?;
+        let capacity = self.capacity();
+        let action = table_gc.plan(tree, &versions.buffers(), capacity)?;
         self.state.lock().wants_flush = action == Some(GcAction::Flush);
         // Estimates the output of a full compaction. While readers use older tables, the engine must keep the garbage, too.
         let kept = if tree.version_free_list_len() == 0 { table_gc.usage.live() } else { table_gc.usage.all };
-        let slows_listings = self.has_many_tombstones(&WriteBuffer::default()) && room.fits(kept);
+        let slows_listings = self.has_many_tombstones(&WriteBuffer::default()) && capacity.fits(kept);
         if slows_listings || action == Some(GcAction::CompactAll) {
             tree.major_compact(TABLE_BYTES, versions.oldest_needed())?;
             // Skip level 0, which has only the tables that were flushed during this compaction.
@@ -444,12 +444,12 @@ impl CompactorShared {
         }
     }
 
-    fn room(&self) -> DiskRoom {
+    fn capacity(&self) -> DiskCapacity {
         let CompactorState { is_low_on_space, awaits_space, .. } = *self.state.lock();
         // A compaction that waits for space makes level 0 count as full only in a large tree. All tables of a small tree fit into level 0.
         let is_level_0_full = (awaits_space && self.tree.disk_space() > MAX_FULL_COMPACTION_BYTES)
             || self.tree.l0_run_count() >= MAX_L0_DEPTH_FOR_EARLY_FLUSH;
-        DiskRoom { free: self.free_bytes(), is_low: is_low_on_space, is_level_0_full }
+        DiskCapacity { free: self.free_bytes(), is_low: is_low_on_space, is_level_0_full }
     }
 
     /// Returns the free disk space without `LAST_BYTES`. If the query fails, returns `u64::MAX`: the next write then reports the fault.

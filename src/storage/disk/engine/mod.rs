@@ -210,8 +210,8 @@ impl Engine {
     }
 
     /// Waits until there is room for a write. Fails if there never will be, or if the disk is too full to make room.
-    pub(super) fn wait_for_room(&self) -> Result<(), StorageError> {
-        self.compactor.wait_for_room(self.sealed_bytes)
+    pub(super) fn wait_for_capacity(&self) -> Result<(), StorageError> {
+        self.compactor.wait_for_capacity(self.sealed_bytes)
     }
 
     /// Waits while the tree syncs a new list of its tables. The tree holds a lock meanwhile, which commits and reads of tables need.
@@ -261,8 +261,8 @@ impl Engine {
     }
 
     /// Seals the buffer before it is full, if its flush has room. Returns whether it did.
-    pub(super) fn seal_if_room(&self, checkpoint: &Checkpoint) -> bool {
-        self.compactor.has_room_for(&self.buffer()).then(|| self.seal(checkpoint)).is_some()
+    pub(super) fn seal_if_it_fits(&self, checkpoint: &Checkpoint) -> bool {
+        self.compactor.has_capacity_for(&self.buffer()).then(|| self.seal(checkpoint)).is_some()
     }
 
     /// Seals the buffer in order to free space, if [upkeep](compactor) may go on. Returns whether it did.
@@ -271,7 +271,7 @@ impl Engine {
     }
 
     pub(super) fn allows_upkeep(&self) -> bool {
-        self.compactor.allows_upkeep() && self.compactor.has_room_for(&self.buffer())
+        self.compactor.allows_upkeep() && self.compactor.has_capacity_for(&self.buffer())
     }
 
     /// Like [`seal`](Self::seal), but without a checkpoint: for a state that is not complete yet.

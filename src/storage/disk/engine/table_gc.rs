@@ -47,7 +47,7 @@ impl GarbageThreshold {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct DiskRoom {
+pub(super) struct DiskCapacity {
     pub(super) free: u64,
     /// Whether the node refuses writes for lack of space.
     pub(super) is_low: bool,
@@ -55,7 +55,7 @@ pub(super) struct DiskRoom {
     pub(super) is_level_0_full: bool,
 }
 
-impl DiskRoom {
+impl DiskCapacity {
     /// Leaves a margin for errors of the survey, and for writers. On a low disk, these add little.
     pub(super) fn fits(self, bytes: u64) -> bool {
         bytes + if self.is_low { bytes / 2 } else { bytes } < self.free
@@ -84,15 +84,16 @@ impl TableGc {
         &mut self,
         tree: &AnyTree,
         buffers: &[Arc<WriteBuffer>],
-        room: DiskRoom,
+        capacity: DiskCapacity,
     ) -> lsm_tree::Result<Option<GcAction>> {
         let runs = TableRuns::of(tree);
         self.survey.update(&runs)?;
         self.usage = self.survey.usage(runs.all());
         let usage = self.usage;
         let buffered = self.survey.replaced_by(buffers);
-        let threshold = if room.is_low { LOW_DISK } else { USUAL };
-        if !room.is_low && !room.is_level_0_full && !threshold.is_reached(usage.garbage() + buffered, usage.all) {
+        let threshold = if capacity.is_low { LOW_DISK } else { USUAL };
+        if !capacity.is_low && !capacity.is_level_0_full && !threshold.is_reached(usage.garbage() + buffered, usage.all)
+        {
             self.due_since = None;
             return Ok(None);
         }
@@ -100,12 +101,12 @@ impl TableGc {
             return Ok(None);
         }
         let held_versions = tree.version_free_list_len();
-        let may_hold_more = held_versions < MAX_HELD_VERSIONS && room.free >= MIN_FREE_BYTES_WHILE_HELD;
-        let can_compact_all = threshold.is_reached(usage.garbage(), usage.all) && room.fits(usage.live());
+        let may_hold_more = held_versions < MAX_HELD_VERSIONS && capacity.free >= MIN_FREE_BYTES_WHILE_HELD;
+        let can_compact_all = threshold.is_reached(usage.garbage(), usage.all) && capacity.fits(usage.live());
         let is_small = can_compact_all && usage.all <= MAX_FULL_COMPACTION_BYTES;
         // A rewritten table goes to level 0.
-        let one_in = if room.is_level_0_full { 2 } else { threshold.one_in };
-        Ok(match self.best_range(&runs, one_in, room).filter(|_| !is_small) {
+        let one_in = if capacity.is_level_0_full { 2 } else { threshold.one_in };
+        Ok(match self.best_range(&runs, one_in, capacity).filter(|_| !is_small) {
             Some(range) => (held_versions == 0 || may_hold_more).then_some(GcAction::Rewrite(range)),
             // The engine would keep the garbage that a reader of older tables sees.
             None if can_compact_all => (held_versions == 0).then_some(GcAction::CompactAll),
@@ -114,12 +115,12 @@ impl TableGc {
     }
 
     /// Returns the range of the table whose rewrite frees most for its work. Tombstones may have to stay.
-    fn best_range(&self, runs: &TableRuns, one_in: u64, room: DiskRoom) -> Option<KeyRange> {
+    fn best_range(&self, runs: &TableRuns, one_in: u64, capacity: DiskCapacity) -> Option<KeyRange> {
         let worth = runs.all().map(range).filter(|range| key_after(range).is_some()).filter_map(|range| {
             let TableUsage { all, replaced, .. } = self.survey.usage(runs.inside(range));
             let kept = all - replaced;
             let is_short = all <= MAX_REWRITE_INPUT_BYTES && kept <= MAX_REWRITE_OUTPUT_BYTES;
-            (replaced * one_in >= all && is_short && room.fits(kept)).then(|| (kept * 1_000 / all, range))
+            (replaced * one_in >= all && is_short && capacity.fits(kept)).then(|| (kept * 1_000 / all, range))
         });
         worth.min_by_key(|(kept_share, _)| *kept_share).map(|(_, range)| range.clone())
     }

@@ -139,7 +139,7 @@ impl<'a> ReplayedChanges<'a> {
 
     /// Writes the changes, once there is room.
     pub(super) fn write(&mut self) -> Result<(), StorageError> {
-        self.engine.wait_for_room()?;
+        self.engine.wait_for_capacity()?;
         self.count = 0;
         self.bytes = 0;
         self.write_to_engine()

@@ -158,7 +158,7 @@ impl StateBuilder {
         // Finishes all sweeps now, because each remaining mask would slow all later ops on its key.
         let engine = self.generation.engine();
         while let Some(mut round) = SweepRound::begin(engine) {
-            engine.wait_for_room()?;
+            engine.wait_for_capacity()?;
             round.search(engine)?;
             round.finish(engine)?;
             seal_if_full(engine)?;
@@ -283,7 +283,7 @@ impl<'a> PendingKeys<'a> {
             changes.states.push((key, siblings));
         }
         changes.elements.extend(self.elements.iter().map(|(key, change)| (&**key, std::slice::from_ref(change))));
-        self.engine.wait_for_room()?;
+        self.engine.wait_for_capacity()?;
         self.engine.write(changes)?;
         *self = Self::new(self.engine);
         seal_if_full(self.engine)

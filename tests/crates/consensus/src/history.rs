@@ -95,12 +95,12 @@ impl History {
         self.ticks
     }
 
-    fn key_set_with_room(&mut self) -> usize {
-        let has_room = |set: &KeySet| {
+    fn key_set_with_capacity(&mut self) -> usize {
+        let has_capacity = |set: &KeySet| {
             let without_reply = set.operations.iter().filter(|operation| operation.reply.is_none());
             !set.is_excused && set.operations.len() < MAX_OPERATIONS && without_reply.count() < MAX_WITHOUT_REPLY
         };
-        (self.first_open_set..self.key_sets.len()).find(|set| has_room(&self.key_sets[*set])).unwrap_or_else(|| {
+        (self.first_open_set..self.key_sets.len()).find(|set| has_capacity(&self.key_sets[*set])).unwrap_or_else(|| {
             self.key_sets.push(KeySet::default());
             self.key_sets.len() - 1
         })
@@ -108,7 +108,7 @@ impl History {
 
     /// Begins a write with this command, or with a random one.
     pub(crate) fn begin_write(&mut self, command: Option<Command>, local_sum: u64) -> Request {
-        let (key_set, sent) = (self.key_set_with_room(), self.tick());
+        let (key_set, sent) = (self.key_set_with_capacity(), self.tick());
         let operations = &mut self.key_sets[key_set].operations;
         let job = 2 * self.requests.len() as u64;
         let holder = operations.iter().rev().find_map(|operation| operation.read.as_ref()?.1.lock);

@@ -106,7 +106,7 @@ async fn unread_replies_of_the_primary_take_bounded_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn scripts_that_need_more_room_for_their_replies_are_no_overload() {
+async fn scripts_that_need_more_capacity_for_their_replies_are_no_overload() {
     let [launch, _absent] = Launch::pair();
     let [port] = free_ports();
     let node = with_all(with_port(launch, port), &[ALL]).start_ready().await;

@@ -27,8 +27,8 @@ async fn node_recovers_from_full_disk_at_flush() {
     }
 }
 
-/// Fills a disk of `bytes` bytes, of which the node can use `room`, with values of `value_bytes`.
-async fn fill_and_free(bytes: u64, room: u64, value_bytes: usize) {
+/// Fills a disk of `bytes` bytes, of which the node can use `capacity`, with values of `value_bytes`.
+async fn fill_and_free(bytes: u64, capacity: u64, value_bytes: usize) {
     let launch = Launch::temporary();
     let mounted_at = launch.directory.join("mounted");
     let (data, ballast) = (mounted_at.join("data"), mounted_at.join("ballast"));
@@ -37,7 +37,7 @@ async fn fill_and_free(bytes: u64, room: u64, value_bytes: usize) {
     disk.check().await;
     for time in 1..=TIMES {
         let node = disk.launch.start_ready().await;
-        small.leave(&ballast, room);
+        small.leave(&ballast, capacity);
         let mut wrote = Wrote::Acknowledged;
         let mut count = 0;
         while wrote == Wrote::Acknowledged {

@@ -185,7 +185,7 @@ async fn every_kind_of_delete_may_use_the_reserve() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a mount namespace"]
-async fn exempt_writes_reach_full_peers_and_leave_room_for_deletes() {
+async fn exempt_writes_reach_full_peers_and_leave_capacity_for_deletes() {
     if !enter_mounts() {
         return;
     }
@@ -243,7 +243,7 @@ async fn node_survives_a_disk_that_another_program_fills_completely() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a mount namespace"]
-async fn deleting_a_part_makes_room_also_after_a_restart() {
+async fn deleting_a_part_frees_capacity_also_after_a_restart() {
     if !enter_mounts() {
         return;
     }
@@ -347,7 +347,7 @@ async fn one_full_node_blocks_no_removal() {
 /// The delete comes after more writes than fit on the disk of one node.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a mount namespace"]
-async fn node_without_room_for_a_backlog_takes_the_state_after_it() {
+async fn node_without_capacity_for_a_backlog_takes_the_state_after_it() {
     if !enter_mounts() {
         return;
     }
@@ -394,8 +394,8 @@ async fn wait_for_a_member_ends_below_twice_the_reserve() {
     // The log has less than the missing space.
     small.disks[0].leave(&small.ballast(0), 20 * MIB);
     api.until_finding("expiry-forced").await;
-    let has_room = async || (small.disks[0].free() >= 48 * MIB).then_some(());
-    until_within(Duration::from_secs(120), has_room, async || small.cluster.nodes[0].log()).await;
+    let has_capacity = async || (small.disks[0].free() >= 48 * MIB).then_some(());
+    until_within(Duration::from_secs(120), has_capacity, async || small.cluster.nodes[0].log()).await;
     api.until_no_finding("disk-full").await;
     assert_eq!(client.call("SET after v"), "+OK");
 }

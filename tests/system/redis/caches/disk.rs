@@ -62,7 +62,7 @@ async fn cache_writes_are_synced_by_a_timer_or_for_whoever_needs_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a mount namespace"]
-async fn a_cache_that_is_too_large_for_the_disk_leaves_room_for_other_databases() {
+async fn a_cache_that_is_too_large_for_the_disk_leaves_capacity_for_other_databases() {
     const DISK_BYTES: usize = 256 << 20;
     const VALUE_BYTES: usize = 32 << 10;
     if !enter_mounts() {

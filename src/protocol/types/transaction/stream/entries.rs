@@ -147,7 +147,7 @@ impl Keyspace<'_> {
         if count == 0 || self.trim_in_bulk(key, Stream, count..self.len(key, Stream)?)? {
             return Ok(());
         }
-        self.check_room_for(count as usize)?;
+        self.check_capacity_for(count as usize)?;
         let first = self.elements(key, Stream, &NameRange::of(Stream))?.take(count as usize);
         for name in first.map(|entry| Ok(entry?.name)).collect::<Result<Vec<_>>>()? {
             debug_assert!(NoteKind::of(&name).is_none());

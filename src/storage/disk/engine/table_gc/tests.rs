@@ -48,7 +48,7 @@ impl CheckedTree {
     /// Returns the plan for a low disk with so much free space, once no reader has old tables.
     fn plan(&mut self, free: u64) -> Option<GcAction> {
         self.tree.get_version_history_lock().maintenance(&self.tree.tree_config().path, SeqNo::MAX).unwrap();
-        self.table_gc.plan(&self.tree, &[], DiskRoom { free, is_low: true, is_level_0_full: false }).unwrap()
+        self.table_gc.plan(&self.tree, &[], DiskCapacity { free, is_low: true, is_level_0_full: false }).unwrap()
     }
 
     fn check(&self) {

@@ -16,8 +16,8 @@ use causeway_protocol::format::role::OrderedSettings;
 use causeway_protocol::format::siblings::{KeyRecord, ValuePointer};
 use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use causeway_protocol::replica::{
-    CacheRoom, CacheSettings, Checkpoint, DatabaseSet, Echo, Op, Protocol, Push, PushAnswer, Rejection, RequestRecord,
-    Statement, Suspects, Totals, TraceContext,
+    CacheCapacity, CacheSettings, Checkpoint, DatabaseSet, Echo, Op, Protocol, Push, PushAnswer, Rejection,
+    RequestRecord, Statement, Suspects, Totals, TraceContext,
 };
 use causeway_protocol::types::{Address, Entry, Expiry, LegacyValue, Map, Sibling, Siblings, StringDigest, Ttl, Value};
 
@@ -364,7 +364,8 @@ pub(super) fn answer_with_clock() -> PushAnswer {
 pub(super) fn answer_with_caches() -> PushAnswer {
     let synced = Some([dot(1, 2, 3)].into_iter().collect());
     let caches = CacheSettings { databases: DatabaseSet(6), max_bytes: 0 };
-    let receiver = Statement { synced, caches, cache_room: CacheRoom::Awaited, wants_sync: true, ..answer().receiver };
+    let receiver =
+        Statement { synced, caches, cache_capacity: CacheCapacity::Awaited, wants_sync: true, ..answer().receiver };
     PushAnswer { receiver, ..answer() }
 }
 

@@ -92,7 +92,7 @@ pub(super) fn batch_outcomes() -> Vec<BatchOutcome> {
         BatchOutcome::Ran(replies),
         BatchOutcome::InDoubt,
         BatchOutcome::Declined,
-        BatchOutcome::NeedsReplyRoom(65_536),
+        BatchOutcome::NeedsReplyCapacity(65_536),
         BatchOutcome::NeedsScripts(vec![vec![b'a'; 40].into()]),
     ]
 }

@@ -5,7 +5,7 @@ use causeway_protocol::format::group::reports::{SideReport, WriterClaim};
 use causeway_protocol::format::identity::{StoredIdentity, StoredRemovals};
 use causeway_protocol::format::report::{MembersReport, NodeReport, Symptom};
 use causeway_protocol::format::role::RoleReport;
-use causeway_protocol::replica::{CacheRoom, Checkpoint, Op, PushAnswer, Rejection, Suspects};
+use causeway_protocol::replica::{CacheCapacity, Checkpoint, Op, PushAnswer, Rejection, Suspects};
 use causeway_protocol::types::{Decimal, Entry, Invalidation, KeyCause, Number, Part, Sibling, Siblings, Value};
 
 use super::examples::{self, dot};
@@ -71,7 +71,7 @@ pub(super) fn report_with_symptoms() -> NodeReport {
 pub(super) fn answer_with_cache_limit() -> PushAnswer {
     let mut answer = examples::answer_with_caches();
     answer.receiver.caches.max_bytes = 1 << 30;
-    answer.receiver.cache_room = CacheRoom::Exhausted;
+    answer.receiver.cache_capacity = CacheCapacity::Exhausted;
     answer
 }
 

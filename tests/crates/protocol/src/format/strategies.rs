@@ -9,8 +9,8 @@ use causeway_protocol::format::backup::BackupHead;
 use causeway_protocol::format::base::Base;
 use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use causeway_protocol::replica::{
-    CacheRoom, CacheSettings, Checkpoint, DatabaseSet, Echo, Op, Protocol, Publication, Push, PushAnswer, Rejection,
-    RequestRecord, Statement, Suspects, Totals, TraceContext,
+    CacheCapacity, CacheSettings, Checkpoint, DatabaseSet, Echo, Op, Protocol, Publication, Push, PushAnswer,
+    Rejection, RequestRecord, Statement, Suspects, Totals, TraceContext,
 };
 use causeway_protocol::types::{
     Address, BirthChange, Births, BulkRemoval, Cause, CollectionType, DataType, Decimal, ElementEntry, End, Entry,
@@ -246,10 +246,10 @@ fn any_statement() -> impl Strategy<Value = Statement> {
     let statements = fields.prop_map(|(node, (boot, number, wants_state, is_full), vector, protocol, clock)| {
         Statement { protocol, wants_state, is_full, clock, ..Statement::new(node, boot, number, vector) }
     });
-    (statements, of_caches).prop_map(|(statement, (synced, (databases, max_bytes, room, wants_sync)))| Statement {
+    (statements, of_caches).prop_map(|(statement, (synced, (databases, max_bytes, capacity, wants_sync)))| Statement {
         synced,
         caches: CacheSettings { databases: DatabaseSet(databases), max_bytes },
-        cache_room: [CacheRoom::Free, CacheRoom::Awaited, CacheRoom::Exhausted][room % 3],
+        cache_capacity: [CacheCapacity::Free, CacheCapacity::Awaited, CacheCapacity::Exhausted][capacity % 3],
         wants_sync,
         ..statement
     })

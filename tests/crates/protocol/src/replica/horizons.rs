@@ -145,7 +145,7 @@ fn low_disk_ends_the_wait_but_an_outage_does_not_count() {
 }
 
 #[test]
-fn removal_waits_until_each_member_that_has_room_has_the_own_writes() {
+fn removal_waits_until_each_member_that_has_capacity_has_the_own_writes() {
     let mut waiting = WaitingNode::start();
     waiting.run(0, ThirdNode::Healthy);
     let written = waiting.node.now.wall;

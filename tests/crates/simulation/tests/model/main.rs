@@ -162,7 +162,7 @@ impl Model for Bounds {
         match step {
             Step::Write { mut process, client, shape } => {
                 if self.is_reduced {
-                    process = state.make_room_among_writers(process);
+                    process = state.shift_writers(process);
                 }
                 state.write(process, client, shape, self);
                 // Between a write and its sync, only a crash or a restore of that process makes a difference.

@@ -294,7 +294,7 @@ impl State {
 
     /// Must be called before a write. If the process never wrote, swaps it to the first place after those that did, so
     /// that states which differ only in the names of nodes become one. Returns the new place.
-    pub(crate) fn make_room_among_writers(&mut self, process: usize) -> usize {
+    pub(crate) fn shift_writers(&mut self, process: usize) -> usize {
         let place = process.min(self.processes_that_wrote());
         if place < process {
             self.swap(place, process);

@@ -32,30 +32,30 @@ pub const ORDINARY_BYTES: usize = 16 << 20;
 pub const WRITE_FACTOR: usize = 5;
 
 /// A claim waits no longer, because the buffers of a slow client may stay for minutes.
-const PATIENCE: Duration = Duration::from_secs(2);
+const RESERVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
-pub struct Account {
+pub struct MemoryPool {
     size: usize,
     /// The largest of the claims. Without one, a budget needs no lock.
-    claimed: AtomicUsize,
-    claims: Mutex<Vec<usize>>,
+    largest_reservation: AtomicUsize,
+    reservations: Mutex<Vec<usize>>,
     users: Mutex<Vec<Arc<BudgetUser>>>,
     freed: Notify,
-    large_turn: Arc<AsyncMutex<()>>,
+    large_work_lock: Arc<AsyncMutex<()>>,
 }
 
 /// Keeps memory free for a large command or op, until it is dropped.
 #[derive(Debug)]
-pub struct Claim {
-    account: Arc<Account>,
+pub struct LargeReservation {
+    pool: Arc<MemoryPool>,
     bytes: usize,
 }
 
-impl Account {
+impl MemoryPool {
     pub fn new(size: usize) -> Arc<Self> {
-        let (claimed, claims, users, freed, large_turn) = Default::default();
-        Arc::new(Self { size, claimed, claims, users, freed, large_turn })
+        let (largest_reservation, reservations, users, freed, large_work_lock) = Default::default();
+        Arc::new(Self { size, largest_reservation, reservations, users, freed, large_work_lock })
     }
 
     pub fn unlimited() -> Arc<Self> {
@@ -72,7 +72,7 @@ impl Account {
     }
 
     pub fn budget(self: &Arc<Self>, limit: usize) -> Arc<Budget> {
-        Arc::new(Budget { account: self.clone(), limit, own: self.new_user(), other: Arc::default(), reserve: 0 })
+        Arc::new(Budget { pool: self.clone(), limit, own: self.new_user(), other: Arc::default(), reserve: 0 })
     }
 
     /// Returns budgets for two users that share a limit. Each leaves `reserve` bytes to the other, so neither can starve it.
@@ -80,7 +80,7 @@ impl Account {
         let one = self.new_user();
         let other = self.new_user();
         [(one.clone(), other.clone()), (other, one)]
-            .map(|(own, other)| Arc::new(Budget { account: self.clone(), limit, own, other, reserve }))
+            .map(|(own, other)| Arc::new(Budget { pool: self.clone(), limit, own, other, reserve }))
     }
 
     fn new_user(&self) -> Arc<BudgetUser> {
@@ -91,53 +91,53 @@ impl Account {
 
     /// Returns the lock for work that takes much memory before the node stages it: a large command, or the decoding of a large op.
     /// Take it before the claim.
-    pub fn large_turn(&self) -> Arc<AsyncMutex<()>> {
-        self.large_turn.clone()
+    pub fn large_work_lock(&self) -> Arc<AsyncMutex<()>> {
+        self.large_work_lock.clone()
     }
 
     /// Claims memory, and waits a moment until the budgets have left it. Can be cancelled.
-    pub async fn claim(self: &Arc<Self>, bytes: usize) -> Claim {
-        let claim = self.add_claim(bytes);
+    pub async fn reserve_large(self: &Arc<Self>, bytes: usize) -> LargeReservation {
+        let reservation = self.add_reservation(bytes);
         let until_free = async {
             loop {
                 let freed = self.freed.notified();
-                if self.has_room_for(claim.bytes) {
+                if self.has_capacity_for(reservation.bytes) {
                     return;
                 }
                 freed.await;
             }
         };
-        let _ = timeout(PATIENCE, until_free).await;
-        claim
+        let _ = timeout(RESERVE_TIMEOUT, until_free).await;
+        reservation
     }
 
-    /// Like [`claim`](Self::claim), for a write of any weight. A lease of the caller has `leased` bytes for it already.
-    pub async fn claim_for_write(self: &Arc<Self>, weight: usize, leased: usize) -> Option<Claim> {
+    /// Like [`reserve_large`](Self::reserve_large), for a write of any weight. A lease of the caller has `reserved` bytes for it already.
+    pub async fn reserve_for_write(self: &Arc<Self>, weight: usize, reserved: usize) -> Option<LargeReservation> {
         if weight <= ORDINARY_BYTES {
             return None;
         }
-        Some(Box::pin(self.claim((weight * WRITE_FACTOR).saturating_sub(leased))).await)
+        Some(Box::pin(self.reserve_large((weight * WRITE_FACTOR).saturating_sub(reserved))).await)
     }
 
-    /// Like [`claim`](Self::claim), for a write whose weight is not known. It leaves a fifth to the budgets, as the largest command does.
-    pub async fn claim_for_unknown_write(self: &Arc<Self>) -> Claim {
-        self.claim(self.size - self.size / 5).await
+    /// Like [`reserve_large`](Self::reserve_large), for a write whose weight is not known. It leaves a fifth to the budgets, as the largest command does.
+    pub async fn reserve_for_unknown_write(self: &Arc<Self>) -> LargeReservation {
+        self.reserve_large(self.size - self.size / 5).await
     }
 
     /// Claims memory if it is free.
-    pub fn try_claim(self: &Arc<Self>, bytes: usize) -> Option<Claim> {
-        self.has_room_for(bytes.min(self.size)).then(|| self.add_claim(bytes))
+    pub fn try_reserve_large(self: &Arc<Self>, bytes: usize) -> Option<LargeReservation> {
+        self.has_capacity_for(bytes.min(self.size)).then(|| self.add_reservation(bytes))
     }
 
-    fn add_claim(self: &Arc<Self>, bytes: usize) -> Claim {
-        let claim = Claim { account: self.clone(), bytes: bytes.min(self.size) };
-        let mut claims = self.claims.lock();
-        claims.push(claim.bytes);
-        self.claimed.fetch_max(claim.bytes, SeqCst);
-        claim
+    fn add_reservation(self: &Arc<Self>, bytes: usize) -> LargeReservation {
+        let reservation = LargeReservation { pool: self.clone(), bytes: bytes.min(self.size) };
+        let mut reservations = self.reservations.lock();
+        reservations.push(reservation.bytes);
+        self.largest_reservation.fetch_max(reservation.bytes, SeqCst);
+        reservation
     }
 
-    fn has_room_for(&self, bytes: usize) -> bool {
+    fn has_capacity_for(&self, bytes: usize) -> bool {
         self.used() <= self.size - bytes
     }
 
@@ -147,18 +147,18 @@ impl Account {
 
     /// Returns the bytes that the claims and the other budgets leave to one.
     pub(super) fn left_to(&self, budget: &Budget) -> usize {
-        match self.claimed.load(SeqCst) {
+        match self.largest_reservation.load(SeqCst) {
             0 => usize::MAX,
-            claimed => {
+            largest_reservation => {
                 let others = self.used().saturating_sub(budget.used());
-                (self.size - claimed).saturating_sub(others).max(budget.limit / 8)
+                (self.size - largest_reservation).saturating_sub(others).max(budget.limit / 8)
             }
         }
     }
 
     /// Call this when a budget has freed bytes. During a claim, any other may be waiting for them.
     pub(super) fn note_freed(&self) {
-        if self.claimed.load(SeqCst) > 0 {
+        if self.largest_reservation.load(SeqCst) > 0 {
             self.freed.notify_waiters();
             self.wake_users();
         }
@@ -169,15 +169,15 @@ impl Account {
     }
 }
 
-impl Drop for Claim {
+impl Drop for LargeReservation {
     fn drop(&mut self) {
-        let mut claims = self.account.claims.lock();
-        if let Some(own) = claims.iter().position(|bytes| *bytes == self.bytes) {
-            claims.swap_remove(own);
+        let mut reservations = self.pool.reservations.lock();
+        if let Some(own) = reservations.iter().position(|bytes| *bytes == self.bytes) {
+            reservations.swap_remove(own);
         }
-        self.account.claimed.store(claims.iter().copied().max().unwrap_or(0), SeqCst);
-        drop(claims);
-        self.account.wake_users();
+        self.pool.largest_reservation.store(reservations.iter().copied().max().unwrap_or(0), SeqCst);
+        drop(reservations);
+        self.pool.wake_users();
     }
 }
 
@@ -193,14 +193,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn budgets_share_what_the_largest_claim_leaves_and_each_keeps_an_eighth() {
-        let account = Account::new(500);
-        let [one, other] = [160, 240].map(|limit| account.budget(limit));
-        let claims = [account.try_claim(300).unwrap(), account.try_claim(400).unwrap()];
-        let _held = one.try_lease(90);
+    fn budgets_share_what_the_largest_reservation_leaves_and_each_keeps_an_eighth() {
+        let pool = MemoryPool::new(500);
+        let [one, other] = [160, 240].map(|limit| pool.budget(limit));
+        let reservations = [pool.try_reserve_large(300).unwrap(), pool.try_reserve_large(400).unwrap()];
+        let _held = one.try_reserve(90);
         assert_eq!((one.capacity(), other.capacity()), (100, 30));
-        assert!(account.try_claim(411).is_none() && account.try_claim(410).is_some());
-        let [smaller, larger] = claims;
+        assert!(pool.try_reserve_large(411).is_none() && pool.try_reserve_large(410).is_some());
+        let [smaller, larger] = reservations;
         drop(larger);
         assert_eq!((one.capacity(), other.capacity()), (160, 110));
         drop(smaller);
@@ -208,29 +208,29 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn claim_waits_for_buffers_and_buffers_wait_for_its_end() {
-        let account = Account::new(500);
-        let budget = account.budget(400);
-        let held = budget.try_lease(101);
-        let mut overdraft = budget.lease(0);
+    async fn reservation_waits_for_buffers_and_buffers_wait_for_its_end() {
+        let pool = MemoryPool::new(500);
+        let budget = pool.budget(400);
+        let held = budget.try_reserve(101);
+        let mut overdraft = budget.new_reservation(0);
         assert!(overdraft.try_overdraw(1));
-        let mut claiming = pin!(account.claim(400));
-        assert!(claiming.as_mut().now_or_never().is_none());
-        let mut lease = budget.lease(0);
-        let waiter = tokio::spawn(async move { lease.take(200).await });
+        let mut reserving = pin!(pool.reserve_large(400));
+        assert!(reserving.as_mut().now_or_never().is_none());
+        let mut reservation = budget.new_reservation(0);
+        let waiter = tokio::spawn(async move { reservation.take(200).await });
         drop(held);
-        let claim = claiming.now_or_never().unwrap();
+        let reservation = reserving.now_or_never().unwrap();
         yield_now().await;
         assert_eq!(budget.waiting_buffers(), 1);
-        drop(claim);
+        drop(reservation);
         waiter.await.unwrap();
     }
 
     #[tokio::test]
-    async fn only_a_large_write_claims_and_a_slow_buffer_does_not_stop_it() {
-        let account = Account::new(WRITE_FACTOR * ORDINARY_BYTES);
-        let _held = account.budget(100).try_lease(1);
-        assert!(account.claim_for_write(ORDINARY_BYTES, 0).await.is_none());
-        assert!(account.claim_for_write(ORDINARY_BYTES + 1, 0).await.is_some());
+    async fn only_a_large_write_reserves_and_a_slow_buffer_does_not_stop_it() {
+        let pool = MemoryPool::new(WRITE_FACTOR * ORDINARY_BYTES);
+        let _held = pool.budget(100).try_reserve(1);
+        assert!(pool.reserve_for_write(ORDINARY_BYTES, 0).await.is_none());
+        assert!(pool.reserve_for_write(ORDINARY_BYTES + 1, 0).await.is_some());
     }
 }
