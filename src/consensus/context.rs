@@ -21,10 +21,10 @@ use crate::paths::CallPath;
 use crate::reports::HeardPeers;
 use crate::view::{GroupView, WriteRoute};
 
-/// How long a call may make no progress. The receiver delays its answer for at most [`HOLD`] while it waits for ops.
+/// How long a call may make no progress. The receiver delays its answer for at most [`DEPENDENCY_TIMEOUT`] while it waits for ops.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a node waits for the ops that a call needs. Then it answers, and the caller tries again.
-pub(crate) const HOLD: Duration = Duration::from_secs(1);
+pub(crate) const DEPENDENCY_TIMEOUT: Duration = Duration::from_secs(1);
 /// A contact, an acknowledgement or an applied entry counts as recent for this long.
 pub(crate) const FRESH: Duration = Duration::from_secs(1);
 

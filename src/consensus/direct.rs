@@ -12,7 +12,7 @@ use causeway_protocol::format::group::calls::{GroupAnswer, GroupCall, GroupReque
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::context::{GroupContext, HOLD};
+use crate::context::{DEPENDENCY_TIMEOUT, GroupContext};
 use crate::host::{CallFailure, RunMode};
 use crate::view::WriteRoute;
 
@@ -73,7 +73,7 @@ impl DirectWrites {
         vector: VersionVector,
         batch: ForwardedBatch,
     ) -> Option<GroupAnswer> {
-        timeout(HOLD, context.until_has(&vector)).await.ok()?;
+        timeout(DEPENDENCY_TIMEOUT, context.until_has(&vector)).await.ok()?;
         if !matches!(context.route(), WriteRoute::Apart(_)) {
             return None;
         }

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use crate::context::{FRESH, GroupContext, HOLD, compute};
+use crate::context::{DEPENDENCY_TIMEOUT, FRESH, GroupContext, compute};
 use crate::direct::DirectWrites;
 use crate::host::GroupHost;
 use crate::log::joining;
@@ -215,6 +215,6 @@ impl ConsensusGroup {
         *self.invitation.lock() = Some(joining);
         self.context.wake.notify_one();
         let mut members = self.member.subscribe();
-        timeout(HOLD, members.wait_for(Option::is_some)).await.ok()?.ok()?.clone()
+        timeout(DEPENDENCY_TIMEOUT, members.wait_for(Option::is_some)).await.ok()?.ok()?.clone()
     }
 }

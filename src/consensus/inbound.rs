@@ -14,7 +14,7 @@ use causeway_protocol::replica::View;
 use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest, VoteResponse};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::context::HOLD;
+use crate::context::DEPENDENCY_TIMEOUT;
 use crate::log::{GroupLog, MAX_UNAPPLIED_BYTES};
 use crate::member::{PrimaryContact, RaftMember};
 use crate::outbound::VOTE_PADDING;
@@ -31,7 +31,7 @@ pub(crate) async fn answer(member: &RaftMember, call: GroupCall) -> Option<Group
         GroupCall::RunApart(..) | GroupCall::Relay(_) => None,
         // While the disk hangs, the calls of Raft would pile up in the library.
         _ if member.state.journal.is_hung() => None,
-        _ if timeout(HOLD, member.state.journal.until_rewritten()).await.is_err() => None,
+        _ if timeout(DEPENDENCY_TIMEOUT, member.state.journal.until_rewritten()).await.is_err() => None,
         GroupCall::Append(call) => append(member, call).await,
         GroupCall::Vote(call) => member.raft.vote(vote_request(call)).await.ok().map(vote_answer),
         GroupCall::PreVote(call) => pre_vote(member, call).await,
@@ -74,7 +74,7 @@ fn vote_answer(VoteResponse { vote, vote_granted, .. }: VoteResponse<RaftTypes>)
 }
 
 async fn install(member: &RaftMember, ballot: Ballot, snapshot: GroupSnapshot) -> Option<GroupAnswer> {
-    timeout(HOLD, member.state.context.until_on_disk(&snapshot.vector)).await.ok()?;
+    timeout(DEPENDENCY_TIMEOUT, member.state.context.until_on_disk(&snapshot.vector)).await.ok()?;
     let response = member.raft.install_full_snapshot(raft::vote(ballot), raft::raft_snapshot(&snapshot)).await.ok()?;
     Some(GroupAnswer::Ballot(raft::ballot(response.vote)))
 }
@@ -82,7 +82,7 @@ async fn install(member: &RaftMember, ballot: Ballot, snapshot: GroupSnapshot) -
 async fn append(member: &RaftMember, call: AppendCall) -> Option<GroupAnswer> {
     let context = &member.state.context;
     let journal = &member.state.journal;
-    let deadline = Instant::now() + HOLD;
+    let deadline = Instant::now() + DEPENDENCY_TIMEOUT;
     if let Some(previous) = call.previous.filter(|_| call.may_overtake) {
         let mut appended = journal.appended.subscribe();
         timeout_at(deadline, appended.wait_for(|()| journal.log.lock().has(previous))).await.ok()?.ok()?;

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
-use crate::context::{GroupContext, HOLD};
+use crate::context::{DEPENDENCY_TIMEOUT, GroupContext};
 use crate::host::RunMode;
 use crate::proposal::{EntryJob, Proposal};
 
@@ -48,7 +48,7 @@ impl Leadership {
     pub(crate) async fn take(&self, bundle: ProposalBundle) -> GroupAnswer {
         let ProposalBundle { first, settled_before, vector, batches, .. } = bundle;
         // A client must not write on a state that lacks what it has read.
-        if timeout(HOLD, self.context.until_has(&vector)).await.is_err()
+        if timeout(DEPENDENCY_TIMEOUT, self.context.until_has(&vector)).await.is_err()
             || self.running_bytes.load(Ordering::Relaxed) >= self.context.options.memory_pool.size() / 4
         {
             return GroupAnswer::Declined;

@@ -144,7 +144,7 @@ impl Sender {
             order.state |= !order.probe && order.ops.iter().any(|ops| ops.origin == origin && ops.first <= counter);
         }
         if let Some(transfer) = &mut self.transfer {
-            transfer.hold.take_if(|_| !self.handle.has_capacity_for_backlogs());
+            transfer.pin.take_if(|_| !self.handle.has_capacity_for_backlogs());
         }
         let transfer = self.transfer.as_ref();
         if transfer.is_some_and(|transfer| order.push.to.is_some_and(|to| to != transfer.progress.peer)) {

@@ -17,7 +17,7 @@ use causeway_protocol::format::backup::count_keys;
 use causeway_protocol::format::state_transfer::{self, ChunkOutcome, StateHead};
 use causeway_protocol::replica::Push;
 use causeway_protocol::types::Address;
-use causeway_storage::{BatchLimit, LogHold, Snapshot};
+use causeway_storage::{BatchLimit, LogPin, Snapshot};
 use tokio::time::Instant;
 use tracing::field::Empty;
 use tracing::{Span, info_span};
@@ -48,7 +48,7 @@ pub(super) struct TransferSender {
     waits_since: Instant,
     pub(super) span: Span,
     /// `None` if the disk has run short of room.
-    pub(super) hold: Option<LogHold>,
+    pub(super) pin: Option<LogPin>,
 }
 
 /// The span of a whole transfer. It has its own trace, because it may carry many writes.
@@ -84,19 +84,19 @@ impl TransferSender {
     /// Begins a transfer of the present state. Dropping it ends the transfer and its span.
     pub(super) async fn begin(handle: &NodeHandle, peer: NodeId, span: Span) -> Result<Self, PushFailure> {
         // The hold comes first, so that no op is trimmed that the snapshot does not include.
-        let hold = handle.disk().hold_log();
+        let pin = handle.disk().pin_log();
         let snapshot = handle.lasting_snapshot().await.map_err(PushFailure::unreadable)?;
         let Some(head) = handle.state_head(&*snapshot).await else {
             return Err(PushFailure::Unreadable("the newest commit is not published".to_owned()));
         };
-        Ok(Self::of_snapshot(snapshot, head, hold, peer, span))
+        Ok(Self::of_snapshot(snapshot, head, pin, peer, span))
     }
 
-    fn of_snapshot(snapshot: Arc<dyn Snapshot>, head: StateHead, hold: LogHold, peer: NodeId, span: Span) -> Self {
+    fn of_snapshot(snapshot: Arc<dyn Snapshot>, head: StateHead, pin: LogPin, peer: NodeId, span: Span) -> Self {
         let progress = TransferProgress { peer, began: wall_now(), keys: 0, bytes: 0, all_keys: head.keys };
         let now = Instant::now();
         let (id, snapshot, head) = (unique_number(), Some(snapshot), Arc::new(head));
-        Self { id, snapshot, head, after: None, progress, began: now, waits_since: now, span, hold: Some(hold) }
+        Self { id, snapshot, head, after: None, progress, began: now, waits_since: now, span, pin: Some(pin) }
     }
 
     /// The version vector of the state.
@@ -243,7 +243,7 @@ mod tests {
         let sender = Statement::new(NodeId(0), 1, 1, head.vector.clone());
         let push = Push { cluster: "test".into(), to: Some(NodeId(1)), sender, ops: Vec::new(), echo: None };
         let mut transfer =
-            TransferSender::of_snapshot(snapshot.clone(), head, store.hold_log(), NodeId(1), Span::none());
+            TransferSender::of_snapshot(snapshot.clone(), head, store.pin_log(), NodeId(1), Span::none());
         let (has_all_records, has_lost_them) = (ChunkOutcome::UpTo(Some("k".into())), ChunkOutcome::UpTo(None));
 
         let chunk = transfer.next(push.clone(), 1 << 20).await.unwrap();

@@ -207,7 +207,8 @@ pub(super) fn values(siblings: &Siblings) -> Vec<&str> {
 fn update(siblings: &mut Siblings, dot: Dot, hlc: Hlc, position: u64, entry: &Entry) -> KeyUpdate {
     let before = siblings.summary();
     siblings.apply_entry(dot, hlc, position, entry, &mut []);
-    let sum = if let Some(Value::Legacy(LegacyValue::Part(part))) = &entry.value { Some(**part) } else { None };
+    let sum =
+        if let Some(Value::Legacy(LegacyValue::CounterShard(shard))) = &entry.value { Some(**shard) } else { None };
     KeyUpdate {
         key: entry.key.clone(),
         before,

@@ -35,8 +35,8 @@ pub struct EntrySum {
 impl EntrySum {
     fn of(op: Dot, update: &KeyUpdate) -> Option<Self> {
         let sum = update.sum?;
-        let mut others = update.siblings.parts().filter(|part| part.dot != op);
-        let newest = others.clone().max_by_key(|part| (part.hlc, part.dot));
+        let mut others = update.siblings.shards().filter(|shard| shard.dot != op);
+        let newest = others.clone().max_by_key(|shard| (shard.hlc, shard.dot));
         let previous = others.next_back().zip(newest).map(|(latest, newest)| [latest.dot, newest.dot]);
         Some(Self { sum, previous })
     }

@@ -14,8 +14,8 @@ mod disk;
 mod entry_notes;
 mod error;
 mod files;
-mod holds;
 mod oplog;
+mod pins;
 mod read_speed;
 mod redis_files;
 mod stalls;
@@ -37,13 +37,13 @@ pub use disk::{
 };
 pub use entry_notes::{EntryFact, EntryNote, EntrySum};
 pub use error::{OpenError, StorageError};
-pub use holds::Hold as LogHold;
+pub use pins::GcPin as LogPin;
 pub use read_speed::{PARALLEL_READS, ReadSpeed};
 pub use redis_files::{REDIS_FILE_REMEDY, has_redis_name};
 pub use stalls::{DiskWaits, MAX_DISK_WAIT};
 
 use self::disk::DirectoryBuilder;
-use self::holds::Holds;
+use self::pins::GcPins;
 use self::redis_files::has_redis_header;
 
 /// The cluster and node that a data directory belongs to. Checked at every start.

@@ -10,13 +10,13 @@ use causeway_protocol::format::archive::KeyDeletes;
 use causeway_protocol::format::undo::TRACE;
 use causeway_protocol::replica::Op;
 use causeway_protocol::types::key_name::database_of;
-use causeway_protocol::types::{Births, Entry, Key, KeyCause, SavingProgress, Value};
+use causeway_protocol::types::{CreationDots, Entry, Key, KeyCause, SavingProgress, Value};
 use indexmap::IndexMap;
 
 /// The approximate memory of a key's state, without its name.
 const KEY_BYTES: usize = 170;
 /// The approximate extra memory for the births of a session.
-const BIRTHS_BYTES: usize = 48;
+const CREATION_DOTS_BYTES: usize = 48;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum KeyFate {
@@ -58,7 +58,7 @@ pub(super) struct MistakenKey {
     pub(super) fate: KeyFate,
     is_collection: bool,
     /// The births that the mistake has ended.
-    births: Births,
+    creation_dots: CreationDots,
     /// Whether a client has given the key an expiry since the mistake.
     pub(super) may_expire: bool,
     /// Whether a client's change was concurrent with the undo: the client had not seen all of the undo's writes to the key, or the
@@ -180,7 +180,9 @@ impl KeyFates {
             let known = self.keys.insert(entry.key.clone(), MistakenKey::new(dot.clone(), entry, fate).into());
             match known.map(|known| *known) {
                 None => {
-                    self.bytes += (KEY_BYTES + entry.key.len() + usize::from(entry.ends_births()) * BIRTHS_BYTES) as u64
+                    self.bytes +=
+                        (KEY_BYTES + entry.key.len() + usize::from(entry.ends_creation_dots()) * CREATION_DOTS_BYTES)
+                            as u64
                 }
                 Some(MistakenKey { fate: KeyFate::Written, lost_by, .. }) => {
                     self.rewritten.entry(entry.key.clone()).or_insert(lost_by);
@@ -199,11 +201,11 @@ impl KeyFates {
         let is_amendment = |dot: &Dot| self.amendments.get(dot).is_some_and(|keys| keys.contains(&entry.key));
         // An amendment can leave a collection's head or a renewal behind, without a value that clients see. A delete that removes
         // only such leftovers does not count as a client's delete of the key.
-        let removes_leftovers = match key.births.is_empty() {
+        let removes_leftovers = match key.creation_dots.is_empty() {
             true => !entry.changes_elements() && (key.is_collection || entry.replaces.iter().all(is_amendment)),
             // For a session, the births tell the cases apart: a log-out at a node that still had the session ends them, and the
             // removal of a stale write does not.
-            false => !entry.ends_births(),
+            false => !entry.ends_creation_dots(),
         };
         let removes_elements = changes_only_elements(entry) && !entry.adds_elements();
         match key.fate {
@@ -228,7 +230,7 @@ impl MistakenKey {
             lost_by,
             fate,
             is_collection: entry.changes_elements(),
-            births: entry.births.as_ref().map(|change| change.ended.clone()).unwrap_or_default(),
+            creation_dots: entry.creation_dots.as_ref().map(|change| change.ended.clone()).unwrap_or_default(),
             may_expire: entry.expiry.end().is_some(),
             is_mixed: false,
             is_saved: false,
@@ -239,7 +241,10 @@ impl MistakenKey {
 
     /// Whether an entry is a stale write to the session that the mistake has ended.
     fn is_continued_by(&self, entry: &Entry) -> bool {
-        entry.births.as_ref().is_some_and(|change| change.named.iter().any(|birth| self.births.contains(birth)))
+        entry
+            .creation_dots
+            .as_ref()
+            .is_some_and(|change| change.named.iter().any(|creation_dot| self.creation_dots.contains(creation_dot)))
     }
 
     fn note_return(&mut self, written_by: &Arc<Dot>, entry: &Entry) {

@@ -189,7 +189,8 @@ impl FingerprintWalk<'_> {
 
     /// Returns the fingerprint of a key with the records of its elements, hidden ones included.
     fn fingerprint(&self, key: &str, siblings: &Siblings) -> Result<u128, Problem> {
-        let records = (!siblings.tally.is_empty()).then(|| self.snapshot.records().elements(key, &NameRange::all()));
+        let records =
+            (!siblings.element_counts.is_empty()).then(|| self.snapshot.records().elements(key, &NameRange::all()));
         let wanted = records.into_iter().flatten().map(|record| self.check_wanted().and_then(|()| Ok(record?)));
         key_fingerprint(key, siblings, wanted)
     }
@@ -234,7 +235,7 @@ fn hash_record(hash: &mut Xxh3, name: &[u8], siblings: &Siblings) {
     for sibling in siblings {
         sibling.fingerprint(&mut field);
     }
-    unpacked.births.fingerprint("has", &mut field);
+    unpacked.creation_dots.fingerprint("has", &mut field);
 }
 
 fn chained(fingerprints: &[u128]) -> u128 {

@@ -227,7 +227,7 @@ impl DeleteBatch {
                 walk = snapshot.walk(&scope.prefix, Some(&end));
                 continue;
             }
-            if !siblings.deletable().chain(siblings.births.iter()).any(is_replaced) {
+            if !siblings.deletable().chain(siblings.creation_dots.iter()).any(is_replaced) {
                 continue;
             }
             if entries.len() == limits.entries || !budget.takes(key.len() + siblings.len() * size_of::<Dot>()) {

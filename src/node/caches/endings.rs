@@ -40,7 +40,7 @@ impl Endings {
     pub(super) fn count(&mut self, siblings: &Siblings, own_bytes: i64, sign: i64) {
         // A key without a value has no bytes.
         let Some(expiry) = siblings.last_expiry().filter(|_| own_bytes > 0) else { return };
-        let key = KeySizes { own_bytes: sign * own_bytes, records: sign * siblings.tally.records() as i64 };
+        let key = KeySizes { own_bytes: sign * own_bytes, records: sign * siblings.element_counts.records() as i64 };
         self.all += key;
         if let Some(end) = expiry.end() {
             let interval_ms = (expiry.ttl_ms / INTERVALS_PER_TTL).max(MIN_INTERVAL_MS).next_power_of_two();

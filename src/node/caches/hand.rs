@@ -85,7 +85,7 @@ impl Hand {
                 continue;
             }
             bytes += estimated_bytes(&key, &siblings, keys.snapshot.records())?.cast_unsigned();
-            records += 1 + siblings.tally.records();
+            records += 1 + siblings.element_counts.records();
             key_bytes += key.len();
             victims.push(Victim { dots: siblings.dots().collect(), key, has_expired });
             self.idle_laps = 0;

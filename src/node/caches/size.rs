@@ -161,7 +161,7 @@ impl CacheSize {
             growth.endings.count(&old, old_bytes, -1);
             let is_estimated = updates.iter().any(|update| !update.removals.is_empty());
             let known_growth = if is_estimated {
-                if old.tally.records().max(last.siblings.tally.records()) > SAMPLED_ELEMENTS as u64 {
+                if old.element_counts.records().max(last.siblings.element_counts.records()) > SAMPLED_ELEMENTS as u64 {
                     self.doubt();
                 }
                 -estimated_bytes(key, &old, before)?
@@ -228,7 +228,7 @@ pub(crate) fn estimated_bytes(key: &str, siblings: &Siblings, records: &dyn KeyS
 /// Returns the bytes of a key with its elements. Reads only the first `most` elements, and estimates the rest by their average.
 fn whole_bytes(key: &str, siblings: &Siblings, records: &dyn KeyStates, most: usize) -> Result<i64, Unreadable> {
     let own = own_bytes(key, siblings, records)?;
-    let all = siblings.tally.records();
+    let all = siblings.element_counts.records();
     if all == 0 {
         return Ok(own);
     }

@@ -66,8 +66,8 @@ impl Command {
         matches!(self, Self::Push(push, _) if push.ops.is_empty())
     }
 
-    /// Whether the command may [wait for others](super::gathering). A digest may not, because it measures the round trip.
-    pub(crate) fn may_gather(&self) -> bool {
+    /// Whether the command may [wait for others](super::group_commit). A digest may not, because it measures the round trip.
+    pub(crate) fn joins_group_commit(&self) -> bool {
         match self {
             Self::Push(..) => !self.is_digest(),
             Self::Input(Input::Answered { .. }) => true,

@@ -2,7 +2,7 @@
 //!
 //! Waking a thread costs as much CPU time as staging several short writes. So short writes that arrive during a commit
 //! wake nobody: the committing writer stages them afterwards, all at once. They could not reach the disk earlier anyway.
-//! After a commit, a few writes may also wait for more: see [`Gathering`].
+//! After a commit, a few writes may also wait for more: see [`GroupCommit`].
 
 use std::collections::VecDeque;
 use std::thread::{self, Thread};
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::command::{Command, WorkOutcome};
-use super::gathering::{Gathering, MAX_WRITES};
+use super::group_commit::{GroupCommit, MAX_WRITES};
 
 const WRITERS: usize = 2;
 /// When the queued keys and values reach this size, the inbox wakes a writer. A writer also stops taking commands at this size,
@@ -45,12 +45,12 @@ struct InboxState {
     is_closed: bool,
     /// The parked writer threads. The last one is woken first, because it has the warmest CPU caches.
     sleepers: Vec<Thread>,
-    gathering: Gathering,
+    group_commit: GroupCommit,
 }
 
 impl InboxState {
     fn needs_writer(&self) -> bool {
-        (self.sleepers.len() == WRITERS && self.gathers_for().is_none()) || self.bytes >= GROUP_BYTES
+        (self.sleepers.len() == WRITERS && self.group_commit_delay().is_none()) || self.bytes >= GROUP_BYTES
     }
 
     /// Counts the queued writes of clients, including joins. Counts at most `MAX_WRITES` commands, because no wait needs more.
@@ -59,8 +59,8 @@ impl InboxState {
     }
 
     /// Returns how much longer the queued writes wait for more.
-    fn gathers_for(&self) -> Option<Duration> {
-        let deadline = self.gathering.deadline(self.writes()).filter(|_| self.bytes < GROUP_BYTES)?;
+    fn group_commit_delay(&self) -> Option<Duration> {
+        let deadline = self.group_commit.deadline(self.writes()).filter(|_| self.bytes < GROUP_BYTES)?;
         deadline.checked_duration_since(Instant::now())
     }
 }
@@ -69,11 +69,11 @@ impl Inbox {
     pub(crate) fn send(&self, command: Command) -> Result<(), InboxClosed> {
         self.change(|state| {
             if matches!(command, Command::Input(Input::Hurry)) {
-                state.gathering.suspend(Instant::now());
+                state.group_commit.suspend(Instant::now());
             }
-            let is_urgent = !command.may_gather() || !state.gathering.is_busy(Instant::now());
+            let is_urgent = !command.joins_group_commit() || !state.group_commit.is_busy(Instant::now());
             if is_urgent {
-                state.gathering.end();
+                state.group_commit.end();
             }
             state.commands.push_back((command, 0));
             is_urgent || state.needs_writer()
@@ -109,9 +109,9 @@ impl Inbox {
         self.change(|state| {
             let writes = writes + std::mem::take(&mut state.taken_joins);
             if let WorkOutcome::Commit(Ok(end)) = &outcome {
-                state.gathering.note_commit_time(end.duration);
-                if state.commands.iter().all(|(command, _)| command.may_gather()) {
-                    state.gathering.begin(Instant::now(), writes + state.writes());
+                state.group_commit.note_commit_time(end.duration);
+                if state.commands.iter().all(|(command, _)| command.joins_group_commit()) {
+                    state.group_commit.begin(Instant::now(), writes + state.writes());
                 }
             }
             state.commands.push_front((Command::Done(outcome), 0));
@@ -139,11 +139,11 @@ impl Inbox {
         let mut state = self.state.lock();
         let mut taken = Vec::with_capacity(state.commands.len().min(MAX_COMMANDS_IN_A_ROW));
         taken.extend(state.commands.pop_front_if(|(command, _)| matches!(command, Command::Done(_))));
-        if state.gathers_for().is_some() {
+        if state.group_commit_delay().is_some() {
             return taken;
         }
         let writes = state.writes();
-        state.gathering.finish(writes);
+        state.group_commit.finish(writes);
         state.taken_joins += std::mem::take(&mut state.queued_joins);
         let before = state.bytes;
         while taken.len() < MAX_COMMANDS_IN_A_ROW
@@ -166,7 +166,7 @@ impl Inbox {
     /// commands go first.
     pub(crate) fn put_back(&self, commands: Vec<QueuedCommand>) -> Result<(), InboxClosed> {
         self.change(|state| {
-            state.gathering.end();
+            state.group_commit.end();
             state.bytes += commands.iter().map(|(_, bytes)| bytes).sum::<usize>();
             commands.into_iter().rev().for_each(|command| state.commands.push_front(command));
             state.commands.make_contiguous().sort_by_key(|(command, _)| matches!(command, Command::Transaction(..)));
@@ -177,7 +177,7 @@ impl Inbox {
     /// Waits until there may be commands to take, or for the timeout.
     pub(crate) fn wait(&self, timeout: Duration) -> Result<(), InboxClosed> {
         let mut state = self.state.lock();
-        let rest = state.gathers_for();
+        let rest = state.group_commit_delay();
         if (state.commands.is_empty() || rest.is_some()) && !state.is_closed {
             let this = thread::current();
             state.sleepers.push(this.clone());
@@ -208,15 +208,15 @@ mod tests {
     use super::*;
 
     /// Returns an inbox that waits for more writes. The wait begins in the future, so that it can't time out during a test.
-    fn gathering_inbox() -> Inbox {
+    fn group_commit_inbox() -> Inbox {
         let inbox = Inbox::default();
-        inbox.state.lock().gathering.begin(Instant::now() + Duration::from_secs(3_600), MAX_WRITES);
+        inbox.state.lock().group_commit.begin(Instant::now() + Duration::from_secs(3_600), MAX_WRITES);
         inbox
     }
 
     #[test]
     fn bytes_of_a_full_group_end_the_wait() {
-        let inbox = gathering_inbox();
+        let inbox = group_commit_inbox();
         for (bytes, taken) in [(GROUP_BYTES - 1, 0), (1, 2)] {
             assert!(inbox.send_write(Command::Input(Input::Tick), bytes).is_ok());
             assert_eq!(inbox.take().len(), taken);
@@ -225,9 +225,9 @@ mod tests {
 
     #[test]
     fn client_that_waits_for_peers_ends_the_wait() {
-        let inbox = gathering_inbox();
+        let inbox = group_commit_inbox();
         assert!(inbox.send(Command::Input(Input::Hurry)).is_ok());
         assert_eq!(inbox.take().len(), 1);
-        assert!(!inbox.state.lock().gathering.is_busy(Instant::now()));
+        assert!(!inbox.state.lock().group_commit.is_busy(Instant::now()));
     }
 }

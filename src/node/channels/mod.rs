@@ -2,7 +2,7 @@
 
 pub(crate) mod backlog;
 pub(crate) mod command;
-pub(crate) mod gathering;
+pub(crate) mod group_commit;
 pub(crate) mod inbox;
 pub(crate) mod replies;
 pub(crate) mod views;

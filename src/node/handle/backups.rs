@@ -118,7 +118,7 @@ fn read_lacking(
     if !view.ancestry.includes(through, vector) {
         return Ok(OpSupply::Behind);
     }
-    if !view.ancestry.includes(vector, &view.floor) {
+    if !view.ancestry.includes(vector, &view.log_start_vector) {
         return Ok(OpSupply::Trimmed);
     }
     let ranges = view.lacks_of(&LinkView { vector: Some(vector.clone()), ..LinkView::default() }, through);

@@ -159,7 +159,7 @@ impl NodeHandle {
         Ok((result, Some(TransactionOp { dot: accepted.dot, staged })))
     }
 
-    /// Call this when a further client's write has joined a transaction that has not begun. It [counts](crate::channels::gathering) like any other.
+    /// Call this when a further client's write has joined a transaction that has not begun. It [counts](crate::channels::group_commit) like any other.
     pub fn note_joined_write(&self) {
         self.shared.inbox.note_join();
     }

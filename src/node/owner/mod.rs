@@ -4,9 +4,9 @@
 mod accept_times;
 pub(crate) mod committer;
 pub(crate) mod key_warnings;
+mod maintenance;
 pub(crate) mod membership;
 pub(crate) mod trimming;
-mod upkeep;
 pub(crate) mod writers;
 
 use std::sync::Arc;
@@ -294,7 +294,7 @@ impl Owner {
         if self.state.committing {
             return None;
         }
-        let work = self.upkeep().or_else(|| self.group()).or_else(|| self.installation());
+        let work = self.maintenance().or_else(|| self.group()).or_else(|| self.installation());
         self.state.committing = work.is_some();
         work
     }

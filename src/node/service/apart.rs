@@ -147,7 +147,7 @@ impl ApartHistory {
 
 /// Returns up to `count` ops that end with `last`. Returns fewer if they are large, and none if they can't be read.
 fn last_ops(last: Dot, count: u64, view: &View, disk: &DiskStorage) -> Vec<Op> {
-    let in_log = last.counter.saturating_sub(view.ancestry.covered_up_to(&view.floor, last.origin));
+    let in_log = last.counter.saturating_sub(view.ancestry.covered_up_to(&view.log_start_vector, last.origin));
     let range = |count: u64| [OpRange { origin: last.origin, first: last.counter - count + 1, last: last.counter }];
     let mut counts = std::iter::successors(Some(count.min(in_log)), |count| Some(count / 2)).take_while(|it| *it > 0);
     let is_short = |bytes| bytes <= RECOVERY_LIMIT.bytes as u64;

@@ -129,9 +129,9 @@ async fn removals_are_silent() {
     run(&node, |keys| add(keys, members).map(drop)).await;
     node.write(Write::new(vec![ending("old", WallMs(1_000))])).await.unwrap();
     assert_eq!(sink.take(), ["sadd s", "del s", "sadd s", "set old", "expire old", "expired old"]);
-    assert!(node.disk().sweeps() > 0);
+    assert!(node.disk().gc_passes() > 0);
     spawn_workers(&node, Arc::new(NoObserver));
-    wait_until(|| node.disk().sweeps() == 0 && sink.storage.siblings("old").unwrap().is_empty()).await;
+    wait_until(|| node.disk().gc_passes() == 0 && sink.storage.siblings("old").unwrap().is_empty()).await;
     node.write(write("last", "v")).await.unwrap();
     assert_eq!(sink.take(), ["set last"]);
 }

@@ -2,7 +2,7 @@
 
 mod caches;
 mod expiry;
-mod sweeping;
+mod gc_passes;
 mod tombstones;
 
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use causeway_util::background::Worker;
 
 use self::expiry::ExpiryWorker;
-use self::sweeping::SweepWorker;
+use self::gc_passes::GcPassWorker;
 use self::tombstones::TombstoneWorker;
 use crate::handle::NodeHandle;
 use crate::observer::Observer;
@@ -19,6 +19,6 @@ use crate::observer::Observer;
 pub fn spawn_workers(node: &NodeHandle, observer: Arc<dyn Observer>) {
     ExpiryWorker { node: node.clone(), observer: observer.clone() }.spawn();
     TombstoneWorker { node: node.clone() }.spawn();
-    SweepWorker::new(node.clone()).spawn();
+    GcPassWorker::new(node.clone()).spawn();
     caches::spawn_workers(node, observer);
 }

@@ -89,7 +89,7 @@ fn walk(
     for stored in unfinished.into_iter().chain(snapshot.walk("", last_key.as_deref())) {
         let (key, siblings) = stored?;
         let range = last_element.take().into_iter().fold(NameRange::all(), NameRange::after);
-        let has_dead = siblings.tally.groups().iter().any(|group| matches!(group.class, RecordClass::Dead(_)));
+        let has_dead = siblings.element_counts.groups().iter().any(|group| matches!(group.class, RecordClass::Dead(_)));
         for element in has_dead.then(|| snapshot.records().elements(&key, &range)).into_iter().flatten() {
             let (name, record) = element?;
             let address = Address { key: key.clone(), element: Some(name) };

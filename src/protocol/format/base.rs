@@ -20,7 +20,7 @@ pub struct Base {
     pub vector: VersionVector,
     /// The ops that the log no longer contained when the file was created.
     #[n(2)]
-    pub floor: VersionVector,
+    pub log_start_vector: VersionVector,
     /// The highest clock reading before the file.
     #[n(3)]
     pub hlc: Hlc,

@@ -1,7 +1,7 @@
 //! The fields of a sibling's fingerprint. Nodes of different releases compare hashes of them, so a sibling has only the fields
 //! of the oldest protocol that can carry it.
 
-use crate::types::{Births, Expiry, LegacyValue, Meta, MinProtocol, Reset, Sibling, Value};
+use crate::types::{CreationDots, Expiry, LegacyValue, Meta, MinProtocol, Reset, Sibling, Value};
 
 impl Sibling {
     /// Passes on all that must be equal on every node, field by field.
@@ -17,9 +17,9 @@ impl Sibling {
         }
         if self.min_protocol() >= MinProtocol::V3 {
             // The bytes of an old part equal those of a string.
-            let is_old_part = matches!(self.value, Value::Legacy(LegacyValue::Part(_)));
+            let is_old_shard = matches!(self.value, Value::Legacy(LegacyValue::CounterShard(_)));
             let Expiry { stamp, at, ttl_ms } = self.expiry;
-            field([is_old_part.into(), stamp.0, at.0, ttl_ms].map(u64::to_be_bytes).as_flattened());
+            field([is_old_shard.into(), stamp.0, at.0, ttl_ms].map(u64::to_be_bytes).as_flattened());
         }
         if self.min_protocol() >= MinProtocol::V4 {
             of_meta(self.meta(), field);
@@ -28,11 +28,11 @@ impl Sibling {
 }
 
 fn of_meta(meta: &Meta, field: &mut impl FnMut(&[u8])) {
-    let Meta { since, written, resets, name, ignores_parts, over, ordinal, is_hyperloglog, births } = meta;
-    field([since.0, written.0, (*ignores_parts).into(), over.0].map(u64::to_be_bytes).as_flattened());
+    let Meta { since, written, resets, name, ignores_shards, over, ordinal, is_hyperloglog, creation_dots } = meta;
+    field([since.0, written.0, (*ignores_shards).into(), over.0].map(u64::to_be_bytes).as_flattened());
     field(name.as_deref().unwrap_or_default());
-    for Reset { part, run, total, at } in resets {
-        field(format!("{part} {run} {total} {}", at.0).as_bytes());
+    for Reset { shard, run, total, at } in resets {
+        field(format!("{shard} {run} {total} {}", at.0).as_bytes());
     }
     if *ordinal > 0 {
         field(&ordinal.to_be_bytes());
@@ -40,14 +40,14 @@ fn of_meta(meta: &Meta, field: &mut impl FnMut(&[u8])) {
     if *is_hyperloglog {
         field(b"hyperloglog");
     }
-    births.fingerprint("names", field);
+    creation_dots.fingerprint("names", field);
 }
 
-impl Births {
+impl CreationDots {
     /// Passes on a field for each birth. `role` tells the births of a record from those that its last sibling names.
     pub fn fingerprint(&self, role: &str, field: &mut impl FnMut(&[u8])) {
-        for birth in self.iter() {
-            field(format!("{role} {birth}").as_bytes());
+        for creation_dot in self.iter() {
+            field(format!("{role} {creation_dot}").as_bytes());
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::causality::{Dot, Hlc, WallMs};
 use crate::replica::{MAX_IDEMPOTENCY_KEY_BYTES, Op, Publication, RequestRecord, TraceContext};
 pub use crate::types::MAX_KEY_BYTES;
 use crate::types::{
-    BirthChange, BulkRemoval, Cause, ElementEntry, End, Entry, Expiry, Invalidation, KeyCause, Message, Meta,
+    BulkRemoval, Cause, CreationDotChange, ElementEntry, End, Entry, Expiry, Invalidation, KeyCause, Message, Meta,
     MinProtocol, Name, Value,
 };
 
@@ -90,19 +90,19 @@ struct EntryDto<'a> {
     #[n(9)]
     invalidation: Option<u8>,
     #[n(10)]
-    births: Option<BirthChange>,
+    creation_dots: Option<CreationDotChange>,
 }
 
-impl<C> Encode<C> for BirthChange {
+impl<C> Encode<C> for CreationDotChange {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
-        let Self { ended, named, is_birth } = self;
-        (ended, named, is_birth).encode(to, context)
+        let Self { ended, named, is_creation } = self;
+        (ended, named, is_creation).encode(to, context)
     }
 }
 
-impl<'b, C> Decode<'b, C> for BirthChange {
+impl<'b, C> Decode<'b, C> for CreationDotChange {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        from.decode_with(context).map(|(ended, named, is_birth)| Self { ended, named, is_birth })
+        from.decode_with(context).map(|(ended, named, is_creation)| Self { ended, named, is_creation })
     }
 }
 
@@ -121,15 +121,26 @@ impl<'b, C> Decode<'b, C> for TraceContext {
 
 impl<C> Encode<C> for Entry {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
-        let Entry { key, value, replaces, expiry, touches, meta, elements, removals, cause, invalidation, births } =
-            self;
+        let Entry {
+            key,
+            value,
+            replaces,
+            expiry,
+            touches,
+            meta,
+            elements,
+            removals,
+            cause,
+            invalidation,
+            creation_dots,
+        } = self;
         let key = &**key;
         let replaces = List::Borrowed(replaces);
         let expiry = expiry.is_set().then_some(expiry);
         let cause = cause.map(|cause| cause as u8);
-        if let Some(births) = births {
+        if let Some(creation_dots) = creation_dots {
             let scope = invalidation.map(|scope| scope as u8);
-            (key, value, replaces, expiry, touches, meta.as_deref(), elements, removals, cause, scope, &**births)
+            (key, value, replaces, expiry, touches, meta.as_deref(), elements, removals, cause, scope, &**creation_dots)
                 .encode(to, context)
         } else if let Some(scope) = invalidation {
             (key, value, replaces, expiry, touches, meta.as_deref(), elements, removals, cause, *scope as u8)
@@ -150,8 +161,19 @@ impl<C> Encode<C> for Entry {
 
 impl<'b, C> Decode<'b, C> for Entry {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let EntryDto { key, value, replaces, expiry, touches, meta, elements, removals, cause, invalidation, births } =
-            from.decode_with(context)?;
+        let EntryDto {
+            key,
+            value,
+            replaces,
+            expiry,
+            touches,
+            meta,
+            elements,
+            removals,
+            cause,
+            invalidation,
+            creation_dots,
+        } = from.decode_with(context)?;
         let expiry = expiry.unwrap_or(Expiry::UNSET);
         let touches = touches.unwrap_or_default();
         let meta = meta.map(Into::into);
@@ -166,9 +188,9 @@ impl<'b, C> Decode<'b, C> for Entry {
         let known = |number| Invalidation::of_number(number).ok_or(decode::Error::message("a mark is unknown"));
         let invalidation = invalidation.map(known).transpose()?;
         let replaces = replaces.into_vec();
-        let births = births.and_then(BirthChange::boxed);
+        let creation_dots = creation_dots.and_then(CreationDotChange::boxed);
         let key = key.into();
-        Ok(Self { key, value, replaces, expiry, touches, meta, elements, removals, cause, invalidation, births })
+        Ok(Self { key, value, replaces, expiry, touches, meta, elements, removals, cause, invalidation, creation_dots })
     }
 }
 

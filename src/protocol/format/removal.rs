@@ -54,25 +54,25 @@ pub(super) fn problem(BulkRemoval { kind, seen, spared, is_total }: &BulkRemoval
 
 /// Records of elements that a store must still rewrite.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sweep {
+pub struct GcPass {
     /// The removal that hides some of them. `None` if they are only to be moved to their places in format 9.
     pub removal: Option<BulkRemoval>,
     /// Their keys in the engine, the next range last.
     pub ranges: Vec<Range<Vec<u8>>>,
 }
 
-type SweepDto<'a> = (Option<BulkRemoval>, Vec<(&'a ByteSlice, &'a ByteSlice)>);
+type GcPassDto<'a> = (Option<BulkRemoval>, Vec<(&'a ByteSlice, &'a ByteSlice)>);
 
-impl Sweep {
+impl GcPass {
     pub fn encode(&self) -> Vec<u8> {
         let ranges = self.ranges.iter().map(|range| (range.start[..].into(), range.end[..].into())).collect();
-        let dto: SweepDto<'_> = (self.removal.clone(), ranges);
+        let dto: GcPassDto<'_> = (self.removal.clone(), ranges);
         dto::seal(VERSION, &dto)
     }
 
     /// Decodes a sweep; it has at least one range.
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
-        let (removal, ranges): SweepDto<'_> = dto::open(WHAT, VERSION, bytes)?;
+        let (removal, ranges): GcPassDto<'_> = dto::open(WHAT, VERSION, bytes)?;
         if ranges.is_empty() {
             return Err(FormatError::malformed(WHAT, "it has no range"));
         }

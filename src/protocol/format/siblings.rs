@@ -14,13 +14,13 @@ use minicbor::{Decode, Encode};
 
 use super::cursor::{self, CborCursor, MajorType};
 use super::dto::List;
-use super::value::{CborValue, collection_type, read_births, read_meta};
+use super::value::{CborValue, collection_type, read_creation_dots, read_meta};
 use super::writer::CborWriter;
 use super::{FormatError, dto, frame};
 use crate::causality::{Dot, Hlc, WallMs};
 use crate::types::{
-    Births, Expiry, Meta, MinProtocol, Name, PartArchive, PlainRecord, RecordClass, RecordGroup, Sibling, Siblings,
-    StringDigest, Tally, Value,
+    CreationDots, ElementCounts, Expiry, Meta, MinProtocol, Name, PackedShards, PlainRecord, RecordClass, RecordGroup,
+    Sibling, Siblings, StringDigest, Value,
 };
 
 const WHAT: &str = "key record";
@@ -79,20 +79,20 @@ impl KeyRecord {
     #[inline]
     fn read(from: &mut CborCursor<'_>) -> cursor::Result<Self> {
         let mut record = Self::default();
-        let mut tally = Tally::default();
-        let mut births = Births::NONE;
+        let mut element_counts = ElementCounts::default();
+        let mut creation_dots = CreationDots::NONE;
         for _ in 0..from.head(MajorType::Map)? {
             match from.number()? {
                 0 => record.siblings = read_siblings(from)?,
                 1 => record.pointers = from.decode()?,
-                2 => tally = from.decode::<List<_>>()?.into_vec().into(),
+                2 => element_counts = from.decode::<List<_>>()?.into_vec().into(),
                 3 => record.digests = from.decode()?,
-                4 => births = read_births(from)?,
+                4 => creation_dots = read_creation_dots(from)?,
                 _ => from.skip(1)?,
             }
         }
-        record.siblings.tally = tally;
-        record.siblings.births = births;
+        record.siblings.element_counts = element_counts;
+        record.siblings.creation_dots = creation_dots;
         Ok(record)
     }
 }
@@ -141,7 +141,7 @@ impl<'a> EncodedRecord<'a> {
         }
         let mut from = CborCursor(self.payload.strip_prefix(ONLY_SIBLING)?);
         // These patterns name every field. A new one then does not compile until someone decides whether a reader needs it.
-        let EncodedSibling { value, meta, dot: _, hlc: _, arrival: _, expiry: _, archive: _ } =
+        let EncodedSibling { value, meta, dot: _, hlc: _, arrival: _, expiry: _, packed_shards: _ } =
             EncodedSibling::read(&mut from).ok()?;
         let Meta {
             since,
@@ -149,10 +149,10 @@ impl<'a> EncodedRecord<'a> {
             written: _,
             resets: _,
             name: _,
-            ignores_parts: _,
+            ignores_shards: _,
             over: _,
             is_hyperloglog: _,
-            births: _,
+            creation_dots: _,
         } = meta?;
         let value = value?.of_element()?;
         from.0.is_empty().then_some(PlainRecord { since, ordinal, value })
@@ -169,13 +169,13 @@ struct SiblingsDto<'a> {
     pointers: List<'a, ValuePointer>,
     #[b(2)]
     #[cbor(skip_if = "List::is_empty")]
-    tally: List<'a, RecordGroup>,
+    element_counts: List<'a, RecordGroup>,
     #[b(3)]
     #[cbor(skip_if = "List::is_empty")]
     digests: List<'a, (Dot, StringDigest)>,
     #[b(4)]
     #[cbor(skip_if = "List::is_empty")]
-    births: List<'a, Dot>,
+    creation_dots: List<'a, Dot>,
 }
 
 impl<C> Encode<C> for StringDigest {
@@ -218,15 +218,17 @@ impl<C> Encode<C> for Sibling {
         let value = value.is_loaded().then_some(value);
         let expiry = expiry.is_set().then_some(expiry);
         let meta = meta.as_deref();
-        let archive = self.archive().map(|archive| (archive.count, <&ByteSlice>::from(&archive.bytes[..])));
+        let packed_shards = self
+            .packed_shards()
+            .map(|packed_shards| (packed_shards.count, <&ByteSlice>::from(&packed_shards.bytes[..])));
         let further =
-            &mut to.begin_fields(3, &[value.is_some(), expiry.is_some(), meta.is_some(), archive.is_some()])?;
+            &mut to.begin_fields(3, &[value.is_some(), expiry.is_some(), meta.is_some(), packed_shards.is_some()])?;
         dot.encode(to, context)?;
         to.number(hlc.0)?.number(*arrival)?;
         to.optional(further, value)?
             .optional(further, expiry)?
             .optional(further, meta)?
-            .optional(further, archive)?
+            .optional(further, packed_shards)?
             .ok()
     }
 }
@@ -240,7 +242,7 @@ struct EncodedSibling<'a> {
     expiry: Option<Expiry>,
     meta: Option<Meta>,
     /// The number of parts in the archive, and their bytes.
-    archive: Option<(usize, &'a ByteSlice)>,
+    packed_shards: Option<(usize, &'a ByteSlice)>,
 }
 
 impl<'a> EncodedSibling<'a> {
@@ -254,7 +256,7 @@ impl<'a> EncodedSibling<'a> {
             value: if from.has_field(&mut further) { Some(CborValue::read(from)?) } else { None },
             expiry: from.optional(&mut further)?,
             meta: if from.has_field(&mut further) { Some(read_meta(from)?) } else { None },
-            archive: from.optional(&mut further)?,
+            packed_shards: from.optional(&mut further)?,
         };
         from.skip(further)?;
         Ok(sibling)
@@ -262,10 +264,10 @@ impl<'a> EncodedSibling<'a> {
 }
 
 fn read_sibling(from: &mut CborCursor<'_>) -> cursor::Result<Sibling> {
-    let EncodedSibling { dot, hlc, arrival, value, expiry, meta, archive } = EncodedSibling::read(from)?;
+    let EncodedSibling { dot, hlc, arrival, value, expiry, meta, packed_shards } = EncodedSibling::read(from)?;
     let mut value = value.map_or(Ok(Value::NotLoaded), CborValue::decode)?;
-    if let (Value::Part(part), Some((count, bytes))) = (&mut value, archive) {
-        Arc::make_mut(part).archive = Some(PartArchive { count, bytes: bytes[..].into() }.into());
+    if let (Value::CounterShard(shard), Some((count, bytes))) = (&mut value, packed_shards) {
+        Arc::make_mut(shard).packed_shards = Some(PackedShards { count, bytes: bytes[..].into() }.into());
     }
     Ok(Sibling { dot, hlc, arrival, value, expiry: expiry.unwrap_or(Expiry::UNSET), meta: meta.map(Arc::new) })
 }
@@ -286,9 +288,9 @@ fn encode_with(siblings: &Siblings, pointers: &[ValuePointer], digests: &[(Dot, 
     let record = SiblingsDto {
         siblings: List::Borrowed(siblings.as_slice()),
         pointers: List::Borrowed(pointers),
-        tally: List::Borrowed(siblings.tally.groups()),
+        element_counts: List::Borrowed(siblings.element_counts.groups()),
         digests: List::Borrowed(digests),
-        births: List::Borrowed(siblings.births.as_slice()),
+        creation_dots: List::Borrowed(siblings.creation_dots.as_slice()),
     };
     dto::seal_with_capacity(
         version_of(siblings),
@@ -318,8 +320,8 @@ fn check(siblings: &Siblings) -> Result<(), FormatError> {
     for sibling in siblings.iter() {
         dto::check_dot(WHAT, sibling.dot)?;
     }
-    for birth in siblings.births.iter() {
-        dto::check_dot(WHAT, birth)?;
+    for creation_dot in siblings.creation_dots.iter() {
+        dto::check_dot(WHAT, creation_dot)?;
     }
     if siblings.is_empty() {
         Err(FormatError::malformed(WHAT, "it has no siblings"))

@@ -12,17 +12,17 @@ use super::cursor::{self, CborCursor, MajorType, invalid};
 use super::writer::CborWriter;
 use crate::causality::{Dot, Hlc, WallMs};
 use crate::types::{
-    Births, ByteString, CollectionType, DataType, Decimal, Expiry, Field, LegacyValue, Map, Meta, Name, Number, Part,
-    Reset, Score, Value,
+    ByteString, CollectionType, CounterShard, CreationDots, DataType, Decimal, Expiry, Field, LegacyValue, Map, Meta,
+    Name, Number, Reset, Score, Value,
 };
 
 /// Text is a CBOR text. Every other value is `[kind, bytes]`, with one of these kinds.
 const BINARY: u8 = 0;
-const OLD_PART: u8 = 1;
+const OLD_SHARD: u8 = 1;
 /// The bytes are a sequence of `[name, stamp, value or null]`, in the order of the names.
 const OLD_MAP: u8 = 2;
-/// The bytes are a [`PartDto`].
-const PART: u8 = 3;
+/// The bytes are a [`CounterShardDto`].
+const SHARD: u8 = 3;
 /// The byte is the type of the collection.
 const HEAD: u8 = 4;
 /// The byte is the type of the collection; a counter has none, and a string has 0.
@@ -32,27 +32,27 @@ const TOMBSTONE: u8 = 7;
 const CLEARING: u8 = 8;
 /// The bytes are those of [`Score::to_bytes`].
 const SCORE: u8 = 9;
-/// The bytes are a [`DecimalPartDto`].
-const DECIMAL_PART: u8 = 10;
+/// The bytes are a [`DecimalShardDto`].
+const DECIMAL_SHARD: u8 = 10;
 
 /// A number of 128 bits, big endian.
 pub(super) type Wide = ByteArray<16>;
 
-/// The fields `run`, `total`, `base` and `continues` of a [`Part`] with a whole total.
-type PartDto = (u64, Wide, Option<(u64, i64)>, Option<Dot>);
-/// The fields `run`, `total`, `base`, `continues` and `is_float` of a [`Part`] with a decimal total.
-type DecimalPartDto = (u64, Decimal, Option<(u64, Decimal)>, Option<Dot>, bool);
+/// The fields `run`, `total`, `base` and `continues` of a [`CounterShard`] with a whole total.
+type CounterShardDto = (u64, Wide, Option<(u64, i64)>, Option<Dot>);
+/// The fields `run`, `total`, `base`, `continues` and `is_float` of a [`CounterShard`] with a decimal total.
+type DecimalShardDto = (u64, Decimal, Option<(u64, Decimal)>, Option<Dot>, bool);
 
 impl<C> Encode<C> for Value {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
         let (kind, bytes): (u8, &[u8]) = match self {
             Self::String(ByteString::Text(text)) => return to.string(MajorType::Text, text.as_bytes())?.ok(),
             Self::String(ByteString::Binary(bytes)) => (BINARY, bytes),
-            Self::Legacy(LegacyValue::Part(part)) => (OLD_PART, &part.to_be_bytes()),
+            Self::Legacy(LegacyValue::CounterShard(shard)) => (OLD_SHARD, &shard.to_be_bytes()),
             Self::Legacy(LegacyValue::Map(map)) => (OLD_MAP, &encode_map(map)),
-            Self::Part(part) => match part.total {
-                Number::Whole(total) => (PART, &encode_whole_part(part, total)),
-                Number::Decimal(total) => (DECIMAL_PART, &encode_decimal_part(part, total)),
+            Self::CounterShard(shard) => match shard.total {
+                Number::Whole(total) => (SHARD, &encode_whole_shard(shard, total)),
+                Number::Decimal(total) => (DECIMAL_SHARD, &encode_decimal_shard(shard, total)),
             },
             Self::Head(kind) => (HEAD, &[*kind as u8]),
             Self::Renewal(DataType::Collection(kind)) => (RENEWAL, &[*kind as u8]),
@@ -108,13 +108,13 @@ impl<'a> CborValue<'a> {
         };
         match (kind, self.bytes) {
             (BINARY, bytes) => Ok(Value::from_bytes(bytes)),
-            (OLD_PART, bytes) => match bytes.try_into() {
-                Ok(part) => Ok(Value::Legacy(LegacyValue::Part(i128::from_be_bytes(part).into()))),
+            (OLD_SHARD, bytes) => match bytes.try_into() {
+                Ok(shard) => Ok(Value::Legacy(LegacyValue::CounterShard(i128::from_be_bytes(shard).into()))),
                 Err(_) => Err(decode::Error::message("a part of a counter must have 16 bytes")),
             },
             (OLD_MAP, bytes) => decode_map(bytes).map(|map| Value::Legacy(LegacyValue::Map(map.into()))),
-            (PART, bytes) => Ok(Value::Part(decode_whole_part(bytes)?.into())),
-            (DECIMAL_PART, bytes) => Ok(Value::Part(decode_decimal_part(bytes)?.into())),
+            (SHARD, bytes) => Ok(Value::CounterShard(decode_whole_shard(bytes)?.into())),
+            (DECIMAL_SHARD, bytes) => Ok(Value::CounterShard(decode_decimal_shard(bytes)?.into())),
             (HEAD, [kind]) => collection_type(*kind).map(Value::Head),
             (RENEWAL, [0]) => Ok(Value::Renewal(DataType::String)),
             (RENEWAL, [kind]) => collection_type(*kind).map(|kind| Value::Renewal(DataType::Collection(kind))),
@@ -134,33 +134,38 @@ pub(super) fn collection_type(number: u8) -> Result<CollectionType, decode::Erro
     CollectionType::of_number(number).ok_or_else(|| decode::Error::unknown_variant(number.into()))
 }
 
-fn encode_whole_part(part: &Part, total: i128) -> Vec<u8> {
-    debug_assert!(!part.is_float);
-    let base = part.base.map(|(hlc, base)| (hlc.0, base.truncated() as i64));
-    encode_part::<PartDto>((part.run, total.to_be_bytes().into(), base, part.continues))
+fn encode_whole_shard(shard: &CounterShard, total: i128) -> Vec<u8> {
+    debug_assert!(!shard.is_float);
+    let base = shard.base.map(|(hlc, base)| (hlc.0, base.truncated() as i64));
+    encode_shard::<CounterShardDto>((shard.run, total.to_be_bytes().into(), base, shard.continues))
 }
 
-fn encode_decimal_part(part: &Part, total: Decimal) -> Vec<u8> {
-    let base = part.base.map(|(hlc, base)| (hlc.0, base.to_decimal()));
-    encode_part::<DecimalPartDto>((part.run, total, base, part.continues, part.is_float))
+fn encode_decimal_shard(shard: &CounterShard, total: Decimal) -> Vec<u8> {
+    let base = shard.base.map(|(hlc, base)| (hlc.0, base.to_decimal()));
+    encode_shard::<DecimalShardDto>((shard.run, total, base, shard.continues, shard.is_float))
 }
 
-fn encode_part<Dto: Encode<()>>(dto: Dto) -> Vec<u8> {
+fn encode_shard<Dto: Encode<()>>(dto: Dto) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(80);
     minicbor::encode(dto, &mut bytes).expect("writing to memory can't fail");
     bytes
 }
 
-fn decode_whole_part(bytes: &[u8]) -> Result<Part, decode::Error> {
-    let (run, total, base, continues): PartDto = minicbor::decode(bytes)?;
+fn decode_whole_shard(bytes: &[u8]) -> Result<CounterShard, decode::Error> {
+    let (run, total, base, continues): CounterShardDto = minicbor::decode(bytes)?;
     let base = base.map(|(hlc, base)| (Hlc(hlc), base.into()));
-    Ok(Part { total: Number::Whole(i128::from_be_bytes(total.into())), base, continues, ..Part::empty(run) })
+    Ok(CounterShard {
+        total: Number::Whole(i128::from_be_bytes(total.into())),
+        base,
+        continues,
+        ..CounterShard::empty(run)
+    })
 }
 
-fn decode_decimal_part(bytes: &[u8]) -> Result<Part, decode::Error> {
-    let (run, total, base, continues, is_float): DecimalPartDto = minicbor::decode(bytes)?;
+fn decode_decimal_shard(bytes: &[u8]) -> Result<CounterShard, decode::Error> {
+    let (run, total, base, continues, is_float): DecimalShardDto = minicbor::decode(bytes)?;
     let base = base.map(|(hlc, base)| (Hlc(hlc), Number::Decimal(base)));
-    Ok(Part { run, total: Number::Decimal(total), base, continues, is_float, archive: None })
+    Ok(CounterShard { run, total: Number::Decimal(total), base, continues, is_float, packed_shards: None })
 }
 
 impl<C> Encode<C> for Decimal {
@@ -216,30 +221,30 @@ impl<C> Encode<C> for Meta {
             written,
             ref resets,
             ref name,
-            ignores_parts,
+            ignores_shards,
             over: Hlc(over),
             ordinal,
             is_hyperloglog,
-            ref births,
+            ref creation_dots,
         } = *self;
         let are_set = [
             !resets.is_empty(),
             name.is_some(),
-            ignores_parts,
+            ignores_shards,
             over > 0,
             ordinal > 0,
             is_hyperloglog,
-            !births.is_empty(),
+            !creation_dots.is_empty(),
         ];
         let further = &mut to.begin_fields(2, &are_set)?;
         to.number(since.0)?.number(written.0)?;
         to.optional(further, (!resets.is_empty()).then_some(resets))?;
         to.optional(further, name.as_deref().map(<&ByteSlice>::from))?;
-        to.optional(further, ignores_parts.then_some(true))?;
+        to.optional(further, ignores_shards.then_some(true))?;
         to.optional(further, (over > 0).then_some(over))?;
         to.optional(further, (ordinal > 0).then_some(ordinal))?;
         to.optional(further, is_hyperloglog.then_some(true))?;
-        to.optional(further, (!births.is_empty()).then_some(births))?.ok()
+        to.optional(further, (!creation_dots.is_empty()).then_some(creation_dots))?.ok()
     }
 }
 
@@ -257,30 +262,30 @@ pub(super) fn read_meta(from: &mut CborCursor<'_>) -> cursor::Result<Meta> {
         written: WallMs(from.number()?),
         resets: from.optional(&mut further)?.unwrap_or_default(),
         name: from.optional(&mut further)?.map(|name: &ByteSlice| Arc::from(&name[..])),
-        ignores_parts: from.optional(&mut further)?.unwrap_or(false),
+        ignores_shards: from.optional(&mut further)?.unwrap_or(false),
         over: Hlc(if from.has_field(&mut further) { from.number()? } else { 0 }),
         ordinal: if from.has_field(&mut further) { from.number()? } else { 0 },
         is_hyperloglog: from.optional(&mut further)?.unwrap_or(false),
-        births: if from.has_field(&mut further) { read_births(from)? } else { Births::NONE },
+        creation_dots: if from.has_field(&mut further) { read_creation_dots(from)? } else { CreationDots::NONE },
     };
     from.skip(further)?;
     Ok(meta)
 }
 
-impl<C> Encode<C> for Births {
+impl<C> Encode<C> for CreationDots {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
         to.head(MajorType::Array, self.as_slice().len() as u64)?;
-        self.iter().try_for_each(|birth| birth.encode(to, context))
+        self.iter().try_for_each(|creation_dot| creation_dot.encode(to, context))
     }
 }
 
-impl<'b, C> Decode<'b, C> for Births {
+impl<'b, C> Decode<'b, C> for CreationDots {
     fn decode(from: &mut Decoder<'b>, _: &mut C) -> Result<Self, decode::Error> {
-        CborCursor::within(from, read_births)
+        CborCursor::within(from, read_creation_dots)
     }
 }
 
-pub(super) fn read_births(from: &mut CborCursor<'_>) -> cursor::Result<Births> {
+pub(super) fn read_creation_dots(from: &mut CborCursor<'_>) -> cursor::Result<CreationDots> {
     match from.head(MajorType::Array)? {
         1 => Ok(from.dot()?.into()),
         count => (0..count).map(|_| from.dot()).collect(),
@@ -289,13 +294,13 @@ pub(super) fn read_births(from: &mut CborCursor<'_>) -> cursor::Result<Births> {
 
 impl<C> Encode<C> for Reset {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
-        (self.part, self.run, self.total, self.at).encode(to, context)
+        (self.shard, self.run, self.total, self.at).encode(to, context)
     }
 }
 
 impl<'b, C> Decode<'b, C> for Reset {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        from.decode_with(context).map(|(part, run, total, at)| Self { part, run, total, at })
+        from.decode_with(context).map(|(shard, run, total, at)| Self { shard, run, total, at })
     }
 }
 

@@ -119,7 +119,7 @@ impl KeyBefore {
     pub(super) fn read_named(entry: &Entry, records: &dyn KeyStates, kept: &mut KeptBytes) -> Result<Self, ApplyError> {
         let siblings = records.siblings_in_line(&entry.key)?;
         let mut elements = vec![Siblings::default(); entry.elements.len()];
-        if !siblings.tally.is_empty() {
+        if !siblings.element_counts.is_empty() {
             for (element, record) in entry.elements.iter().zip(&mut elements) {
                 *record = needed_siblings(element, records.element(&entry.key, &element.name)?);
                 kept.take(&entry.key, record.size().saturating_sub(RECORD_BYTES))?;
@@ -155,7 +155,7 @@ impl KeyBefore {
             for (element, record) in entry.elements.iter().zip(&mut records) {
                 *record = scan.apply_to_named(&element.name, std::mem::take(record));
             }
-            removals.push(scan.finish(&mut siblings.tally));
+            removals.push(scan.finish(&mut siblings.element_counts));
         }
         siblings.apply_entry(op.dot, op.hlc, position, entry, &mut records);
         if let Some(least) = least_packed {
@@ -191,7 +191,7 @@ fn pack_incremented(entry: &Entry, key: &mut Siblings, records: &mut [Siblings],
         key.pack(None, least);
     }
     for (element, record) in entry.elements.iter().zip(records) {
-        if matches!(element.value, Some(Value::Part(_))) {
+        if matches!(element.value, Some(Value::CounterShard(_))) {
             record.pack(Some(&element.name), least);
         }
     }

@@ -78,8 +78,8 @@ pub enum Input {
         /// or the chunk does not fit what it has. This node then waits before it offers the next.
         accepted: bool,
     },
-    /// The log was trimmed. It no longer contains the ops that `floor` includes.
-    Trimmed { floor: VersionVector },
+    /// The log was trimmed. It no longer contains the ops that `log_start_vector` includes.
+    Trimmed { log_start_vector: VersionVector },
     /// The store merged a peer's state into its own and continues from the result. Valid only while all staged ops are
     /// persisted.
     Installed(Box<InstalledState>),
@@ -427,7 +427,7 @@ pub struct Recovered {
     /// The newest ops of the log that have an idempotency key.
     pub keyed: KeyedOps,
     /// The ops that the state includes but the log does not contain.
-    pub floor: VersionVector,
+    pub log_start_vector: VersionVector,
 }
 
 /// What a store holds after it merged another node's state into its own.
@@ -439,7 +439,7 @@ pub struct InstalledState {
     /// The parents of every incarnation that either state knew.
     pub ancestry: Ancestry,
     /// The ops that the merged state includes but the log does not contain.
-    pub floor: VersionVector,
+    pub log_start_vector: VersionVector,
 }
 
 /// Consecutive ops of one origin, both ends included.
@@ -533,7 +533,7 @@ pub struct View {
     /// The ancestry that belongs to `vector`.
     pub ancestry: Arc<Ancestry>,
     /// The visible ops that the log does not contain.
-    pub floor: VersionVector,
+    pub log_start_vector: VersionVector,
     /// The peers, in the order of the configured list.
     pub links: Vec<LinkView>,
     pub totals: Totals,

@@ -139,7 +139,7 @@ impl SuspectSearch<'_> {
     /// collection replaces a suspect head, which causes a clean-up. But in a merged state, a peer's head may stand for
     /// elements that this node wrote.
     fn may_hide_suspect(&self, key: &str, siblings: &Siblings) -> bool {
-        self.merged_in(database_of(key)).is_some() && !siblings.tally.is_empty()
+        self.merged_in(database_of(key)).is_some() && !siblings.element_counts.is_empty()
     }
 
     /// Whether a key of the [`databases`](Self::databases) has a suspect value. It may read all elements.
@@ -165,7 +165,7 @@ impl SuspectSearch<'_> {
         };
         let mut elements = entry.elements.iter().zip(&before.elements);
         let adds_to_suspect = elements.any(|(element, record)| {
-            matches!(element.value, Some(Value::Part(_))) && replaces_suspect(&element.replaces, record)
+            matches!(element.value, Some(Value::CounterShard(_))) && replaces_suspect(&element.replaces, record)
         });
         // The replica does not read a key whose values are all replaced, so each replaced dot counts as a value then. It always
         // reads an element: if that record is empty, the replaced dot may be a tombstone that this node has removed.

@@ -439,7 +439,7 @@ impl Links {
         }
         let digest_at = self.digest_at(link);
         let state_at = if link.progress.is_some() && !is_damaged { link.state_at } else { NEVER };
-        let is_trimmed = peer_progress::is_trimmed(&wanted, log.floor(), log.ancestry());
+        let is_trimmed = peer_progress::is_trimmed(&wanted, log.log_start_vector(), log.ancestry());
         let needs_state = is_trimmed || link.wants_state();
         if !link.window.is_empty() {
             // A chunk of the state is sent only when no other message is in flight.

@@ -25,7 +25,7 @@ pub(super) struct LogState {
     kept_bytes: usize,
     ancestry: Arc<Ancestry>,
     /// The ops that the log no longer contains.
-    floor: VersionVector,
+    log_start_vector: VersionVector,
     /// The values in caches that may be stale, as of the last staged op.
     suspects: Suspects,
     /// Whether a commit has failed.
@@ -64,7 +64,7 @@ pub(super) enum OpSource {
 }
 
 impl LogState {
-    pub(super) fn new(checkpoint: Checkpoint, ancestry: Ancestry, floor: VersionVector) -> Self {
+    pub(super) fn new(checkpoint: Checkpoint, ancestry: Ancestry, log_start_vector: VersionVector) -> Self {
         let Checkpoint { vector, position, totals, suspects, .. } = checkpoint;
         let applied = LogPrefix { vector, position, totals };
         let pending = VecDeque::new();
@@ -77,7 +77,7 @@ impl LogState {
             pending,
             kept_bytes: 0,
             ancestry,
-            floor,
+            log_start_vector,
             suspects,
             read_only: false,
         }
@@ -93,7 +93,7 @@ impl LogState {
             pending: VecDeque::new(),
             kept_bytes: 0,
             ancestry: self.ancestry.clone(),
-            floor: self.floor.clone(),
+            log_start_vector: self.log_start_vector.clone(),
             suspects: Suspects::default(),
             read_only: self.read_only,
         }
@@ -142,8 +142,8 @@ impl LogState {
         &self.ancestry
     }
 
-    pub(super) fn floor(&self) -> &VersionVector {
-        &self.floor
+    pub(super) fn log_start_vector(&self) -> &VersionVector {
+        &self.log_start_vector
     }
 
     pub(super) fn suspects(&self) -> &Suspects {
@@ -220,15 +220,15 @@ impl LogState {
         std::mem::take(&mut self.pending)
     }
 
-    /// The log no longer contains the ops that `floor` includes.
-    pub(super) fn trim(&mut self, floor: &VersionVector) {
-        self.ancestry.join(&mut self.floor, floor);
+    /// The log no longer contains the ops that `log_start_vector` includes.
+    pub(super) fn trim(&mut self, log_start_vector: &VersionVector) {
+        self.ancestry.join(&mut self.log_start_vector, log_start_vector);
     }
 
     /// Continues from a merged state.
-    pub(super) fn install(&mut self, checkpoint: Checkpoint, ancestry: Ancestry, floor: VersionVector) {
+    pub(super) fn install(&mut self, checkpoint: Checkpoint, ancestry: Ancestry, log_start_vector: VersionVector) {
         debug_assert!(self.pending.is_empty(), "a state is installed only while all staged ops are durable");
-        *self = Self { read_only: self.read_only, ..Self::new(checkpoint, ancestry, floor) };
+        *self = Self { read_only: self.read_only, ..Self::new(checkpoint, ancestry, log_start_vector) };
     }
 }
 

@@ -47,6 +47,6 @@ fn is_written_alike(dot: Dot, kind: CollectionType, update: &KeyUpdate) -> bool 
             alike += 1;
         }
     }
-    let tally = &update.siblings.tally;
-    alike + tally.notes_since(kind, WallMs(0)) == tally.values(kind)
+    let element_counts = &update.siblings.element_counts;
+    alike + element_counts.notes_since(kind, WallMs(0)) == element_counts.values(kind)
 }

@@ -213,8 +213,8 @@ pub struct ReplicaOptions {
     pub removal_budgets: RemovalBudgets,
     /// The most elements that the op for a list's trim names one by one. A trim of more elements becomes a bulk removal.
     pub max_trimmed_elements: u64,
-    /// The least number of parts in an [archive](crate::types::PartArchive); at least 2.
-    pub min_packed_parts: usize,
+    /// The least number of parts in an [archive](crate::types::PackedShards); at least 2.
+    pub min_packed_shards: usize,
     /// How many records the [scan](removal_scan) of a bulk removal reads before other inputs get their turn.
     pub scan_slice_records: usize,
     /// The memory for the values that one op [keeps](apply). All staged ops together take at most twice as much.
@@ -269,7 +269,7 @@ impl ReplicaOptions {
             max_siblings: 64,
             removal_budgets: RemovalBudgets::default(),
             max_trimmed_elements: 1_024,
-            min_packed_parts: 4,
+            min_packed_shards: 4,
             scan_slice_records: 1_024,
             max_kept_bytes: KeptBytes::DEFAULT_LIMIT,
             max_op_bytes: COMMON_OP_BYTES,
@@ -332,10 +332,10 @@ pub struct Replica {
 impl Replica {
     /// Creates a replica that continues from what its store holds.
     pub fn new(options: ReplicaOptions, seed: Seed, recovered: Recovered) -> Self {
-        let Recovered { checkpoint, ancestry, keyed, floor } = recovered;
+        let Recovered { checkpoint, ancestry, keyed, log_start_vector } = recovered;
         let position = checkpoint.position;
         let own = OwnOps::new(options.node, options.max_incarnations, checkpoint.hlc);
-        let log = LogState::new(checkpoint, ancestry, floor);
+        let log = LogState::new(checkpoint, ancestry, log_start_vector);
         Self {
             now: Now::default(),
             cluster_clock: ClusterClock::new(options.peers.len()),
@@ -398,8 +398,8 @@ impl Replica {
                 self.links.note_chunk(now.mono, link, accepted);
                 self.answered(link, &[], answer, &mut effects);
             }
-            Input::Trimmed { floor } => {
-                self.log.trim(&floor);
+            Input::Trimmed { log_start_vector } => {
+                self.log.trim(&log_start_vector);
                 self.links.make_all_due();
             }
             Input::Installed(installed) => self.installed(*installed, states, &mut effects),
@@ -504,7 +504,7 @@ impl Replica {
             confirmed_sessions: self.confirmed_sessions(),
             suspects: self.log.suspects().clone(),
             ancestry: self.log.ancestry().clone(),
-            floor: self.log.floor().clone(),
+            log_start_vector: self.log.log_start_vector().clone(),
             links: self.links.views(self.cluster_clock.time().steady_since),
             totals: self.log.applied().totals,
             read_only: self.log.is_read_only(),

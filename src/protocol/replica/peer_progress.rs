@@ -71,9 +71,9 @@ impl View {
     }
 }
 
-/// Whether a log without the ops that `floor` includes lacks some of these ops.
-pub(super) fn is_trimmed(ops: &[OpRange], floor: &VersionVector, ancestry: &Ancestry) -> bool {
-    ops.iter().any(|range| ancestry.covers(floor, range.origin.dot(range.first)))
+/// Whether a log without the ops that `log_start_vector` includes lacks some of these ops.
+pub(super) fn is_trimmed(ops: &[OpRange], log_start_vector: &VersionVector, ancestry: &Ancestry) -> bool {
+    ops.iter().any(|range| ancestry.covers(log_start_vector, range.origin.dot(range.first)))
 }
 
 /// Walks down the ancestry from the entries `open`, which `theirs` does not include. Stops at incarnations of which the

@@ -55,10 +55,10 @@ impl Op {
 impl Append {
     /// Returns the oldest version of the protocol whose stores can hold the op, and the records after it.
     pub fn min_protocol(&self) -> MinProtocol {
-        let has_archive = |update: &KeyUpdate| {
+        let has_packed_shards = |update: &KeyUpdate| {
             update.siblings.is_packed() || update.elements.iter().any(|change| change.after.is_packed())
         };
-        let of_records = if self.states.iter().any(has_archive) { MinProtocol::V7 } else { MinProtocol::V1 };
+        let of_records = if self.states.iter().any(has_packed_shards) { MinProtocol::V7 } else { MinProtocol::V1 };
         of_records.max(self.op.min_protocol())
     }
 }

@@ -1,6 +1,6 @@
 //! Finds out what a [bulk removal](crate::types::BulkRemoval) takes from this node's records, and what survives it.
 //!
-//! The key's [`Tally`] needs the number of removed records. Readers need the [gaps](Gap), or they would walk over all removed
+//! The key's [`ElementCounts`] needs the number of removed records. Readers need the [gaps](Gap), or they would walk over all removed
 //! records. If the writer had seen all that the key holds, the scan reads only the ends of the collection. Otherwise it reads
 //! every record once, in slices. Other ops may change the key between two slices; the scan then corrects its findings.
 //!
@@ -13,8 +13,8 @@ use std::sync::Arc;
 use super::effect::{AppliedRemoval, Gap, KeyUpdate};
 use crate::causality::Ancestry;
 use crate::types::{
-    BulkRemoval, CollectionType, Key, KeyStates, Name, NameRange, RecordChange, RecordClass, RecordGroup, RemovalMask,
-    Siblings, Tally, Unreadable,
+    BulkRemoval, CollectionType, ElementCounts, Key, KeyStates, Name, NameRange, RecordChange, RecordClass,
+    RecordGroup, RemovalMask, Siblings, Unreadable,
 };
 
 /// With more gaps, a scan drops the shorter half.
@@ -31,8 +31,8 @@ pub(super) struct RemovalScan {
     /// other bulk removals keeps the scan from ending.
     pace: usize,
     /// The classes of the records that lose values, before and after the removal.
-    taken: Tally,
-    left: Tally,
+    taken: ElementCounts,
+    left: ElementCounts,
     /// At least the members of a sorted set that lose some of their values, and so may get another score.
     pub(super) rescored: BTreeSet<Name>,
     ranges: Vec<ScannedRange>,
@@ -72,8 +72,8 @@ impl RemovalScan {
             mask,
             progress: ScanProgress::NotBegun,
             pace: 1,
-            taken: Tally::default(),
-            left: Tally::default(),
+            taken: ElementCounts::default(),
+            left: ElementCounts::default(),
             rescored: BTreeSet::new(),
             gaps: Vec::new(),
             open_gap: None,
@@ -100,7 +100,7 @@ impl RemovalScan {
             // Each write of an element leaves a sibling in the key's record, and only a later op replaces that.
             let key = records.siblings_in_line(&self.key)?;
             if self.mask.removal.is_total && key.iter().all(|sibling| self.mask.has_seen(sibling)) {
-                return self.skip(key.tally.value_groups(self.kind()).into(), records);
+                return self.skip(key.element_counts.value_groups(self.kind()).into(), records);
             }
         }
         let mut left = budget.saturating_mul(self.pace);
@@ -121,7 +121,8 @@ impl RemovalScan {
         let Some((first, last)) = self.mask.removal.spared.clone().map(RangeInclusive::into_inner) else {
             return Ok(());
         };
-        let mut taken = Tally::from(records.siblings_in_line(&self.key)?.tally.value_groups(self.kind()));
+        let mut taken =
+            ElementCounts::from(records.siblings_in_line(&self.key)?.element_counts.value_groups(self.kind()));
         // A trim spares all notes.
         let mut groups = taken.groups().iter().filter(|group| !matches!(group.class, RecordClass::Note(_)));
         if let (Some(&only), None) = (groups.next(), groups.next())
@@ -141,7 +142,7 @@ impl RemovalScan {
     }
 
     /// Finishes the scan of a removal that takes all values in its ranges.
-    fn skip(&mut self, taken: Tally, records: &dyn KeyStates) -> Result<(), Unreadable> {
+    fn skip(&mut self, taken: ElementCounts, records: &dyn KeyStates) -> Result<(), Unreadable> {
         for range in &mut self.ranges {
             range.unread = None;
             if let Some((first, _)) = records.elements(&self.key, &range.all).next().transpose()?
@@ -272,13 +273,13 @@ impl RemovalScan {
     }
 
     /// Applies the findings to the tally of the key.
-    pub(super) fn finish(self, tally: &mut Tally) -> AppliedRemoval {
+    pub(super) fn finish(self, element_counts: &mut ElementCounts) -> AppliedRemoval {
         debug_assert!(self.is_done() && self.open_gap.is_none());
         for group in self.taken.groups() {
-            tally.subtract(*group);
+            element_counts.subtract(*group);
         }
         for group in self.left.groups() {
-            tally.add(*group);
+            element_counts.add(*group);
         }
         let extents = self.ranges.into_iter().filter_map(|range| range.extent.map(RangeInclusive::into_inner));
         let extents = extents.map(|(first, last)| NameRange::inclusive(first, last)).collect();

@@ -1,4 +1,4 @@
-//! The replica's part of session databases: it decides where [births](crate::types::Births) may be made, and tells watches of ended keys.
+//! The replica's part of session databases: it decides where [births](crate::types::CreationDots) may be made, and tells watches of ended keys.
 //!
 //! A node makes births only in databases that all members have named, so one wrong setting changes no key.
 //! Readers and deletes go by the record alone.

@@ -72,12 +72,12 @@ impl Replica {
         self.own.note_dependency(op.dot);
         let mut states = Vec::with_capacity(keys.len());
         for (entry, mut key) in op.entries.iter().zip(keys) {
-            key.least_packed = Some(self.options.min_packed_parts);
+            key.least_packed = Some(self.options.min_packed_shards);
             self.statistics.note_entry(entry, &key, !matches!(source, OpSource::Peer(_)), effects);
             self.note_stale_key(&op, entry, &key, &source);
             let ended_before = key.siblings.is_ended().then(|| key.siblings.clone());
             let mut update = key.apply(&op, position, entry);
-            if ended_before.is_some() || entry.births.is_some() {
+            if ended_before.is_some() || entry.creation_dots.is_some() {
                 self.note_ending(op.dot, ended_before, &mut update);
             }
             if entry.may_change_sum() {

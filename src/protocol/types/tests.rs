@@ -8,8 +8,8 @@ use crate::causality::{Hlc, Incarnation, NodeId, Origin, WallMs};
 use crate::types::CollectionType::{Hash, SortedSet};
 use crate::types::key_name::{name_of, stored_key, stored_prefix};
 use crate::types::{
-    Decimal, ElementEntry, ElementRecords, Entry, Expiry, Key, MAX_KEY_BYTES, Message, Meta, Name, NameRange, Number,
-    Part, Sibling, Siblings, StreamId, Ttl, Unreadable, Value,
+    CounterShard, Decimal, ElementEntry, ElementRecords, Entry, Expiry, Key, MAX_KEY_BYTES, Message, Meta, Name,
+    NameRange, Number, Sibling, Siblings, StreamId, Ttl, Unreadable, Value,
 };
 
 /// A store without elements, for all unit tests of the crate.
@@ -77,9 +77,9 @@ fn grace_period_is_the_time_to_live_within_a_minute_and_a_week() {
 }
 
 #[test]
-fn float_increment_makes_the_base_of_its_part_decimal() {
-    let part = Part { base: Some((Hlc(1), Number::Whole(7))), ..Part::empty(1) };
-    assert_eq!(part.plus(decimal("0.5")).base, Some((Hlc(1), decimal("7"))));
+fn float_increment_makes_the_base_of_its_shard_decimal() {
+    let shard = CounterShard { base: Some((Hlc(1), Number::Whole(7))), ..CounterShard::empty(1) };
+    assert_eq!(shard.plus(decimal("0.5")).base, Some((Hlc(1), decimal("7"))));
 }
 
 /// Release 0.2.0 must compute the same fingerprint.

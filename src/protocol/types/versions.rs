@@ -45,7 +45,7 @@ impl Change {
 
 impl Entry {
     pub(crate) fn min_protocol(&self) -> MinProtocol {
-        if self.births.is_some() {
+        if self.creation_dots.is_some() {
             return V8;
         }
         if self.invalidation.is_some() {
@@ -65,16 +65,16 @@ impl Entry {
 
 impl Siblings {
     pub fn min_protocol(&self) -> MinProtocol {
-        if !self.births.is_empty() {
+        if !self.creation_dots.is_empty() {
             return V8;
         }
-        let of_tally = if self.tally.is_empty() { V1 } else { V4 };
-        self.iter().map(Sibling::min_protocol).fold(of_tally, MinProtocol::max)
+        let of_element_counts = if self.element_counts.is_empty() { V1 } else { V4 };
+        self.iter().map(Sibling::min_protocol).fold(of_element_counts, MinProtocol::max)
     }
 
     /// Whether the key has more than strings, old parts and old maps.
     pub(crate) fn has_new_forms(&self) -> bool {
-        !self.tally.is_empty() || self.min_protocol() >= V4
+        !self.element_counts.is_empty() || self.min_protocol() >= V4
     }
 }
 
@@ -98,9 +98,9 @@ fn of_sibling(value: Option<&Value>, meta: Option<&Meta>) -> MinProtocol {
 fn of_value(value: &Value) -> MinProtocol {
     match value {
         Value::String(ByteString::Text(_)) | Value::NotLoaded => V1,
-        Value::String(ByteString::Binary(_)) | Value::Legacy(LegacyValue::Part(_) | LegacyValue::Map(_)) => V3,
-        Value::Part(part) if part.archive.is_some() => V7,
-        Value::Part(part) => of_total(part.total),
+        Value::String(ByteString::Binary(_)) | Value::Legacy(LegacyValue::CounterShard(_) | LegacyValue::Map(_)) => V3,
+        Value::CounterShard(shard) if shard.packed_shards.is_some() => V7,
+        Value::CounterShard(shard) => of_total(shard.total),
         Value::Head(kind) | Value::Renewal(DataType::Collection(kind)) => kind.min_protocol(),
         Value::Renewal(_) | Value::Member | Value::Score(_) | Value::Tombstone => V4,
         Value::Legacy(LegacyValue::Clearing) => V4,
@@ -108,7 +108,7 @@ fn of_value(value: &Value) -> MinProtocol {
 }
 
 fn of_meta(meta: &Meta) -> MinProtocol {
-    if !meta.births.is_empty() {
+    if !meta.creation_dots.is_empty() {
         return V8;
     }
     let of_fields = if meta.ordinal > 0 || meta.is_hyperloglog { V5 } else { V4 };

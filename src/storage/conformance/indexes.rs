@@ -28,8 +28,11 @@ struct Step {
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let keys = proptest::sample::subsequence((0..KEYS.len()).collect::<Vec<_>>(), 1..=2);
-    let values =
-        vec!["v".into(), Value::from_bytes(&[0xff; 600]), Value::Legacy(LegacyValue::Part(Box::new(i128::MIN)))];
+    let values = vec![
+        "v".into(),
+        Value::from_bytes(&[0xff; 600]),
+        Value::Legacy(LegacyValue::CounterShard(Box::new(i128::MIN))),
+    ];
     let value = proptest::option::weighted(0.7, proptest::sample::select(values));
     let ttl = proptest::option::of(prop_oneof![Just(Ttl::Unlimited), (1..100_u64).prop_map(Ttl::Millis)]);
     let step = (keys, value, ttl, any::<u32>(), any::<bool>(), proptest::bool::weighted(0.1)).prop_map(

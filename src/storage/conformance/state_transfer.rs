@@ -148,9 +148,9 @@ fn check_installations(options: DiskOptions, cases: u32) {
             world.check(&installed);
             world.reopen(&installed);
             world.check(&installed);
-            let floor = trim(&world.store, installed.checkpoint.position, u64::MAX);
-            prop_assert!(installed.ancestry.includes(&floor, &installed.floor));
-            world.reopen(&InstalledState { floor, ..installed });
+            let log_start_vector = trim(&world.store, installed.checkpoint.position, u64::MAX);
+            prop_assert!(installed.ancestry.includes(&log_start_vector, &installed.log_start_vector));
+            world.reopen(&InstalledState { log_start_vector, ..installed });
         }
         Ok(())
     });
@@ -264,7 +264,7 @@ pub(super) fn a_state_can_be_installed_by_an_empty_store(options: DiskOptions) {
     builder.put(peer.keys(), None).unwrap();
     assert_eq!(builder.replay_log(|| ()).unwrap().count, 0);
     let installed = store.install(builder).unwrap();
-    assert_eq!((&installed.floor, &installed.ancestry), (&peer.checkpoint.vector, &peer.ancestry));
+    assert_eq!((&installed.log_start_vector, &installed.ancestry), (&peer.checkpoint.vector, &peer.ancestry));
     assert_eq!((installed.checkpoint.totals, installed.checkpoint.hlc), (peer.checkpoint.totals, peer.checkpoint.hlc));
     assert_eq!(store.log_start(), installed.checkpoint.position);
     assert!(store.ops_after(0, ALL).unwrap().is_empty());
@@ -272,7 +272,7 @@ pub(super) fn a_state_can_be_installed_by_an_empty_store(options: DiskOptions) {
     let (store, recovered) = subject.open();
     // A restart does not continue from a clock reading that came from a peer.
     assert_eq!(recovered.checkpoint, Checkpoint { hlc: Hlc(0), ..installed.checkpoint });
-    assert_eq!((&recovered.floor, &recovered.ancestry), (&installed.floor, &installed.ancestry));
+    assert_eq!((&recovered.log_start_vector, &recovered.ancestry), (&installed.log_start_vector, &installed.ancestry));
     let mut own = Node::new(0);
     (own.checkpoint, own.ancestry) = (recovered.checkpoint, recovered.ancestry);
     own.write_to(&store, &[("c", Some("3"))], false);

@@ -9,12 +9,12 @@ use super::{
 
 /// Trims until the store has dropped all that it may. It may have to flush keys first, which happens in the background.
 pub(super) fn trim(store: &DiskStorage, through: u64, held: u64) -> VersionVector {
-    let mut floor = VersionVector::default();
+    let mut log_start_vector = VersionVector::default();
     until("the log is not trimmed", || {
-        floor = store.trim(through).unwrap();
+        log_start_vector = store.trim(through).unwrap();
         store.log_sections().first().is_none_or(|section| section.last > through.min(held))
     });
-    floor
+    log_start_vector
 }
 
 /// A store with some commits of two origins, and its expected content.
@@ -76,7 +76,7 @@ impl StoreFixture {
 
 pub(super) fn trimmed_log_keeps_later_ops(options: DiskOptions) {
     let mut written = StoreFixture::new(options);
-    assert!(written.store.recovered.floor.is_empty() && written.store.trim(u64::MAX).unwrap().is_empty());
+    assert!(written.store.recovered.log_start_vector.is_empty() && written.store.trim(u64::MAX).unwrap().is_empty());
     assert_eq!(written.store.log_start(), 0);
     written.write(8);
     for round in 0..4 {
@@ -84,14 +84,17 @@ pub(super) fn trimmed_log_keeps_later_ops(options: DiskOptions) {
         written.check_sections(&sections);
         // Only sections that end at or before `through` are dropped. A store with large files has none.
         let through = sections.get(2).map_or(written.store.log_start(), |section| section.last);
-        let floor = trim(&written.store, through + u64::from(round % 2 == 1), through);
-        assert_eq!(floor, written.at(through).vector);
+        let log_start_vector = trim(&written.store, through + u64::from(round % 2 == 1), through);
+        assert_eq!(log_start_vector, written.at(through).vector);
         sections.retain(|section| section.last > through);
         assert_eq!(written.store.log_sections(), sections);
         written.check(through);
         written.store.reopen();
         let recovered = &written.store.recovered;
-        assert_eq!((&recovered.floor, &recovered.checkpoint), (&floor, &written.store.checkpoint));
+        assert_eq!(
+            (&recovered.log_start_vector, &recovered.checkpoint),
+            (&log_start_vector, &written.store.checkpoint)
+        );
         written.check(through);
         written.write(2);
         written.check(through);
@@ -102,10 +105,10 @@ pub(super) fn trimmed_log_keeps_later_ops(options: DiskOptions) {
 pub(super) fn held_log_is_not_trimmed(options: DiskOptions) {
     let mut written = StoreFixture::new(options);
     written.write(3);
-    let hold = written.store.hold_log();
+    let pin = written.store.pin_log();
     let held = written.store.checkpoint.position;
     written.write(2);
-    let later = written.store.hold_log();
+    let later = written.store.pin_log();
     let later_held = written.store.checkpoint.position;
     written.write(2);
     let check_trim = |held: u64| {
@@ -115,7 +118,7 @@ pub(super) fn held_log_is_not_trimmed(options: DiskOptions) {
         written.check(gone);
     };
     check_trim(held);
-    drop(hold);
+    drop(pin);
     check_trim(later_held);
     drop(later);
     check_trim(u64::MAX);

@@ -32,7 +32,7 @@ pub(crate) struct CommitState {
     pub(super) last_synced: Option<Arc<VersionVector>>,
     pub(super) ancestry: Ancestry,
     /// The version vector of the ops that the state includes but the log does not have.
-    pub(super) floor: VersionVector,
+    pub(super) log_start_vector: VersionVector,
     /// Whether a commit failed. What is on disk is then unknown, so nothing may follow.
     pub(super) failed: bool,
     pub(super) value_file_gc: ValueFileGc,
@@ -46,14 +46,16 @@ impl CommitState {
         is_cut_off: bool,
     ) -> Result<(), StorageError> {
         self.store_postponed(checkpoint.suspects.postponed)?;
-        let Self { value_file_gc, appender, keys, checkpoint: before, last_synced, ancestry, floor, .. } = self;
+        let Self { value_file_gc, appender, keys, checkpoint: before, last_synced, ancestry, log_start_vector, .. } =
+            self;
         let engine = keys.engine();
         let appends = &batch.appends;
         engine.wait_for_capacity()?;
         let needed = appends.iter().map(Append::min_protocol).max().unwrap_or_default();
         engine.directory.allow(needed)?;
         let wait = engine.directory.waits.begin();
-        let durable = appender.append(&batch.ops, checkpoint, batch.skips_sync, || base(keys, before, floor))?;
+        let durable =
+            appender.append(&batch.ops, checkpoint, batch.skips_sync, || base(keys, before, log_start_vector))?;
         // A commit that only writes to caches does not check the lock file. The node's regular check of its directory does that.
         if !batch.skips_sync {
             engine.directory.check_lock()?;
@@ -100,11 +102,11 @@ impl CommitState {
         let engine = self.keys.engine();
         engine.wait_for_capacity()?;
         self.value_file_gc.plan(engine, log.start(), &self.checkpoint, remover);
-        if engine.allows_upkeep() {
+        if engine.allows_maintenance() {
             self.value_file_gc.advance(engine, GC_READ_PER_TRIM_BYTES);
         }
         if engine.is_full() {
-            engine.seal_for_upkeep(&self.checkpoint);
+            engine.seal_for_maintenance(&self.checkpoint);
         }
         Ok(())
     }
@@ -120,16 +122,16 @@ impl CommitState {
 
     /// Drops the sections of the log up to a position. Returns the new floor.
     pub(super) fn drop_log(&mut self, log: &OpLog, through: u64) -> Result<VersionVector, StorageError> {
-        let before = self.floor.clone();
+        let before = self.log_start_vector.clone();
         let _wait = self.keys.engine().directory.waits.begin();
         let trimmed = log.trim(through);
-        self.ancestry.join(&mut self.floor, &log.first_vector());
+        self.ancestry.join(&mut self.log_start_vector, &log.first_vector());
         match trimmed {
-            Err(error) if self.floor == before => return Err(error),
+            Err(error) if self.log_start_vector == before => return Err(error),
             Err(error) => tracing::warn!("trimmed the op log only in part: {error}"),
             Ok(()) => {}
         }
-        Ok(self.floor.clone())
+        Ok(self.log_start_vector.clone())
     }
 
     /// Replaces the state with the one that a state transfer has built.
@@ -138,19 +140,21 @@ impl CommitState {
         builder: StateBuilder,
         options: DiskOptions,
     ) -> Result<InstalledState, StorageError> {
-        let (generation, installed, stored) = builder.finish(&self.checkpoint, &self.floor)?;
+        let (generation, installed, stored) = builder.finish(&self.checkpoint, &self.log_start_vector)?;
         let keys = Arc::new(KeyStore::new(generation, options));
         let ancestry = installed.ancestry.clone();
-        let floor = installed.floor.clone();
+        let log_start_vector = installed.log_start_vector.clone();
         // From here on, a restart may find the new state.
         keys.generation.stays(true);
-        if let Err(error) = self.rotate(stored.position, Base { leaped: true, ..base(&keys, &stored, &floor) }) {
+        if let Err(error) =
+            self.rotate(stored.position, Base { leaped: true, ..base(&keys, &stored, &log_start_vector) })
+        {
             keys.generation.stays(self.failed);
             return Err(error);
         }
         self.keys.generation.stays(false);
         (self.value_file_gc, self.last_synced) = (ValueFileGc::default(), None);
-        (self.keys, self.checkpoint, self.ancestry, self.floor) = (keys, stored, ancestry, floor);
+        (self.keys, self.checkpoint, self.ancestry, self.log_start_vector) = (keys, stored, ancestry, log_start_vector);
         Ok(installed)
     }
 }
@@ -160,9 +164,9 @@ fn flush_if_it_fits(engine: &Engine, checkpoint: &Checkpoint) -> Result<(), Stor
 }
 
 /// The base of a log file that continues after this state.
-pub(super) fn base(keys: &KeyStore, checkpoint: &Checkpoint, floor: &VersionVector) -> Base {
+pub(super) fn base(keys: &KeyStore, checkpoint: &Checkpoint, log_start_vector: &VersionVector) -> Base {
     let Checkpoint { vector, hlc, .. } = checkpoint.clone();
-    Base { generation: keys.generation.number, vector, floor: floor.clone(), hlc, leaped: false }
+    Base { generation: keys.generation.number, vector, log_start_vector: log_start_vector.clone(), hlc, leaped: false }
 }
 
 /// Changes the keys in memory.

@@ -44,7 +44,7 @@ use causeway_protocol::types::{
     StringChunk, StringDigest,
 };
 pub use directory::{reset_cluster_id, stored_sessions};
-pub use indexes::census::CountedKeys;
+pub use indexes::key_counts::CountedKeys;
 pub use journal::JournalFile;
 pub use migration::StoredVersions;
 use parking_lot::{Mutex, MutexGuard};
@@ -55,7 +55,7 @@ use self::commits::{CommitState, base};
 use self::directory::LockedDirectory;
 use self::directory::generation::{self, FileRemover, Generations, KeyStore};
 use self::engine::Engine;
-use self::indexes::census::Census;
+use self::indexes::key_counts::KeyCountIndex;
 use self::rebuild::recovery;
 use self::rebuild::state_transfer::SharedComponents;
 use self::snapshot::DiskSnapshot;
@@ -64,7 +64,7 @@ use super::damage::{Damage, DamageCount, DamageTracker};
 use super::files::{self, FileResult};
 use super::oplog;
 use super::{
-    BatchLimit, CommitBatch, DiskSpace, DiskWaits, Holds, LogHold, LogId, LogSection, LogSize, MergeBase, OpenError,
+    BatchLimit, CommitBatch, DiskSpace, DiskWaits, GcPins, LogId, LogPin, LogSection, LogSize, MergeBase, OpenError,
     PeerState, ReadSpeed, Snapshot, Storage, StorageError, StoreIdentity, StoredOp, check_order,
 };
 
@@ -136,7 +136,7 @@ pub struct DiskStorage {
     shared: SharedComponents,
     commits: Mutex<CommitState>,
     generations: Generations,
-    census: Census,
+    key_counts: KeyCountIndex,
     is_cut_off: AtomicBool,
     last_disk_bytes: AtomicU64,
     path: PathBuf,
@@ -184,25 +184,25 @@ impl DiskStorage {
         };
         let (appender, log, keys, recovered) = open().map_err(|error| directory::unusable(path, error))?;
         claimed.allow_writes().map_err(|error| directory::io_error(path, error))?;
-        let Recovered { checkpoint, ancestry, floor, .. } = recovered.clone();
+        let Recovered { checkpoint, ancestry, log_start_vector, .. } = recovered.clone();
         let published = Arc::new(ArcSwap::from_pointee(DiskSnapshot::take(keys.clone(), &checkpoint, None)));
         let newest = Arc::new(AtomicU64::new(keys.generation.number));
-        let shared = SharedComponents { log, holds: Holds::default(), published, newest };
+        let shared = SharedComponents { log, pins: GcPins::default(), published, newest };
         let commits = Mutex::new(CommitState {
             appender,
             keys,
             checkpoint,
             last_synced: None,
             ancestry,
-            floor,
+            log_start_vector,
             failed: false,
             value_file_gc: ValueFileGc::default(),
         });
         let path = path.to_owned();
-        let census = Census::default();
+        let key_counts = KeyCountIndex::default();
         let is_cut_off = AtomicBool::new(false);
         let last_disk_bytes = AtomicU64::new(0);
-        Ok((Self { log_id, shared, commits, generations, census, is_cut_off, last_disk_bytes, path }, recovered))
+        Ok((Self { log_id, shared, commits, generations, key_counts, is_cut_off, last_disk_bytes, path }, recovered))
     }
 
     /// Returns the ops in these ranges, in order of position, as many as `limit` allows (at least one, if there is
@@ -255,13 +255,15 @@ impl DiskStorage {
     /// newest ops meanwhile, which matters if the damage has also hit the keys.
     pub fn drop_damaged_log(&self) -> Result<VersionVector, StorageError> {
         let mut commits = self.lock_commits()?;
-        let Some((through, with_last)) = self.shared.log.damaged_through() else { return Ok(commits.floor.clone()) };
+        let Some((through, with_last)) = self.shared.log.damaged_through() else {
+            return Ok(commits.log_start_vector.clone());
+        };
         if with_last {
-            let CommitState { keys, checkpoint, floor, .. } = &*commits;
+            let CommitState { keys, checkpoint, log_start_vector, .. } = &*commits;
             let position = checkpoint.position;
-            let base = base(keys, checkpoint, floor);
+            let base = base(keys, checkpoint, log_start_vector);
             commits.rotate(position, base)?;
-            return Ok(commits.floor.clone());
+            return Ok(commits.log_start_vector.clone());
         }
         let CommitState { keys, checkpoint, .. } = &*commits;
         if keys.engine().compactor.checkpoints().1 < through {
@@ -288,8 +290,8 @@ impl DiskStorage {
     }
 
     /// Keeps all ops committed from now on in the log, until the hold is dropped.
-    pub fn hold_log(&self) -> LogHold {
-        self.shared.holds.hold(|| self.shared.published.load().position())
+    pub fn pin_log(&self) -> LogPin {
+        self.shared.pins.pin(|| self.shared.published.load().position())
     }
 
     /// Brings a built state up to the end of the log and replaces the present state with it. The change is atomic, also
@@ -300,7 +302,7 @@ impl DiskStorage {
         let mut commits = self.lock_commits()?;
         builder.check(&self.shared)?;
         let installed = commits.install(*builder, self.generations.options)?;
-        self.census.reset();
+        self.key_counts.reset();
         self.publish(&commits);
         Ok(installed)
     }
@@ -404,20 +406,20 @@ impl Storage for DiskStorage {
     fn trim(&self, through: u64) -> Result<VersionVector, StorageError> {
         let mut commits = self.lock_commits()?;
         commits.free_value_files(&self.shared.log, &self.generations.remover)?;
-        let CommitState { keys, checkpoint, floor, .. } = &*commits;
+        let CommitState { keys, checkpoint, log_start_vector, .. } = &*commits;
         if keys.engine().wants_flush() {
-            keys.engine().seal_for_upkeep(checkpoint);
+            keys.engine().seal_for_maintenance(checkpoint);
         }
         // Publishes a new snapshot, because the present one keeps the tables from before the last compaction on the disk.
         self.publish(&commits);
-        let through = self.shared.holds.lowest(|| through);
+        let through = self.shared.pins.lowest(|| through);
         let ends =
             self.shared.log.sections().into_iter().map(|section| section.last).take_while(|last| *last <= through);
-        let Some(wanted) = ends.last() else { return Ok(floor.clone()) };
+        let Some(wanted) = ends.last() else { return Ok(log_start_vector.clone()) };
         // A restart replays the ops that are not in tables yet, so the log must keep them.
         let (flushed_position, sealed_position) = keys.engine().compactor.checkpoints();
         if wanted > sealed_position {
-            keys.engine().seal_for_upkeep(checkpoint);
+            keys.engine().seal_for_maintenance(checkpoint);
         }
         commits.drop_log(&self.shared.log, wanted.min(flushed_position))
     }

@@ -36,7 +36,7 @@ pub(crate) enum RecordKey<'a> {
     /// Lists a client's key for removal. Holds that key, which may be too long for the engine's: only its hash is encoded.
     Removal(Removal, &'a str),
     /// Holds an unfinished [sweep](super::elements::gc), by its id.
-    Sweep(u64),
+    GcPass(u64),
     /// Fills a block of a table. Without it, the records before it would share a block with a large value.
     Padding,
     /// Holds the out-of-line value that an op wrote to a client's key.
@@ -51,7 +51,7 @@ const MAX_KEY_BYTES_OF_ELEMENTS: usize = 256;
 const ANCESTRY_TAG: &[u8] = b"\xffancestry/";
 const COUNTS_TAG: &[u8] = b"\xffranks/";
 pub(super) const REMOVAL_TAG: &[u8] = b"\xffremoval/";
-const SWEEP_TAG: &[u8] = b"\xffsweep/";
+const GC_PASS_TAG: &[u8] = b"\xffsweep/";
 const VALUE_TAG: &[u8] = b"\xffvalue/";
 
 impl<'a> RecordKey<'a> {
@@ -72,7 +72,7 @@ impl<'a> RecordKey<'a> {
             Self::Layout => b"\xfflayout",
             Self::CountsPosition => b"\xffranks",
             Self::Counts(..) => COUNTS_TAG,
-            Self::Sweep(_) => SWEEP_TAG,
+            Self::GcPass(_) => GC_PASS_TAG,
             Self::Padding => b"\xffvalue",
             Self::Value(..) => VALUE_TAG,
         }
@@ -93,7 +93,7 @@ impl<'a> RecordKey<'a> {
             Self::Ancestry(origin) => [tag, &pair(origin.node, origin.incarnation.0)].concat().into(),
             Self::Checkpoint | Self::FileUsage | Self::Layout | Self::CountsPosition | Self::Padding => tag.into(),
             Self::Counts(kind, prefix) => [tag, &[kind as u8], prefix].concat().into(),
-            Self::Sweep(id) => [tag, &id.to_be_bytes()].concat().into(),
+            Self::GcPass(id) => [tag, &id.to_be_bytes()].concat().into(),
             Self::Removal(Removal { writer, at, .. }, key) => {
                 [tag, &pair(writer, at.0), &xxh3_128(key.as_bytes()).to_be_bytes()].concat().into()
             }
@@ -148,9 +148,9 @@ pub(super) fn read_ancestry_key(key: &[u8]) -> Result<Origin, StorageError> {
     origin().ok_or_else(|| StorageError::damaged("the ancestry", "a key in it is not an origin"))
 }
 
-/// Decodes a key of [`sweeps_range`].
-pub(super) fn read_sweep_key(key: &[u8]) -> Result<u64, StorageError> {
-    let id = key.strip_prefix(SWEEP_TAG).and_then(|id| id.try_into().ok());
+/// Decodes a key of [`gc_passes_range`].
+pub(super) fn read_gc_pass_key(key: &[u8]) -> Result<u64, StorageError> {
+    let id = key.strip_prefix(GC_PASS_TAG).and_then(|id| id.try_into().ok());
     id.map(u64::from_be_bytes).ok_or_else(|| StorageError::damaged("a sweep", "its key is not a number"))
 }
 
@@ -176,8 +176,8 @@ pub(super) fn counts_range() -> RecordRange {
     COUNTS_TAG.into()..[COUNTS_TAG, &[u8::MAX]].concat()
 }
 
-pub(super) fn sweeps_range() -> RecordRange {
-    SWEEP_TAG.into()..RecordKey::Sweep(u64::MAX).encode().into()
+pub(super) fn gc_passes_range() -> RecordRange {
+    GC_PASS_TAG.into()..RecordKey::GcPass(u64::MAX).encode().into()
 }
 
 /// The removals that have the writer of `through`, and are not later.
@@ -235,7 +235,7 @@ mod tests {
             (RecordKey::CountsPosition, b"\xffranks"),
             (RecordKey::Counts(CollectionType::List, b"\xfdk\xff"), b"\xffranks/\x04\xfdk\xff"),
             (RecordKey::Layout, b"\xfflayout"),
-            (RecordKey::Sweep(2), b"\xffsweep/\0\0\0\0\0\0\0\x02"),
+            (RecordKey::GcPass(2), b"\xffsweep/\0\0\0\0\0\0\0\x02"),
         ];
         for (key, bytes) in golden {
             assert_eq!(key.encode(), bytes, "{key:?}");

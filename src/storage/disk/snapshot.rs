@@ -62,7 +62,7 @@ impl DiskSnapshot {
                 let decode = |key| Ok((Address::from(key), engine.decode(&snapshot.version, key, &value)?));
                 engine.track_damage(text(&key).and_then(decode))
             });
-            let with_elements = own.as_ref().ok().filter(|(_, siblings)| !siblings.tally.is_empty());
+            let with_elements = own.as_ref().ok().filter(|(_, siblings)| !siblings.element_counts.is_empty());
             let elements = with_elements.map(|(address, _)| snapshot.addressed(address.key.clone(), &NameRange::all()));
             [own].into_iter().chain(elements.into_iter().flatten())
         });

@@ -6,7 +6,7 @@ use causeway_protocol::causality::VersionVector;
 
 use super::DiskStorage;
 use super::commits::{CommitState, base};
-use super::elements::gc::SweepRound;
+use super::elements::gc::GcPassRound;
 use crate::StorageError;
 
 impl DiskStorage {
@@ -19,15 +19,15 @@ impl DiskStorage {
 
     /// Returns how many sweeps are unfinished: one for each bulk removal whose space is not freed yet, one for a migration,
     /// and one for each collection whose counts need a walk.
-    pub fn sweeps(&self) -> usize {
+    pub fn gc_passes(&self) -> usize {
         let published = self.shared.published.load();
-        let queued = published.engine().sweeps.lock().len();
+        let queued = published.engine().gc_passes.lock().len();
         queued + published.engine().counts.unfinished()
     }
 
     /// Continues the block counts, and runs one round of a sweep if the store has room for it. Returns `false` if it did neither.
     /// Commits don't wait while the round searches for records. Calls must not overlap.
-    pub fn sweep(&self) -> Result<bool, StorageError> {
+    pub fn run_gc_round(&self) -> Result<bool, StorageError> {
         let commits = self.lock_commits()?;
         let keys = commits.keys.clone();
         let engine = keys.engine();
@@ -35,10 +35,10 @@ impl DiskStorage {
         if has_counted {
             self.publish(&commits);
         }
-        let Some(mut round) = SweepRound::begin(engine) else { return Ok(has_counted) };
+        let Some(mut round) = GcPassRound::begin(engine) else { return Ok(has_counted) };
         drop(commits);
         engine.wait_for_capacity()?;
-        if !engine.allows_upkeep() {
+        if !engine.allows_maintenance() {
             return Ok(has_counted);
         }
         round.search(engine)?;
@@ -47,7 +47,7 @@ impl DiskStorage {
         if Arc::ptr_eq(&keys, &commits.keys) {
             round.finish(engine)?;
             if engine.is_full() {
-                engine.seal_for_upkeep(&commits.checkpoint);
+                engine.seal_for_maintenance(&commits.checkpoint);
             }
             self.publish(&commits);
         }
@@ -95,14 +95,14 @@ impl DiskStorage {
     pub fn close_log_section(&self) -> Result<VersionVector, StorageError> {
         let mut commits = self.lock_commits()?;
         if self.open_section_bytes() > 0 {
-            let CommitState { keys, checkpoint, floor, .. } = &*commits;
+            let CommitState { keys, checkpoint, log_start_vector, .. } = &*commits;
             keys.engine().wait_for_capacity()?;
-            if keys.engine().seal_for_upkeep(checkpoint) {
+            if keys.engine().seal_for_maintenance(checkpoint) {
                 let position = checkpoint.position;
-                let base = base(keys, checkpoint, floor);
+                let base = base(keys, checkpoint, log_start_vector);
                 commits.rotate(position, base)?;
             }
         }
-        Ok(commits.floor.clone())
+        Ok(commits.log_start_vector.clone())
     }
 }

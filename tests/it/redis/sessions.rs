@@ -260,7 +260,7 @@ async fn node_remembers_the_setting_of_an_absent_member_unless_it_is_wiped() {
 }
 
 #[tokio::test]
-async fn large_session_and_its_births_survive_a_crash() {
+async fn large_session_and_its_creation_dots_survive_a_crash() {
     let mut node = RedisNode::start(&[SESSIONS]).await;
     let large = "v".repeat(100 << 10);
     node.client().call(&format!("SET k small; SET k {large}; EXPIRE k 1000; HSET hash a 1"));

@@ -440,7 +440,7 @@ fn planted_breaches_are_found() {
     assert_eq!(layers("use crate::types::record::A;\nuse super::B;\nuse crate::causality::Dot;"), 0);
     assert_eq!(layers("use crate::types::{write::A, B};\nuse super::super::C;"), 3);
 
-    let old = "LegacyValue::Clearing\nValue::Legacy(_)\nMinProtocol::V5\nlegacy::old_part(value)";
+    let old = "LegacyValue::Clearing\nValue::Legacy(_)\nMinProtocol::V5\nlegacy::old_shard(value)";
     let old_forms = |path: &str| old_forms_outside_the_boundary(&source(path, old)).len();
     assert_eq!(old_forms("src/protocol/types/view/x.rs"), 3);
     assert_eq!(old_forms("src/protocol/types/view/legacy/x.rs"), 0);

@@ -16,7 +16,7 @@ use crate::waiting::with_cpu_time;
 const READS_PER_PIPELINE: usize = 16;
 const WRITERS: usize = 32;
 /// After this time, a node has begun to free the elements of a removed key.
-const SWEEP_DELAY: Duration = Duration::from_millis(400);
+const GC_PASS_DELAY: Duration = Duration::from_millis(400);
 
 pub(super) struct UseSeries<'a> {
     bench: &'a Bench,
@@ -64,7 +64,7 @@ impl<'a> UseSeries<'a> {
     /// Waits for the background work that the use has caused.
     fn settle(&self) {
         if matches!(self.case.kind, UseKind::Delete | UseKind::Rename) && !self.bench.options.smoke {
-            thread::sleep(SWEEP_DELAY);
+            thread::sleep(GC_PASS_DELAY);
         }
         self.bench.settle(self.target);
     }

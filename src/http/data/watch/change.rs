@@ -167,8 +167,8 @@ impl<'a> KeyEntries<'a> {
             Some(Value::String(string)) => Some(EntryView::of_value(key, &ShownValue::String(string.clone()))),
             _ => None,
         };
-        if let Some(Value::Part(part)) = &entry.value {
-            self.replaces.extend(part.continues);
+        if let Some(Value::CounterShard(shard)) = &entry.value {
+            self.replaces.extend(shard.continues);
         }
         let rest = sum.filter(|_| !entry.is_add()).map(|sum| EntryView {
             dot: sum.previous.map(|[latest, _]| latest.to_string()),

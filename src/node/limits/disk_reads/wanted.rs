@@ -84,5 +84,5 @@ impl WantedRecord {
 
 /// Iterates over the types of which a key has records of elements.
 fn kinds_of(key: &Siblings) -> impl Iterator<Item = CollectionType> {
-    CollectionType::ALL.into_iter().filter(|kind| key.tally.groups().iter().any(|group| group.kind == *kind))
+    CollectionType::ALL.into_iter().filter(|kind| key.element_counts.groups().iter().any(|group| group.kind == *kind))
 }

@@ -79,7 +79,7 @@ fn search_page(node: &NodeHandle, view: &View, database: usize, after: Option<Ke
     for (visit, stored) in snapshot.walk(DATABASES[database], after.as_deref()).enumerate() {
         let (key, siblings) = stored?;
         if database_of(&key) == database && search.finds(&key, &siblings, snapshot.records())? {
-            records += 1 + siblings.tally.records();
+            records += 1 + siblings.element_counts.records();
             found.push(key.clone());
         }
         if visit == MAX_VISITS || records >= MAX_RECORDS {

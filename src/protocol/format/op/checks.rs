@@ -2,7 +2,7 @@
 
 use crate::format::{ancestry, dto, removal};
 use crate::replica::Op;
-use crate::types::{BirthChange, Entry, MAX_KEY_BYTES, MinProtocol, Value};
+use crate::types::{CreationDotChange, Entry, MAX_KEY_BYTES, MinProtocol, Value};
 
 pub(super) fn problem(op: &Op) -> Option<&'static str> {
     let of_elements = op.entries.iter().flat_map(|entry| &entry.elements).flat_map(|element| &element.replaces);
@@ -66,25 +66,25 @@ fn entries_problem(op: &Op) -> Option<&'static str> {
         if let Some(problem) = entry.removals.iter().find_map(|removal| removal::problem(removal, op.dot)) {
             return Some(problem);
         }
-        if let Some(problem) = births_problem(entry) {
+        if let Some(problem) = creation_dots_problem(entry) {
             return Some(problem);
         }
     }
     dto::has_one_twice(op.entries.iter().map(|entry| &entry.key)).then_some("it writes a key twice")
 }
 
-fn births_problem(entry: &Entry) -> Option<&'static str> {
+fn creation_dots_problem(entry: &Entry) -> Option<&'static str> {
     let mut metas = entry.elements.iter().map(|element| &element.meta).chain([&entry.meta]).flatten();
-    if metas.any(|meta| !meta.births.is_empty()) {
+    if metas.any(|meta| !meta.creation_dots.is_empty()) {
         return Some("its metadata names births");
     }
-    let BirthChange { ended, named, is_birth } = entry.births.as_deref()?;
-    if ended.iter().chain(named.iter()).any(|birth| !dto::is_counter(birth.counter)) {
+    let CreationDotChange { ended, named, is_creation } = entry.creation_dots.as_deref()?;
+    if ended.iter().chain(named.iter()).any(|creation_dot| !dto::is_counter(creation_dot.counter)) {
         return Some("a counter is out of range");
     }
-    if *is_birth && !named.is_empty() {
+    if *is_creation && !named.is_empty() {
         return Some("a birth names other births");
     }
-    let is_session = entry.value.as_ref().is_some_and(Value::names_births);
-    (!is_session && (*is_birth || !named.is_empty())).then_some("it names births without a string or a hash")
+    let is_session = entry.value.as_ref().is_some_and(Value::names_creation_dots);
+    (!is_session && (*is_creation || !named.is_empty())).then_some("it names births without a string or a hash")
 }

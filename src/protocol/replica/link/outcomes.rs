@@ -194,7 +194,8 @@ impl Links {
         let owned = before.iter().filter(|range| range.origin.node == own);
         let ops: Vec<OpRange> = owned.filter_map(|range| peer_progress::acknowledged_range(range, &lacks)).collect();
         if !ops.is_empty() {
-            let by_state = link.in_state_transfer && peer_progress::is_trimmed(&ops, log.floor(), log.ancestry());
+            let by_state =
+                link.in_state_transfer && peer_progress::is_trimmed(&ops, log.log_start_vector(), log.ancestry());
             effects.push(Effect::Acknowledged { peer, ops, by_state });
         }
     }

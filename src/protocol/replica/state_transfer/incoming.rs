@@ -83,15 +83,15 @@ impl IncomingState {
     }
 
     /// Begins a merge at a node whose keys are damaged, so that it can use only its log. The log ends at `position`, and lacks
-    /// the ops that `floor` includes.
+    /// the ops that `log_start_vector` includes.
     pub fn on_log(
-        floor: &VersionVector,
+        log_start_vector: &VersionVector,
         position: u64,
         ancestry: Ancestry,
         peer: PeerState,
     ) -> Result<Self, InvalidState> {
         let incoming = Self::new(&VersionVector::new(), position, ancestry, peer);
-        if !incoming.ancestry.includes(&incoming.theirs, floor) {
+        if !incoming.ancestry.includes(&incoming.theirs, log_start_vector) {
             return Err(InvalidState::MissingOps);
         }
         Ok(Self { position: 0, ..incoming })
@@ -155,7 +155,7 @@ impl IncomingState {
                     self.open = Some((address.key.clone(), merged));
                 }
                 (Some(name), Some((key, siblings))) if *key == address.key => {
-                    siblings.tally.change(name.kind(), None, merged.class(name));
+                    siblings.element_counts.change(name.kind(), None, merged.class(name));
                     for (indexed, record) in score_index_changes(name, &none, &merged) {
                         emit(Address { key: key.clone(), element: Some(indexed) }, record)?;
                     }
@@ -217,14 +217,18 @@ impl IncomingState {
     }
 
     /// Returns what the replica installs. `own` is the checkpoint of this node's state; its log lacks the ops that
-    /// `floor` includes.
-    pub fn installed(&self, own: &Checkpoint, floor: &VersionVector) -> Result<InstalledState, InvalidState> {
+    /// `log_start_vector` includes.
+    pub fn installed(
+        &self,
+        own: &Checkpoint,
+        log_start_vector: &VersionVector,
+    ) -> Result<InstalledState, InvalidState> {
         if !self.ancestry.includes(&self.vector, &own.vector) {
             return Err(InvalidState::MissingOps);
         }
         let missed = self.vector.entries().filter(|dot| !self.ancestry.covers(&own.vector, *dot)).collect();
-        let mut floor = floor.clone();
-        self.ancestry.join(&mut floor, &missed);
+        let mut log_start_vector = log_start_vector.clone();
+        self.ancestry.join(&mut log_start_vector, &missed);
         let checkpoint = Checkpoint {
             vector: self.vector.clone(),
             position: self.merge.position(),
@@ -232,7 +236,7 @@ impl IncomingState {
             totals: self.totals,
             suspects: Suspects { merged: Some(self.vector.clone()), ..own.suspects.clone() },
         };
-        Ok(InstalledState { checkpoint, ancestry: self.ancestry.clone(), floor })
+        Ok(InstalledState { checkpoint, ancestry: self.ancestry.clone(), log_start_vector })
     }
 }
 
@@ -271,6 +275,6 @@ mod tests {
             incoming.installed(&Checkpoint { vector: theirs.clone(), ..Checkpoint::default() }, &VersionVector::new());
         let installed = installed.expect("the log has lost nothing");
         assert_eq!(installed.checkpoint.totals, Totals { keys: 1, conflicts: 0, siblings: 1 });
-        assert_eq!((installed.checkpoint.vector, installed.floor), (theirs, VersionVector::new()));
+        assert_eq!((installed.checkpoint.vector, installed.log_start_vector), (theirs, VersionVector::new()));
     }
 }

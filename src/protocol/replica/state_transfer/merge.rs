@@ -9,7 +9,7 @@
 //! peer's siblings get positions that are [`LEAP`] ahead, and the log continues after them.
 
 use crate::causality::{Ancestry, Coverage, Dot, VersionVector};
-use crate::types::{Births, Sibling, Siblings};
+use crate::types::{CreationDots, Sibling, Siblings};
 
 /// How far the log's positions jump when a state is installed. Far fewer than this many ops arrive during a state
 /// transfer, and no key has half this many siblings.
@@ -63,15 +63,16 @@ impl StateMerge {
         let arrivals = self.arrival..self.position();
         let added = added.zip(arrivals).map(|(sibling, arrival)| Sibling { arrival, ..sibling.clone() });
         let mut merged = Siblings::new(kept.chain(added).collect());
-        merged.births = self.merge_births(&own.births, &theirs.births);
+        merged.creation_dots = self.merge_creation_dots(&own.creation_dots, &theirs.creation_dots);
         if !own.is_ended() {
             merged.note_if_ended(self.arrival);
         }
         merged
     }
 
-    fn merge_births(&self, own: &Births, theirs: &Births) -> Births {
-        let kept = own.iter().filter(|birth| theirs.contains(*birth) || !self.theirs.covers(*birth));
-        kept.chain(theirs.iter().filter(|birth| !self.own.covers(*birth))).collect()
+    fn merge_creation_dots(&self, own: &CreationDots, theirs: &CreationDots) -> CreationDots {
+        let kept =
+            own.iter().filter(|creation_dot| theirs.contains(*creation_dot) || !self.theirs.covers(*creation_dot));
+        kept.chain(theirs.iter().filter(|creation_dot| !self.own.covers(*creation_dot))).collect()
     }
 }

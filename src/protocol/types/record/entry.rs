@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::address::{Address, End, Key, Name};
-use super::births::BirthChange;
+use super::creation_dots::CreationDotChange;
 use super::data_type::CollectionType;
 use super::expiry::Expiry;
 use super::meta::Meta;
@@ -17,7 +17,7 @@ const ELEMENT_BYTES: usize = 16;
 const META_BYTES: usize = 40;
 const ORDINAL_BYTES: usize = 9;
 const RESET_BYTES: usize = 72;
-const PART_BYTES: usize = 88;
+const SHARD_BYTES: usize = 88;
 const DOT_BYTES: usize = 24;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub struct Entry {
     pub removals: Vec<BulkRemoval>,
     pub cause: Option<KeyCause>,
     pub invalidation: Option<Invalidation>,
-    pub births: Option<Box<BirthChange>>,
+    pub creation_dots: Option<Box<CreationDotChange>>,
 }
 
 /// Marks a client's delete in a cache. The entry is applied like any other, but it also asks each node to delete the values that
@@ -202,7 +202,7 @@ impl Entry {
             removals: Vec::new(),
             cause: None,
             invalidation: None,
-            births: None,
+            creation_dots: None,
         }
     }
 
@@ -212,7 +212,7 @@ impl Entry {
     }
 
     pub fn is_add(&self) -> bool {
-        self.value.as_ref().is_some_and(Value::is_part)
+        self.value.as_ref().is_some_and(Value::is_shard)
     }
 
     /// Whether the entry's value builds on values that the entry replaces or keeps, as after `APPEND` or `INCR`, but not after `SET`.
@@ -233,8 +233,8 @@ impl Entry {
     }
 
     /// Whether the entry ends a session that its node held.
-    pub fn ends_births(&self) -> bool {
-        self.births.as_ref().is_some_and(|change| !change.ended.is_empty())
+    pub fn ends_creation_dots(&self) -> bool {
+        self.creation_dots.as_ref().is_some_and(|change| !change.ended.is_empty())
     }
 
     /// Whether the entry deletes a key because a client empties its database.
@@ -268,7 +268,7 @@ impl Entry {
     /// Returns an upper bound for the length of the entry's encoding.
     pub fn max_encoded_bytes(&self) -> usize {
         let mut dots = self.replaces.len() + self.touches.len();
-        if let Some(change) = &self.births {
+        if let Some(change) = &self.creation_dots {
             dots += 1 + change.ended.as_slice().len() + change.named.as_slice().len();
         }
         let mut bytes = ENTRY_BYTES + self.key.len() + sibling_bytes(self.value.as_ref(), self.meta.as_deref());
@@ -305,6 +305,7 @@ fn sibling_bytes(value: Option<&Value>, meta: Option<&Meta>) -> usize {
         let ordinal = if meta.ordinal > 0 { ORDINAL_BYTES } else { 0 };
         META_BYTES + ordinal + meta.resets.len() * RESET_BYTES + meta.name.as_deref().unwrap_or_default().len()
     };
-    let of_value = if let Some(Value::Part(_)) = value { PART_BYTES } else { value.map_or(0, Value::stored_bytes) };
+    let of_value =
+        if let Some(Value::CounterShard(_)) = value { SHARD_BYTES } else { value.map_or(0, Value::stored_bytes) };
     of_value + meta.map_or(0, of_meta)
 }

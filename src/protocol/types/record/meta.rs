@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::births::Births;
-use super::part::Reset;
+use super::counter_shard::Reset;
+use super::creation_dots::CreationDots;
 use crate::causality::{Hlc, WallMs};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub struct Meta {
     pub name: Option<Arc<[u8]>>,
     /// Whether a string was written with a causal context that did not cover a part of the key's counter. Readers don't add
     /// that part to the string.
-    pub ignores_parts: bool,
+    pub ignores_shards: bool,
     /// The sibling has replaced its field in [old maps](super::legacy), up to this stamp.
     pub over: Hlc,
     /// A field's number in the order of insertion into its hash; in a head, the highest such number so far. Fields that
@@ -26,8 +26,8 @@ pub struct Meta {
     pub ordinal: u64,
     /// Whether the sibling is a valid [HyperLogLog](super::HyperLogLog) that the Redis port wrote, or the renewal of one.
     pub is_hyperloglog: bool,
-    /// The births that the sibling names. An op has them in its [entry](super::BirthChange) instead, and an element has none.
-    pub births: Births,
+    /// The births that the sibling names. An op has them in its [entry](super::CreationDotChange) instead, and an element has none.
+    pub creation_dots: CreationDots,
 }
 
 pub(super) static NO_META: Meta = Meta {
@@ -35,11 +35,11 @@ pub(super) static NO_META: Meta = Meta {
     written: WallMs(0),
     resets: Vec::new(),
     name: None,
-    ignores_parts: false,
+    ignores_shards: false,
     over: Hlc(0),
     ordinal: 0,
     is_hyperloglog: false,
-    births: Births::NONE,
+    creation_dots: CreationDots::NONE,
 };
 
 impl Meta {
@@ -51,7 +51,7 @@ impl Meta {
     pub(crate) fn memory_bytes(&self) -> usize {
         size_of::<Self>()
             + size_of_val(&self.resets[..])
-            + size_of_val(self.births.as_slice())
+            + size_of_val(self.creation_dots.as_slice())
             + self.name.as_ref().map_or(0, |name| name.len())
     }
 }

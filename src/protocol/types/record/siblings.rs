@@ -8,14 +8,14 @@ use std::slice;
 use std::sync::Arc;
 
 use super::address::Name;
-use super::births::Births;
+use super::counter_shard::Reset;
+use super::creation_dots::CreationDots;
 use super::data_type::CollectionType;
+use super::element_counts::{ElementCounts, RecordClass};
 use super::entry::Entry;
 use super::expiry::Expiry;
 use super::legacy;
 use super::meta::{Meta, NO_META};
-use super::part::Reset;
-use super::tally::{RecordClass, Tally};
 use super::value::Value;
 use crate::causality::{Dot, Hlc, WallMs};
 
@@ -77,20 +77,24 @@ impl<V> Sibling<V> {
 pub struct Siblings<V = Value> {
     all: Option<Arc<[Sibling<V>]>>,
     /// The counts of a key's element records. Like the order of arrival, the tally is not replicated.
-    pub tally: Tally,
+    pub element_counts: ElementCounts,
     /// Only a key that has siblings has births.
-    pub births: Births,
+    pub creation_dots: CreationDots,
 }
 
 impl<V> Default for Siblings<V> {
     fn default() -> Self {
-        Self { all: None, tally: Tally::default(), births: Births::NONE }
+        Self { all: None, element_counts: ElementCounts::default(), creation_dots: CreationDots::NONE }
     }
 }
 
 impl<V> From<Sibling<V>> for Siblings<V> {
     fn from(only: Sibling<V>) -> Self {
-        Self { all: Some(Arc::new([only])), tally: Tally::default(), births: Births::NONE }
+        Self {
+            all: Some(Arc::new([only])),
+            element_counts: ElementCounts::default(),
+            creation_dots: CreationDots::NONE,
+        }
     }
 }
 
@@ -98,12 +102,20 @@ impl<V> Siblings<V> {
     /// Sorts the siblings by arrival.
     pub fn new(mut siblings: Vec<Sibling<V>>) -> Self {
         siblings.sort_by_key(|sibling| (sibling.arrival, sibling.dot));
-        Self { all: (!siblings.is_empty()).then(|| siblings.into()), tally: Tally::default(), births: Births::NONE }
+        Self {
+            all: (!siblings.is_empty()).then(|| siblings.into()),
+            element_counts: ElementCounts::default(),
+            creation_dots: CreationDots::NONE,
+        }
     }
 
     /// Returns a record with these siblings and with the tally and the births of `self`.
     pub fn with(&self, siblings: Vec<Sibling<V>>) -> Self {
-        Self { tally: self.tally.clone(), births: self.births.clone(), ..Self::new(siblings) }
+        Self {
+            element_counts: self.element_counts.clone(),
+            creation_dots: self.creation_dots.clone(),
+            ..Self::new(siblings)
+        }
     }
 
     pub fn as_slice(&self) -> &[Sibling<V>] {
@@ -156,8 +168,8 @@ impl Siblings {
         self.values().map(|sibling| sibling.dot)
     }
 
-    pub fn parts(&self) -> impl DoubleEndedIterator<Item = &Sibling> + Clone {
-        self.iter().filter(|sibling| sibling.value.is_part())
+    pub fn shards(&self) -> impl DoubleEndedIterator<Item = &Sibling> + Clone {
+        self.iter().filter(|sibling| sibling.value.is_shard())
     }
 
     /// Iterates over the siblings that stand for a collection of this type, or renew it.
@@ -169,20 +181,22 @@ impl Siblings {
         self.iter().flat_map(|sibling| &sibling.meta().resets)
     }
 
-    pub(crate) fn has_part_of(&self, reset: &Reset) -> bool {
-        self.iter().any(|sibling| matches!(&sibling.value, Value::Part(part) if reset.concerns(sibling.dot, part)))
+    pub(crate) fn has_shard_of(&self, reset: &Reset) -> bool {
+        self.iter()
+            .any(|sibling| matches!(&sibling.value, Value::CounterShard(shard) if reset.concerns(sibling.dot, shard)))
     }
 
     /// Returns the sibling of a key that holds one string and nothing else, as most keys do.
     #[inline]
     pub(crate) fn only_string(&self) -> Option<&Sibling> {
-        self.sole().filter(|only| only.value.is_string() && self.tally.is_empty())
+        self.sole().filter(|only| only.value.is_string() && self.element_counts.is_empty())
     }
 
     /// Like [`only_string`](Self::only_string), but also for a counter that has one part.
     #[inline]
     pub(crate) fn only_value(&self) -> Option<&Sibling> {
-        self.sole().filter(|only| (only.value.is_string() || only.value.part().is_some()) && self.tally.is_empty())
+        self.sole()
+            .filter(|only| (only.value.is_string() || only.value.shard().is_some()) && self.element_counts.is_empty())
     }
 
     /// Returns the class of the record that has this address; `None` if the record does not exist.
@@ -291,7 +305,7 @@ impl Siblings {
             let before = record.class(&element.name);
             record.unpack_for(element.replaces.iter(), element.meta.as_deref());
             record.set(record.except(&element.replaces), sibling(&element.value, Expiry::UNSET, &element.meta));
-            self.tally.change(element.name.kind(), before, record.class(&element.name));
+            self.element_counts.change(element.name.kind(), before, record.class(&element.name));
         }
         self.unpack_for(entry.replaces.iter().chain(&entry.touches), entry.meta.as_deref());
         let mut kept = self.except(&entry.replaces);
@@ -300,15 +314,15 @@ impl Siblings {
                 sibling.expiry = sibling.expiry.max(entry.expiry);
             }
         }
-        if let Some(change) = &entry.births {
+        if let Some(change) = &entry.creation_dots {
             self.set(kept, sibling(&entry.value, entry.expiry, &change.meta_of_sibling(dot, entry.meta.as_deref())));
-            self.change_births(dot, arrival, change);
+            self.change_creation_dots(dot, arrival, change);
         } else {
             self.set(kept, sibling(&entry.value, entry.expiry, &entry.meta));
         }
         if self.is_empty() {
-            self.births = Births::NONE;
-            self.tally = Tally::default();
+            self.creation_dots = CreationDots::NONE;
+            self.element_counts = ElementCounts::default();
         }
     }
 

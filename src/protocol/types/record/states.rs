@@ -56,7 +56,7 @@ impl ResetNeed {
             Self::Carried => {
                 record.has_value() && (record.resets().next().is_some() || record.values().count() < record.len())
             }
-            Self::New { own } => record.is_packed() || record.parts().any(|part| Some(part.dot.origin) != own),
+            Self::New { own } => record.is_packed() || record.shards().any(|shard| Some(shard.dot.origin) != own),
         }
     }
 }

@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use super::counter_shard::CounterShard;
 use super::data_type::{CollectionType, DataType};
 use super::legacy::LegacyValue;
 use super::number::{Number, Precision};
-use super::part::Part;
 use super::score::Score;
 use super::string::ByteString;
 
@@ -15,7 +15,7 @@ pub enum Value {
     /// The value of a key, of a field of a hash, or of an element of a list or a stream.
     String(ByteString),
     /// What one origin added to a counter, a field or a score.
-    Part(Arc<Part>),
+    CounterShard(Arc<CounterShard>),
     /// Stands for a collection in the record of its key.
     Head(CollectionType),
     /// Gives a counter, a collection or a HyperLogLog (a string) another expiry.
@@ -53,8 +53,8 @@ impl Value {
         if let Self::String(ByteString::Text(text)) = self { Some(text) } else { None }
     }
 
-    pub(crate) fn part(&self) -> Option<&Part> {
-        if let Self::Part(part) = self { Some(part) } else { None }
+    pub(crate) fn shard(&self) -> Option<&CounterShard> {
+        if let Self::CounterShard(shard) = self { Some(shard) } else { None }
     }
 
     /// Returns the number of a string that can be the base of parts with this precision.
@@ -63,12 +63,12 @@ impl Value {
     }
 
     /// Whether the value is a part that a float increment wrote.
-    pub(crate) fn is_float_part(&self) -> bool {
-        self.part().is_some_and(|part| part.is_float)
+    pub(crate) fn is_float_shard(&self) -> bool {
+        self.shard().is_some_and(|shard| shard.is_float)
     }
 
     /// Whether the value is what an origin added, in any form.
-    pub(crate) fn is_part(&self) -> bool {
+    pub(crate) fn is_shard(&self) -> bool {
         self.data_type() == Some(DataType::Counter) && !self.is_renewal()
     }
 
@@ -81,15 +81,15 @@ impl Value {
     }
 
     /// Whether the value names the births of its key: it is a string, a part or the head of a hash.
-    pub(crate) fn names_births(&self) -> bool {
-        matches!(self, Self::String(_) | Self::Part(_) | Self::Head(CollectionType::Hash))
+    pub(crate) fn names_creation_dots(&self) -> bool {
+        matches!(self, Self::String(_) | Self::CounterShard(_) | Self::Head(CollectionType::Hash))
     }
 
     /// Returns the type to which the value belongs in the record of a key.
     fn data_type(&self) -> Option<DataType> {
         match self {
             Self::String(_) | Self::NotLoaded => Some(DataType::String),
-            Self::Part(_) => Some(DataType::Counter),
+            Self::CounterShard(_) => Some(DataType::Counter),
             Self::Head(kind) => Some(DataType::Collection(*kind)),
             Self::Renewal(data_type) => Some(*data_type),
             Self::Legacy(legacy) => legacy.data_type(),
@@ -107,15 +107,15 @@ impl Value {
         let text = match self {
             Self::String(string) => return Cow::Borrowed(string.as_bytes()),
             Self::Legacy(legacy) => return Cow::Owned(legacy.bytes()),
-            Self::Part(part) => {
-                let base = part.base.map(|(hlc, number)| format!("{} {number}", hlc.0)).unwrap_or_default();
-                let continues = part.continues.map(|dot| dot.to_string()).unwrap_or_default();
-                let form = match part.total {
+            Self::CounterShard(shard) => {
+                let base = shard.base.map(|(hlc, number)| format!("{} {number}", hlc.0)).unwrap_or_default();
+                let continues = shard.continues.map(|dot| dot.to_string()).unwrap_or_default();
+                let form = match shard.total {
                     Number::Whole(_) => "part",
-                    Number::Decimal(_) if part.is_float => "float",
+                    Number::Decimal(_) if shard.is_float => "float",
                     Number::Decimal(_) => "decimal",
                 };
-                format!("{form} {} {} {base} {continues}", part.run, part.total)
+                format!("{form} {} {} {base} {continues}", shard.run, shard.total)
             }
             Self::Head(kind) => format!("head {}", *kind as u8),
             Self::Renewal(_) => format!("renewal {}", self.collection_type().map_or(0, |kind| kind as u8)),
@@ -131,7 +131,10 @@ impl Value {
     pub fn size(&self) -> usize {
         match self {
             Self::String(string) => string.as_bytes().len(),
-            Self::Part(part) => size_of::<Part>() + part.archive.as_ref().map_or(0, |archive| archive.bytes.len()),
+            Self::CounterShard(shard) => {
+                size_of::<CounterShard>()
+                    + shard.packed_shards.as_ref().map_or(0, |packed_shards| packed_shards.bytes.len())
+            }
             Self::Score(score) => size_of_val(score),
             Self::Legacy(legacy) => legacy.size(),
             Self::Head(_) | Self::Renewal(_) | Self::Member | Self::Tombstone | Self::NotLoaded => 0,

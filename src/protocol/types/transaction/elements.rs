@@ -116,7 +116,7 @@ impl Keyspace<'_> {
             return Ok(0);
         }
         let record = self.records.element(key, address)?;
-        Ok(record.unpacked().parts().count() + record.resets().count())
+        Ok(record.unpacked().shards().count() + record.resets().count())
     }
 
     /// Writes an element, and returns whether it is new. The value of a member of a set is empty.
@@ -205,7 +205,7 @@ impl Keyspace<'_> {
             Some(collection) if collection.count == Some(collection.records) => {
                 self.records.element_with_value(key, &slot.address)?
             }
-            None if self.stored(key)?.tally.is_empty() => Siblings::default(),
+            None if self.stored(key)?.element_counts.is_empty() => Siblings::default(),
             _ => self.records.element(key, &slot.address)?,
         };
         if let Some(collection) = &slot.continued

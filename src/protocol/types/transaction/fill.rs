@@ -56,12 +56,12 @@ impl Keyspace<'_> {
         kind: CollectionType,
         changes: &mut BTreeMap<Name, Box<ElementChange>>,
     ) -> Result<()> {
-        let tally = self.stored(key)?.tally;
-        let records = tally.records_of(kind);
+        let element_counts = self.stored(key)?.element_counts;
+        let records = element_counts.records_of(kind);
         let mut unread = changes.iter_mut().peekable();
         let mut left = records;
         // A walk may skip records that have only tombstones, so it can replace the lookups only if the key has none of those.
-        if records == tally.values(kind) && records <= Self::RECORDS_PER_LOOKUP * unread.len() as u64 {
+        if records == element_counts.values(kind) && records <= Self::RECORDS_PER_LOOKUP * unread.len() as u64 {
             for record in self.records.elements(key, &NameRange::of(kind)).take(records as usize) {
                 let (address, record) = record?;
                 self.count_read(record.size())?;

@@ -253,7 +253,7 @@ impl<'a> Keyspace<'a> {
         let had_value = self.outline(key)?.is_some();
         let stored = self.stored(key)?;
         if had_value || stored.has_value() {
-            self.deleted_records += stored.tally.records();
+            self.deleted_records += stored.element_counts.records();
             self.delete_stored(key)?;
         }
         Ok(had_value)

@@ -73,6 +73,6 @@ pub struct OpSettings {
     pub max_trimmed: u64,
     /// The databases in which a client's delete is an [invalidation](crate::types::Invalidation).
     pub invalidated: DatabaseSet,
-    /// The databases in which a write may make a [birth](crate::types::Births).
+    /// The databases in which a write may make a [birth](crate::types::CreationDots).
     pub sessions: DatabaseSet,
 }

@@ -19,19 +19,19 @@ use crate::types::record::CollectionType::List;
 use crate::types::record::{End, Key, Name, NameRange};
 use crate::types::view::Element;
 
-const STRETCH_ELEMENTS: usize = 128;
+const SEGMENT_ELEMENTS: usize = 128;
 /// The most stretches for all lists of a transaction: two million elements, in about 10 MB. Each search reads the elements beyond
 /// the last stretch again.
-const MAX_STRETCHES: usize = 16_384;
+const MAX_SEGMENTS: usize = 16_384;
 
 #[derive(Default)]
 pub(super) struct SearchedLists {
     /// The consecutive stretches from each [`End`].
-    lists: [RefCell<BTreeMap<Key, Vec<Stretch>>>; 2],
-    stretches: Cell<usize>,
+    lists: [RefCell<BTreeMap<Key, Vec<ListSegment>>>; 2],
+    segments: Cell<usize>,
 }
 
-struct Stretch {
+struct ListSegment {
     last: Name,
     hashes: Vec<u32>,
 }
@@ -47,8 +47,8 @@ struct ListSearch<'a> {
     wanted: &'a [u8],
     max_distance: u64,
     /// The known stretches of this list. The search gives them back to the keyspace when it is dropped.
-    stretches: Vec<Stretch>,
-    /// The index of the stretch that `walk` reads. `stretches.len()` stands for the rest of the list.
+    segments: Vec<ListSegment>,
+    /// The index of the stretch that `walk` reads. `segments.len()` stands for the rest of the list.
     index: usize,
     walk: Option<Elements<'a>>,
     /// The hashes of the values that `walk` has read in this stretch.
@@ -73,7 +73,7 @@ impl Keyspace<'_> {
             from,
             wanted,
             max_distance: searched,
-            stretches: self.searched.lists[from as usize].borrow_mut().remove(key).unwrap_or_default(),
+            segments: self.searched.lists[from as usize].borrow_mut().remove(key).unwrap_or_default(),
             index: 0,
             walk: None,
             hashes: Vec::new(),
@@ -87,14 +87,14 @@ impl ListSearch<'_> {
     fn next_match(&mut self) -> Result<Option<(u64, Element)>> {
         while self.distance < self.max_distance {
             let Some(walk) = &mut self.walk else {
-                self.skip_stretches()?;
+                self.skip_segments()?;
                 self.walk = Some(self.keys.elements(self.key, List, &self.range())?);
                 continue;
             };
             let Some(element) = walk.next().transpose()? else {
-                let Some(stretch) = self.stretches.get_mut(self.index) else { break };
+                let Some(segment) = self.segments.get_mut(self.index) else { break };
                 // Renew the hashes, so that later searches don't read this stretch for values that were removed meanwhile.
-                stretch.hashes = mem::take(&mut self.hashes);
+                segment.hashes = mem::take(&mut self.hashes);
                 self.index += 1;
                 self.walk = None;
                 continue;
@@ -109,26 +109,26 @@ impl ListSearch<'_> {
     }
 
     fn note(&mut self, element: &Element) {
-        let is_new = self.index == self.stretches.len();
-        let noted = &self.keys.searched.stretches;
-        if is_new && noted.get() >= MAX_STRETCHES {
+        let is_new = self.index == self.segments.len();
+        let noted = &self.keys.searched.segments;
+        if is_new && noted.get() >= MAX_SEGMENTS {
             return;
         }
         self.hashes.push(hash(&element.value));
-        if is_new && self.hashes.len() == STRETCH_ELEMENTS {
-            self.stretches.push(Stretch { last: element.address.clone(), hashes: mem::take(&mut self.hashes) });
+        if is_new && self.hashes.len() == SEGMENT_ELEMENTS {
+            self.segments.push(ListSegment { last: element.address.clone(), hashes: mem::take(&mut self.hashes) });
             self.index += 1;
             noted.set(noted.get() + 1);
         }
     }
 
     /// Goes on to the next stretch that may have the value.
-    fn skip_stretches(&mut self) -> Result<()> {
+    fn skip_segments(&mut self) -> Result<()> {
         let wanted = hash(self.wanted);
         let first = self.index;
         let draft = if let Edit::Elements(draft) = self.keys.edit_of(self.key) { Some(draft) } else { None };
-        while let Some(stretch) = self.stretches.get(self.index)
-            && !stretch.hashes.contains(&wanted)
+        while let Some(segment) = self.segments.get(self.index)
+            && !segment.hashes.contains(&wanted)
             && !draft.is_some_and(|draft| draft.has_written(&self.range(), self.wanted))
         {
             self.index += 1;
@@ -143,7 +143,7 @@ impl ListSearch<'_> {
     /// Returns the list from the present stretch on.
     fn rest(&self) -> NameRange {
         let whole = NameRange::of(List).read_from(self.from);
-        match self.stretches[..self.index].last() {
+        match self.segments[..self.index].last() {
             Some(passed) => whole.after(passed.last.clone()),
             None => whole,
         }
@@ -151,7 +151,7 @@ impl ListSearch<'_> {
 
     /// Returns the present stretch.
     fn range(&self) -> NameRange {
-        let last = self.stretches.get(self.index).map(|stretch| Bound::Included(stretch.last.clone()));
+        let last = self.segments.get(self.index).map(|segment| Bound::Included(segment.last.clone()));
         match (last, self.from) {
             (Some(end), End::First) => NameRange { end, ..self.rest() },
             (Some(start), End::Last) => NameRange { start, ..self.rest() },
@@ -162,9 +162,9 @@ impl ListSearch<'_> {
 
 impl Drop for ListSearch<'_> {
     fn drop(&mut self) {
-        if !self.stretches.is_empty() {
+        if !self.segments.is_empty() {
             let lists = &self.keys.searched.lists[self.from as usize];
-            lists.borrow_mut().insert(self.key.into(), mem::take(&mut self.stretches));
+            lists.borrow_mut().insert(self.key.into(), mem::take(&mut self.segments));
         }
     }
 }

@@ -99,7 +99,7 @@ impl Keyspace<'_> {
     fn stored_counts(&self, key: &str, kind: CollectionType) -> Result<Option<(Collection, Arc<BlockCounts>)>> {
         let Some(collection) = self.continued(key, self.collection(key, kind)?.as_ref()) else { return Ok(None) };
         let Some(counts) = self.records.block_counts(key, kind)? else { return Ok(None) };
-        Ok(counts.hold_for(&collection, &self.stored(key)?.tally).then_some((collection, counts)))
+        Ok(counts.hold_for(&collection, &self.stored(key)?.element_counts).then_some((collection, counts)))
     }
 
     /// Returns the element with a rank. Sets and hashes have the order of their addresses, and so do members with long names and equal scores.

@@ -22,7 +22,7 @@ const KEY_WEIGHT: usize = 512;
 const ELEMENT_WEIGHT: usize = 128;
 
 /// The notes that make up the state of a stream.
-const STATE_NOTES: [NoteKind; 3] = [NoteKind::State, NoteKind::Archive, NoteKind::Writer];
+const STATE_NOTES: [NoteKind; 3] = [NoteKind::State, NoteKind::OldLanes, NoteKind::Writer];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedKey {

@@ -8,8 +8,8 @@ use super::legacy::{self, LegacyLayer};
 use super::{number, scores, stream};
 use crate::causality::WallMs;
 use crate::types::record::{
-    CollectionType, CompactBytes, Key, KeyStates, Name, NameRange, PlainRecord, RecordCursor, Score, Sibling, Siblings,
-    Tally, Unreadable, Value, join, write_msgpack,
+    CollectionType, CompactBytes, ElementCounts, Key, KeyStates, Name, NameRange, PlainRecord, RecordCursor, Score,
+    Sibling, Siblings, Unreadable, Value, join, write_msgpack,
 };
 
 /// A collection as the record of its key describes it. Its methods read the elements from the same state.
@@ -86,13 +86,13 @@ pub(crate) type Walk<'a> = Box<dyn Iterator<Item = Result<(Name, Option<Element>
 impl Collection {
     /// Returns a collection that shows none of the stored records.
     pub(crate) fn empty(kind: CollectionType) -> Self {
-        Self::whole(kind, WallMs(0), &Tally::default())
+        Self::whole(kind, WallMs(0), &ElementCounts::default())
     }
 
     /// Returns a collection that shows all stored records.
-    pub(super) fn whole(kind: CollectionType, since: WallMs, tally: &Tally) -> Self {
-        let count = tally.records();
-        let notes = tally.notes_since(kind, since);
+    pub(super) fn whole(kind: CollectionType, since: WallMs, element_counts: &ElementCounts) -> Self {
+        let count = element_counts.records();
+        let notes = element_counts.notes_since(kind, since);
         Self {
             kind,
             since,
@@ -106,13 +106,24 @@ impl Collection {
     }
 
     /// Returns the collection of a life, unless the tally shows that it has no element.
-    pub(super) fn stored(kind: CollectionType, since: WallMs, tally: &Tally, legacy: LegacyLayer) -> Option<Self> {
-        let records = tally.records_of(kind);
-        let most = tally.values_since(kind, since) + legacy.len();
+    pub(super) fn stored(
+        kind: CollectionType,
+        since: WallMs,
+        element_counts: &ElementCounts,
+        legacy: LegacyLayer,
+    ) -> Option<Self> {
+        let records = element_counts.records_of(kind);
+        let most = element_counts.values_since(kind, since) + legacy.len();
         let is_exact = records == 0 || !legacy.obscures_count(since);
         let count = is_exact.then_some(most);
-        let has_earlier_life = tally.values_before(kind, since) > 0;
-        (most > 0).then_some(Self { has_earlier_life, count, records, legacy, ..Self::whole(kind, since, tally) })
+        let has_earlier_life = element_counts.values_before(kind, since) > 0;
+        (most > 0).then_some(Self {
+            has_earlier_life,
+            count,
+            records,
+            legacy,
+            ..Self::whole(kind, since, element_counts)
+        })
     }
 
     /// Returns the collection with the last ordinal of its heads.
@@ -166,7 +177,7 @@ impl Collection {
         let mut strings = Vec::from_iter(record.iter().filter(is_string).cloned());
         strings.sort_by_key(|sibling| Reverse(sibling.age()));
         // Increments count on top of the newest string, so that one has not lost.
-        let is_base = |index| index == 0 && record.parts().next().is_some();
+        let is_base = |index| index == 0 && record.shards().next().is_some();
         let has_lost = |(index, sibling): &(usize, Sibling)| {
             !is_base(*index) && matches!(&sibling.value, Value::String(string) if string.as_bytes() != &*field.value)
         };

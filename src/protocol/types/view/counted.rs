@@ -4,7 +4,9 @@
 use super::collection::{Collection, is_of_life};
 use super::{heads, scores};
 use crate::causality::WallMs;
-use crate::types::record::{BlockCounts, CollectionType, MixedMembers, Name, NameRange, Sibling, Siblings, Tally};
+use crate::types::record::{
+    BlockCounts, CollectionType, ElementCounts, MixedMembers, Name, NameRange, Sibling, Siblings,
+};
 
 /// Whether a record is an element for a reader of the life that began at `since`.
 fn is_element(address: &Name, record: &Siblings, since: WallMs) -> bool {
@@ -95,13 +97,13 @@ impl BlockCounts {
     pub fn needed_life(&self, key: &Siblings) -> Option<WallMs> {
         let value = heads::collection(key, self.kind())?;
         let collection = value.collection()?;
-        (collection.count.is_some() && !self.hold_for(collection, &key.tally)).then_some(collection.since)
+        (collection.count.is_some() && !self.hold_for(collection, &key.element_counts)).then_some(collection.since)
     }
 
-    /// Whether these counts of a store are those of the elements that a collection shows. `tally` is that of its key.
-    pub(crate) fn hold_for(&self, collection: &Collection, tally: &Tally) -> bool {
+    /// Whether these counts of a store are those of the elements that a collection shows. `element_counts` is that of its key.
+    pub(crate) fn hold_for(&self, collection: &Collection, element_counts: &ElementCounts) -> bool {
         self.since <= collection.since
-            && collection.count == Some(tally.values_since(collection.kind, self.since))
+            && collection.count == Some(element_counts.values_since(collection.kind, self.since))
             && self.mixed.is_none_or(|mixed| mixed.since >= collection.since)
     }
 }

@@ -12,7 +12,8 @@ use crate::types::record::{DataType, Number, Precision, Sibling, Siblings, Value
 
 /// Iterates over the parts that continue a string.
 fn continuing<'a>(key: &'a Siblings, string: &Sibling) -> impl Iterator<Item = &'a Sibling> {
-    key.iter().filter(|sibling| matches!(&sibling.value, Value::Part(part) if part.continues == Some(string.dot)))
+    key.iter()
+        .filter(|sibling| matches!(&sibling.value, Value::CounterShard(shard) if shard.continues == Some(string.dot)))
 }
 
 /// Whether a sibling is a string on top of which an add has counted.
@@ -22,17 +23,18 @@ pub(super) fn is_continued(key: &Siblings, sibling: &Sibling) -> bool {
 
 /// Returns the string that is the base of a key's parts. On HTTP, a string that no add knew is a value of its own.
 fn base_of(key: &Siblings, port: Port, precision: Precision) -> Option<&Sibling> {
-    key.iter().find_map(|sibling| sibling.value.part())?;
+    key.iter().find_map(|sibling| sibling.value.shard())?;
     let numbers = key.iter().filter(|sibling| sibling.value.base(precision).is_some());
-    let counts = |number: &&Sibling| (port == Port::Redis && !number.meta().ignores_parts) || is_continued(key, number);
+    let counts =
+        |number: &&Sibling| (port == Port::Redis && !number.meta().ignores_shards) || is_continued(key, number);
     numbers.filter(counts).max_by_key(|number| number.age())
 }
 
 /// A wrong clock can misplace a string, which must stay in the life of the parts that continue it.
 fn life_of_continued(key: &Siblings, string: &Sibling) -> Life {
     let own = Life::of_plain(string);
-    match continuing(key, string).map(Life::of_head).max_by_key(|part| (part.since, part.written)) {
-        Some(part) => Life { since: part.since, written: own.written.min(part.written), ..own },
+    match continuing(key, string).map(Life::of_head).max_by_key(|shard| (shard.since, shard.written)) {
+        Some(shard) => Life { since: shard.since, written: own.written.min(shard.written), ..own },
         None => own,
     }
 }
@@ -40,7 +42,7 @@ fn life_of_continued(key: &Siblings, string: &Sibling) -> Life {
 /// Returns what a sibling says as a head of the counter that has this continued string.
 fn life_of_member(key: &Siblings, sibling: &Sibling, continued: Option<Dot>) -> Option<Life> {
     match sibling.value {
-        Value::Part(_) | Value::Renewal(DataType::Counter) => Some(Life::of_head(sibling)),
+        Value::CounterShard(_) | Value::Renewal(DataType::Counter) => Some(Life::of_head(sibling)),
         _ if Some(sibling.dot) == continued => Some(life_of_continued(key, sibling)),
         _ => None,
     }
@@ -49,14 +51,14 @@ fn life_of_member(key: &Siblings, sibling: &Sibling, continued: Option<Dot>) -> 
 /// Parts of earlier lives don't count: they are garbage, whose removal must not change which string is the base.
 fn precision_of_last_life(key: &Siblings, continued: Option<Dot>) -> Precision {
     match Life::last(key.iter().filter_map(|sibling| life_of_member(key, sibling, continued))) {
-        Some(last) => precision_of(key.parts().filter(|part| Life::of_head(part).since >= last.since)),
+        Some(last) => precision_of(key.shards().filter(|shard| Life::of_head(shard).since >= last.since)),
         None => Precision::Whole,
     }
 }
 
 /// Returns the counter of a key. Only [`legacy`] can add a second one.
 pub(super) fn counters(key: &Siblings, port: Port) -> [Option<KeyValue<'_>>; 2] {
-    if key.parts().next().is_none() {
+    if key.shards().next().is_none() {
         return [None, None];
     }
     let precision = precision_of(key.iter());
@@ -67,7 +69,7 @@ pub(super) fn counters(key: &Siblings, port: Port) -> [Option<KeyValue<'_>>; 2] 
     };
     let life_of = |sibling: &Sibling| life_of_member(key, sibling, continued);
     let unknown_base = base.filter(|base| Some(base.dot) != continued);
-    legacy::with_old_parts(key, counter(key, life_of, unknown_base), base, life_of)
+    legacy::with_old_shards(key, counter(key, life_of, unknown_base), base, life_of)
 }
 
 /// `life_of` returns what a sibling says as a head of this counter. `unknown_base` is a base that no add knew.
@@ -85,9 +87,9 @@ pub(super) fn counter<'a>(
             members.push(sibling);
         }
     }
-    let newest_part = members.iter().filter(|member| member.value.is_part()).max_by_key(|part| part.age())?;
+    let newest_shard = members.iter().filter(|member| member.value.is_shard()).max_by_key(|shard| shard.age())?;
     let shown = match number::sum(key, members.iter().copied(), None) {
-        Number::Decimal(sum) if sum.has_fraction() || newest_part.value.is_float_part() => ShownValue::Float(sum),
+        Number::Decimal(sum) if sum.has_fraction() || newest_shard.value.is_float_shard() => ShownValue::Float(sum),
         whole => ShownValue::Counter(whole.truncated()),
     };
     KeyValue::new(Some(shown), members, joined.unwrap_or(own))
@@ -95,10 +97,10 @@ pub(super) fn counter<'a>(
 
 /// A base that no add knew joins the last life of the parts as a whole, or not at all. So both ports agree on which parts are
 /// hidden.
-fn life_with_base(parts: Life, base: &Sibling) -> Option<Life> {
+fn life_with_base(shards: Life, base: &Sibling) -> Option<Life> {
     // A touch of both keeps them in one life, whatever the clocks say.
-    let is_touched = base.expiry.is_set() && base.expiry == parts.expiry;
-    let plain = if is_touched { parts } else { Life::of_plain(base) };
-    let both = Life::last([parts, plain].into_iter())?;
-    (both.since == parts.since.min(plain.since)).then_some(both)
+    let is_touched = base.expiry.is_set() && base.expiry == shards.expiry;
+    let plain = if is_touched { shards } else { Life::of_plain(base) };
+    let both = Life::last([shards, plain].into_iter())?;
+    (both.since == shards.since.min(plain.since)).then_some(both)
 }

@@ -12,8 +12,8 @@ use super::shown::{KeyValue, Port};
 use super::{counter, heads, values};
 use crate::causality::{Dot, WallMs};
 use crate::types::record::{
-    CollectionType, MIN_GRACE_MS, Name, RecordClass, RecordGroup, Removal, RemovalHorizon, RemovalKind, Sibling,
-    Siblings, Tally,
+    CollectionType, ElementCounts, MIN_GRACE_MS, Name, RecordClass, RecordGroup, Removal, RemovalHorizon, RemovalKind,
+    Sibling, Siblings,
 };
 
 #[derive(Clone, Copy, PartialEq)]
@@ -50,23 +50,23 @@ impl Garbage {
         }
     }
 
-    fn takes_from_key(self, key: &Siblings, sibling: &Sibling, tally: &Tally) -> bool {
+    fn takes_from_key(self, key: &Siblings, sibling: &Sibling, element_counts: &ElementCounts) -> bool {
         match self {
             Self::Sibling(dot) => dot == sibling.dot,
             Self::Lives { kind, before } if sibling.value.collection_type() == Some(kind) => {
-                let has_elements = tally.values_before(kind, before) > 0;
+                let has_elements = element_counts.values_before(kind, before) > 0;
                 let is_spent = !has_elements && heads::life(key, sibling).is_none_or(|life| life.since < before);
                 legacy::is_garbage(key, sibling, before, has_elements).unwrap_or(is_spent)
             }
             Self::Lives { .. } | Self::Tombstones(..) | Self::Session => false,
-            Self::Cleared(clearing) => clearing.takes_head(sibling, tally),
+            Self::Cleared(clearing) => clearing.takes_head(sibling, element_counts),
         }
     }
 }
 
 /// Returns the first removal that a key needs.
 pub(super) fn first_removal(key: &Siblings) -> Option<Removal> {
-    let unless_session = |kind| if key.births.is_empty() { kind } else { RemovalKind::Sessions };
+    let unless_session = |kind| if key.creation_dots.is_empty() { kind } else { RemovalKind::Sessions };
     let first = if let Some(only) = key.only_value() {
         Removal {
             kind: unless_session(RemovalKind::Values),
@@ -118,10 +118,12 @@ impl DueGarbage {
     }
 
     /// Whether it has entries of a stream that this tally counts.
-    pub(crate) fn takes_entries_of(&self, tally: &Tally) -> bool {
+    pub(crate) fn takes_entries_of(&self, element_counts: &ElementCounts) -> bool {
         self.0.iter().any(|garbage| {
             let Garbage::Lives { kind: kind @ CollectionType::Stream, before } = *garbage else { return false };
-            tally.groups_of(kind).any(|group| matches!(group.class, RecordClass::Live(since) if since < before))
+            element_counts
+                .groups_of(kind)
+                .any(|group| matches!(group.class, RecordClass::Live(since) if since < before))
         })
     }
 
@@ -140,9 +142,9 @@ impl DueGarbage {
         self.0.iter().any(|garbage| garbage.takes_element(name, record, sibling))
     }
 
-    /// Whether a sibling of the key may be removed by an entry that leaves the elements of `tally`.
-    pub(crate) fn takes_from_key(&self, key: &Siblings, sibling: &Sibling, tally: &Tally) -> bool {
-        self.0.iter().any(|garbage| garbage.takes_from_key(key, sibling, tally))
+    /// Whether a sibling of the key may be removed by an entry that leaves the elements of `element_counts`.
+    pub(crate) fn takes_from_key(&self, key: &Siblings, sibling: &Sibling, element_counts: &ElementCounts) -> bool {
+        self.0.iter().any(|garbage| garbage.takes_from_key(key, sibling, element_counts))
     }
 }
 
@@ -175,7 +177,7 @@ impl<'a> GarbageSchedule<'a> {
             schedule.add_hidden_lives(kind, &values);
         }
         schedule.add_tombstones();
-        for clearing in Clearing::all(&key.tally) {
+        for clearing in Clearing::all(&key.element_counts) {
             schedule.add(clearing.through, Garbage::Cleared(clearing));
         }
         schedule
@@ -268,10 +270,10 @@ impl<'a> GarbageSchedule<'a> {
         let key = self.key;
         if let Some(value) = values.iter().find(|value| value.newest.value.collection_type() == Some(kind)) {
             let before = value.life.since;
-            if key.heads(kind).any(|head| !value.has(head)) || key.tally.values_before(kind, before) > 0 {
+            if key.heads(kind).any(|head| !value.has(head)) || key.element_counts.values_before(kind, before) > 0 {
                 self.add(before.plus(MIN_GRACE_MS), Garbage::Lives { kind, before });
             }
-        } else if key.heads(kind).next().is_some() || key.tally.values(kind) > 0 {
+        } else if key.heads(kind).next().is_some() || key.element_counts.values(kind) > 0 {
             let at = heads::last_write(key, kind).plus(MIN_GRACE_MS);
             self.add(at, Garbage::Lives { kind, before: WallMs::NEVER });
         }
@@ -280,19 +282,19 @@ impl<'a> GarbageSchedule<'a> {
     /// Adds the tombstones of the elements. Those of the key stay until it has no records of elements.
     fn add_tombstones(&mut self) {
         let key = self.key;
-        for &RecordGroup { kind, class, .. } in key.tally.groups() {
+        for &RecordGroup { kind, class, .. } in key.element_counts.groups() {
             if let RecordClass::Dead(at) = class
                 && !legacy::needs_tombstones(key)
             {
                 self.add(at, Garbage::Tombstones(kind, class));
             }
         }
-        if !key.tally.is_empty() {
+        if !key.element_counts.is_empty() {
             return;
         }
         for tombstone in key.iter().filter(|sibling| sibling.value.is_tombstone()) {
             let resets = tombstone.meta().resets.iter();
-            let needed = resets.map(|reset| if key.has_part_of(reset) { WallMs::NEVER } else { reset.kept_until() });
+            let needed = resets.map(|reset| if key.has_shard_of(reset) { WallMs::NEVER } else { reset.kept_until() });
             self.add(needed.max().unwrap_or(tombstone.meta().written), Garbage::Sibling(tombstone.dot));
         }
     }

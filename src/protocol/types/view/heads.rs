@@ -18,7 +18,10 @@ fn last_life(key: &Siblings, kind: CollectionType) -> Option<Life> {
 
 /// Returns when a collection of this type was last written or deleted, as far as the key tells.
 pub(super) fn last_write(key: &Siblings, kind: CollectionType) -> WallMs {
-    last_life(key, kind).map(|life| life.written).max(legacy::cleared_through(&key.tally, kind)).unwrap_or_default()
+    last_life(key, kind)
+        .map(|life| life.written)
+        .max(legacy::cleared_through(&key.element_counts, kind))
+        .unwrap_or_default()
 }
 
 fn belongs_to(key: &Siblings, head: &Sibling, last: Life) -> bool {
@@ -29,7 +32,8 @@ fn belongs_to(key: &Siblings, head: &Sibling, last: Life) -> bool {
 pub(super) fn collection(key: &Siblings, kind: CollectionType) -> Option<KeyValue<'_>> {
     let life = last_life(key, kind)?;
     let heads: Vec<_> = key.heads(kind).filter(|head| belongs_to(key, head, life)).collect();
-    let mut collection = Collection::stored(kind, life.since, &key.tally, LegacyLayer::new(&key.tally, kind, &heads))?;
+    let mut collection =
+        Collection::stored(kind, life.since, &key.element_counts, LegacyLayer::new(&key.element_counts, kind, &heads))?;
     // The tally does not count the hidden values of an element that is shown.
     collection.has_earlier_life |= key.heads(kind).count() > heads.len();
     KeyValue::new(Some(ShownValue::Collection(collection.numbered_by(&heads))), heads, life)
@@ -41,13 +45,13 @@ pub(crate) fn only_head(key: &Siblings) -> Option<&Sibling> {
     let head = key.sole()?;
     let Value::Head(kind) = head.value else { return None };
     let since = Some(head.meta().since);
-    let is_whole = key.tally.groups().iter().all(|group| group.kind == kind && group.class.since() == since);
-    (is_whole && !key.tally.is_empty()).then_some(head)
+    let is_whole = key.element_counts.groups().iter().all(|group| group.kind == kind && group.class.since() == since);
+    (is_whole && !key.element_counts.is_empty()).then_some(head)
 }
 
 /// Returns the [only head](only_head) of a key, and its collection.
 pub(crate) fn only_collection(key: &Siblings) -> Option<(&Sibling, Collection)> {
     let head = only_head(key)?;
-    let collection = Collection::whole(head.value.collection_type()?, head.meta().since, &key.tally);
+    let collection = Collection::whole(head.value.collection_type()?, head.meta().since, &key.element_counts);
     Some((head, collection.numbered_by(&[head])))
 }

@@ -98,7 +98,7 @@ impl Siblings {
 
     /// Returns the sum that HTTP shows, if the key has a counter.
     pub fn sum(&self, now: WallMs) -> Option<Number> {
-        self.parts().next()?;
+        self.shards().next()?;
         values::on_http(self, now).find(KeyValue::is_counter)?.number(Precision::Decimal)
     }
 

@@ -100,7 +100,7 @@ impl KeyEvent {
             (_, Some(Cause::Pop(End::First)), _) => "zpopmin",
             (_, Some(Cause::Pop(End::Last)), _) => "zpopmax",
             _ if element.is_removal() => removed.name,
-            (_, _, Some(Value::Part(_))) => "zincr",
+            (_, _, Some(Value::CounterShard(_))) => "zincr",
             (CollectionType::List, None, _) if element.replaces.is_empty() => "linsert",
             (CollectionType::List, None, _) => "lset",
             _ => written.name,
@@ -178,7 +178,7 @@ impl KeyTransition<'_> {
             events.extend(self.entry.replaces.iter().any(|dot| !shown.contains(dot)).then_some(KeyEvent::PFADD));
         } else if is_heartbeat || (is_shown && self.entry.value.as_ref().is_some_and(Value::is_string)) {
             events.push(KeyEvent::SET);
-        } else if is_shown && self.entry.value.as_ref().is_some_and(Value::is_float_part) {
+        } else if is_shown && self.entry.value.as_ref().is_some_and(Value::is_float_shard) {
             events.push(KeyEvent::INCRBYFLOAT);
         } else if is_shown && self.entry.is_add() {
             events.push(KeyEvent::INCRBY);
@@ -301,8 +301,8 @@ impl ElementEffects {
         let mut effects = Self { deletes_many: entry.removal_of(kind).is_some(), ..Self::default() };
         for element in entry.elements.iter().filter(|element| element.name.kind() == kind) {
             match &element.value {
-                Some(Value::Part(part)) if part.is_float => effects.increments_float = is_shown,
-                Some(Value::Part(_)) => effects.increments_whole = is_shown,
+                Some(Value::CounterShard(shard)) if shard.is_float => effects.increments_float = is_shown,
+                Some(Value::CounterShard(_)) => effects.increments_whole = is_shown,
                 Some(Value::String(_)) => effects.assigns = is_shown,
                 Some(Value::Member) => effects.adds = is_shown,
                 None | Some(Value::Tombstone) => effects.deletes = is_shown,

@@ -12,7 +12,7 @@
 
 use super::legacy;
 use crate::causality::{Dot, Hlc};
-use crate::types::record::{CompactBytes, Number, Part, Precision, Reset, Sibling, Siblings};
+use crate::types::record::{CompactBytes, CounterShard, Number, Precision, Reset, Sibling, Siblings};
 
 #[derive(Clone, Copy)]
 pub(super) struct WrittenNumber {
@@ -28,8 +28,8 @@ pub(super) fn newer(one: Option<WrittenNumber>, other: Option<WrittenNumber>) ->
 
 /// Returns the greatest precision of the parts among some siblings.
 pub(crate) fn precision_of<'a>(siblings: impl Iterator<Item = &'a Sibling>) -> Precision {
-    let parts = siblings.filter_map(|sibling| sibling.value.part());
-    parts.map(|part| part.total.precision()).fold(Precision::Whole, Precision::max)
+    let shards = siblings.filter_map(|sibling| sibling.value.shard());
+    shards.map(|shard| shard.total.precision()).fold(Precision::Whole, Precision::max)
 }
 
 /// The resets of a record, sorted by origin for binary search. A record has a part for each process that has added, so a scan of
@@ -39,23 +39,23 @@ pub(super) struct RecordResets<'a>(Vec<&'a Reset>);
 impl<'a> RecordResets<'a> {
     pub(super) fn of(record: &'a Siblings) -> Self {
         let mut resets = Vec::from_iter(record.resets());
-        resets.sort_by_key(|reset| reset.part.origin);
+        resets.sort_by_key(|reset| reset.shard.origin);
         Self(resets)
     }
 
     /// Returns the total of a part's run that resets have undone, if any has. Of several resets, the one for the newest part counts.
-    pub(super) fn undone(&self, dot: Dot, part: &Part) -> Option<Number> {
-        let first = self.0.partition_point(|reset| reset.part.origin < dot.origin);
-        let of_origin = self.0[first..].iter().take_while(|reset| reset.part.origin == dot.origin);
-        Some(of_origin.filter(|reset| reset.concerns(dot, part)).max_by_key(|reset| reset.part.counter)?.total)
+    pub(super) fn undone(&self, dot: Dot, shard: &CounterShard) -> Option<Number> {
+        let first = self.0.partition_point(|reset| reset.shard.origin < dot.origin);
+        let of_origin = self.0[first..].iter().take_while(|reset| reset.shard.origin == dot.origin);
+        Some(of_origin.filter(|reset| reset.concerns(dot, shard)).max_by_key(|reset| reset.shard.counter)?.total)
     }
 
-    /// Returns the base that a part [carries](Part::base), unless a reset has undone it.
+    /// Returns the base that a part [carries](CounterShard::base), unless a reset has undone it.
     pub(super) fn carried_base(&self, sibling: &Sibling) -> Option<WrittenNumber> {
-        let part = sibling.value.part()?;
-        let (hlc, number) = part.base?;
-        let base = WrittenNumber { hlc, dot: Some(sibling.dot.origin.dot(part.run)), number };
-        self.undone(sibling.dot, part).is_none().then_some(base)
+        let shard = sibling.value.shard()?;
+        let (hlc, number) = shard.base?;
+        let base = WrittenNumber { hlc, dot: Some(sibling.dot.origin.dot(shard.run)), number };
+        self.undone(sibling.dot, shard).is_none().then_some(base)
     }
 }
 
@@ -69,12 +69,12 @@ pub(super) fn sum<'a>(
     let resets = RecordResets::of(record);
     let mut sum = Number::ZERO;
     for member in members {
-        if let Some(part) = member.value.part() {
-            sum = sum + part.total - resets.undone(member.dot, part).unwrap_or(Number::ZERO);
+        if let Some(shard) = member.value.shard() {
+            sum = sum + shard.total - resets.undone(member.dot, shard).unwrap_or(Number::ZERO);
             base = newer(base, resets.carried_base(member));
         } else if let Some(number) = member.value.base(precision) {
             base = newer(base, Some(WrittenNumber { hlc: member.hlc, dot: Some(member.dot), number }));
-        } else if let Some(total) = legacy::old_part(&member.value) {
+        } else if let Some(total) = legacy::old_shard(&member.value) {
             sum = sum + Number::Whole(total);
         }
     }
@@ -89,8 +89,8 @@ pub(super) fn element_value<'a>(
     base: Option<WrittenNumber>,
 ) -> Option<CompactBytes> {
     let newest = &shown.clone().max_by_key(|sibling| sibling.age())?.value;
-    let has_parts = shown.clone().any(|sibling| sibling.value.is_part());
-    if has_parts && (newest.is_part() || newest.base(precision_of(shown.clone())).is_some()) {
+    let has_shards = shown.clone().any(|sibling| sibling.value.is_shard());
+    if has_shards && (newest.is_shard() || newest.base(precision_of(shown.clone())).is_some()) {
         return Some(sum(record, shown, base).to_string().as_bytes().into());
     }
     Some(newest.string().map(|string| string.clone().into_bytes().into()).unwrap_or_default())

@@ -1,10 +1,10 @@
-//! Decides which parts of a record go into an [archive](crate::types::PartArchive). Readers must see no difference.
+//! Decides which parts of a record go into an [archive](crate::types::PackedShards). Readers must see no difference.
 
 use std::collections::BTreeMap;
 
 use super::number::RecordResets;
 use super::scores::ScoreChange;
-use crate::types::record::{CollectionType, Meta, Name, Number, Part, PartArchive, Sibling, Siblings, Value};
+use crate::types::record::{CollectionType, CounterShard, Meta, Name, Number, PackedShards, Sibling, Siblings, Value};
 
 impl Siblings {
     /// Packs the old parts of a key, or of the `element` with this address. A new archive gets at least `least` parts.
@@ -13,14 +13,15 @@ impl Siblings {
             return;
         }
         let is_score = element.is_some_and(|name| name.kind() == CollectionType::SortedSet);
-        let (mut old, mut kept) = self.split_off_old_parts();
+        let (mut old, mut kept) = self.split_off_old_shards();
         let mut has_packed = false;
         while let Some(first) = old.first().copied() {
-            let alike = Vec::from_iter(old.extract_if(.., |part| part.is_like(first)));
-            let is_enough = alike.len() >= least || (alike.len() > 1 && alike.iter().any(|it| it.archive().is_some()));
+            let alike = Vec::from_iter(old.extract_if(.., |shard| shard.is_like(first)));
+            let is_enough =
+                alike.len() >= least || (alike.len() > 1 && alike.iter().any(|it| it.packed_shards().is_some()));
             match is_enough.then(|| packed(&alike, is_score)).flatten() {
-                Some(archive) => {
-                    kept.push(archive);
+                Some(packed_shards) => {
+                    kept.push(packed_shards);
                     has_packed = true;
                 }
                 None => kept.extend(alike.into_iter().cloned()),
@@ -33,15 +34,15 @@ impl Siblings {
 
     /// Returns the parts that may be packed, and all other siblings. Each node's last part stays unpacked: the node may add to
     /// it again.
-    fn split_off_old_parts(&self) -> (Vec<&Sibling>, Vec<Sibling>) {
-        let loose = self.parts().filter(|part| part.archive().is_none());
-        let last_of_node = BTreeMap::from_iter(loose.map(|part| (part.dot.origin.node, part.dot)));
+    fn split_off_old_shards(&self) -> (Vec<&Sibling>, Vec<Sibling>) {
+        let loose = self.shards().filter(|shard| shard.packed_shards().is_none());
+        let last_of_node = BTreeMap::from_iter(loose.map(|shard| (shard.dot.origin.node, shard.dot)));
         let resets = RecordResets::of(self);
         let (old, others): (Vec<_>, Vec<_>) = self.iter().partition(|sibling| {
-            let Some(part) = sibling.value.part() else { return false };
-            let is_plain = part.base.is_none() && sibling.meta().resets.is_empty();
+            let Some(shard) = sibling.value.shard() else { return false };
+            let is_plain = shard.base.is_none() && sibling.meta().resets.is_empty();
             let is_last = last_of_node.get(&sibling.dot.origin.node) == Some(&sibling.dot);
-            is_plain && !is_last && resets.undone(sibling.dot, part).is_none()
+            is_plain && !is_last && resets.undone(sibling.dot, shard).is_none()
         });
         (old, others.into_iter().cloned().collect())
     }
@@ -49,16 +50,17 @@ impl Siblings {
 
 /// Returns the sibling that stands for parts that are alike; `None` if no part can hold their sum.
 fn packed(alike: &[&Sibling], is_score: bool) -> Option<Sibling> {
-    let totals = alike.iter().filter_map(|sibling| Some(sibling.value.part()?.total));
+    let totals = alike.iter().filter_map(|sibling| Some(sibling.value.shard()?.total));
     let total = if is_score { ScoreChange::exact_sum(totals)? } else { totals.fold(Number::ZERO, |sum, it| sum + it) };
-    let mut parts = Vec::from_iter(alike.iter().flat_map(|sibling| sibling.unpacked().into_owned()));
-    parts.sort_by_key(|part| part.arrival);
-    let newest = parts.iter().max_by_key(|part| part.age())?;
-    let written = parts.iter().map(|part| part.meta().written).max()?;
-    let part = Part { total, archive: Some(PartArchive::of(&parts).into()), ..newest.value.part()?.clone() };
+    let mut shards = Vec::from_iter(alike.iter().flat_map(|sibling| sibling.unpacked().into_owned()));
+    shards.sort_by_key(|shard| shard.arrival);
+    let newest = shards.iter().max_by_key(|shard| shard.age())?;
+    let written = shards.iter().map(|shard| shard.meta().written).max()?;
+    let shard =
+        CounterShard { total, packed_shards: Some(PackedShards::of(&shards).into()), ..newest.value.shard()?.clone() };
     Some(Sibling {
-        arrival: parts.last()?.arrival,
-        value: Value::Part(part.into()),
+        arrival: shards.last()?.arrival,
+        value: Value::CounterShard(shard.into()),
         meta: Meta { written, ..newest.meta().clone() }.shared(),
         ..*newest
     })
@@ -75,11 +77,11 @@ mod tests {
 
     /// Returns a part for each change of a score. Each is of another start of one of three nodes.
     fn record_of(changes: &[(u64, ScoreChange)]) -> Siblings {
-        let part = |(number, (incarnation, change)): (u64, &(u64, ScoreChange))| {
+        let shard = |(number, (incarnation, change)): (u64, &(u64, ScoreChange))| {
             let dot = Origin::new(NodeId(number as u32 % 3), Incarnation(*incarnation)).dot(number + 1);
-            Sibling::new(dot, Hlc(number), number, Value::Part(change.added_to(Part::empty(1)).into()))
+            Sibling::new(dot, Hlc(number), number, Value::CounterShard(change.added_to(CounterShard::empty(1)).into()))
         };
-        Siblings::new((0..).zip(changes).map(part).collect())
+        Siblings::new((0..).zip(changes).map(shard).collect())
     }
 
     proptest! {

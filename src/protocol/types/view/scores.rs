@@ -1,10 +1,10 @@
 //! Scores. The record of a member holds its score as the record of a field holds a number: the newest written score,
-//! plus a [part](crate::types::Part) for each origin that added.
+//! plus a [part](crate::types::CounterShard) for each origin that added.
 //!
 //! Rounding must not depend on the order of additions, and one node must get the scores of Redis. So a part holds by how much
 //! its origin has changed the score, as two `f64` whose sum is exact, and readers round only once.
 //!
-//! The *score index* orders the members. It is local, like the [tally](crate::types::Tally): whoever stores the record of a
+//! The *score index* orders the members. It is local, like the [tally](crate::types::ElementCounts): whoever stores the record of a
 //! member also stores its [`score_index_changes`]. Which siblings count depends on the key's life, which a member's record
 //! can't tell. So the index lists a member once for each life in its record, and readers skip the scores that are not shown.
 //! Most members have one life. The index then holds only their [sum](summed), so a range costs the same after any number of restarts.
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use super::number::{RecordResets, WrittenNumber, newer};
 use crate::types::record::CollectionType::SortedSet;
-use crate::types::record::{Meta, Name, Number, Part, RecordChange, Score, Sibling, Siblings, Value};
+use crate::types::record::{CounterShard, Meta, Name, Number, RecordChange, Score, Sibling, Siblings, Value};
 
 /// A sum of `f64` without rounding: an expansion, as in Shewchuk, "Adaptive Precision Floating-Point Arithmetic", 1997. Its
 /// terms don't overlap, and the least comes first.
@@ -83,8 +83,8 @@ impl ScoreChange {
         sum.is_zero().then(|| change.to_total())
     }
 
-    pub(crate) fn added_to(self, part: Part) -> Part {
-        Part { total: Self::of_total(part.total).plus(self).to_total(), ..part }
+    pub(crate) fn added_to(self, shard: CounterShard) -> CounterShard {
+        CounterShard { total: Self::of_total(shard.total).plus(self).to_total(), ..shard }
     }
 
     fn negated(self) -> Self {
@@ -118,8 +118,8 @@ pub(super) fn score(record: &Siblings, counts: impl Fn(&Sibling) -> bool) -> Opt
         return counts(only).then_some(*score);
     }
     // A fast path: most members of a leaderboard have only the part of one origin.
-    if let [only @ Sibling { value: Value::Part(part), .. }] = record.as_slice()
-        && let Part { total, base: None, archive: None, .. } = **part
+    if let [only @ Sibling { value: Value::CounterShard(shard), .. }] = record.as_slice()
+        && let CounterShard { total, base: None, packed_shards: None, .. } = **shard
         && only.meta().resets.is_empty()
         && let ScoreChange { high, low } = ScoreChange::of_total(total)
         && (high + low).is_finite()
@@ -147,9 +147,9 @@ fn rounded_score(record: &Siblings, counts: &impl Fn(&Sibling) -> bool) -> Optio
         if let Value::Score(score) = sibling.value {
             let number = ScoreChange::base(score);
             newest = newer(newest, Some(WrittenNumber { hlc: sibling.hlc, dot: Some(sibling.dot), number }));
-        } else if let Some(part) = sibling.value.part() {
-            ScoreChange::of_total(part.total).add_to(&mut sum);
-            if let Some(total) = resets.undone(sibling.dot, part) {
+        } else if let Some(shard) = sibling.value.shard() {
+            ScoreChange::of_total(shard.total).add_to(&mut sum);
+            if let Some(total) = resets.undone(sibling.dot, shard) {
                 ScoreChange::of_total(total).negated().add_to(&mut sum);
             }
             newest = newer(newest, resets.carried_base(sibling));
@@ -239,15 +239,15 @@ mod tests {
 
     proptest! {
         #[test]
-        fn score_of_one_part_is_its_rounded_sum(high in number(), low in number()) {
-            let part = Part { total: ScoreChange { high, low }.to_total(), ..Part::empty(1) };
+        fn score_of_one_shard_is_its_rounded_sum(high in number(), low in number()) {
+            let shard = CounterShard { total: ScoreChange { high, low }.to_total(), ..CounterShard::empty(1) };
             let dot = Origin::new(NodeId(0), Incarnation(1)).dot(1);
-            let record = Siblings::from(Sibling::new(dot, Hlc(1), 1, Value::Part(part.into())));
+            let record = Siblings::from(Sibling::new(dot, Hlc(1), 1, Value::CounterShard(shard.into())));
             prop_assert_eq!(score(&record, |_| true), rounded_score(&record, &|_| true).map(|(score, _)| score));
         }
 
         #[test]
-        fn base_and_part_give_the_sum_of_one_node(base in number(), amounts in prop::collection::vec(number(), 1..200)) {
+        fn base_and_shard_give_the_sum_of_one_node(base in number(), amounts in prop::collection::vec(number(), 1..200)) {
             let mut score = base;
             let mut total = Number::ZERO;
             for amount in amounts {

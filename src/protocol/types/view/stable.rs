@@ -31,7 +31,7 @@ impl StableOps {
 
     /// Whether a sibling of a record is a tombstone that no node needs any more.
     pub fn is_spent(&self, record: &Siblings, sibling: &Sibling) -> bool {
-        let is_spent = |reset: &Reset| self.writers.contains(&reset.part.origin) && !record.has_part_of(reset);
+        let is_spent = |reset: &Reset| self.writers.contains(&reset.shard.origin) && !record.has_shard_of(reset);
         sibling.value.is_tombstone() && self.has(sibling.dot) && sibling.meta().resets.iter().all(is_spent)
     }
 }

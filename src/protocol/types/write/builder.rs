@@ -13,8 +13,8 @@ use super::seen::ClientKnowledge;
 use super::session::{self, SessionWrite};
 use crate::causality::Dot;
 use crate::types::record::{
-    BulkRemoval, ElementEntry, Entry, Expiry, Key, KeyStates, Meta, Name, Sibling, Siblings, Tally, Ttl, Unreadable,
-    Value,
+    BulkRemoval, ElementCounts, ElementEntry, Entry, Expiry, Key, KeyStates, Meta, Name, Sibling, Siblings, Ttl,
+    Unreadable, Value,
 };
 use crate::types::view::{KeyValue, Port, values};
 
@@ -124,8 +124,8 @@ impl<'a> EntryBuilder<'a> {
 
     /// Returns the tally after an entry that only removes elements. It still counts what a bulk removal takes, unless
     /// that is [total](BulkRemoval::is_total).
-    pub(super) fn tally_after(&self) -> Tally {
-        let mut tally = self.siblings.tally.clone();
+    pub(super) fn element_counts_after(&self) -> ElementCounts {
+        let mut element_counts = self.siblings.element_counts.clone();
         for (element, before) in self.elements.iter().zip(&self.before) {
             debug_assert!(element.is_removal());
             let mut after = before.except(&element.replaces);
@@ -134,14 +134,14 @@ impl<'a> EntryBuilder<'a> {
                 after.push(Sibling { value: value.clone(), meta: element.meta.clone(), ..*any });
             }
             let name = &element.name;
-            tally.change(name.kind(), before.class(name), Siblings::new(after).class(name));
+            element_counts.change(name.kind(), before.class(name), Siblings::new(after).class(name));
         }
         for removal in self.removals.iter().filter(|removal| removal.is_total) {
-            for group in tally.value_groups(removal.kind) {
-                tally.subtract(group);
+            for group in element_counts.value_groups(removal.kind) {
+                element_counts.subtract(group);
             }
         }
-        tally
+        element_counts
     }
 
     pub(super) fn finish(
@@ -156,7 +156,7 @@ impl<'a> EntryBuilder<'a> {
             meta,
             elements: self.elements,
             removals: self.removals,
-            births: self.session.of_value(self.siblings, &value),
+            creation_dots: self.session.of_value(self.siblings, &value),
             ..Entry::new(self.key, Some(value), replaces)
         };
         PreparedEntry { entry, elements: self.before, notes: self.notes, sum: None }
@@ -164,16 +164,16 @@ impl<'a> EntryBuilder<'a> {
 
     /// Finishes an entry that makes its key disappear.
     pub(super) fn finish_delete(self, replacement: Replacement) -> PreparedEntry {
-        let births = session::of_delete(self.siblings);
+        let creation_dots = session::of_delete(self.siblings);
         let mut prepared = self.finish_removal(replacement);
-        prepared.entry.births = births;
+        prepared.entry.creation_dots = creation_dots;
         prepared
     }
 
     /// Finishes an entry without a value.
     pub(crate) fn finish_removal(self, Replacement { dots, resets }: Replacement) -> PreparedEntry {
         let adds_records = self.elements.iter().any(|element| element.value.is_some());
-        if adds_records || !resets.is_empty() || (!dots.is_empty() && !self.tally_after().is_empty()) {
+        if adds_records || !resets.is_empty() || (!dots.is_empty() && !self.element_counts_after().is_empty()) {
             let meta = Meta { written: self.next.now, resets, ..Meta::default() };
             return self.finish(Value::Tombstone, Expiry::UNSET, dots, meta.shared());
         }

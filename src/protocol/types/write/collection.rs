@@ -9,7 +9,7 @@ use super::next_op::{NextOp, Replacement};
 use super::removal::remove_collections;
 use crate::causality::Hlc;
 use crate::types::record::{
-    CollectionType, ElementEntry, Expiry, Meta, Name, Part, Score, Sibling, Siblings, Unreadable, Value,
+    CollectionType, CounterShard, ElementEntry, Expiry, Meta, Name, Score, Sibling, Siblings, Unreadable, Value,
 };
 use crate::types::view::{Collection, KeyValue, ScoreChange};
 
@@ -95,10 +95,10 @@ fn element_entry(
 ) -> ElementEntry {
     let (value, Replacement { dots, resets }) = match (change.edit, continued) {
         (ElementEdit::Add(amount), Some(collection)) => {
-            increment(next, collection, &change.stored, |part| part.plus(amount))
+            increment(next, collection, &change.stored, |shard| shard.plus(amount))
         }
         (ElementEdit::AddScore(amount), Some(collection)) => {
-            increment(next, collection, &change.stored, |part| amount.added_to(part))
+            increment(next, collection, &change.stored, |shard| amount.added_to(shard))
         }
         // A note replaces only the shown values, which it has merged. A late renewal can show the hidden ones again.
         (_, Some(stream)) if address.is_note() && change.value.is_some() => {
@@ -124,26 +124,26 @@ fn increment(
     next: NextOp,
     collection: &Collection,
     stored: &Siblings,
-    add: impl FnOnce(Part) -> Part,
+    add: impl FnOnce(CounterShard) -> CounterShard,
 ) -> (Option<Value>, Replacement) {
-    let stored = &*next.with_own_part(stored);
+    let stored = &*next.with_own_shard(stored);
     let is_shown = |sibling: &Sibling| collection.shows(sibling) && sibling.meta().name.as_ref() == stored.long_name();
-    let own = next.own_part(stored.iter().filter(|sibling| is_shown(sibling)));
-    let part = Value::Part(add(own).into());
+    let own = next.own_shard(stored.iter().filter(|sibling| is_shown(sibling)));
+    let shard = Value::CounterShard(add(own).into());
     let is_hidden = |sibling: &Sibling| !is_shown(sibling) && !sibling.value.is_tombstone();
-    (Some(part), next.replace(stored, |sibling| next.is_own_part(sibling) || is_hidden(sibling)))
+    (Some(shard), next.replace(stored, |sibling| next.is_own_shard(sibling) || is_hidden(sibling)))
 }
 
 /// Returns the value that replaces all siblings of an element; `None` for a removal.
 fn written_value(next: NextOp, kind: CollectionType, change: &ElementChange) -> Option<Value> {
     let bytes = change.value.as_deref()?;
     Some(match (change.edit, kind) {
-        (ElementEdit::Add(amount), _) => next.restarted_part(Restart { base: None, amount }),
-        (ElementEdit::AddScore(change), _) => next.restarted_part(Restart { base: None, amount: change.to_total() }),
+        (ElementEdit::Add(amount), _) => next.restarted_shard(Restart { base: None, amount }),
+        (ElementEdit::AddScore(change), _) => next.restarted_shard(Restart { base: None, amount: change.to_total() }),
         (ElementEdit::RestartScore { base, change }, _) => {
-            next.restarted_part(Restart { base: base.map(ScoreChange::base), amount: change.to_total() })
+            next.restarted_shard(Restart { base: base.map(ScoreChange::base), amount: change.to_total() })
         }
-        (ElementEdit::Restart(restart), _) => next.restarted_part(restart),
+        (ElementEdit::Restart(restart), _) => next.restarted_shard(restart),
         (ElementEdit::Write, CollectionType::Hash | CollectionType::List | CollectionType::Stream) => {
             Value::from_bytes(bytes)
         }

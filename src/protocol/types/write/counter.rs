@@ -4,7 +4,7 @@ use super::builder::{EntryBuilder, PreparedEntry};
 use super::change::{Add, ChangeError, ExpiryChange, Restart};
 use super::next_op::Replacement;
 use super::removal::remove_collections;
-use crate::types::record::{Expiry, Meta, Part, Unreadable, Value};
+use crate::types::record::{CounterShard, Expiry, Meta, Unreadable, Value};
 use crate::types::view::KeyValue;
 
 /// Returns the number that an add continues; `None` if it begins the key anew.
@@ -29,16 +29,21 @@ pub(super) fn add(mut entry: EntryBuilder<'_>, add: Add) -> Result<PreparedEntry
     };
     remove_collections(&mut entry, None)?;
     let members = value.members.iter().copied();
-    let part = next.own_part(members.clone()).plus(amount);
+    let shard = next.own_shard(members.clone()).plus(amount);
     let strings = members.filter(|member| member.value.is_string());
     let base = strings.max_by_key(|string| string.age()).map(|string| string.dot);
     let Replacement { dots, resets } = next.replace(entry.siblings, |sibling| {
-        let is_other_part = sibling.value.is_part() && value.has(sibling) && !next.is_own_part(sibling);
-        !is_other_part && Some(sibling.dot) != base
+        let is_other_shard = sibling.value.is_shard() && value.has(sibling) && !next.is_own_shard(sibling);
+        !is_other_shard && Some(sibling.dot) != base
     });
     let meta = Meta { resets, ..entry.times_after(&value) };
     let expiry = entry.expiry_after(&value, ttl);
-    let mut prepared = entry.finish(Value::Part(Part { continues: base, ..part }.into()), expiry, dots, meta.shared());
+    let mut prepared = entry.finish(
+        Value::CounterShard(CounterShard { continues: base, ..shard }.into()),
+        expiry,
+        dots,
+        meta.shared(),
+    );
     prepared.sum = value.number(amount.precision()).map(|sum| (sum + amount).truncated());
     if ttl.is_some() {
         prepared.touch(value.members);
@@ -57,6 +62,6 @@ pub(super) fn restart(
     let next = entry.next;
     let Replacement { dots, resets } = next.replace_all(entry.siblings);
     let meta = Meta { since: next.now, written: next.now, resets, ..Meta::default() };
-    let prepared = entry.finish(next.restarted_part(restart), next.expiry_of(expiry), dots, meta.shared());
+    let prepared = entry.finish(next.restarted_shard(restart), next.expiry_of(expiry), dots, meta.shared());
     Ok(PreparedEntry { sum: Some(restart.sum().truncated()), ..prepared })
 }

@@ -23,7 +23,7 @@ pub(super) fn remove(
         return super::key::delete(entry).map(Some);
     }
     for kind in CollectionType::ALL.into_iter().filter(|kind| garbage.takes_all(*kind)) {
-        if key.tally.values(kind) > names.len() as u64 {
+        if key.element_counts.values(kind) > names.len() as u64 {
             removal::remove_expired(&mut entry, kind)?;
             names.retain(|name| name.kind() != kind);
         }
@@ -34,25 +34,25 @@ pub(super) fn remove(
     }
     // The notes of a stream go last. An entry may have arrived since the names were found. If a late renewal shows that entry
     // again, consumer groups need the notes to find it.
-    if !notes.is_empty() && !garbage.takes_entries_of(&entry.tally_after()) {
+    if !notes.is_empty() && !garbage.takes_entries_of(&entry.element_counts_after()) {
         for name in notes {
             remove_element(&mut entry, &garbage, name)?;
         }
     }
-    let tally = entry.tally_after();
+    let element_counts = entry.element_counts_after();
     let takes_elements = !entry.elements.is_empty() || !entry.removals.is_empty();
     // A tombstone without resets only keeps the key's record for the records of its elements, so it is removed with the last of them.
-    let takes_last_element = tally.is_empty() && takes_elements;
+    let takes_last_element = element_counts.is_empty() && takes_elements;
     let is_spent =
         |sibling: &Sibling| takes_last_element && sibling.value.is_tombstone() && sibling.meta().resets.is_empty();
     // Shown members of a sorted set may still hold scores of an earlier life, and only that life's head reveals this. So the
     // head stays until the search for garbage finds no more elements.
-    let may_have_scores = takes_elements && tally.values(CollectionType::SortedSet) > 0;
+    let may_have_scores = takes_elements && element_counts.values(CollectionType::SortedSet) > 0;
     let waits = |sibling: &Sibling| may_have_scores && sibling.value == Value::Head(CollectionType::SortedSet);
-    let is_garbage = |sibling: &Sibling| garbage.takes_from_key(key, sibling, &tally) && !waits(sibling);
+    let is_garbage = |sibling: &Sibling| garbage.takes_from_key(key, sibling, &element_counts) && !waits(sibling);
     let mut replacement = entry.next.discard(key, |sibling| is_spent(sibling) || is_garbage(sibling));
     // Resets expire by the horizon, as their tombstone did, and not by cluster time.
-    replacement.resets.retain(|reset| reset.kept_until() > horizon.at || key.has_part_of(reset));
+    replacement.resets.retain(|reset| reset.kept_until() > horizon.at || key.has_shard_of(reset));
     if replacement.dots.is_empty() && !takes_elements {
         return Ok(None);
     }
@@ -67,7 +67,7 @@ pub(super) fn remove_spent(
     stable: &StableOps,
 ) -> Result<Option<PreparedEntry>, Unreadable> {
     let key = entry.siblings;
-    for name in names.into_iter().filter(|_| !key.tally.is_empty() && !needs_tombstones(key)) {
+    for name in names.into_iter().filter(|_| !key.element_counts.is_empty() && !needs_tombstones(key)) {
         let record = entry.records.element(&entry.key, &name)?;
         let is_dead = matches!(record.class(&name), Some(RecordClass::Dead(_)));
         if is_dead && record.iter().all(|sibling| stable.is_spent(&record, sibling)) {
@@ -76,7 +76,7 @@ pub(super) fn remove_spent(
         }
     }
     let mut replacement = Replacement::default();
-    if entry.tally_after().is_empty() {
+    if entry.element_counts_after().is_empty() {
         replacement.dots.extend(key.iter().filter(|sibling| stable.is_spent(key, sibling)).map(|sibling| sibling.dot));
     }
     let is_idle = replacement.dots.is_empty() && entry.elements.is_empty();

@@ -14,8 +14,9 @@ pub(super) fn set(
 ) -> Result<PreparedEntry, Unreadable> {
     remove_collections(&mut entry, None)?;
     let Replacement { dots, resets } = entry.replace_seen(entry.siblings);
-    let ignores_parts = entry.siblings.iter().any(|sibling| sibling.value.part().is_some() && !entry.has_seen(sibling));
-    let meta = Meta { resets, ignores_parts, ..Meta::default() };
+    let ignores_shards =
+        entry.siblings.iter().any(|sibling| sibling.value.shard().is_some() && !entry.has_seen(sibling));
+    let meta = Meta { resets, ignores_shards, ..Meta::default() };
     let expiry = entry.next.expiry_of(expiry);
     Ok(entry.finish(value, expiry, dots, meta.shared()))
 }

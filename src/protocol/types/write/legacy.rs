@@ -11,7 +11,7 @@ use crate::types::view::{Collection, KeyValue};
 
 /// Returns when a collection can begin anew: now, but after its clearings.
 pub(super) fn next_beginning(entry: &EntryBuilder<'_>, kind: CollectionType) -> WallMs {
-    match cleared_through(&entry.siblings.tally, kind) {
+    match cleared_through(&entry.siblings.element_counts, kind) {
         Some(cleared) => entry.next.now.max(cleared.plus(1)),
         None => entry.next.now,
     }
@@ -20,7 +20,7 @@ pub(super) fn next_beginning(entry: &EntryBuilder<'_>, kind: CollectionType) -> 
 /// Whether a clearing hides a sibling of an element. A clearing was a client's delete, so the removal of such a sibling must
 /// undo its increments.
 pub(super) fn has_deleted(entry: &EntryBuilder<'_>, kind: CollectionType, sibling: &Sibling) -> bool {
-    is_cleared(&entry.siblings.tally, kind, sibling)
+    is_cleared(&entry.siblings.element_counts, kind, sibling)
 }
 
 /// Returns the [stamp](crate::types::Meta::over) up to which a change replaces its field in old maps.

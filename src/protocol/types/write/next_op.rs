@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 
 use super::change::{ExpiryChange, Restart};
 use crate::causality::{Dot, Hlc, Origin, WallMs};
-use crate::types::record::{Entry, Expiry, Key, Part, Reset, Sibling, Siblings, Ttl, Value};
+use crate::types::record::{CounterShard, Entry, Expiry, Key, Reset, Sibling, Siblings, Ttl, Value};
 use crate::types::view::precision_of;
 
 /// The siblings that an entry replaces, and the resets that its own sibling must have.
@@ -54,27 +54,27 @@ impl NextOp {
     }
 
     /// Returns the record, unpacked if this origin's part may be in an archive. An origin has at most one part in a record.
-    pub(super) fn with_own_part(self, record: &Siblings) -> Cow<'_, Siblings> {
-        let is_loose = record.iter().any(|sibling| self.is_own_part(sibling) && sibling.archive().is_none());
+    pub(super) fn with_own_shard(self, record: &Siblings) -> Cow<'_, Siblings> {
+        let is_loose = record.iter().any(|sibling| self.is_own_shard(sibling) && sibling.packed_shards().is_none());
         if is_loose { Cow::Borrowed(record) } else { record.unpacked() }
     }
 
     /// Returns the part to which this origin adds: its own among the shown siblings, or else a new one. The part gets the
     /// precision of the others, so that their base stays a number if a concurrent removal takes them.
-    pub(crate) fn own_part<'a>(self, shown: impl Iterator<Item = &'a Sibling> + Clone) -> Part {
-        let own = shown.clone().filter(|sibling| self.is_own(sibling.dot)).find_map(|own| own.value.part());
-        own.cloned().unwrap_or(Part::empty(self.counter)).widened(precision_of(shown))
+    pub(crate) fn own_shard<'a>(self, shown: impl Iterator<Item = &'a Sibling> + Clone) -> CounterShard {
+        let own = shown.clone().filter(|sibling| self.is_own(sibling.dot)).find_map(|own| own.value.shard());
+        own.cloned().unwrap_or(CounterShard::empty(self.counter)).widened(precision_of(shown))
     }
 
-    pub(crate) fn restarted_part(self, Restart { base, amount }: Restart) -> Value {
+    pub(crate) fn restarted_shard(self, Restart { base, amount }: Restart) -> Value {
         let base = base.map(|number| (self.hlc, number));
-        Value::Part(Part { base, ..Part::empty(self.counter) }.plus(amount).into())
+        Value::CounterShard(CounterShard { base, ..CounterShard::empty(self.counter) }.plus(amount).into())
     }
 
     /// Whether the sibling is a part of this very origin. An incarnation never takes over the part of an earlier one: a copy
     /// of the disk could do the same, and the part would count twice.
-    pub(crate) fn is_own_part(self, sibling: &Sibling) -> bool {
-        self.is_own(sibling.dot) && sibling.value.part().is_some()
+    pub(crate) fn is_own_shard(self, sibling: &Sibling) -> bool {
+        self.is_own(sibling.dot) && sibling.value.shard().is_some()
     }
 
     /// Replaces siblings for a client, and undoes the parts among them.
@@ -105,25 +105,25 @@ impl NextOp {
             // Most records have one sibling, and a large write has such a vector for each element.
             dots.reserve_exact(record.unpacked_len() - dots.len());
             for reset in &replaced.meta().resets {
-                if self.resets_end < reset.kept_until() || record.has_part_of(reset) {
+                if self.resets_end < reset.kept_until() || record.has_shard_of(reset) {
                     resets.push(*reset);
                 }
             }
             for sibling in &*replaced.unpacked() {
                 dots.push(sibling.dot);
                 // This origin's own part needs no reset, because no later one can exist.
-                let Some(part) = sibling.value.part().filter(|_| !self.is_own(sibling.dot)) else { continue };
+                let Some(shard) = sibling.value.shard().filter(|_| !self.is_own(sibling.dot)) else { continue };
                 if is_undone(replaced) {
-                    resets.push(Reset { part: sibling.dot, run: part.run, total: part.total, at: self.now });
+                    resets.push(Reset { shard: sibling.dot, run: shard.run, total: shard.total, at: self.now });
                 } else {
                     // The part may return until its origin has this op. So this op copies the part's resets: the older
                     // tombstones that hold them may be stable already, and be removed.
-                    resets.extend(record.resets().filter(|reset| reset.concerns(sibling.dot, part)));
+                    resets.extend(record.resets().filter(|reset| reset.concerns(sibling.dot, shard)));
                 }
             }
         }
-        resets.sort_by_key(|reset| (reset.part.origin, Reverse((reset.part.counter, reset.at))));
-        resets.dedup_by_key(|reset| reset.part.origin);
+        resets.sort_by_key(|reset| (reset.shard.origin, Reverse((reset.shard.counter, reset.at))));
+        resets.dedup_by_key(|reset| reset.shard.origin);
         Replacement { dots, resets }
     }
 }

@@ -67,7 +67,7 @@ pub(super) fn remove_collections(
             Some(ElementChanges { continued: Some(stored), trim: Some(trim), .. }) => write_trim(entry, stored, trim),
             Some(ElementChanges { continued: Some(_), .. }) => {}
             // The changes already replace every stored element of this type, so nothing is left to remove.
-            changes if replaced(changes).count() as u64 >= entry.siblings.tally.values(kind) => {}
+            changes if replaced(changes).count() as u64 >= entry.siblings.element_counts.values(kind) => {}
             changes => CollectionRemoval::new(kind, Remover::Client, changes).write(entry)?,
         }
     }
@@ -90,7 +90,7 @@ fn write_trim(entry: &mut EntryBuilder<'_>, stored: &Collection, ListTrim { spar
     let is_total = spared.is_empty();
     let spared = (!is_total).then(|| spared.clone());
     entry.removals.push(BulkRemoval { kind: stored.kind, seen: entry.seen.seen_ops(), spared, is_total });
-    let hidden = entry.siblings.tally.values_before(stored.kind, stored.since);
+    let hidden = entry.siblings.element_counts.values_before(stored.kind, stored.since);
     entry.notes.spared = Some(*count..=count + hidden);
 }
 
@@ -120,7 +120,7 @@ impl CollectionRemoval {
 
     /// Returns the number of elements that are not named yet.
     fn rest(&self, entry: &EntryBuilder<'_>) -> u64 {
-        entry.siblings.tally.values(self.kind).saturating_sub(self.named.len() as u64)
+        entry.siblings.element_counts.values(self.kind).saturating_sub(self.named.len() as u64)
     }
 
     fn write(mut self, entry: &mut EntryBuilder<'_>) -> Result<(), Unreadable> {

@@ -1,7 +1,7 @@
-//! What an entry does with the [births](crate::types::Births) of its key.
+//! What an entry does with the [births](crate::types::CreationDots) of its key.
 
 use super::change::SessionMarks;
-use crate::types::record::{BirthChange, Births, Siblings, Value};
+use crate::types::record::{CreationDotChange, CreationDots, Siblings, Value};
 
 #[derive(Clone, Copy)]
 pub(crate) struct SessionWrite {
@@ -14,18 +14,23 @@ pub(crate) struct SessionWrite {
 impl SessionWrite {
     /// Returns the change of an entry that writes `value`. A write to an expired or ended key keeps its births: otherwise two busy
     /// nodes would hide each other's writes for ever.
-    pub(super) fn of_value(self, key: &Siblings, value: &Value) -> Option<Box<BirthChange>> {
+    pub(super) fn of_value(self, key: &Siblings, value: &Value) -> Option<Box<CreationDotChange>> {
         let SessionMarks { follows_delete, may_begin } = self.marks;
-        if key.births.is_empty() && !may_begin {
+        if key.creation_dots.is_empty() && !may_begin {
             return None;
         }
-        let (ended, kept) = if follows_delete { (&key.births, &Births::NONE) } else { (&Births::NONE, &key.births) };
-        let is_session = self.is_listed && value.names_births();
-        let named = if is_session { kept.clone() } else { Births::NONE };
-        BirthChange { ended: ended.clone(), named, is_birth: is_session && may_begin && kept.is_empty() }.boxed()
+        let (ended, kept) = if follows_delete {
+            (&key.creation_dots, &CreationDots::NONE)
+        } else {
+            (&CreationDots::NONE, &key.creation_dots)
+        };
+        let is_session = self.is_listed && value.names_creation_dots();
+        let named = if is_session { kept.clone() } else { CreationDots::NONE };
+        CreationDotChange { ended: ended.clone(), named, is_creation: is_session && may_begin && kept.is_empty() }
+            .boxed()
     }
 }
 
-pub(super) fn of_delete(key: &Siblings) -> Option<Box<BirthChange>> {
-    BirthChange { ended: key.births.clone(), ..BirthChange::default() }.boxed()
+pub(super) fn of_delete(key: &Siblings) -> Option<Box<CreationDotChange>> {
+    CreationDotChange { ended: key.creation_dots.clone(), ..CreationDotChange::default() }.boxed()
 }

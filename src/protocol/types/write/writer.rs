@@ -40,7 +40,7 @@ impl EntryWriter<'_> {
         // No client can have seen all of an ended key, and a write must leave nothing stale.
         seen.context.take_if(|_| siblings.is_ended());
         let siblings = &*match change {
-            Change::Add(_) if seen.context.is_none() => next.with_own_part(siblings),
+            Change::Add(_) if seen.context.is_none() => next.with_own_shard(siblings),
             _ => siblings.unpacked(),
         };
         let entry = EntryBuilder {

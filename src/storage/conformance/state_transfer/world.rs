@@ -123,7 +123,7 @@ impl World {
         let mut delivered = self.own.clone();
         let missed = delivered.lacks(&peer, usize::MAX);
         // The floor must include the ops that only the peer's state has.
-        let floor: VersionVector = missed.iter().map(|op| op.dot).collect();
+        let log_start_vector: VersionVector = missed.iter().map(|op| op.dot).collect();
         missed.into_iter().for_each(|op| drop(delivered.deliver(op)));
         let Checkpoint { vector, totals, hlc, .. } = delivered.checkpoint.clone();
         let InstalledState { checkpoint, ancestry, .. } = &installed;
@@ -134,7 +134,11 @@ impl World {
             content(self.store.all_keys()),
             content(delivered.keys().into_iter().map(|(it, siblings)| (it.key, siblings)))
         );
-        assert!(ancestry.includes(&installed.floor, &floor), "{} lacks some of {floor}", installed.floor);
+        assert!(
+            ancestry.includes(&installed.log_start_vector, &log_start_vector),
+            "{} lacks some of {log_start_vector}",
+            installed.log_start_vector
+        );
         let hlc = self.own.checkpoint.hlc;
         let log = std::mem::take(&mut self.own.log);
         self.own.install(&installed, &self.store);
@@ -149,14 +153,17 @@ impl World {
         }
         let mut ancestry = self.own.ancestry.clone();
         peer.ancestry.iter().for_each(|(origin, parents)| ancestry.insert(origin, parents));
-        let floor = self.store.drop_damaged_log().unwrap();
+        let log_start_vector = self.store.drop_damaged_log().unwrap();
         match begin(MergeBase::Log) {
-            Err(StorageError::Unfit(_)) if !ancestry.includes(&peer.checkpoint.vector, &floor) => {
+            Err(StorageError::Unfit(_)) if !ancestry.includes(&peer.checkpoint.vector, &log_start_vector) => {
                 begin(MergeBase::State).unwrap()
             }
             Err(error) => panic!("{error}"),
             Ok(builder) => {
-                assert!(ancestry.includes(&peer.checkpoint.vector, &floor), "what is in neither would be lost");
+                assert!(
+                    ancestry.includes(&peer.checkpoint.vector, &log_start_vector),
+                    "what is in neither would be lost"
+                );
                 builder
             }
         }
@@ -183,7 +190,7 @@ impl World {
         assert!(since.iter().map(|op| op.position).eq(positions));
         let ops = &own.log;
         let ancestry = &own.ancestry;
-        for op in ops.iter().filter(|op| !ancestry.covers(&installed.floor, op.dot)) {
+        for op in ops.iter().filter(|op| !ancestry.covers(&installed.log_start_vector, op.dot)) {
             let found = store.ops(&[range(op.dot.origin, op.dot.counter, op.dot.counter)], ALL).unwrap();
             assert_eq!(found.len(), 1, "{} is gone", op.dot);
             assert_eq!(*found[0].bytes, format::op::encode(op));
@@ -199,6 +206,9 @@ impl World {
         self.store.reopen();
         let recovered = &self.store.recovered;
         assert_eq!(recovered.checkpoint, self.own.checkpoint);
-        assert_eq!((&recovered.ancestry, &recovered.floor), (&self.own.ancestry, &installed.floor));
+        assert_eq!(
+            (&recovered.ancestry, &recovered.log_start_vector),
+            (&self.own.ancestry, &installed.log_start_vector)
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! A versioned cache for elements. It keeps the [stretches](ElementStretch) that walks have passed, and each write corrects them.
+//! A versioned cache for elements. It keeps the [stretches](CachedRange) that walks have passed, and each write corrects them.
 //!
 //! ```text
 //! the list            a b c d e f g h
@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use foldhash::quality::RandomState;
 use parking_lot::Mutex;
 
-use super::stretch::{Addresses, ElementStretch};
+use super::cached_range::{Addresses, CachedRange};
 use crate::disk::elements::layout::ElementPrefix;
 use crate::disk::engine::SeqNo;
 
@@ -29,7 +29,7 @@ use crate::disk::engine::SeqNo;
 /// for a shard: one key may fill the whole cache.
 const SHARD_BYTES: usize = 128 << 10;
 /// The most stretches of one key. They lie in a sorted vector, so this limit bounds the time of an insert.
-const MAX_STRETCHES: usize = 4_096;
+const MAX_CACHED_RANGES: usize = 4_096;
 /// The memory that a stretch takes in the tables of a shard, besides its key.
 const ENTRY_BYTES: usize = 256;
 
@@ -46,31 +46,31 @@ struct ElementShard {
     /// The first read version that has the last write to a key of this shard, cached or not.
     changed: SeqNo,
     /// The stretches of a key are in order, and don't overlap.
-    keys: HashMap<ElementPrefix, Vec<CachedStretch>, RandomState>,
+    keys: HashMap<ElementPrefix, Vec<CachedRangeSlot>, RandomState>,
 }
 
-struct CachedStretch {
-    stretch: Arc<ElementStretch>,
+struct CachedRangeSlot {
+    cached_range: Arc<CachedRange>,
     /// The stretch is valid from this read version on.
     since: SeqNo,
     is_used: bool,
 }
 
-impl CachedStretch {
+impl CachedRangeSlot {
     fn weight(&self, prefix: &ElementPrefix) -> usize {
-        ENTRY_BYTES + prefix.as_bytes().len() + self.stretch.memory_bytes()
+        ENTRY_BYTES + prefix.as_bytes().len() + self.cached_range.memory_bytes()
     }
 
-    fn read_at(&mut self, version: SeqNo) -> Option<Arc<ElementStretch>> {
+    fn read_at(&mut self, version: SeqNo) -> Option<Arc<CachedRange>> {
         self.is_used = true;
-        (self.since <= version).then(|| self.stretch.clone())
+        (self.since <= version).then(|| self.cached_range.clone())
     }
 }
 
 /// Returns the index of the stretch that has an address, or else of the next one.
-fn search(all: &[CachedStretch], address: &[u8]) -> Result<usize, usize> {
-    let index = all.partition_point(|cached| *cached.stretch.addresses.end <= *address);
-    if all.get(index).is_some_and(|cached| *cached.stretch.addresses.start <= *address) {
+fn search(all: &[CachedRangeSlot], address: &[u8]) -> Result<usize, usize> {
+    let index = all.partition_point(|cached| *cached.cached_range.addresses.end <= *address);
+    if all.get(index).is_some_and(|cached| *cached.cached_range.addresses.start <= *address) {
         Ok(index)
     } else {
         Err(index)
@@ -89,7 +89,7 @@ impl ElementCache {
     }
 
     /// Returns the stretch whose range has an address.
-    pub(crate) fn around(&self, prefix: &ElementPrefix, address: &[u8], version: SeqNo) -> Option<Arc<ElementStretch>> {
+    pub(crate) fn around(&self, prefix: &ElementPrefix, address: &[u8], version: SeqNo) -> Option<Arc<CachedRange>> {
         let mut shard = self.shard(prefix).lock();
         let all = shard.keys.get_mut(prefix)?;
         let index = search(all, address).ok()?;
@@ -103,60 +103,61 @@ impl ElementCache {
         range: &Addresses,
         is_reverse: bool,
         version: SeqNo,
-    ) -> Option<Arc<ElementStretch>> {
+    ) -> Option<Arc<CachedRange>> {
         let mut shard = self.shard(prefix).lock();
         let all = shard.keys.get_mut(prefix)?;
         let index = match is_reverse {
-            false => all.partition_point(|cached| cached.stretch.addresses.end <= range.start),
-            true => all.partition_point(|cached| cached.stretch.addresses.start < range.end).checked_sub(1)?,
+            false => all.partition_point(|cached| cached.cached_range.addresses.end <= range.start),
+            true => all.partition_point(|cached| cached.cached_range.addresses.start < range.end).checked_sub(1)?,
         };
         let cached = all.get_mut(index)?;
-        let Addresses { start, end } = &cached.stretch.addresses;
+        let Addresses { start, end } = &cached.cached_range.addresses;
         if *start < range.end && range.start < *end { cached.read_at(version) } else { None }
     }
 
     /// Adds a stretch that was read at `version`, unless a later write has changed the shard, or another walk has already cached
     /// an overlapping stretch.
-    pub(crate) fn keep(&self, prefix: &ElementPrefix, stretch: ElementStretch, version: SeqNo) {
+    pub(crate) fn keep(&self, prefix: &ElementPrefix, cached_range: CachedRange, version: SeqNo) {
         let mut shard = self.shard(prefix).lock();
-        if shard.changed > version || stretch.addresses.is_empty() {
+        if shard.changed > version || cached_range.addresses.is_empty() {
             return;
         }
         let all = shard.keys.entry(prefix.clone()).or_default();
-        let Err(index) = search(all, &stretch.addresses.start) else { return };
-        let overlaps = all.get(index).is_some_and(|next| next.stretch.addresses.start < stretch.addresses.end);
+        let Err(index) = search(all, &cached_range.addresses.start) else { return };
+        let overlaps =
+            all.get(index).is_some_and(|next| next.cached_range.addresses.start < cached_range.addresses.end);
         if overlaps {
             return;
         }
-        let cached = CachedStretch { stretch: stretch.into(), since: version, is_used: false };
+        let cached = CachedRangeSlot { cached_range: cached_range.into(), since: version, is_used: false };
         self.bytes.fetch_add(cached.weight(prefix), Relaxed);
         all.insert(index, cached);
         self.join_with_previous(prefix, all, index + 1);
         self.join_with_previous(prefix, all, index);
-        if all.len() > MAX_STRETCHES {
-            self.release(prefix, &all.remove(fastrand::usize(..MAX_STRETCHES)));
+        if all.len() > MAX_CACHED_RANGES {
+            self.release(prefix, &all.remove(fastrand::usize(..MAX_CACHED_RANGES)));
         }
         drop(shard);
         self.evict();
     }
 
-    fn join_with_previous(&self, prefix: &ElementPrefix, all: &mut Vec<CachedStretch>, index: usize) {
-        if (1..all.len()).contains(&index) && all[index - 1].stretch.can_append(&all[index].stretch) {
+    fn join_with_previous(&self, prefix: &ElementPrefix, all: &mut Vec<CachedRangeSlot>, index: usize) {
+        if (1..all.len()).contains(&index) && all[index - 1].cached_range.can_append(&all[index].cached_range) {
             let next = all.remove(index);
             self.release(prefix, &next);
             all[index - 1].is_used |= next.is_used;
-            self.change(&mut all[index - 1], next.since, |stretch| stretch.append(&next.stretch));
+            self.change(&mut all[index - 1], next.since, |cached_range| cached_range.append(&next.cached_range));
         }
     }
 
-    fn change(&self, cached: &mut CachedStretch, since: SeqNo, change: impl FnOnce(&mut ElementStretch)) {
-        self.bytes.fetch_sub(cached.stretch.memory_bytes(), Relaxed);
-        change(Arc::make_mut(&mut cached.stretch));
-        self.bytes.fetch_add(cached.stretch.memory_bytes(), Relaxed);
+    fn change(&self, cached: &mut CachedRangeSlot, since: SeqNo, change: impl FnOnce(&mut CachedRange)) {
+        self.bytes.fetch_sub(cached.cached_range.memory_bytes(), Relaxed);
+        change(Arc::make_mut(&mut cached.cached_range));
+        self.bytes.fetch_add(cached.cached_range.memory_bytes(), Relaxed);
         cached.since = cached.since.max(since);
     }
 
-    fn release(&self, prefix: &ElementPrefix, dropped: &CachedStretch) {
+    fn release(&self, prefix: &ElementPrefix, dropped: &CachedRangeSlot) {
         self.bytes.fetch_sub(dropped.weight(prefix), Relaxed);
     }
 
@@ -184,12 +185,12 @@ impl ElementCache {
         let version = shard.changed;
         let Some(all) = shard.keys.get_mut(prefix) else { return false };
         let Ok(index) = search(all, address) else { return true };
-        let fits = encoding.unwrap_or_default().len() <= ElementStretch::MAX_RECORD_BYTES
-            && all[index].stretch.used_bytes() < 2 * ElementStretch::FULL_BYTES;
+        let fits = encoding.unwrap_or_default().len() <= CachedRange::MAX_RECORD_BYTES
+            && all[index].cached_range.used_bytes() < 2 * CachedRange::FULL_BYTES;
         if fits {
-            self.change(&mut all[index], version, |stretch| stretch.put(address, encoding));
+            self.change(&mut all[index], version, |cached_range| cached_range.put(address, encoding));
         }
-        if !fits || all[index].stretch.is_empty() {
+        if !fits || all[index].cached_range.is_empty() {
             self.release(prefix, &all.remove(index));
             all.shrink_to(4 * all.len());
         }
@@ -222,17 +223,17 @@ impl ElementCache {
 mod tests {
     use super::*;
 
-    fn stretch(address: u8) -> ElementStretch {
-        let mut stretch = ElementStretch::default();
-        stretch.push(&[address], &[0; 1_000], false);
-        stretch.take(vec![address]..vec![address + 1])
+    fn cached_range(address: u8) -> CachedRange {
+        let mut cached_range = CachedRange::default();
+        cached_range.push(&[address], &[0; 1_000], false);
+        cached_range.take(vec![address]..vec![address + 1])
     }
 
     #[test]
-    fn memory_stays_bounded_and_a_used_stretch_stays() {
+    fn memory_stays_bounded_and_a_used_cached_range_stays() {
         let cache = ElementCache::new(2 * SHARD_BYTES as u64);
         let used = ElementPrefix::new("used");
-        cache.keep(&used, stretch(0), 0);
+        cache.keep(&used, cached_range(0), 0);
         let mut random = fastrand::Rng::with_seed(1);
         for version in 1..3_000 {
             assert!(cache.around(&used, &[0], version).is_some());
@@ -243,7 +244,7 @@ mod tests {
                 1..15 if cache.begin_write(&prefix, version) => {
                     cache.put(&prefix, &[address], random.bool().then_some(&[0; 2_000]));
                 }
-                _ => cache.keep(&prefix, stretch(address), version),
+                _ => cache.keep(&prefix, cached_range(address), version),
             }
             let mut bytes = 0;
             for shard in &cache.shards {
@@ -258,16 +259,16 @@ mod tests {
     }
 
     #[test]
-    fn key_keeps_a_bounded_number_of_stretches() {
+    fn key_keeps_a_bounded_number_of_cached_ranges() {
         let cache = ElementCache::new(64 << 20);
         let prefix = ElementPrefix::new("k");
         let address = |number: usize| number.to_be_bytes().to_vec();
-        for count in [MAX_STRETCHES, MAX_STRETCHES + 1] {
+        for count in [MAX_CACHED_RANGES, MAX_CACHED_RANGES + 1] {
             let starts = (0..count).map(|index| 2 * index);
             for start in starts.clone() {
-                cache.keep(&prefix, ElementStretch::default().take(address(start)..address(start + 1)), 0);
+                cache.keep(&prefix, CachedRange::default().take(address(start)..address(start + 1)), 0);
             }
-            assert_eq!(starts.filter_map(|start| cache.around(&prefix, &address(start), 0)).count(), MAX_STRETCHES);
+            assert_eq!(starts.filter_map(|start| cache.around(&prefix, &address(start), 0)).count(), MAX_CACHED_RANGES);
         }
         cache.forget(&prefix, 1);
         assert_eq!(cache.bytes.load(Relaxed), 0);

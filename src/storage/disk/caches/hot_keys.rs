@@ -24,7 +24,7 @@ const SIBLING_BYTES: usize = size_of::<Sibling>() + 16;
 
 fn memory_bytes(siblings: &Siblings) -> usize {
     siblings.iter().map(|sibling| sibling.size() + SIBLING_BYTES).sum::<usize>()
-        + size_of_val(siblings.tally.groups()) * 2
+        + size_of_val(siblings.element_counts.groups()) * 2
 }
 
 pub(crate) struct HotKeyCache {

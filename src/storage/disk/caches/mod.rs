@@ -6,7 +6,7 @@
 //! | elements | seeks and walks in the tree, for the ranges of collections that were read | updates the entry |
 //! | empty ranges | walks over the engine's tombstones, masked records and hidden elements | cuts the range |
 
+pub(super) mod cached_range;
 pub(super) mod elements;
 pub(super) mod empty_ranges;
 pub(super) mod hot_keys;
-pub(super) mod stretch;

@@ -10,8 +10,8 @@ use causeway_protocol::types::{ElementRecord, ElementRecords, Name, NameRange, R
 use super::layout::ElementPrefix;
 use super::read::note_damage;
 use crate::StorageError;
+use crate::disk::caches::cached_range::{Addresses, CachedRange};
 use crate::disk::caches::empty_ranges::Listing;
-use crate::disk::caches::stretch::{Addresses, ElementStretch};
 use crate::disk::engine::read_versions::ReadVersion;
 use crate::disk::engine::{Engine, UserKey, UserValue};
 
@@ -24,14 +24,14 @@ pub(crate) struct CachedWalk<'a> {
     /// The addresses after those of `subrange`.
     rest: Addresses,
     /// The records that this walk has read from the engine, and not yet given to the cache.
-    passed: ElementStretch,
+    passed: CachedRange,
     /// The addresses from the beginning of `passed` to the end of `subrange`. `None` if the walk caches nothing more of this subrange.
     uncached: Option<Addresses>,
 }
 
 enum WalkedRange<'a> {
     Cached {
-        stretch: Arc<ElementStretch>,
+        cached_range: Arc<CachedRange>,
         current: usize,
         left: Range<usize>,
     },
@@ -71,7 +71,7 @@ impl<'a> CachedWalk<'a> {
             is_reverse,
             subrange: None,
             rest,
-            passed: ElementStretch::default(),
+            passed: CachedRange::default(),
             uncached: None,
         })
     }
@@ -124,13 +124,13 @@ impl<'a> CachedWalk<'a> {
             return Ok(false);
         };
         EncodedRecord::open(encoding).map_err(|error| note_damage(&self.engine.reader, &self.prefix, error))?;
-        if encoding.len() > ElementStretch::MAX_RECORD_BYTES {
+        if encoding.len() > CachedRange::MAX_RECORD_BYTES {
             // This record is too large to cache. The walk stops caching the subrange, because each gap between two stretches
             // would cost later walks a seek.
             self.uncached = None;
         } else if self.uncached.is_some() {
             self.passed.push(self.prefix.address(stored), encoding, self.is_reverse);
-            if self.passed.used_bytes() >= ElementStretch::FULL_BYTES {
+            if self.passed.used_bytes() >= CachedRange::FULL_BYTES {
                 self.keep_passed();
             }
         }
@@ -140,7 +140,7 @@ impl<'a> CachedWalk<'a> {
     #[inline]
     fn current(&self) -> (&[u8], EncodedRecord<'_>) {
         match &self.subrange {
-            Some(WalkedRange::Cached { stretch, current, .. }) => stretch.record(*current),
+            Some(WalkedRange::Cached { cached_range, current, .. }) => cached_range.record(*current),
             Some(WalkedRange::Stored { current: Some((stored, encoding)), .. }) => {
                 (self.prefix.address(stored), EncodedRecord::reopen(encoding))
             }
@@ -170,13 +170,13 @@ impl<'a> CachedWalk<'a> {
             Some(ahead) if !is_reverse && ahead.addresses.start > rest.start => {
                 take_until(rest, ahead.addresses.start.clone(), false)
             }
-            Some(stretch) => {
-                let left = stretch.indexes(rest);
+            Some(cached_range) => {
+                let left = cached_range.indexes(rest);
                 match is_reverse {
-                    true => rest.end.clone_from(&stretch.addresses.start),
-                    false => rest.start.clone_from(&stretch.addresses.end),
+                    true => rest.end.clone_from(&cached_range.addresses.start),
+                    false => rest.start.clone_from(&cached_range.addresses.end),
                 }
-                return Some(WalkedRange::Cached { stretch, current: 0, left });
+                return Some(WalkedRange::Cached { cached_range, current: 0, left });
             }
         };
         let read = move |subrange: Range<&[u8]>| engine.reader.range(version, subrange, is_reverse);

@@ -37,7 +37,7 @@ const BYTES_PER_RECORD: usize = 4 << 10;
 
 pub(super) type CountsId = (ElementPrefix, CollectionType);
 
-pub(crate) struct CountsUpkeep {
+pub(crate) struct CountsMaintenance {
     min_capacity: u64,
     /// The counts that were changed or dropped since the last checkpoint.
     unsaved: Mutex<BTreeSet<CountsId>>,
@@ -49,7 +49,7 @@ pub(crate) struct CountsUpkeep {
     counts_unranked: AtomicBool,
 }
 
-impl CountsUpkeep {
+impl CountsMaintenance {
     pub(crate) fn new(min_capacity: u64) -> Self {
         Self {
             min_capacity,
@@ -96,9 +96,9 @@ impl Engine {
     ) {
         let large = MIN_BLOCKS * self.counts.min_capacity;
         let mut changed = BTreeMap::<_, OrderChanges>::new();
-        for (key, siblings) in states.iter().filter(|(_, siblings)| siblings.tally.records() >= large) {
+        for (key, siblings) in states.iter().filter(|(_, siblings)| siblings.element_counts.records() >= large) {
             for kind in CollectionType::ALL.into_iter().filter(|kind| kind.is_ranked()) {
-                let groups = siblings.tally.groups().iter();
+                let groups = siblings.element_counts.groups().iter();
                 let live = groups.filter(|group| group.kind == kind && group.class.since().is_some());
                 if live.map(|group| group.count).sum::<u64>() >= large {
                     changed.entry((*key, kind)).or_default().is_large = true;

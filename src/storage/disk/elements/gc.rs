@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use causeway_protocol::format::removal::Sweep;
+use causeway_protocol::format::removal::GcPass;
 use causeway_protocol::types::{End, Name, NameRange, RemovalMask};
 use parking_lot::Mutex;
 
@@ -30,12 +30,12 @@ const GAP_SEARCH_ELEMENTS: usize = 64;
 type Rewrites = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
 /// The unfinished sweeps, with their ids. They take turns.
-pub(crate) type SweepQueue = Mutex<VecDeque<(u64, Sweep)>>;
+pub(crate) type GcPassQueue = Mutex<VecDeque<(u64, GcPass)>>;
 
 /// One round of a sweep. Rounds must not overlap.
-pub(crate) struct SweepRound {
+pub(crate) struct GcPassRound {
     id: u64,
-    sweep: Sweep,
+    gc_pass: GcPass,
     version: ReadVersion,
     /// The records that must be rewritten. Those of elements have their rewrites as of `version`.
     found: Vec<(UserKey, Option<Rewrites>)>,
@@ -45,30 +45,30 @@ pub(crate) struct SweepRound {
 
 impl Engine {
     /// Returns the id of the sweep.
-    pub(crate) fn add_sweep(&self, write: &EngineWrite, sweep: Sweep) -> u64 {
+    pub(crate) fn add_gc_pass(&self, write: &EngineWrite, gc_pass: GcPass) -> u64 {
         let id = self.unique_number();
-        write.put(&RecordKey::Sweep(id).encode(), Some(&sweep.encode()));
-        self.sweeps.lock().push_back((id, sweep));
+        write.put(&RecordKey::GcPass(id).encode(), Some(&gc_pass.encode()));
+        self.gc_passes.lock().push_back((id, gc_pass));
         id
     }
 
     /// Reads the sweeps from the tables.
-    pub(crate) fn recover_sweeps(&self) -> Result<(), StorageError> {
+    pub(crate) fn recover_gc_passes(&self) -> Result<(), StorageError> {
         let version = self.now();
         let mut state = ElementState::default();
         let ancestry = Arc::new(self.ancestry(&version)?);
-        for record in self.range(&version, record::sweeps_range()) {
+        for record in self.range(&version, record::gc_passes_range()) {
             let (key, value) = record?;
-            let id = record::read_sweep_key(&key)?;
-            let sweep = Sweep::decode(&value).map_err(|error| StorageError::damaged("a sweep", error))?;
-            match sweep.removal.clone() {
+            let id = record::read_gc_pass_key(&key)?;
+            let gc_pass = GcPass::decode(&value).map_err(|error| StorageError::damaged("a sweep", error))?;
+            match gc_pass.removal.clone() {
                 Some(removal) => {
                     let mask = RemovalMask { removal, ancestry: ancestry.clone() };
-                    state.add_mask(prefix_of(&sweep.ranges[0].start)?, id, mask.into());
+                    state.add_mask(prefix_of(&gc_pass.ranges[0].start)?, id, mask.into());
                 }
                 None => state.is_migrating = true,
             }
-            self.sweeps.lock().push_back((id, sweep));
+            self.gc_passes.lock().push_back((id, gc_pass));
         }
         self.versions.change_elements(|recovered| *recovered = state);
         self.find_gaps()
@@ -78,7 +78,7 @@ impl Engine {
     /// so the first write after a start would otherwise have to walk over these records.
     fn find_gaps(&self) -> Result<(), StorageError> {
         let version = self.now();
-        for (_, Sweep { removal, ranges }) in &*self.sweeps.lock() {
+        for (_, GcPass { removal, ranges }) in &*self.gc_passes.lock() {
             let Some(removal) = removal else { continue };
             for end in [End::First, End::Last] {
                 let names = NameRange::in_order(removal.kind).read_from(end);
@@ -96,18 +96,18 @@ fn prefix_of(stored: &[u8]) -> Result<ElementPrefix, StorageError> {
     ElementPrefix::of_stored(stored).ok_or_else(|| StorageError::damaged("an element", "its key is invalid"))
 }
 
-impl SweepRound {
+impl GcPassRound {
     /// Begins a round of the sweep whose turn it is, if there is any sweep. Call between writes.
     pub(crate) fn begin(engine: &Engine) -> Option<Self> {
-        let mut sweeps = engine.sweeps.lock();
-        let (id, sweep) = sweeps.front()?.clone();
-        sweeps.rotate_left(1);
-        Some(Self { id, sweep, version: engine.now(), found: Vec::new(), next: None })
+        let mut gc_passes = engine.gc_passes.lock();
+        let (id, gc_pass) = gc_passes.front()?.clone();
+        gc_passes.rotate_left(1);
+        Some(Self { id, gc_pass, version: engine.now(), found: Vec::new(), next: None })
     }
 
     /// Reads the next records. Writes may go on meanwhile.
     pub(crate) fn search(&mut self, engine: &Engine) -> Result<(), StorageError> {
-        let range = self.sweep.ranges.last().expect("a sweep has a range");
+        let range = self.gc_pass.ranges.last().expect("a sweep has a range");
         let mut bytes = 0;
         for (count, record) in engine.range(&self.version, &*range.start..&*range.end).enumerate() {
             let (key, value) = record?;
@@ -143,26 +143,26 @@ impl SweepRound {
             write.put(&key, value.as_deref());
         }
         // Begins the block counts of large collections: some round of the migration ends inside each of them.
-        if let (None, Some(next)) = (&self.sweep.removal, &self.next) {
+        if let (None, Some(next)) = (&self.gc_pass.removal, &self.next) {
             engine.begin_counts_of(next);
         }
         self.store_progress(engine, &write)
     }
 
     fn store_progress(self, engine: &Engine, write: &EngineWrite) -> Result<(), StorageError> {
-        let Self { id, mut sweep, next, .. } = self;
-        let range = sweep.ranges.pop().expect("a sweep has a range");
-        sweep.ranges.extend(next.map(|next| next..range.end));
-        let mut sweeps = engine.sweeps.lock();
-        let place = sweeps.iter().rposition(|(other, _)| *other == id).expect("only its last round ends a sweep");
-        if !sweep.ranges.is_empty() {
-            write.put(&RecordKey::Sweep(id).encode(), Some(&sweep.encode()));
-            sweeps[place].1 = sweep;
+        let Self { id, mut gc_pass, next, .. } = self;
+        let range = gc_pass.ranges.pop().expect("a sweep has a range");
+        gc_pass.ranges.extend(next.map(|next| next..range.end));
+        let mut gc_passes = engine.gc_passes.lock();
+        let place = gc_passes.iter().rposition(|(other, _)| *other == id).expect("only its last round ends a sweep");
+        if !gc_pass.ranges.is_empty() {
+            write.put(&RecordKey::GcPass(id).encode(), Some(&gc_pass.encode()));
+            gc_passes[place].1 = gc_pass;
             return Ok(());
         }
-        let masked = sweep.removal.map(|_| prefix_of(&range.start)).transpose()?;
-        write.put(&RecordKey::Sweep(id).encode(), None);
-        sweeps.remove(place);
+        let masked = gc_pass.removal.map(|_| prefix_of(&range.start)).transpose()?;
+        write.put(&RecordKey::GcPass(id).encode(), None);
+        gc_passes.remove(place);
         engine.versions.change_elements(|state| match masked {
             Some(prefix) => state.remove_mask(&prefix, id),
             None => state.is_migrating = false,
@@ -205,7 +205,7 @@ impl SweepRound {
             let put = |key: &[u8], value: Option<&[u8]>| rewrites.push((key.into(), value.map(Into::into)));
             prefix.change(name, &stored, &shown, put);
         }
-        if self.sweep.removal.is_none() && may_have_resets(name) {
+        if self.gc_pass.removal.is_none() && may_have_resets(name) {
             rewrites.extend(prefix.listings(name, &shown).into_iter().map(|key| (key, Some(Vec::new()))));
         }
         Ok(rewrites)

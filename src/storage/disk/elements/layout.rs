@@ -12,7 +12,7 @@
 use std::borrow::Cow;
 use std::ops::{Bound, Range};
 
-use crate::disk::caches::stretch::Addresses;
+use crate::disk::caches::cached_range::Addresses;
 use causeway_protocol::causality::Origin;
 use causeway_protocol::format;
 use causeway_protocol::types::{CollectionType, Name, NameRange, ResetNeed, Siblings};
@@ -22,7 +22,7 @@ use crate::disk::record::{self, RecordKey};
 
 const TOMBSTONES: u8 = 0x90;
 const CARRIED: u8 = 0x91;
-const PARTS: u8 = 0x92;
+const SHARDS: u8 = 0x92;
 
 /// The prefix that all elements of one client's key have in the engine.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -44,12 +44,12 @@ pub(super) fn may_have_resets(name: &Name) -> bool {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum ResetListing {
     Carried,
-    Part(Origin),
+    CounterShard(Origin),
 }
 
 /// Returns the reasons for which the reset index lists a record, sorted and without duplicates.
 fn listings(record: &Siblings) -> impl Iterator<Item = ResetListing> {
-    let mut all = Vec::from_iter(record.parts().map(|part| ResetListing::Part(part.dot.origin)));
+    let mut all = Vec::from_iter(record.shards().map(|shard| ResetListing::CounterShard(shard.dot.origin)));
     all.extend(ResetNeed::Carried.applies_to(record).then_some(ResetListing::Carried));
     all.sort_unstable();
     all.into_iter().dedup()
@@ -82,7 +82,7 @@ impl ElementPrefix {
         match stored.get(self.0.len()..)? {
             [TOMBSTONES, name @ ..] => Name::from_bytes(name).map(ElementPlace::Tombstone),
             [CARRIED, _, name @ ..] => Name::from_bytes(name).map(ElementPlace::ResetIndex),
-            [PARTS, _, rest @ ..] => Name::from_bytes(rest.get(record::PAIR_BYTES..)?).map(ElementPlace::ResetIndex),
+            [SHARDS, _, rest @ ..] => Name::from_bytes(rest.get(record::PAIR_BYTES..)?).map(ElementPlace::ResetIndex),
             name => Name::from_bytes(name).map(ElementPlace::Value),
         }
     }
@@ -147,23 +147,23 @@ impl ElementPrefix {
     }
 
     pub(super) fn reset_index(&self) -> Range<Vec<u8>> {
-        self.with(&[CARRIED], &[])..self.with(&[PARTS + 1], &[])
+        self.with(&[CARRIED], &[])..self.with(&[SHARDS + 1], &[])
     }
 
     /// Returns the ranges of the reset index that list the elements to which `need` applies.
     pub(super) fn listed_for(&self, need: ResetNeed, kind: CollectionType) -> Vec<Range<Vec<u8>>> {
-        let area = if let ResetNeed::Carried = need { CARRIED } else { PARTS };
+        let area = if let ResetNeed::Carried = need { CARRIED } else { SHARDS };
         let all = self.with(&[area, kind as u8], &[])..self.with(&[area, kind as u8 + 1], &[]);
         match need {
             ResetNeed::New { own: Some(own) } => {
-                vec![all.start..self.part(kind, own, &[]), self.part(kind, own, &[u8::MAX])..all.end]
+                vec![all.start..self.shard(kind, own, &[]), self.shard(kind, own, &[u8::MAX])..all.end]
             }
             _ => vec![all],
         }
     }
 
-    fn part(&self, kind: CollectionType, origin: Origin, name: &[u8]) -> Vec<u8> {
-        [&self.0[..], &[PARTS, kind as u8], &record::pair(origin.node, origin.incarnation.0), name].concat()
+    fn shard(&self, kind: CollectionType, origin: Origin, name: &[u8]) -> Vec<u8> {
+        [&self.0[..], &[SHARDS, kind as u8], &record::pair(origin.node, origin.incarnation.0), name].concat()
     }
 
     /// Returns the keys that a record has in the reset index.
@@ -174,7 +174,7 @@ impl ElementPrefix {
     fn listing(&self, name: &Name, listing: ResetListing) -> Vec<u8> {
         match listing {
             ResetListing::Carried => self.with(&[CARRIED, name.kind() as u8], name.as_bytes()),
-            ResetListing::Part(origin) => self.part(name.kind(), origin, name.as_bytes()),
+            ResetListing::CounterShard(origin) => self.shard(name.kind(), origin, name.as_bytes()),
         }
     }
 
@@ -203,7 +203,7 @@ impl ElementPrefix {
             return;
         }
         // Most increments don't change the archived parts. Their listings then stay, so the archives need no unpacking.
-        let [before, after] = match before.archives().eq(after.archives()) {
+        let [before, after] = match before.all_packed_shards().eq(after.all_packed_shards()) {
             true => [before, after].map(Cow::Borrowed),
             false => [before, after].map(Siblings::unpacked),
         };

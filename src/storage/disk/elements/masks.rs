@@ -47,15 +47,15 @@ impl ElementState {
         !self.is_migrating && !self.masks.contains_key(prefix)
     }
 
-    pub(super) fn add_mask(&mut self, prefix: ElementPrefix, sweep: u64, mask: Arc<RemovalMask>) {
+    pub(super) fn add_mask(&mut self, prefix: ElementPrefix, gc_pass: u64, mask: Arc<RemovalMask>) {
         let KeyMasks(mut masks) = self.masks_of(&prefix);
-        Arc::make_mut(masks.get_or_insert_default()).insert(sweep, mask);
+        Arc::make_mut(masks.get_or_insert_default()).insert(gc_pass, mask);
         self.masks.insert_mut(prefix, KeyMasks(masks));
     }
 
-    pub(super) fn remove_mask(&mut self, prefix: &ElementPrefix, sweep: u64) {
+    pub(super) fn remove_mask(&mut self, prefix: &ElementPrefix, gc_pass: u64) {
         let Some(KeyMasks(Some(masks))) = self.masks.get_mut(prefix) else { return };
-        Arc::make_mut(masks).remove(&sweep);
+        Arc::make_mut(masks).remove(&gc_pass);
         if masks.is_empty() {
             self.masks.remove_mut(prefix);
         }

@@ -33,8 +33,8 @@ impl Engine {
             return element(&self.reader, version, &prefix, name);
         }
         let record = match self.element_cache.around(&prefix, name.as_bytes(), version.seqno) {
-            Some(stretch) => {
-                let cached = stretch.get(name.as_bytes()).map(EncodedRecord::siblings).transpose();
+            Some(cached_range) => {
+                let cached = cached_range.get(name.as_bytes()).map(EncodedRecord::siblings).transpose();
                 cached.map_err(|error| note_damage(&self.reader, &prefix, error))?.unwrap_or_default()
             }
             None => get(&self.reader, version, &prefix, &prefix.value(name))?,

@@ -1,6 +1,6 @@
 //! Writes the changes of elements to the engine.
 
-use causeway_protocol::format::removal::Sweep;
+use causeway_protocol::format::removal::GcPass;
 use causeway_protocol::replica::{AppliedRemoval, RecordChange};
 
 use super::layout::ElementPrefix;
@@ -27,8 +27,8 @@ impl Engine {
                 }
                 let mut ranges = Vec::from_iter(mask.removal.kind.has_increments().then(|| prefix.reset_index()));
                 ranges.extend(extents.iter().map(|extent| prefix.values(extent)));
-                let sweep = self.add_sweep(write, Sweep { removal: Some(mask.removal.clone()), ranges });
-                state.add_mask(prefix, sweep, mask.clone());
+                let gc_pass = self.add_gc_pass(write, GcPass { removal: Some(mask.removal.clone()), ranges });
+                state.add_mask(prefix, gc_pass, mask.clone());
             }
         });
     }

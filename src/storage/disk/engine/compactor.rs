@@ -48,7 +48,7 @@ const L0_TABLES: u8 = 16;
 /// Writers wait when level 0 has this many layers of tables: a read may look into each, and into one table of each other level.
 const MAX_L0_DEPTH: usize = 20;
 /// Upkeep pauses while level 0 has at least this depth and a compaction is due.
-const MAX_L0_DEPTH_FOR_UPKEEP: usize = MAX_L0_DEPTH / 2;
+const MAX_L0_DEPTH_FOR_MAINTENANCE: usize = MAX_L0_DEPTH / 2;
 
 /// Level 0 keeps growing while no compaction can run. From this depth on, a write buffer is flushed only when it is full.
 const MAX_L0_DEPTH_FOR_EARLY_FLUSH: usize = 150;
@@ -217,9 +217,9 @@ impl Compactor {
     }
 
     /// Whether writers are far from the limits at which they wait.
-    pub(crate) fn allows_upkeep(&self) -> bool {
+    pub(crate) fn allows_maintenance(&self) -> bool {
         let tree = &self.shared.tree;
-        let is_deep = tree.l0_run_count() >= MAX_L0_DEPTH_FOR_UPKEEP;
+        let is_deep = tree.l0_run_count() >= MAX_L0_DEPTH_FOR_MAINTENANCE;
         let is_compaction_due = tree.level_table_count(0).unwrap_or(0) >= L0_TABLES.into();
         let state = self.shared.state.lock();
         let nears_max_depth = is_deep && is_compaction_due && state.limits_depth();

@@ -57,8 +57,8 @@ use self::write_buffer::WriteBuffer;
 use super::DiskOptions;
 use super::caches::empty_ranges::EmptyRanges;
 use super::directory::LockedDirectory;
-use super::elements::counts::CountsUpkeep;
-use super::elements::gc::SweepQueue;
+use super::elements::counts::CountsMaintenance;
+use super::elements::gc::GcPassQueue;
 use super::indexes::IndexChanges;
 use super::record::{self, RecordKey};
 use super::values::value_files::{FileUsage, NewPointers, ValueFiles};
@@ -81,8 +81,8 @@ pub(crate) struct Engine {
     /// The ranges of elements that have only hidden values.
     pub(super) hidden_runs: Arc<EmptyRanges>,
     pub(super) element_cache: ElementCache,
-    pub(super) sweeps: SweepQueue,
-    pub(super) counts: CountsUpkeep,
+    pub(super) gc_passes: GcPassQueue,
+    pub(super) counts: CountsMaintenance,
     write_buffer_bytes: u64,
     sealed_bytes: u64,
     /// The bytes of the values that the write buffer points to. They count towards the buffer's size, because a start replays them, too.
@@ -162,15 +162,15 @@ impl Engine {
             element_gaps: EmptyRanges::with_limit(MAX_ELEMENT_GAPS).into(),
             hidden_runs: EmptyRanges::with_limit(MAX_ELEMENT_GAPS).into(),
             element_cache: ElementCache::new(options.collection_bytes),
-            sweeps: SweepQueue::default(),
-            counts: CountsUpkeep::new(options.block_elements),
+            gc_passes: GcPassQueue::default(),
+            counts: CountsMaintenance::new(options.block_elements),
             write_buffer_bytes,
             sealed_bytes: options.sealed_bytes,
             pointed_bytes,
             files,
             directory,
         };
-        engine.recover_sweeps()?;
+        engine.recover_gc_passes()?;
         engine.recover_counts()?;
         engine.begin_migration()?;
         if let Some(saved) = engine.get(&engine.now(), &RecordKey::FileUsage.encode())? {
@@ -266,12 +266,12 @@ impl Engine {
     }
 
     /// Seals the buffer in order to free space, if [upkeep](compactor) may go on. Returns whether it did.
-    pub(super) fn seal_for_upkeep(&self, checkpoint: &Checkpoint) -> bool {
-        self.allows_upkeep().then(|| self.seal(checkpoint)).is_some()
+    pub(super) fn seal_for_maintenance(&self, checkpoint: &Checkpoint) -> bool {
+        self.allows_maintenance().then(|| self.seal(checkpoint)).is_some()
     }
 
-    pub(super) fn allows_upkeep(&self) -> bool {
-        self.compactor.allows_upkeep() && self.compactor.has_capacity_for(&self.buffer())
+    pub(super) fn allows_maintenance(&self) -> bool {
+        self.compactor.allows_maintenance() && self.compactor.has_capacity_for(&self.buffer())
     }
 
     /// Like [`seal`](Self::seal), but without a checkpoint: for a state that is not complete yet.

@@ -9,14 +9,14 @@ use super::read_limit::ReadLimit;
 use super::write_buffer::WriteBuffer;
 use crate::StorageError;
 use crate::disk::elements::masks::ElementState;
-use crate::holds::{Hold, Holds};
+use crate::pins::{GcPin, GcPins};
 
 /// All read versions that are held.
 #[derive(Clone)]
 pub(crate) struct ReadVersions {
     /// The sequence number of the engine's next write.
     next: SequenceNumberCounter,
-    holds: Holds,
+    pins: GcPins,
     /// The write buffers that are not flushed, the newest first.
     buffers: Arc<ArcSwap<Vec<Arc<WriteBuffer>>>>,
     elements: Arc<ArcSwap<ElementState>>,
@@ -30,7 +30,7 @@ pub(crate) struct ReadVersion {
     pub(crate) buffers: Arc<Vec<Arc<WriteBuffer>>>,
     pub(crate) elements: Arc<ElementState>,
     pub(super) limit: Option<Arc<ReadLimit>>,
-    _hold: Hold,
+    _pin: GcPin,
 }
 
 impl ReadVersion {
@@ -63,7 +63,7 @@ impl ReadVersion {
 
 impl ReadVersions {
     pub(crate) fn new(next: SequenceNumberCounter) -> Self {
-        Self { next, holds: Holds::default(), buffers: Arc::default(), elements: Arc::default() }
+        Self { next, pins: GcPins::default(), buffers: Arc::default(), elements: Arc::default() }
     }
 
     pub(crate) fn add_buffer(&self, newest: WriteBuffer) {
@@ -102,8 +102,8 @@ impl ReadVersions {
         // Take the buffers before the sequence number. If a buffer has just been flushed and removed, the sequence number is then
         // late enough to see its table.
         let buffers = self.buffers.load_full();
-        let hold = self.holds.hold(|| self.next.get());
-        ReadVersion { seqno: hold.position, buffers, elements: self.elements(), limit: None, _hold: hold }
+        let pin = self.pins.pin(|| self.next.get());
+        ReadVersion { seqno: pin.position, buffers, elements: self.elements(), limit: None, _pin: pin }
     }
 
     /// The engine can drop what was replaced before this number: all read versions, also future ones, are later.
@@ -113,7 +113,7 @@ impl ReadVersions {
 
     /// Returns the sequence number of the oldest read version. No future one is older.
     pub(crate) fn oldest_read(&self) -> SeqNo {
-        self.holds.lowest(|| self.next.get())
+        self.pins.lowest(|| self.next.get())
     }
 }
 

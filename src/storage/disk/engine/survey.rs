@@ -120,18 +120,18 @@ impl SurveyedTable {
 
 /// Takes samples from the index, which names the last record of each block. A large record always ends its block.
 fn samples(table: &Table) -> lsm_tree::Result<Vec<RecordSample>> {
-    let stretches = table.metadata.file_size / BYTES_PER_SAMPLE;
-    if stretches == 0 {
+    let segments = table.metadata.file_size / BYTES_PER_SAMPLE;
+    if segments == 0 {
         return Ok(Vec::new());
     }
     let partitions = index_partitions(table)?;
     let index = || partitions.iter().flat_map(|partition| partition.iter().map(move |block| (partition, block)));
     // The index and the filter shrink with the records, so a sample stands for its share of them, too.
-    let bytes_each = table.metadata.file_size / stretches;
-    let stretch = (index().map(|(_, block)| u64::from(block.size)).sum::<u64>() / stretches).max(1);
+    let bytes_each = table.metadata.file_size / segments;
+    let segment = (index().map(|(_, block)| u64::from(block.size)).sum::<u64>() / segments).max(1);
     // Even distances could fall in step with a pattern of deletes.
-    let offset = |number: u64| number * stretch + xxh3_64_with_seed(&number.to_le_bytes(), table.id()) % stretch;
-    let mut offsets = (0..stretches).map(offset).peekable();
+    let offset = |number: u64| number * segment + xxh3_64_with_seed(&number.to_le_bytes(), table.id()) % segment;
+    let mut offsets = (0..segments).map(offset).peekable();
     let mut end = 0;
     let samples = index().filter_map(|(partition, block)| {
         end += u64::from(block.size);

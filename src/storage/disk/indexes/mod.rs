@@ -1,7 +1,7 @@
 //! Two indexes that spare a scan of all keys: the keys with a conflict, and the keys with an expiry in order of their
 //! removal. A write never reads them: the key's summary before the write says which records it had.
 
-pub(super) mod census;
+pub(super) mod key_counts;
 mod moment_counts;
 mod timeline;
 

@@ -32,7 +32,8 @@ pub(crate) fn recover(engine: &Engine, log: &OpLog, appender: &Appender) -> Resu
     engine.compactor.has_checkpoint(after);
     let recent = Hlc::at(WallMs(checkpoint.hlc.wall().0.saturating_sub(IDEMPOTENCY_TTL_MS)));
     let from = log.position_before(recent, RECENT_BYTES)?.min(after);
-    let recovered = Recovered { checkpoint, ancestry, keyed: KeyedOps::default(), floor: VersionVector::new() };
+    let recovered =
+        Recovered { checkpoint, ancestry, keyed: KeyedOps::default(), log_start_vector: VersionVector::new() };
     let mut recovery = Recovery { engine, after, recovered, redo: ReplayedChanges::new(engine) };
     log.replay(from, &mut recovery)?;
     recovery.write()?;
@@ -40,12 +41,12 @@ pub(crate) fn recover(engine: &Engine, log: &OpLog, appender: &Appender) -> Resu
     if let Some(dot) = log.ends().into_iter().find(|dot| !ancestry.covers(&checkpoint.vector, *dot)) {
         return Err(StorageError::damaged(format!("op {dot}"), "it is in the log, but not in the checkpoint"));
     }
-    let mut floor = log.last_base().floor;
-    ancestry.join(&mut floor, &log.first_vector());
+    let mut log_start_vector = log.last_base().log_start_vector;
+    ancestry.join(&mut log_start_vector, &log.first_vector());
     if after < last {
         tracing::info!(ops = last - after, "replayed the op log");
     }
-    Ok(Recovered { checkpoint, ancestry, keyed, floor })
+    Ok(Recovered { checkpoint, ancestry, keyed, log_start_vector })
 }
 
 /// A replay of the log, commit by commit.

@@ -18,12 +18,12 @@ use super::replay_pace::ReplayPace;
 use super::replayed::ReplayedChanges;
 use crate::disk::CommitState;
 use crate::disk::directory::generation::{Generation, Generations};
-use crate::disk::elements::gc::SweepRound;
+use crate::disk::elements::gc::GcPassRound;
 use crate::disk::engine::{CommitChanges, Engine};
 use crate::disk::record;
 use crate::disk::snapshot::DiskSnapshot;
 use crate::oplog::{self, OpLog};
-use crate::{BatchLimit, Holds, LogHold, MergeBase, PeerState, Snapshot, StorageError, StoredOp};
+use crate::{BatchLimit, GcPins, LogPin, MergeBase, PeerState, Snapshot, StorageError, StoredOp};
 
 /// Records that are written at once.
 const BATCH: BatchLimit = BatchLimit { ops: 1_024, bytes: 4 << 20 };
@@ -45,7 +45,7 @@ pub struct StateBuilder {
     /// This node's state when the transfer began, until it is merged; `None` if its keys can't all be read.
     own: Option<Arc<DiskSnapshot>>,
     /// Keeps the ops in the log that are not replayed yet.
-    hold: LogHold,
+    pin: LogPin,
     /// Begins anew with the last chunk.
     pace: ReplayPace,
     shared: SharedComponents,
@@ -55,7 +55,7 @@ pub struct StateBuilder {
 #[derive(Clone)]
 pub(crate) struct SharedComponents {
     pub(crate) log: Arc<OpLog>,
-    pub(crate) holds: Holds,
+    pub(crate) pins: GcPins,
     /// As of the last commit.
     pub(crate) published: Arc<ArcSwap<DiskSnapshot>>,
     /// The number of the newest generation.
@@ -72,15 +72,15 @@ impl StateBuilder {
         basis: MergeBase,
         commits: MutexGuard<'_, CommitState>,
     ) -> Result<Self, StorageError> {
-        let CommitState { checkpoint: Checkpoint { position, vector, .. }, ancestry, floor, .. } = &*commits;
+        let CommitState { checkpoint: Checkpoint { position, vector, .. }, ancestry, log_start_vector, .. } = &*commits;
         let ancestry = ancestry.clone();
         let (incoming, own) = match basis {
             MergeBase::State => {
                 (IncomingState::new(vector, *position, ancestry, peer), Some(shared.published.load_full()))
             }
-            MergeBase::Log => (IncomingState::on_log(floor, *position, ancestry, peer)?, None),
+            MergeBase::Log => (IncomingState::on_log(log_start_vector, *position, ancestry, peer)?, None),
         };
-        let hold = shared.holds.hold(|| incoming.position());
+        let pin = shared.pins.pin(|| incoming.position());
         // From here on, older builders can't be installed any more.
         let number = shared.newest.fetch_add(1, Ordering::SeqCst) + 1;
         drop(commits);
@@ -89,7 +89,7 @@ impl StateBuilder {
         let records = ancestry.map(|(origin, parents)| record::ancestry(origin, parents)).collect();
         generation.engine().write(CommitChanges { records, ..CommitChanges::default() })?;
         let pace = ReplayPace::begin(shared.log.appended_bytes());
-        Ok(Self { generation, incoming, own, hold, pace, shared })
+        Ok(Self { generation, incoming, own, pin, pace, shared })
     }
 
     /// Checks that this is the newest builder of the store that owns `shared`.
@@ -130,7 +130,7 @@ impl StateBuilder {
                 self.flush()?;
             }
             self.incoming.reached(last);
-            self.hold = self.shared.holds.hold(|| last);
+            self.pin = self.shared.pins.pin(|| last);
             self.pace.note_replayed(bytes);
             pause.take_if(|_| !self.is_outrun());
             replayed.count += count;
@@ -157,7 +157,7 @@ impl StateBuilder {
         self.redo(ops, usize::MAX)?;
         // Finishes all sweeps now, because each remaining mask would slow all later ops on its key.
         let engine = self.generation.engine();
-        while let Some(mut round) = SweepRound::begin(engine) {
+        while let Some(mut round) = GcPassRound::begin(engine) {
             engine.wait_for_capacity()?;
             round.search(engine)?;
             round.finish(engine)?;
@@ -186,7 +186,7 @@ impl StateBuilder {
         seal_if_full(engine)
     }
 
-    /// Completes the state and flushes it, for a node whose present state is as of `own` and whose log lacks `floor`.
+    /// Completes the state and flushes it, for a node whose present state is as of `own` and whose log lacks `log_start_vector`.
     /// No commit may come meanwhile.
     ///
     /// Also returns what the replica installs, and the checkpoint that is stored. The stored one has this node's own
@@ -194,11 +194,11 @@ impl StateBuilder {
     pub(crate) fn finish(
         mut self,
         own: &Checkpoint,
-        floor: &VersionVector,
+        log_start_vector: &VersionVector,
     ) -> Result<(Generation, InstalledState, Checkpoint), StorageError> {
         self.incoming.check_whole()?;
         self.replay_to(own.position, || ())?;
-        let installed = self.incoming.installed(own, floor)?;
+        let installed = self.incoming.installed(own, log_start_vector)?;
         let stored = Checkpoint { hlc: own.hlc, ..installed.checkpoint.clone() };
         let engine = self.generation.engine();
         engine.seal(&stored);

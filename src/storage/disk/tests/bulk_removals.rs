@@ -144,21 +144,21 @@ impl ModelledNode {
         let scores = all.iter().flat_map(|(name, record)| score_index_changes(name, &Siblings::default(), record));
         let scores = Vec::from_iter(BTreeMap::from_iter(scores));
         assert_eq!(read(NameRange::in_order(SortedSet)), scores);
-        assert_eq!(self.store().siblings(&self.key).unwrap().tally.records(), all.len() as u64);
+        assert_eq!(self.store().siblings(&self.key).unwrap().element_counts.records(), all.len() as u64);
         for (name, record) in all.iter().step_by(7) {
             assert_eq!(snapshot.records().element(&self.key, name).as_ref(), Ok(record));
         }
-        let own = all.iter().find_map(|(_, record)| Some(record.parts().next()?.dot.origin));
+        let own = all.iter().find_map(|(_, record)| Some(record.shards().next()?.dot.origin));
         for need in [ResetNeed::Carried, ResetNeed::New { own }] {
             let listed = BTreeMap::from_iter(self.store().elements_with(need, &self.key, kind).map(Result::unwrap));
             assert!(all.iter().all(|(name, record)| !need.applies_to(record) || listed[name] == *record));
         }
-        let listings = all.iter().map(|(_, it)| it.parts().count() + usize::from(ResetNeed::Carried.applies_to(it)));
+        let listings = all.iter().map(|(_, it)| it.shards().count() + usize::from(ResetNeed::Carried.applies_to(it)));
         all.len() + scores.len() + listings.sum::<usize>()
     }
 
-    fn check_after_all_sweeps(&self, kind: CollectionType) {
-        self.node.sweep_all();
+    fn check_after_all_gc_passes(&self, kind: CollectionType) {
+        self.node.finish_gc_passes();
         let keys = keys(self.store());
         assert_eq!(keys.engine().range(&keys.engine().now(), record::elements_range()).count(), self.check(kind));
     }
@@ -171,7 +171,7 @@ fn refusal(effects: Vec<Effect>) -> Option<WriteError> {
 }
 
 #[test]
-fn store_shows_removals_as_done_through_sweeps_and_restarts() {
+fn store_shows_removals_as_done_through_gc_passes_and_restarts() {
     check_histories(5, 70, 60);
 }
 
@@ -216,7 +216,7 @@ fn check_histories(seeds: u64, steps: u64, many: u16) {
                     drop(node.delete(Replaces::Seen(std::mem::replace(&mut context, other.context()))))
                 }
                 9 => node = node.restarted(step),
-                10 => drop(node.store().sweep().unwrap()),
+                10 => drop(node.store().run_gc_round().unwrap()),
                 11 | 12 => drop(other.push_to(&mut node)),
                 _ => std::mem::swap(&mut node, &mut other),
             }
@@ -225,25 +225,25 @@ fn check_histories(seeds: u64, steps: u64, many: u16) {
         node.push_to(&mut other);
         other.push_to(&mut node);
         assert_eq!(node.shown(kind), other.shown(kind), "seed {seed}");
-        node.check_after_all_sweeps(kind);
-        other.restarted(0).check_after_all_sweeps(kind);
+        node.check_after_all_gc_passes(kind);
+        other.restarted(0).check_after_all_gc_passes(kind);
     }
 }
 
 #[test]
-fn sweep_keeps_what_is_written_during_its_round() {
+fn gc_pass_keeps_what_is_written_during_its_round() {
     let [mut node, _] = pair("k", |_| {});
     node.increment(Hash, 0..10);
     node.delete(Replaces::Held);
     let keys = keys(node.store());
     for name in 0..10 {
-        let Some(mut round) = crate::disk::elements::gc::SweepRound::begin(keys.engine()) else { break };
+        let Some(mut round) = crate::disk::elements::gc::GcPassRound::begin(keys.engine()) else { break };
         round.search(keys.engine()).unwrap();
         node.increment(Hash, name..name + 1);
         round.finish(keys.engine()).unwrap();
     }
     node.increment(Hash, 9..10);
-    node.check_after_all_sweeps(Hash);
+    node.check_after_all_gc_passes(Hash);
 }
 
 #[test]
@@ -326,5 +326,5 @@ fn scan_ends_although_a_trim_follows_each_slice() {
         assert!(slices < 10, "the scan begins anew for ever");
     }
     assert_eq!(worker.shown(List), [b"unseen"; 100]);
-    worker.check_after_all_sweeps(List);
+    worker.check_after_all_gc_passes(List);
 }

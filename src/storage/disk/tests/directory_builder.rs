@@ -49,7 +49,7 @@ fn check(directory: OnDisk) {
     let mut store = TestStore::on(directory);
     let recovered = &store.recovered;
     assert_eq!(entry_names(&path(&store.directory)), ["identity", "lock", "store"]);
-    assert_eq!((&recovered.checkpoint.vector, &recovered.floor), (&state().vector, &state().vector));
+    assert_eq!((&recovered.checkpoint.vector, &recovered.log_start_vector), (&state().vector, &state().vector));
     assert_eq!(recovered.checkpoint.totals.keys, 3);
     assert!(recovered.ancestry.covers(&state().vector, origin(0, 3).dot(9)));
     let put = keys().into_iter().map(|(address, put)| format!("{}={}", address.key, values(&put).join(" ")));

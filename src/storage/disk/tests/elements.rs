@@ -91,7 +91,7 @@ fn check_reads(steps: u64) {
         for records in [snapshot.records(), &subject.store] {
             let found: Vec<_> = records.elements(key, &range).map(|record| record.unwrap().0).collect();
             assert_eq!(found, expected, "step {step}");
-            assert_eq!(records.siblings(key).unwrap().tally.records(), members.len() as u64);
+            assert_eq!(records.siblings(key).unwrap().element_counts.records(), members.len() as u64);
         }
     }
 }

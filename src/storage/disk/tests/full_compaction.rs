@@ -73,7 +73,7 @@ fn freeing_space_without_compactions_leaves_a_store_that_commits_and_opens() {
 }
 
 #[test]
-fn upkeep_stops_at_half_of_the_depth_at_which_writers_wait() {
+fn maintenance_stops_at_half_of_the_depth_at_which_writers_wait() {
     let mut store = TestStore::default();
     let keys = keys(&store);
     let compactor = &keys.engine().compactor;

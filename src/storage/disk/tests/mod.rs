@@ -2,7 +2,6 @@
 #![allow(clippy::unwrap_used)]
 
 mod bulk_removals;
-mod census;
 mod crash;
 mod damage;
 mod directory_builder;
@@ -10,6 +9,7 @@ mod elements;
 mod full_compaction;
 #[cfg(target_os = "linux")]
 mod full_disk;
+mod key_counts;
 mod limited_reads;
 mod named_removals;
 mod node;
@@ -155,7 +155,7 @@ fn wait_for_flush(store: &DiskStorage) {
 /// Commits an op that needs protocol 3.
 fn write_counter(store: &mut TestStore) {
     let mut append = store.append(origin(5, 5), &[("counter", Some("1"))]);
-    Arc::make_mut(&mut append.op).entries[0].value = Some(Value::Legacy(LegacyValue::Part(Box::new(1))));
+    Arc::make_mut(&mut append.op).entries[0].value = Some(Value::Legacy(LegacyValue::CounterShard(Box::new(1))));
     store.commit_ops(&[append]);
 }
 

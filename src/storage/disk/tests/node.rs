@@ -52,7 +52,7 @@ impl StoredNode {
     /// Stores the elements as format 8 did: tombstones lie among the values, and there is no reset index. Restart the node afterwards.
     pub(super) fn rewrite_in_format_8(&self) {
         const TOMBSTONES: u8 = 0x90;
-        self.sweep_all();
+        self.finish_gc_passes();
         let keys = keys(&self.store);
         let engine = keys.engine();
         let write = engine.begin_write();
@@ -133,9 +133,9 @@ impl StoredNode {
         }
     }
 
-    pub(super) fn sweep_all(&self) {
-        while self.store.sweeps() > 0 {
-            self.store.sweep().unwrap();
+    pub(super) fn finish_gc_passes(&self) {
+        while self.store.gc_passes() > 0 {
+            self.store.run_gc_round().unwrap();
         }
     }
 

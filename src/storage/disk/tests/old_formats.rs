@@ -44,7 +44,7 @@ fn a_directory_of_format_3_is_opened_and_upgraded() {
             assert_eq!(store.held(), ["grün=Wert", "one=again", "two=zwei"]);
             assert_eq!(store.log_id(), LogId(log_id));
             assert_eq!((recovered.checkpoint.position, recovered.checkpoint.totals.keys), (4, 3));
-            assert!(recovered.floor.is_empty() && store.log_sections().is_empty());
+            assert!(recovered.log_start_vector.is_empty() && store.log_sections().is_empty());
             assert_eq!(store.ops_after(0, ALL).unwrap().len(), 4);
             assert_eq!(stored_format(&directory), FORMAT_OF_0_8_0);
         }
@@ -62,7 +62,7 @@ fn an_upgraded_log_goes_on_and_is_trimmed() {
     wait_for_flush(&store);
     assert_eq!(store.trim(4).unwrap(), old.vector);
     store.reopen();
-    assert_eq!((&store.recovered.floor, store.log_start()), (&old.vector, 4));
+    assert_eq!((&store.recovered.log_start_vector, store.log_start()), (&old.vector, 4));
     assert_eq!((store.ops_after(0, ALL).unwrap().len(), store.held().len()), (1, 4));
 }
 

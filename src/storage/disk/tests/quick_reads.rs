@@ -10,7 +10,7 @@ use fastrand::Rng;
 
 use super::node::{LIMITS, StoredNode, options};
 use super::*;
-use crate::disk::caches::stretch::ElementStretch;
+use crate::disk::caches::cached_range::CachedRange;
 
 const KEY: &str = "k";
 const NAMES: u16 = 120;
@@ -59,7 +59,7 @@ fn value(kind: CollectionType, random: &mut Rng) -> Vec<u8> {
     match (kind, random.u8(..)) {
         (Set, _) => Vec::new(),
         (SortedSet, number) => Score::new(f64::from(number % 8) / 10.0).unwrap().to_bytes().into(),
-        (_, 0) => vec![b'x'; ElementStretch::MAX_RECORD_BYTES],
+        (_, 0) => vec![b'x'; CachedRange::MAX_RECORD_BYTES],
         (_, number @ ..128) => number.to_string().into(),
         (_, byte) => vec![byte; random.usize(..1_000)],
     }
@@ -189,7 +189,7 @@ fn run(seed: u64) {
         let earlier = node.store.snapshot().unwrap();
         match random.u8(..32) {
             0 => other.transfer_to(&mut node),
-            1..5 => node.sweep_all(),
+            1..5 => node.finish_gc_passes(),
             5..9 => other.push_to(&mut node),
             9..13 => std::mem::swap(&mut node, &mut other),
             _ => stage(&mut node, kind, random),

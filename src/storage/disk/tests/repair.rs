@@ -104,15 +104,15 @@ fn damaged_log_is_dropped_and_keys_remain() {
     for (segment_bytes, damaged, left) in [(1, "second key", 1), (1, "third key", 0), (1 << 20, "second key", 0)] {
         let mut store = store(DiskOptions { segment_bytes, ..UNCACHED });
         assert_eq!(store.drop_damaged_log().unwrap(), VersionVector::new(), "it is whole");
-        let _hold = store.hold_log();
+        let _pin = store.pin_log();
         flip_in_files(&path(&store.directory).join("store/log"), damaged);
         assert!(matches!(store.ops(&[range(OWN, 1, 3)], ALL), Err(StorageError::Damaged { .. })));
         assert!(store.damage().log && !store.damage().keys);
         if left == 0 {
             assert!(store.drop_damaged_log().unwrap().is_empty(), "peers may still get the newest ops");
         }
-        let floor = store.drop_damaged_log().unwrap();
-        assert_eq!(floor, [OWN.dot(3 - left)].into_iter().collect());
+        let log_start_vector = store.drop_damaged_log().unwrap();
+        assert_eq!(log_start_vector, [OWN.dot(3 - left)].into_iter().collect());
         assert!(!store.damage().log);
         assert_eq!(store.ops(&[range(OWN, 1, 3)], ALL).unwrap().len() as u64, left);
         store.write(OWN, &[("fourth key", Some("fourth key"))]);
@@ -120,7 +120,10 @@ fn damaged_log_is_dropped_and_keys_remain() {
             assert_eq!(store.ops(&[range(OWN, 1, 9)], ALL).unwrap().len() as u64, left + 1);
         }
         store.reopen();
-        assert_eq!((&store.recovered.checkpoint, &store.recovered.floor), (&store.checkpoint, &floor));
+        assert_eq!(
+            (&store.recovered.checkpoint, &store.recovered.log_start_vector),
+            (&store.checkpoint, &log_start_vector)
+        );
         assert_eq!(store.held(), expected(&["fourth key"]));
     }
 }

@@ -165,7 +165,7 @@ fn writes_pause_only_while_they_outrun_the_replay() {
     struct Pause<'a>(&'a DiskStorage, &'a RefCell<Vec<u64>>);
     impl Drop for Pause<'_> {
         fn drop(&mut self) {
-            self.1.borrow_mut().push(self.0.shared.holds.lowest(|| u64::MAX));
+            self.1.borrow_mut().push(self.0.shared.pins.lowest(|| u64::MAX));
         }
     }
 

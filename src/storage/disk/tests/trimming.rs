@@ -19,7 +19,7 @@ fn interrupted_trim_leaves_a_valid_log() {
         fs::remove_file(path(&store.directory).join(file)).unwrap();
         store.reopen();
         let start = (gone as u64).div_ceil(2);
-        assert_eq!((&store.recovered.floor, store.log_start()), (&vectors[start as usize], start));
+        assert_eq!((&store.recovered.log_start_vector, store.log_start()), (&vectors[start as usize], start));
         assert_eq!(store.recovered.checkpoint, store.checkpoint);
         assert_eq!(store.ops(&[range(OWN, 1, 9)], ALL).unwrap().len() as u64, 5 - start);
     }

@@ -29,7 +29,7 @@ impl ValueFileGc {
         self.queue = sparse.into_iter().map(|(file, _)| file).collect();
 
         if unused.iter().any(|(_, usage)| engine.buffer().has_write(usage.lowered)) {
-            engine.seal_for_upkeep(checkpoint);
+            engine.seal_for_maintenance(checkpoint);
         }
         let settled = engine.settled();
         let mut paths = Vec::new();

@@ -15,7 +15,7 @@ pub(crate) struct Nodes {
 struct Story {
     changes: Vec<(Micros, What)>,
     /// The starts on an empty or copied volume.
-    births: Vec<(Micros, Volume)>,
+    creation_dots: Vec<(Micros, Volume)>,
 }
 
 impl Nodes {
@@ -34,11 +34,11 @@ impl Nodes {
         }
         for story in &mut nodes.stories {
             story.changes.sort_by_key(|(at, _)| *at);
-            let births = story.changes.iter().filter_map(|(at, what)| match what {
+            let creation_dots = story.changes.iter().filter_map(|(at, what)| match what {
                 What::Up(volume @ (Volume::Empty | Volume::Copy { .. })) => Some((*at, *volume)),
                 What::Up(Volume::Kept) | What::Down => None,
             });
-            story.births = births.collect();
+            story.creation_dots = creation_dots.collect();
         }
         nodes
     }
@@ -63,18 +63,18 @@ impl Nodes {
 
     /// Whether some node's first volume was a copy. The history does not say from which node.
     pub(crate) fn some_node_began_on_a_copy(&self) -> bool {
-        self.stories.iter().any(|story| matches!(story.births.first(), Some((_, Volume::Copy { .. }))))
+        self.stories.iter().any(|story| matches!(story.creation_dots.first(), Some((_, Volume::Copy { .. }))))
     }
 
     /// The life of the node's volume during an interval; `None` if a new life began in it.
     pub(crate) fn life(&self, node: u32, start: Micros, end: Micros) -> Option<u32> {
-        let births = &self.stories[node as usize].births;
-        let life = births.partition_point(|(at, _)| *at <= start);
-        (births.get(life).is_none_or(|(at, _)| *at > end)).then_some(life as u32)
+        let creation_dots = &self.stories[node as usize].creation_dots;
+        let life = creation_dots.partition_point(|(at, _)| *at <= start);
+        (creation_dots.get(life).is_none_or(|(at, _)| *at > end)).then_some(life as u32)
     }
 
     pub(crate) fn last_life(&self, node: u32) -> u32 {
-        self.stories[node as usize].births.len() as u32
+        self.stories[node as usize].creation_dots.len() as u32
     }
 
     /// Whether the node was up, without a restart, from start to end.
@@ -90,7 +90,7 @@ impl Nodes {
     /// Whether the node's last volume still has what the node acknowledged between start and end.
     pub(crate) fn keeps(&self, node: u32, start: Micros, end: Micros) -> bool {
         let mut moment = Micros::MAX;
-        for (at, volume) in self.stories[node as usize].births.iter().rev() {
+        for (at, volume) in self.stories[node as usize].creation_dots.iter().rev() {
             if *at > moment {
                 continue;
             }

@@ -32,7 +32,7 @@ pub struct Volume {
     sections: VecDeque<Section>,
     commits: usize,
     /// The ops that the log no longer contains.
-    floor: VersionVector,
+    log_start_vector: VersionVector,
     parents: BTreeMap<Origin, Vec<u8>>,
     checkpoint: Option<Vec<u8>>,
 }
@@ -100,7 +100,7 @@ impl Volume {
         let mut recovered = Recovered {
             checkpoint: self.checkpoint(),
             ancestry: self.ancestry(),
-            floor: self.floor.clone(),
+            log_start_vector: self.log_start_vector.clone(),
             ..Recovered::default()
         };
         for (position, _, bytes) in self.log_after(0) {
@@ -199,7 +199,7 @@ impl Volume {
     }
 
     pub fn is_trimmed(&self) -> bool {
-        !self.floor.is_empty()
+        !self.log_start_vector.is_empty()
     }
 
     /// Drops the sections that end at or before a position. Returns the new floor, and when the last dropped section was
@@ -210,9 +210,9 @@ impl Volume {
         let gone: Vec<Section> = self.sections.drain(..gone).collect();
         if let Some(last) = gone.last() {
             self.log.retain(|_, (position, _)| *position > last.last);
-            ancestry.join(&mut self.floor, &last.vector);
+            ancestry.join(&mut self.log_start_vector, &last.vector);
         }
-        (self.floor.clone(), gone.last().map(|section| section.ended))
+        (self.log_start_vector.clone(), gone.last().map(|section| section.ended))
     }
 
     /// The head of this state, which a state transfer sends first.
@@ -235,11 +235,11 @@ impl Volume {
         let own = self.checkpoint();
         assert_eq!(builder.incoming.position(), own.position, "a commit ran during the installation of a state");
         let installed =
-            builder.incoming.installed(&own, &self.floor).expect("the log has all that came since it began");
+            builder.incoming.installed(&own, &self.log_start_vector).expect("the log has all that came since it began");
         self.records = builder.records;
         self.parents = installed.ancestry.iter().map(|(of, parents)| (of, format::ancestry::encode(parents))).collect();
         self.checkpoint = Some(format::checkpoint::encode(&installed.checkpoint));
-        self.floor = installed.floor.clone();
+        self.log_start_vector = installed.log_start_vector.clone();
         // The next commit opens a new section.
         self.commits = 0;
         installed

@@ -69,7 +69,7 @@ async fn a_touch_is_not_lost_to_an_add() {
 }
 
 #[tokio::test]
-async fn a_part_that_the_context_does_not_cover_stays_whole() {
+async fn a_shard_that_the_context_does_not_cover_stays_whole() {
     let cluster = counted().await;
     let seen = add(&cluster.nodes[0], 7).await.context();
     cluster.all_reach(&seen).await;

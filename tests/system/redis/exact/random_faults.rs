@@ -62,7 +62,7 @@ async fn run(ids: &[u32], settings: &[(&'static str, &'static str)], faults: usi
     // Each kind comes equally often.
     let decks = std::iter::repeat_with(|| shuffled(&FaultKind::ALL, &mut random));
     let mut kinds = Vec::from_iter(decks.flatten().take(faults));
-    let mut run = FaultRun { bed, usual_size: ids.len(), random, tally: Tally::default() };
+    let mut run = FaultRun { bed, usual_size: ids.len(), random, element_counts: ElementCounts::default() };
     while let Some(first) = kinds.pop() {
         // Two lost disks can be most of them.
         let may_pair = |second: &mut FaultKind| *second != first && run.random.percent(50);
@@ -70,19 +70,19 @@ async fn run(ids: &[u32], settings: &[(&'static str, &'static str)], faults: usi
         round.sort_unstable();
         run.round(&round).await;
     }
-    eprintln!("{faults} faults: {:#?}", run.tally);
-    assert!(run.tally.checked_rounds > 0, "the nodes have written apart in each round");
+    eprintln!("{faults} faults: {:#?}", run.element_counts);
+    assert!(run.element_counts.checked_rounds > 0, "the nodes have written apart in each round");
 }
 
 struct FaultRun {
     bed: Testbed,
     usual_size: usize,
     random: Random,
-    tally: Tally,
+    element_counts: ElementCounts,
 }
 
 #[derive(Debug, Default)]
-struct Tally {
+struct ElementCounts {
     faults: BTreeMap<FaultKind, usize>,
     pairs: usize,
     checked_rounds: usize,
@@ -97,7 +97,11 @@ impl FaultRun {
     /// `kinds` are in order, so links fail first and members change last.
     async fn round(&mut self, kinds: &[FaultKind]) {
         let (ids, faults) = self.choose(kinds).await;
-        eprintln!("after {} faults, at the nodes {:?}: {faults:?}", self.tally.faults.values().sum::<usize>(), ids);
+        eprintln!(
+            "after {} faults, at the nodes {:?}: {faults:?}",
+            self.element_counts.faults.values().sum::<usize>(),
+            ids
+        );
         let apart_before = self.bed.times_logged(WROTE_APART);
         let workload = Workload::start(&self.bed, &ids, self.random.number());
         workload.until_progress_at_any(&ids).await;
@@ -125,7 +129,7 @@ impl FaultRun {
         let side_effects = workload.stop(&self.bed).await;
         self.bed.until_all_vote().await;
         self.judge(apart_before).await;
-        self.tally.note(kinds, side_effects);
+        self.element_counts.note(kinds, side_effects);
     }
 
     /// Returns all nodes of the round, and its faults. No node is the victim of two, unless one of them hits links.
@@ -164,11 +168,11 @@ impl FaultRun {
         bed.until_converged().await;
         if bed.times_logged(WROTE_APART) == apart_before {
             bed.assert_linearizable().await;
-            self.tally.checked_rounds += 1;
+            self.element_counts.checked_rounds += 1;
         } else {
             assert_ne!(bed.settings, EXACT, "a node has written apart");
             bed.histories.skip();
-            self.tally.rounds_apart += 1;
+            self.element_counts.rounds_apart += 1;
         }
     }
 }
@@ -180,7 +184,7 @@ fn untouched_majority(members: &[u32], faults: &[Fault]) -> Option<Vec<u32>> {
     (2 * untouched.len() > members.len() && !restarts_all).then_some(untouched)
 }
 
-impl Tally {
+impl ElementCounts {
     fn note(&mut self, kinds: &[FaultKind], side_effects: SideEffects) {
         eprintln!("  {side_effects:?}");
         kinds.iter().for_each(|kind| *self.faults.entry(*kind).or_default() += 1);

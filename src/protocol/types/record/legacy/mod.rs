@@ -11,14 +11,14 @@ pub use map::Map;
 
 use super::address::Name;
 use super::data_type::{CollectionType, DataType};
+use super::element_counts::RecordClass;
 use super::stream::ConsumerGroup;
-use super::tally::RecordClass;
 use crate::causality::{Hlc, WallMs};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LegacyValue {
     /// Release 0.2.0: what one origin added to a counter. It has no run, so no reset undoes it. The box keeps all values small.
-    Part(Box<i128>),
+    CounterShard(Box<i128>),
     /// Release 0.2.0: a whole hash.
     Map(Arc<Map>),
     /// Release 0.3.0: hides the elements of a type that were written until its own time, so that later ops can remove them.
@@ -33,7 +33,7 @@ impl LegacyValue {
 
     pub(super) fn data_type(&self) -> Option<DataType> {
         match self {
-            Self::Part(_) => Some(DataType::Counter),
+            Self::CounterShard(_) => Some(DataType::Counter),
             Self::Map(_) => Some(DataType::Collection(CollectionType::Hash)),
             Self::Clearing => None,
         }
@@ -41,7 +41,7 @@ impl LegacyValue {
 
     pub(super) fn bytes(&self) -> Vec<u8> {
         match self {
-            Self::Part(total) => total.to_string().into_bytes(),
+            Self::CounterShard(total) => total.to_string().into_bytes(),
             Self::Map(map) => map.to_msgpack(),
             Self::Clearing => b"clearing".into(),
         }
@@ -49,7 +49,7 @@ impl LegacyValue {
 
     pub(super) fn size(&self) -> usize {
         match self {
-            Self::Part(total) => size_of_val(total),
+            Self::CounterShard(total) => size_of_val(total),
             Self::Map(map) => map.memory_bytes(),
             Self::Clearing => 0,
         }

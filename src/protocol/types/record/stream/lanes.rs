@@ -37,7 +37,7 @@ pub(crate) struct Lanes {
     #[n(0)]
     list: Vec<Lane>,
     #[n(1)]
-    pub(crate) has_archive: bool,
+    pub(crate) has_old_lanes: bool,
 }
 
 impl Lanes {
@@ -65,7 +65,7 @@ impl Lanes {
         for lane in other.iter() {
             self.raise(*lane);
         }
-        self.has_archive |= other.has_archive;
+        self.has_old_lanes |= other.has_old_lanes;
         self
     }
 
@@ -80,7 +80,7 @@ impl Lanes {
             *last = lane.last.max(*last);
         }
         let list = Vec::from_iter(self.list.extract_if(.., |lane| lane.last < last_of_node[&lane.node]));
-        self.has_archive |= !list.is_empty();
-        (!list.is_empty()).then_some(Self { list, has_archive: false })
+        self.has_old_lanes |= !list.is_empty();
+        (!list.is_empty()).then_some(Self { list, has_old_lanes: false })
     }
 }

@@ -20,7 +20,7 @@ pub(crate) enum NoteKind {
     /// The [`StreamState`].
     State = 1,
     /// The old [`Lanes`] of the stream's state or, keyed by #group and epoch, those of a group.
-    Archive = 2,
+    OldLanes = 2,
     /// The id of a process's lane, keyed by the process. No other process writes this note. So a delete of the stream ends the
     /// lane, even if a concurrent write keeps the state.
     Writer = 3,
@@ -40,7 +40,7 @@ impl NoteKind {
     /// Returns the kind of the note with this name, or `None` if the name is that of a stream entry.
     pub(crate) fn of(name: &[u8]) -> Option<Self> {
         use NoteKind::*;
-        let all = [State, Archive, Writer, Group, Consumer, Pending, Assignment];
+        let all = [State, OldLanes, Writer, Group, Consumer, Pending, Assignment];
         all.into_iter().find(|kind| name.first() == Some(&(*kind as u8)))
     }
 
@@ -152,7 +152,8 @@ impl ConsumerGroup {
         self.moves() == other.moves()
             && self.floor < id
             && id <= self.last_id
-            && possible.all(|lane| self.positions.get(lane.id).map_or(self.positions.has_archive, |own| id <= own.last))
+            && possible
+                .all(|lane| self.positions.get(lane.id).map_or(self.positions.has_old_lanes, |own| id <= own.last))
     }
 
     pub(crate) fn merged(self, other: Self) -> Self {
@@ -200,7 +201,7 @@ pub(crate) fn merged_note(kind: NoteKind, values: &[&[u8]]) -> Option<Vec<u8>> {
     }
     match kind {
         NoteKind::State => reduce(values, StreamState::merged),
-        NoteKind::Archive => reduce(values, |one: Lanes, other| one.merged(&other)),
+        NoteKind::OldLanes => reduce(values, |one: Lanes, other| one.merged(&other)),
         NoteKind::Pending => reduce(values, PendingEntry::merged),
         NoteKind::Writer | NoteKind::Group | NoteKind::Consumer | NoteKind::Assignment => None,
     }

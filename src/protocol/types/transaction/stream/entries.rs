@@ -15,7 +15,7 @@ use crate::types::transaction::span::Span;
 use crate::types::transaction::walk::Elements;
 
 const STATE: &[u8] = &[NoteKind::State as u8];
-const ARCHIVE: &[u8] = &[NoteKind::Archive as u8];
+const OLD_LANES: &[u8] = &[NoteKind::OldLanes as u8];
 
 /// The id that a client asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl Keyspace<'_> {
     }
 
     pub(super) fn put_state(&mut self, key: &str, mut state: StreamState) -> Result<()> {
-        self.archive(key, ARCHIVE, &mut state.lanes)?;
+        self.retire_lanes(key, OLD_LANES, &mut state.lanes)?;
         self.put_note(key, STATE, &state)
     }
 
@@ -48,7 +48,7 @@ impl Keyspace<'_> {
     }
 
     pub(super) fn all_lanes(&self, key: &str, state: &StreamState) -> Result<Lanes> {
-        self.with_archive(key, ARCHIVE, &state.lanes)
+        self.with_old_lanes(key, OLD_LANES, &state.lanes)
     }
 
     /// Returns the [content](EntryContent) of an entry.

@@ -42,8 +42,8 @@ impl GroupName<'_> {
         self.note(NoteKind::Assignment, &[])
     }
 
-    fn archive(self, group: &ConsumerGroup) -> Vec<u8> {
-        self.note(NoteKind::Archive, &group.epoch.to_be_bytes())
+    fn old_lanes_name(self, group: &ConsumerGroup) -> Vec<u8> {
+        self.note(NoteKind::OldLanes, &group.epoch.to_be_bytes())
     }
 }
 
@@ -83,12 +83,12 @@ impl Keyspace<'_> {
     }
 
     pub(super) fn put_group(&mut self, at: GroupName<'_>, mut group: ConsumerGroup) -> Result<()> {
-        self.archive(at.key, &at.archive(&group), &mut group.positions)?;
+        self.retire_lanes(at.key, &at.old_lanes_name(&group), &mut group.positions)?;
         self.put_note(at.key, &at.own_note(), &group)
     }
 
     pub(super) fn all_positions(&self, at: GroupName<'_>, group: &ConsumerGroup) -> Result<Lanes> {
-        self.with_archive(at.key, &at.archive(group), &group.positions)
+        self.with_old_lanes(at.key, &at.old_lanes_name(group), &group.positions)
     }
 
     /// Iterates over the groups of a stream, by name.
@@ -123,7 +123,7 @@ impl Keyspace<'_> {
             Some(group) => group.epoch + 1,
             None => self.put_creation(at)?,
         };
-        self.remove_notes(at, NoteKind::Archive, usize::MAX)?;
+        self.remove_notes(at, NoteKind::OldLanes, usize::MAX)?;
         let mut group = ConsumerGroup { epoch, entries_read, ..ConsumerGroup::default() };
         match start {
             GroupStart::Unseen => {
@@ -147,7 +147,7 @@ impl Keyspace<'_> {
             let copy = GroupName { key: to, name: &name };
             group.positions = self.all_positions(GroupName { key: from, name: &name }, &group)?;
             group.epoch = self.put_creation(copy)?;
-            self.remove_notes(copy, NoteKind::Archive, usize::MAX)?;
+            self.remove_notes(copy, NoteKind::OldLanes, usize::MAX)?;
             self.put_group(copy, group)?;
         }
         Ok(())
@@ -181,7 +181,7 @@ impl Keyspace<'_> {
         if most == 0 {
             return Ok(false);
         }
-        self.remove_notes(at, NoteKind::Archive, usize::MAX)?;
+        self.remove_notes(at, NoteKind::OldLanes, usize::MAX)?;
         self.remove_element(at.key, Stream, &at.creation())?;
         self.remove_element(at.key, Stream, &at.own_note())?;
         Ok(true)

@@ -50,16 +50,16 @@ impl Keyspace<'_> {
     }
 
     /// Returns the lanes of a note together with those of its archive.
-    fn with_archive(&self, key: &str, archive: &[u8], recent: &Lanes) -> Result<Lanes> {
-        let old: Option<Lanes> = if recent.has_archive { self.note(key, archive)? } else { None };
+    fn with_old_lanes(&self, key: &str, old_lanes_name: &[u8], recent: &Lanes) -> Result<Lanes> {
+        let old: Option<Lanes> = if recent.has_old_lanes { self.note(key, old_lanes_name)? } else { None };
         Ok(old.unwrap_or_default().merged(recent))
     }
 
     /// Moves the old lanes of a note to its archive. The caller writes the note.
-    fn archive(&mut self, key: &str, archive: &[u8], lanes: &mut Lanes) -> Result<()> {
+    fn retire_lanes(&mut self, key: &str, old_lanes_name: &[u8], lanes: &mut Lanes) -> Result<()> {
         let Some(old) = lanes.take_old() else { return Ok(()) };
-        let before: Lanes = self.note(key, archive)?.unwrap_or_default();
+        let before: Lanes = self.note(key, old_lanes_name)?.unwrap_or_default();
         let after = before.clone().merged(&old);
-        if after == before { Ok(()) } else { self.put_note(key, archive, &after) }
+        if after == before { Ok(()) } else { self.put_note(key, old_lanes_name, &after) }
     }
 }

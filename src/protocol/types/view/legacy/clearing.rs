@@ -2,7 +2,7 @@
 //! that were written until its time, seen or not. Later ops remove these, and then the clearing.
 
 use crate::causality::WallMs;
-use crate::types::record::{CollectionType, Name, RecordClass, RecordGroup, Sibling, Tally, Value};
+use crate::types::record::{CollectionType, ElementCounts, Name, RecordClass, RecordGroup, Sibling, Value};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Clearing {
@@ -15,13 +15,13 @@ impl Clearing {
         if let RecordClass::Legacy(through) = group.class { Some(Self { kind: group.kind, through }) } else { None }
     }
 
-    pub(crate) fn all(tally: &Tally) -> impl Iterator<Item = Self> {
-        tally.groups().iter().filter_map(Self::of)
+    pub(crate) fn all(element_counts: &ElementCounts) -> impl Iterator<Item = Self> {
+        element_counts.groups().iter().filter_map(Self::of)
     }
 
     /// Returns the clearing that hides most of a type.
-    pub(super) fn latest(tally: &Tally, kind: CollectionType) -> Option<Self> {
-        Self::of(tally.groups_of(kind).last()?)
+    pub(super) fn latest(element_counts: &ElementCounts, kind: CollectionType) -> Option<Self> {
+        Self::of(element_counts.groups_of(kind).last()?)
     }
 
     /// Whether the clearing hides a head or an element of its type. It never hides an old map.
@@ -38,19 +38,19 @@ impl Clearing {
         }
     }
 
-    /// Whether a sibling of the key is garbage. Hidden heads go together with the clearing, which `tally` then lacks.
-    pub(crate) fn takes_head(self, sibling: &Sibling, tally: &Tally) -> bool {
-        let has_gone = Self::latest(tally, self.kind).is_none_or(|latest| latest.through < self.through);
+    /// Whether a sibling of the key is garbage. Hidden heads go together with the clearing, which `element_counts` then lacks.
+    pub(crate) fn takes_head(self, sibling: &Sibling, element_counts: &ElementCounts) -> bool {
+        let has_gone = Self::latest(element_counts, self.kind).is_none_or(|latest| latest.through < self.through);
         sibling.value.collection_type() == Some(self.kind) && self.hides(sibling) && has_gone
     }
 }
 
 /// Whether any clearing hides a head or an element of this type.
-pub(crate) fn is_cleared(tally: &Tally, kind: CollectionType, sibling: &Sibling) -> bool {
-    Clearing::latest(tally, kind).is_some_and(|clearing| clearing.hides(sibling))
+pub(crate) fn is_cleared(element_counts: &ElementCounts, kind: CollectionType, sibling: &Sibling) -> bool {
+    Clearing::latest(element_counts, kind).is_some_and(|clearing| clearing.hides(sibling))
 }
 
 /// Returns the time up to which clearings hide the elements of a type.
-pub(crate) fn cleared_through(tally: &Tally, kind: CollectionType) -> Option<WallMs> {
-    Some(Clearing::latest(tally, kind)?.through)
+pub(crate) fn cleared_through(element_counts: &ElementCounts, kind: CollectionType) -> Option<WallMs> {
+    Some(Clearing::latest(element_counts, kind)?.through)
 }

@@ -7,7 +7,8 @@ use super::clearing::Clearing;
 use super::forms::merged_map;
 use crate::causality::{Hlc, WallMs};
 use crate::types::record::{
-    CollectionType, CompactBytes, ElementRecords, Field, Map, Name, NameRange, Sibling, Siblings, Tally, Unreadable,
+    CollectionType, CompactBytes, ElementCounts, ElementRecords, Field, Map, Name, NameRange, Sibling, Siblings,
+    Unreadable,
 };
 use crate::types::view::number::{self, WrittenNumber};
 use crate::types::view::{Walk, scores};
@@ -24,8 +25,8 @@ pub(crate) struct LegacyLayer {
 }
 
 impl LegacyLayer {
-    pub(crate) fn new(tally: &Tally, kind: CollectionType, heads: &[&Sibling]) -> Self {
-        Self { clearing: Clearing::latest(tally, kind), map: merged_map(heads.iter().copied()) }
+    pub(crate) fn new(element_counts: &ElementCounts, kind: CollectionType, heads: &[&Sibling]) -> Self {
+        Self { clearing: Clearing::latest(element_counts, kind), map: merged_map(heads.iter().copied()) }
     }
 
     /// Returns the number of elements that the layer has in itself. Records may replace them.
@@ -109,7 +110,7 @@ impl LegacyLayer {
         let Some(Field { stamp, value }) = unreplaced else { return number::element_value(record, shown, None) };
         let Some(value) = value else {
             // A field without a value is the old map's mark of a delete. It hides older values, but no parts.
-            let unmarked = shown.filter(|sibling| sibling.value.is_part() || sibling.hlc >= *stamp);
+            let unmarked = shown.filter(|sibling| sibling.value.is_shard() || sibling.hlc >= *stamp);
             return number::element_value(record, unmarked, None);
         };
         let precision = number::precision_of(shown.clone());

@@ -14,8 +14,8 @@ use crate::types::view::shown::KeyValue;
 /// The beginning of the life to which all old forms belong.
 pub(super) const SINCE: WallMs = WallMs(0);
 
-pub(crate) fn old_part(value: &Value) -> Option<i128> {
-    if let Value::Legacy(LegacyValue::Part(total)) = value { Some(**total) } else { None }
+pub(crate) fn old_shard(value: &Value) -> Option<i128> {
+    if let Value::Legacy(LegacyValue::CounterShard(total)) = value { Some(**total) } else { None }
 }
 
 pub(crate) fn old_map(value: &Value) -> Option<&Arc<Map>> {
@@ -28,7 +28,7 @@ pub(super) fn has_fields(value: &Value) -> bool {
 
 /// Returns what an old part or map says as a head. The expiry of a map without fields is only that of its marks.
 pub(super) fn life(sibling: &Sibling) -> Option<Life> {
-    let is_head = old_part(&sibling.value).is_some() || has_fields(&sibling.value);
+    let is_head = old_shard(&sibling.value).is_some() || has_fields(&sibling.value);
     is_head.then(|| Life { since: SINCE, ..Life::of_plain(sibling) })
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn corrected_life(key: &Siblings, head: &Sibling, own: Life) -> Optio
     if old_map(&head.value).is_some() {
         return life(head);
     }
-    (!is_cleared(&key.tally, head.value.collection_type()?, head)).then_some(own)
+    (!is_cleared(&key.element_counts, head.value.collection_type()?, head)).then_some(own)
 }
 
 /// Whether a head is an old map whose marks belong to this life. They do so even if the map has no field.
@@ -52,21 +52,21 @@ pub(crate) fn is_whole_collection(value: &Value) -> bool {
 
 /// Returns the counters of a key, given the one that its other siblings form. Old parts join that one, unless it has a base:
 /// they are never added to a base, and form a second counter then.
-pub(crate) fn with_old_parts<'a>(
+pub(crate) fn with_old_shards<'a>(
     key: &'a Siblings,
     current: Option<KeyValue<'a>>,
     base: Option<&Sibling>,
     life_of_member: impl Fn(&Sibling) -> Option<Life>,
 ) -> [Option<KeyValue<'a>>; 2] {
-    if key.iter().all(|sibling| old_part(&sibling.value).is_none()) {
+    if key.iter().all(|sibling| old_shard(&sibling.value).is_none()) {
         return [current, None];
     }
-    let life_of_part = |sibling: &Sibling| old_part(&sibling.value).and_then(|_| life(sibling));
+    let life_of_shard = |sibling: &Sibling| old_shard(&sibling.value).and_then(|_| life(sibling));
     let resets = RecordResets::of(key);
     if base.is_some() || key.iter().any(|sibling| resets.carried_base(sibling).is_some()) {
-        return [current, counter(key, life_of_part, None)];
+        return [current, counter(key, life_of_shard, None)];
     }
-    [counter(key, |sibling| life_of_part(sibling).or_else(|| life_of_member(sibling)), None), None]
+    [counter(key, |sibling| life_of_shard(sibling).or_else(|| life_of_member(sibling)), None), None]
 }
 
 /// Returns the merge of the maps among some siblings.
@@ -89,7 +89,7 @@ pub(crate) fn needs_tombstones(key: &Siblings) -> bool {
 pub(crate) fn is_garbage(key: &Siblings, map: &Sibling, before: WallMs, has_elements: bool) -> Option<bool> {
     old_map(&map.value)?;
     let keeps_end = |head: &Sibling| {
-        old_map(&head.value).is_none() && !is_cleared(&key.tally, Hash, head) && head.expiry >= map.expiry
+        old_map(&head.value).is_none() && !is_cleared(&key.element_counts, Hash, head) && head.expiry >= map.expiry
     };
     Some(before > SINCE && (!has_elements || key.heads(Hash).any(keeps_end)))
 }

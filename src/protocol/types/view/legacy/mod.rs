@@ -16,5 +16,5 @@ mod tests;
 pub(super) use clearing::{Clearing, cleared_through};
 pub(super) use elements::{LegacyLayer, score_index};
 pub(crate) use forms::needs_tombstones;
-pub(super) use forms::{corrected_life, has_marks_of, is_garbage, is_whole_collection, old_part, with_old_parts};
+pub(super) use forms::{corrected_life, has_marks_of, is_garbage, is_whole_collection, old_shard, with_old_shards};
 pub(super) use old_keys::{removable, value_count, values};

@@ -3,7 +3,7 @@
 //! The functions that stand in for a current rule return `None` for any other key.
 
 use super::elements::LegacyLayer;
-use super::forms::{self, SINCE, has_fields, old_map, old_part};
+use super::forms::{self, SINCE, has_fields, old_map, old_shard};
 use crate::causality::WallMs;
 use crate::types::record::CollectionType::Hash;
 use crate::types::record::{Expiry, LegacyValue, Sibling, Siblings, Value};
@@ -15,7 +15,9 @@ use crate::types::view::shown::{KeyValue, ShownValue};
 pub(crate) fn expiry_of(key: &Siblings, sibling: &Sibling) -> Expiry {
     let inherited = match &sibling.value {
         // One node may count while another sets the expiry.
-        Value::Legacy(LegacyValue::Part(_)) if !sibling.expiry.is_set() => key.parts().map(|part| part.expiry).max(),
+        Value::Legacy(LegacyValue::CounterShard(_)) if !sibling.expiry.is_set() => {
+            key.shards().map(|shard| shard.expiry).max()
+        }
         // Marks last as long as the other maps, or deleted fields would come back.
         Value::Legacy(LegacyValue::Map(map)) if map.is_empty() => {
             key.iter().filter(|other| has_fields(&other.value)).map(|other| other.expiry).reduce(Expiry::last_to_end)
@@ -39,14 +41,15 @@ pub(crate) fn values(key: &Siblings, now: WallMs) -> Option<Vec<KeyValue<'_>>> {
 }
 
 fn counter(key: &Siblings, now: WallMs) -> Option<KeyValue<'_>> {
-    let parts: Vec<_> = unexpired(key, now).filter(|sibling| sibling.value.is_part()).collect();
-    let sum = parts.iter().filter_map(|part| old_part(&part.value)).fold(0, i128::wrapping_add);
-    value_of(key, parts, ShownValue::Counter(sum))
+    let shards: Vec<_> = unexpired(key, now).filter(|sibling| sibling.value.is_shard()).collect();
+    let sum = shards.iter().filter_map(|shard| old_shard(&shard.value)).fold(0, i128::wrapping_add);
+    value_of(key, shards, ShownValue::Counter(sum))
 }
 
 fn hash(key: &Siblings, now: WallMs) -> Option<KeyValue<'_>> {
     let maps: Vec<_> = unexpired(key, now).filter(|sibling| old_map(&sibling.value).is_some()).collect();
-    let hash = Collection::stored(Hash, SINCE, &key.tally, LegacyLayer::new(&key.tally, Hash, &maps))?;
+    let hash =
+        Collection::stored(Hash, SINCE, &key.element_counts, LegacyLayer::new(&key.element_counts, Hash, &maps))?;
     value_of(key, maps, ShownValue::Collection(hash))
 }
 
@@ -62,9 +65,9 @@ pub(crate) fn value_count(key: &Siblings) -> Option<usize> {
     if key.has_new_forms() {
         return None;
     }
-    let parts = key.parts().count();
+    let shards = key.shards().count();
     let maps = key.heads(Hash).count();
-    Some(key.len() - parts - maps + parts.min(1) + maps.min(1))
+    Some(key.len() - shards - maps + shards.min(1) + maps.min(1))
 }
 
 /// Iterates over the siblings, each with the time from which it may be removed. The newest string stays for as long as the

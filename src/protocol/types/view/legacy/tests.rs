@@ -123,21 +123,21 @@ fn marks_last_as_long_as_sibling_maps() {
     assert_eq!(removable(&limited, due).len(), 2);
 }
 
-fn part_sibling(node: u32, total: i128, ttl: Ttl) -> Sibling {
-    sibling(node, Value::Legacy(LegacyValue::Part(total.into())), ttl)
+fn shard_sibling(node: u32, total: i128, ttl: Ttl) -> Sibling {
+    sibling(node, Value::Legacy(LegacyValue::CounterShard(total.into())), ttl)
 }
 
 #[test]
-fn expired_part_is_left_out_of_the_sum() {
-    let siblings = Siblings::new(vec![part_sibling(0, 3, Ttl::Millis(10)), part_sibling(1, 4, DAY)]);
+fn expired_shard_is_left_out_of_the_sum() {
+    let siblings = Siblings::new(vec![shard_sibling(0, 3, Ttl::Millis(10)), shard_sibling(1, 4, DAY)]);
     assert_eq!(shown(&siblings, WallMs(9)), [b"7"]);
     assert_eq!(shown(&siblings, WallMs(10)), [b"4"]);
 }
 
 #[test]
-fn part_without_an_expiry_ends_and_goes_with_the_other_parts() {
-    let without_expiry = Sibling { expiry: Expiry::UNSET, ..part_sibling(1, 4, DAY) };
-    let siblings = Siblings::new(vec![part_sibling(0, 3, Ttl::Millis(10)), without_expiry]);
+fn shard_without_an_expiry_ends_and_goes_with_the_other_shards() {
+    let without_expiry = Sibling { expiry: Expiry::UNSET, ..shard_sibling(1, 4, DAY) };
+    let siblings = Siblings::new(vec![shard_sibling(0, 3, Ttl::Millis(10)), without_expiry]);
     assert_eq!(shown(&siblings, WallMs(9)), [b"7"]);
     assert!(siblings.show(WallMs(10)).is_empty());
     assert_eq!(removable(&siblings, MUCH_LATER).len(), 2);
@@ -148,8 +148,8 @@ fn all_maps_of_a_key_are_one_value() {
     let siblings = Siblings::new(vec![
         map_sibling(0, &[("a", Some("1"), 1)], DAY),
         sibling(1, "text".into(), DAY),
-        sibling(2, Value::Legacy(LegacyValue::Part(Box::new(3))), DAY),
-        sibling(3, Value::Legacy(LegacyValue::Part(Box::new(4))), DAY),
+        sibling(2, Value::Legacy(LegacyValue::CounterShard(Box::new(3))), DAY),
+        sibling(3, Value::Legacy(LegacyValue::CounterShard(Box::new(4))), DAY),
         map_sibling(4, &[("b", Some("2"), 1)], DAY),
     ]);
     assert_eq!((siblings.value_count(), siblings.summary().values), (3, 3));

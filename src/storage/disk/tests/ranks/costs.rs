@@ -80,7 +80,7 @@ fn check_ranks_after_a_delete(kind: CollectionType) {
     for _ in 0..2 {
         other.push_to(&mut node);
         node.settle();
-        node.sweep_all();
+        node.finish_gc_passes();
         assert!(has_cheap_ranks(&mut node, kind));
         other.stage(|keys| _ = keys.delete(KEY).unwrap());
     }
@@ -99,7 +99,7 @@ fn counts_that_an_older_release_left_stale_or_never_made_are_built() {
         wait_for_flush(&node.store);
         let mut node = node.restarted(2);
         assert!(!has_cheap_ranks(&mut node, SortedSet));
-        node.sweep_all();
+        node.finish_gc_passes();
         assert!(has_cheap_ranks(&mut node, SortedSet));
     }
 }

@@ -121,7 +121,7 @@ fn hidden_scores_of_shown_members_are_skipped() {
     assert!(pop() > HIDDEN.into() && pop() < FEW_RECORDS);
     node.settle();
     has_cheap_ranks(&mut node, SortedSet);
-    node.sweep_all();
+    node.finish_gc_passes();
     assert!(has_cheap_ranks(&mut node, SortedSet));
 }
 
@@ -140,9 +140,9 @@ fn ranks_of_other_types_are_cheap_once_the_store_has_counted_the_life() {
 fn check_ranks_after_counting(kind: CollectionType) {
     for mut node in healed(kind, 0..HIDDEN, HIDDEN - 500..2 * HIDDEN) {
         for boot in [2, 3] {
-            node.sweep_all();
+            node.finish_gc_passes();
             assert!(!has_cheap_ranks(&mut node, kind), "{kind:?}");
-            node.sweep_all();
+            node.finish_gc_passes();
             assert!(has_cheap_ranks(&mut node, kind), "{kind:?}");
             flush(&node);
             node = node.restarted(boot);
@@ -170,7 +170,7 @@ fn check_late_renewal(kind: CollectionType) {
         for _ in 0..2 {
             node.stage(|keys| assert_eq!(walk(keys, kind, End::First), usize::from(shown)));
             has_cheap_ranks(&mut node, kind);
-            node.sweep_all();
+            node.finish_gc_passes();
         }
         assert!(has_cheap_ranks(&mut node, kind), "{kind:?}");
         renew_late(&mut cut_off, &mut node);
@@ -181,10 +181,10 @@ fn check_late_renewal(kind: CollectionType) {
 fn block_that_begins_with_many_hidden_members_is_split() {
     let [mut node, _] = healed(SortedSet, 0..HIDDEN, 2 * HIDDEN..2 * HIDDEN + 100);
     has_cheap_ranks(&mut node, SortedSet);
-    node.sweep_all();
+    node.finish_gc_passes();
     for first in (HIDDEN..2 * HIDDEN).step_by(500).rev() {
         node.transact(|keys| add(keys, SortedSet, first..first + 500));
-        node.sweep_all();
+        node.finish_gc_passes();
         assert!(has_cheap_ranks(&mut node, SortedSet));
     }
 }

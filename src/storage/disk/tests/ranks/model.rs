@@ -98,7 +98,7 @@ impl Workload {
             match random.u8(..24) {
                 0 => node = node.restarted(step),
                 1 => other.transfer_to(&mut node),
-                2 => drop(node.store.sweep().unwrap()),
+                2 => drop(node.store.run_gc_round().unwrap()),
                 3..6 => other.push_to(&mut node),
                 6..9 => std::mem::swap(&mut node, &mut other),
                 9..11 => node.commit(),

@@ -93,12 +93,12 @@ impl Interpreter<'_> {
         for slot in (0..SLOTS).filter(|_| seen != past) {
             let adds = self.past.adds(slot);
             for unseen in self.past.among(adds & self.past.may[slot] & !seen) {
-                let part = self.past.among(adds & (unseen.past | unseen.bit));
-                let part = mask(part.filter(|add| add.op.dot.origin == unseen.op.dot.origin));
-                reach.takes[slot] &= !part;
+                let shard = self.past.among(adds & (unseen.past | unseen.bit));
+                let shard = mask(shard.filter(|add| add.op.dot.origin == unseen.op.dot.origin));
+                reach.takes[slot] &= !shard;
                 // A part that began after these increments were removed or hidden does not contain them.
-                reach.may_take[slot] |= part & seen & !self.past.certain(slot);
-                reach.spares |= if slot == KEY { part & self.past.may[KEY] } else { 0 };
+                reach.may_take[slot] |= shard & seen & !self.past.certain(slot);
+                reach.spares |= if slot == KEY { shard & self.past.may[KEY] } else { 0 };
             }
         }
         if release == Release::V0_2 && matches!(self.execution.request, KeyRequest::Add { .. }) {

@@ -219,7 +219,7 @@ impl<'a> Checker<'a> {
         let is_newest = expected.iter().all(|value| find(value).is_none_or(|it| it.expiry == value.expiry));
         self.findings.require("newest-expiry", is_newest, message);
 
-        let plain = expected.iter().filter(|value| value.part().is_none()).count();
+        let plain = expected.iter().filter(|value| value.shard().is_none()).count();
         plain as u64 + u64::from(plain < expected.len())
     }
 

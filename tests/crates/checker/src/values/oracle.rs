@@ -46,8 +46,8 @@ impl Survivor<'_> {
         self.expiry.map_or(FOREVER, |expiry| expiry.end)
     }
 
-    pub(super) fn part(&self) -> Option<i128> {
-        if let Content::Counter(part) = self.content { Some(*part) } else { None }
+    pub(super) fn shard(&self) -> Option<i128> {
+        if let Content::Counter(shard) = self.content { Some(*shard) } else { None }
     }
 }
 
@@ -87,9 +87,9 @@ impl<'a> Oracle<'a> {
     /// Returns what clients must see, sorted.
     pub(super) fn visible(&self, key: &Key, held: &OpSet, now: Millis) -> Vec<Visible> {
         let live = self.survivors(key, held).into_iter().filter(|value| now < value.end());
-        let (parts, plain): (Vec<_>, Vec<_>) = live.partition(|value| value.part().is_some());
-        let content = Content::Counter(parts.iter().filter_map(Survivor::part).sum());
-        let counter = parts.iter().map(Survivor::end).max().map(|end| Visible { content, end });
+        let (shards, plain): (Vec<_>, Vec<_>) = live.partition(|value| value.shard().is_some());
+        let content = Content::Counter(shards.iter().filter_map(Survivor::shard).sum());
+        let counter = shards.iter().map(Survivor::end).max().map(|end| Visible { content, end });
         let plain = plain.iter().map(|value| Visible { content: value.content.clone(), end: value.end() });
         let mut visible: Vec<_> = plain.chain(counter).collect();
         visible.sort();
@@ -114,7 +114,7 @@ impl<'a> Oracle<'a> {
             let live = || values.iter().filter(|value| now < value.end());
             let effect = self.effect(write, change, &values, now);
             if let Change::Add(amount) = change {
-                results.sums.push((key.clone(), values.iter().filter_map(Survivor::part).sum::<i128>() + amount));
+                results.sums.push((key.clone(), values.iter().filter_map(Survivor::shard).sum::<i128>() + amount));
             }
             if matches!(change, Change::Touch(_)) && live().next().is_none() {
                 results.missing.push(key.clone());
@@ -163,7 +163,7 @@ impl<'a> Oracle<'a> {
             Change::Remove(dots) => Effect { replaces: select(&|value| dots.contains(&value.dot)), ..nothing },
             Change::Touch(ttl) => Effect { renews: select(&is_live), expiry: Some(renewed(*ttl)), ..nothing },
             Change::Add(amount) => {
-                let own: i128 = values.iter().filter(|value| is_own(value)).filter_map(Survivor::part).sum();
+                let own: i128 = values.iter().filter(|value| is_own(value)).filter_map(Survivor::shard).sum();
                 Effect { content: Some(Content::Counter(own + amount)), replaces: select(&is_own), ..nothing }
             }
         }

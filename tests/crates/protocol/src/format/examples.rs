@@ -109,8 +109,8 @@ pub(super) fn checkpoint() -> Checkpoint {
 }
 
 pub(super) fn base() -> Base {
-    let floor = [dot(1, 0x1111_2222_3333_4444, 6)].into_iter().collect();
-    Base { generation: 3, vector: vector(), floor, hlc: Hlc(0x0197_1234_5678_0003), leaped: true }
+    let log_start_vector = [dot(1, 0x1111_2222_3333_4444, 6)].into_iter().collect();
+    Base { generation: 3, vector: vector(), log_start_vector, hlc: Hlc(0x0197_1234_5678_0003), leaped: true }
 }
 
 pub(super) fn identity() -> StoredIdentity {
@@ -332,7 +332,11 @@ pub(super) fn extended_op() -> Op {
     let touching = |entry| Entry { expiry: expiry(), touches: vec![dot(1, 2, 3)], ..entry };
     let entries = vec![
         Entry::new("b".into(), Some(Value::from_bytes(b"\xff")), vec![]),
-        touching(Entry::new("c".into(), Some(Value::Legacy(LegacyValue::Part(Box::new(-2)))), vec![dot(4, 5, 6)])),
+        touching(Entry::new(
+            "c".into(),
+            Some(Value::Legacy(LegacyValue::CounterShard(Box::new(-2)))),
+            vec![dot(4, 5, 6)],
+        )),
         touching(Entry::new("t".into(), None, vec![])),
     ];
     let request = Some(Box::new(RequestRecord { hash: 7, sums: vec![8] }));
@@ -341,7 +345,7 @@ pub(super) fn extended_op() -> Op {
 
 pub(super) fn extended_siblings() -> Siblings {
     Siblings::new(vec![
-        Sibling::new(dot(1, 2, 3), Hlc(99), 1, Value::Legacy(LegacyValue::Part(Box::new(-2)))),
+        Sibling::new(dot(1, 2, 3), Hlc(99), 1, Value::Legacy(LegacyValue::CounterShard(Box::new(-2)))),
         Sibling { expiry: expiry(), ..Sibling::new(dot(4, 5, 6), Hlc(99), 2, Value::NotLoaded) },
     ])
 }

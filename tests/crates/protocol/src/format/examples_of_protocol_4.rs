@@ -6,8 +6,8 @@ use causeway_protocol::format::state_transfer::TransferChunk;
 use causeway_protocol::replica::{Op, Publication};
 use causeway_protocol::types::CollectionType::{Hash, List, Set, SortedSet};
 use causeway_protocol::types::{
-    Address, Cause, DataType, ElementEntry, End, Entry, Expiry, LegacyValue, Message, Meta, Name, Part, RecordClass,
-    RecordGroup, Reset, Score, Sibling, Siblings, Ttl, Value,
+    Address, Cause, CounterShard, DataType, ElementEntry, End, Entry, Expiry, LegacyValue, Message, Meta, Name,
+    RecordClass, RecordGroup, Reset, Score, Sibling, Siblings, Ttl, Value,
 };
 
 use super::examples::{chunk, dot};
@@ -17,13 +17,14 @@ pub(super) fn times() -> Meta {
 }
 
 fn full_meta() -> Meta {
-    let resets = vec![Reset { part: dot(1, 2, 3), run: 2, total: (-5).into(), at: WallMs(1_500) }];
-    Meta { resets, name: Some(b"long"[..].into()), ignores_parts: true, over: Hlc(98), ..times() }
+    let resets = vec![Reset { shard: dot(1, 2, 3), run: 2, total: (-5).into(), at: WallMs(1_500) }];
+    Meta { resets, name: Some(b"long"[..].into()), ignores_shards: true, over: Hlc(98), ..times() }
 }
 
 /// Every new kind of value but scores.
 pub(super) fn op_with_elements() -> Op {
-    let part = Part { base: Some((Hlc(97), 10.into())), continues: Some(dot(1, 2, 1)), ..Part::empty(6) };
+    let shard =
+        CounterShard { base: Some((Hlc(97), 10.into())), continues: Some(dot(1, 2, 1)), ..CounterShard::empty(6) };
     let element = |name, value, meta: Option<Meta>| ElementEntry {
         name,
         value,
@@ -41,7 +42,7 @@ pub(super) fn op_with_elements() -> Op {
     let expiry = Expiry::new(Hlc(99), WallMs(2_000), Ttl::Millis(500));
     let entries = vec![
         Entry { elements, ..entry("h", Value::Head(Hash)) },
-        entry("c", Value::Part(part.plus((-2).into()).into())),
+        entry("c", Value::CounterShard(shard.plus((-2).into()).into())),
         Entry { expiry, touches: vec![dot(4, 5, 6)], ..entry("r", Value::Renewal(DataType::Counter)) },
         Entry { expiry, ..entry("s", Value::Renewal(DataType::Collection(Set))) },
         entry("t", Value::Tombstone),
@@ -88,7 +89,7 @@ pub(super) fn head_with_tally() -> Siblings {
     let classes =
         [RecordClass::Live(WallMs(1_000)), RecordClass::Dead(WallMs(9_000)), RecordClass::Legacy(WallMs(500))];
     let mut head = record(Value::Head(Set));
-    head.tally = classes.map(|class| RecordGroup { kind: Set, class, count: 2 }).to_vec().into();
+    head.element_counts = classes.map(|class| RecordGroup { kind: Set, class, count: 2 }).to_vec().into();
     head
 }
 

@@ -1,14 +1,14 @@
 //! The examples of what protocol 5 adds: to metas, entries and role reports, and decimal parts and bulk removals.
 
 use causeway_protocol::causality::{Hlc, MAX_SEEN_DOTS, SeenOps, WallMs};
-use causeway_protocol::format::removal::Sweep;
+use causeway_protocol::format::removal::GcPass;
 use causeway_protocol::format::role::{ClientAddress, RoleReport};
 use causeway_protocol::format::{FormatError, op};
 use causeway_protocol::replica::Op;
 use causeway_protocol::types::CollectionType::{Hash, List};
 use causeway_protocol::types::{
-    BulkRemoval, DataType, Decimal, Entry, HyperLogLog, KeyCause, Meta, Name, Number, Part, Reset, Sibling, Siblings,
-    Value,
+    BulkRemoval, CounterShard, DataType, Decimal, Entry, HyperLogLog, KeyCause, Meta, Name, Number, Reset, Sibling,
+    Siblings, Value,
 };
 
 use super::examples::dot;
@@ -51,26 +51,26 @@ fn decimal(text: &str) -> Number {
     Number::Decimal(Decimal::parse(text).unwrap())
 }
 
-fn float_part() -> Part {
-    Part { base: Some((Hlc(97), decimal("10.5"))), continues: Some(dot(1, 2, 1)), ..Part::empty(6) }
+fn float_shard() -> CounterShard {
+    CounterShard { base: Some((Hlc(97), decimal("10.5"))), continues: Some(dot(1, 2, 1)), ..CounterShard::empty(6) }
         .plus(decimal("-0.25"))
 }
 
 pub(super) fn op_with_float_part() -> Op {
-    let entry = Entry::new("c".into(), Some(Value::Part(float_part().into())), Vec::new());
+    let entry = Entry::new("c".into(), Some(Value::CounterShard(float_shard().into())), Vec::new());
     Op::new(dot(4, 5, 7), Hlc(99), vec![Entry { meta: Some(times().into()), ..entry }])
 }
 
 pub(super) fn tombstone_with_decimal_reset() -> Siblings {
-    let resets = vec![Reset { part: dot(1, 2, 3), run: 2, total: decimal("0.5"), at: WallMs(1_500) }];
+    let resets = vec![Reset { shard: dot(1, 2, 3), run: 2, total: decimal("0.5"), at: WallMs(1_500) }];
     sibling(7, Value::Tombstone, Meta { resets, ..times() }).into()
 }
 
 #[test]
-fn decimal_parts_match_golden_fingerprint_texts() {
-    let text = |part: Part| Value::Part(part.into()).bytes().into_owned();
-    assert_eq!(text(float_part()), b"float 6 -0.25 97 10.5 1.0000000000000002.1");
-    assert_eq!(text(float_part().plus(1.into())), b"decimal 6 0.75 97 10.5 1.0000000000000002.1");
+fn decimal_shards_match_golden_fingerprint_texts() {
+    let text = |shard: CounterShard| Value::CounterShard(shard.into()).bytes().into_owned();
+    assert_eq!(text(float_shard()), b"float 6 -0.25 97 10.5 1.0000000000000002.1");
+    assert_eq!(text(float_shard().plus(1.into())), b"decimal 6 0.75 97 10.5 1.0000000000000002.1");
 }
 
 fn delete() -> BulkRemoval {
@@ -90,8 +90,8 @@ pub(super) fn op_with_bulk_removals() -> Op {
     op_with(vec![delete(), trim()])
 }
 
-pub(super) fn sweep() -> Sweep {
-    Sweep { removal: Some(trim()), ranges: vec![b"a".to_vec()..b"b".to_vec(), b"c".to_vec()..b"d".to_vec()] }
+pub(super) fn sweep() -> GcPass {
+    GcPass { removal: Some(trim()), ranges: vec![b"a".to_vec()..b"b".to_vec(), b"c".to_vec()..b"d".to_vec()] }
 }
 
 #[test]

@@ -6,7 +6,9 @@ use causeway_protocol::format::identity::{StoredIdentity, StoredRemovals};
 use causeway_protocol::format::report::{MembersReport, NodeReport, Symptom};
 use causeway_protocol::format::role::RoleReport;
 use causeway_protocol::replica::{CacheCapacity, Checkpoint, Op, PushAnswer, Rejection, Suspects};
-use causeway_protocol::types::{Decimal, Entry, Invalidation, KeyCause, Number, Part, Sibling, Siblings, Value};
+use causeway_protocol::types::{
+    CounterShard, Decimal, Entry, Invalidation, KeyCause, Number, Sibling, Siblings, Value,
+};
 
 use super::examples::{self, dot};
 use super::examples_of_protocol_6::{report_with_group, role_reports_with_voter};
@@ -100,17 +102,22 @@ pub(super) fn checkpoint_with_suspects() -> Checkpoint {
 }
 
 /// A counter with a part from each of five incarnations of one node. The totals include a small, a large and a decimal number.
-pub(super) fn counter_with_many_parts() -> Siblings {
+pub(super) fn counter_with_many_shards() -> Siblings {
     let amounts =
         [Number::Whole(-7), Number::Whole(1 << 100), Number::Decimal(Decimal { units: 5 }), 1.into(), 2.into()];
-    let part = |(start, amount): (u64, Number)| {
-        Sibling::new(dot(1, start, 9), Hlc(100 - start), start, Value::Part(Part::empty(3).plus(amount).into()))
+    let shard = |(start, amount): (u64, Number)| {
+        Sibling::new(
+            dot(1, start, 9),
+            Hlc(100 - start),
+            start,
+            Value::CounterShard(CounterShard::empty(3).plus(amount).into()),
+        )
     };
-    Siblings::new((1..).zip(amounts).map(part).collect())
+    Siblings::new((1..).zip(amounts).map(shard).collect())
 }
 
 pub(super) fn counter_with_archive() -> Siblings {
-    let mut counter = counter_with_many_parts();
+    let mut counter = counter_with_many_shards();
     counter.pack(None, 2);
     counter
 }

@@ -4,7 +4,7 @@ use causeway_protocol::causality::{Dot, Hlc, Incarnation, NodeId, Origin};
 use causeway_protocol::format::identity::StoredIdentity;
 use causeway_protocol::format::report::{BackupProgress, BackupReport, NodeReport, SessionReport};
 use causeway_protocol::replica::{DatabaseSet, Op, PushAnswer};
-use causeway_protocol::types::{BirthChange, Births, Entry, Siblings};
+use causeway_protocol::types::{CreationDotChange, CreationDots, Entry, Siblings};
 
 use super::examples;
 
@@ -14,15 +14,19 @@ fn dot(counter: u64) -> Dot {
 
 /// A delete that a write follows, a write that continues a session, and a delete.
 pub(super) fn op_with_births() -> Op {
-    let births = || Births::from_iter([dot(1), dot(2)]);
-    let entry = |key: &str, value: Option<&str>, change: BirthChange| Entry {
-        births: change.boxed(),
+    let creation_dots = || CreationDots::from_iter([dot(1), dot(2)]);
+    let entry = |key: &str, value: Option<&str>, change: CreationDotChange| Entry {
+        creation_dots: change.boxed(),
         ..Entry::new(key.into(), value.map(Into::into), vec![dot(3)])
     };
     let entries = vec![
-        entry("a", Some("new"), BirthChange { ended: births(), is_birth: true, ..BirthChange::default() }),
-        entry("b", Some("next"), BirthChange { named: births(), ..BirthChange::default() }),
-        entry("c", None, BirthChange { ended: births(), ..BirthChange::default() }),
+        entry(
+            "a",
+            Some("new"),
+            CreationDotChange { ended: creation_dots(), is_creation: true, ..CreationDotChange::default() },
+        ),
+        entry("b", Some("next"), CreationDotChange { named: creation_dots(), ..CreationDotChange::default() }),
+        entry("c", None, CreationDotChange { ended: creation_dots(), ..CreationDotChange::default() }),
     ];
     Op::new(dot(4), Hlc(5), entries)
 }

@@ -9,7 +9,7 @@ use causeway_protocol::format::fetched_ops::FetchedOps;
 use causeway_protocol::format::forwarding::BatchOutcome;
 use causeway_protocol::format::group::{calls, journal};
 use causeway_protocol::format::message::{decode_answer, encode_answer};
-use causeway_protocol::format::removal::Sweep;
+use causeway_protocol::format::removal::GcPass;
 use causeway_protocol::format::report::{decode_report, decode_request, encode_report, encode_request};
 use causeway_protocol::format::siblings::KeyRecord;
 use causeway_protocol::format::undo::UndoRequest;
@@ -104,7 +104,7 @@ golden!(op_with_bulk_removals, "protocol5", fifth::op_with_bulk_removals(), op::
 golden!(field_with_ordinal, "protocol5", fifth::field_with_ordinal(), siblings::encode, siblings::decode);
 golden!(renewed_hyperloglog, "protocol5", fifth::renewed_hyperloglog(), siblings::encode, siblings::decode);
 golden!(op_with_causes, "protocol5", fifth::op_with_causes(), op::encode, op::decode);
-golden!(sweep, "protocol5", fifth::sweep(), Sweep::encode, Sweep::decode);
+golden!(sweep, "protocol5", fifth::sweep(), GcPass::encode, GcPass::decode);
 golden!(role_report_with_peers, "protocol5", fifth::role_report_with_peers(), role::encode, role::decode);
 report!(report_with_group, "protocol6", sixth::report_with_group());
 report!(report_with_usage, "protocol6", sixth::report_with_usage());
@@ -190,9 +190,9 @@ golden!(ancestry, examples::parents(), |parents: &Vec<_>| ancestry::encode(paren
 golden!(push, "protocol8", examples::push_with_ops(), write_push, message::decode_push);
 
 #[test]
-fn stored_archive_has_its_parts() {
+fn stored_packed_shards_unpack() {
     let stored = siblings::decode(&unhex(fixture!("directory11/counter_with_archive.hex").trim())).unwrap();
-    assert_eq!((stored.len(), &*stored.unpacked()), (2, &added::counter_with_many_parts()));
+    assert_eq!((stored.len(), &*stored.unpacked()), (2, &added::counter_with_many_shards()));
 }
 
 #[test]

@@ -13,9 +13,9 @@ use causeway_protocol::replica::{
     Rejection, RequestRecord, Statement, Suspects, Totals, TraceContext,
 };
 use causeway_protocol::types::{
-    Address, BirthChange, Births, BulkRemoval, Cause, CollectionType, DataType, Decimal, ElementEntry, End, Entry,
-    Expiry, Invalidation, KeyCause, LegacyValue, Map, Message, Meta, MinProtocol, Name, Number, Part, Reset, Score,
-    Sibling, Siblings, Value,
+    Address, BulkRemoval, Cause, CollectionType, CounterShard, CreationDotChange, CreationDots, DataType, Decimal,
+    ElementEntry, End, Entry, Expiry, Invalidation, KeyCause, LegacyValue, Map, Message, Meta, MinProtocol, Name,
+    Number, Reset, Score, Sibling, Siblings, Value,
 };
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option;
@@ -63,7 +63,7 @@ fn any_text() -> impl Strategy<Value = Arc<str>> {
 
 fn any_value() -> impl Strategy<Value = Value> {
     let bytes = any::<Vec<u8>>().prop_map(|bytes| Value::from_bytes(&bytes));
-    let counter = any::<i128>().prop_map(|total| Value::Legacy(LegacyValue::Part(total.into())));
+    let counter = any::<i128>().prop_map(|total| Value::Legacy(LegacyValue::CounterShard(total.into())));
     prop_oneof![8 => any_text().prop_map(|text| Value::from(&*text)), 1 => bytes, 1 => counter, 1 => any_map(), 2 => any_new_form()]
 }
 
@@ -77,36 +77,41 @@ fn any_amount() -> impl Strategy<Value = Number> {
 }
 
 fn any_new_form() -> impl Strategy<Value = Value> {
-    let part = (any::<(u64, Option<(u64, i64)>)>(), vec(any_amount(), 1..3), option::of(any_dot())).prop_map(
+    let shard = (any::<(u64, Option<(u64, i64)>)>(), vec(any_amount(), 1..3), option::of(any_dot())).prop_map(
         |((run, base), amounts, continues)| {
             let base = base.map(|(hlc, number)| (Hlc(hlc), number.into()));
-            Value::Part(amounts.into_iter().fold(Part { base, continues, ..Part::empty(run) }, Part::plus).into())
+            Value::CounterShard(
+                amounts
+                    .into_iter()
+                    .fold(CounterShard { base, continues, ..CounterShard::empty(run) }, CounterShard::plus)
+                    .into(),
+            )
         },
     );
     let renewal =
         option::of(any_kind()).prop_map(|kind| Value::Renewal(kind.map_or(DataType::Counter, DataType::Collection)));
     let others = proptest::sample::select(vec![Value::Member, Value::Tombstone, Value::Legacy(LegacyValue::Clearing)]);
     let score = any::<f64>().prop_filter_map("NaN", Score::new).prop_map(Value::Score);
-    prop_oneof![part, score, any_kind().prop_map(Value::Head), renewal, others]
+    prop_oneof![shard, score, any_kind().prop_map(Value::Head), renewal, others]
 }
 
 fn any_meta() -> impl Strategy<Value = Option<Arc<Meta>>> {
     let reset = (any_dot(), any::<u64>(), any_amount(), any_time());
-    let resets = vec(reset.prop_map(|(part, run, total, at)| Reset { part, run, total, at }), 0..2);
+    let resets = vec(reset.prop_map(|(shard, run, total, at)| Reset { shard, run, total, at }), 0..2);
     let name = option::of(vec(any::<u8>(), 0..4).prop_map(Arc::<[u8]>::from));
     let ordinal = any::<Option<u64>>().prop_map(Option::unwrap_or_default);
     let fields = (any_time(), any_time(), resets, name, any::<bool>(), any_hlc(), ordinal, any::<bool>());
-    let meta = fields.prop_map(|(since, written, resets, name, ignores_parts, over, ordinal, is_hyperloglog)| {
+    let meta = fields.prop_map(|(since, written, resets, name, ignores_shards, over, ordinal, is_hyperloglog)| {
         Arc::new(Meta {
             since,
             written,
             resets,
             name,
-            ignores_parts,
+            ignores_shards,
             over,
             ordinal,
             is_hyperloglog,
-            births: Births::NONE,
+            creation_dots: CreationDots::NONE,
         })
     });
     option::weighted(0.1, meta)
@@ -203,14 +208,30 @@ fn any_op_without_messages() -> impl Strategy<Value = Op> {
             let cause = KeyCause::of_number(hlc as u8);
             let invalidation = [Invalidation::Key, Invalidation::Database].get(hlc as usize % 9).copied();
             let is_string = value.as_ref().is_some_and(|value| value.string().is_some());
-            let others = Births::from_iter(replaces.iter().copied().filter(|_| hlc % 5 == 0));
-            let births = match hlc % 3 {
-                0 if is_string => BirthChange { named: others, ..BirthChange::default() },
-                choice => BirthChange { ended: others, is_birth: is_string && choice == 1, ..BirthChange::default() },
+            let others = CreationDots::from_iter(replaces.iter().copied().filter(|_| hlc % 5 == 0));
+            let creation_dots = match hlc % 3 {
+                0 if is_string => CreationDotChange { named: others, ..CreationDotChange::default() },
+                choice => CreationDotChange {
+                    ended: others,
+                    is_creation: is_string && choice == 1,
+                    ..CreationDotChange::default()
+                },
             };
             let key = key.into();
-            let births = births.boxed().filter(|_| hlc % 2 == 0);
-            Entry { key, value, replaces, expiry, touches, meta, elements, removals, cause, invalidation, births }
+            let creation_dots = creation_dots.boxed().filter(|_| hlc % 2 == 0);
+            Entry {
+                key,
+                value,
+                replaces,
+                expiry,
+                touches,
+                meta,
+                elements,
+                removals,
+                cause,
+                invalidation,
+                creation_dots,
+            }
         });
         let is_ordered = hlc % 7 == 0;
         let op = Op { parents, deps, trace, idempotency_key, is_ordered, ..Op::new(dot, Hlc(hlc), entries.collect()) };
@@ -236,8 +257,15 @@ pub(super) fn any_checkpoint() -> impl Strategy<Value = Checkpoint> {
 }
 
 pub(super) fn any_base() -> impl Strategy<Value = Base> {
-    (any::<u64>(), any_vector(), any_vector(), any_hlc(), any::<bool>())
-        .prop_map(|(generation, vector, floor, hlc, leaped)| Base { generation, vector, floor, hlc, leaped })
+    (any::<u64>(), any_vector(), any_vector(), any_hlc(), any::<bool>()).prop_map(
+        |(generation, vector, log_start_vector, hlc, leaped)| Base {
+            generation,
+            vector,
+            log_start_vector,
+            hlc,
+            leaped,
+        },
+    )
 }
 
 fn any_statement() -> impl Strategy<Value = Statement> {

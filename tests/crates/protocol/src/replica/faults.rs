@@ -217,7 +217,11 @@ fn installed_state_releases_the_buffered_ops_in_slices() {
 
     let vector = VersionVector::from_iter([other.dot(1)]);
     let checkpoint = Checkpoint { vector: vector.clone(), ..single.replica.checkpoint() };
-    single.feed(Input::Installed(Box::new(InstalledState { checkpoint, ancestry: Ancestry::new(), floor: vector })));
+    single.feed(Input::Installed(Box::new(InstalledState {
+        checkpoint,
+        ancestry: Ancestry::new(),
+        log_start_vector: vector,
+    })));
     assert!(single.replica.view().waiting_ops > 500);
     (0..20).for_each(|_| drop(single.feed(Input::Resume)));
     assert_eq!(single.replica.checkpoint().vector.get(other), 999);

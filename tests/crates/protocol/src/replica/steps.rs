@@ -151,7 +151,7 @@ fn duplicate(world: &mut World, pick: usize) {
 /// Returns the values that must be left of each key: all that were written, except those that an op replaces.
 pub(super) fn expected(world: &World) -> BTreeMap<String, BTreeSet<Dot>> {
     let mut written: BTreeMap<String, BTreeSet<Dot>> = BTreeMap::new();
-    let ops: Vec<_> = world.included(0).iter().map(|dot| &world.archive[dot]).collect();
+    let ops: Vec<_> = world.included(0).iter().map(|dot| &world.all_ops[dot]).collect();
     for op in &ops {
         for entry in op.entries.iter().filter(|entry| entry.value.is_some()) {
             written.entry(entry.key.to_string()).or_default().insert(op.dot);

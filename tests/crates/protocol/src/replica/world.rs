@@ -63,7 +63,7 @@ pub(super) struct World {
     open: BTreeMap<(usize, RequestId), (usize, LinkId, Vec<Dot>)>,
     next_request: u64,
     /// Every op that was ever on a disk.
-    pub(super) archive: BTreeMap<Dot, Arc<Op>>,
+    pub(super) all_ops: BTreeMap<Dot, Arc<Op>>,
     pub(super) batch_ops: usize,
     copies: BTreeMap<usize, DiskImage>,
     /// Whether the test ever started a second process with one node id.
@@ -142,7 +142,7 @@ impl World {
 
     /// Makes durable everything that a node has staged.
     pub(super) fn persist(&mut self, id: usize) {
-        self.archive.extend(self.nodes[id].staged.iter().map(|append| (append.op.dot, append.op.clone())));
+        self.all_ops.extend(self.nodes[id].staged.iter().map(|append| (append.op.dot, append.op.clone())));
         self.act(id, TestNode::persist);
     }
 
@@ -154,17 +154,17 @@ impl World {
     pub(super) fn trim(&mut self, id: usize, keep: usize) {
         let TestNode { log, recovered, .. } = &mut self.nodes[id];
         for op in log.drain(..log.len().saturating_sub(keep)) {
-            recovered.ancestry.join(&mut recovered.floor, &VersionVector::from_iter([op.dot]));
+            recovered.ancestry.join(&mut recovered.log_start_vector, &VersionVector::from_iter([op.dot]));
         }
-        let floor = recovered.floor.clone();
-        self.feed(id, Input::Trimmed { floor });
+        let log_start_vector = recovered.log_start_vector.clone();
+        self.feed(id, Input::Trimmed { log_start_vector });
     }
 
     /// Returns the ops that a node's state includes.
     pub(super) fn included(&self, id: usize) -> BTreeSet<Dot> {
         let view = self.nodes[id].replica.view();
         let coverage = view.ancestry.coverage(&view.vector);
-        self.archive.keys().copied().filter(|dot| coverage.covers(*dot)).collect()
+        self.all_ops.keys().copied().filter(|dot| coverage.covers(*dot)).collect()
     }
 
     /// Merges a state as the shell and the store do.
@@ -179,10 +179,12 @@ impl World {
             records.keys.insert(address.key, siblings);
             Ok(())
         });
-        let installed =
-            incoming.installed(&recovered.checkpoint, &recovered.floor).expect("nothing came since it began");
+        let installed = incoming
+            .installed(&recovered.checkpoint, &recovered.log_start_vector)
+            .expect("nothing came since it began");
         recovered.checkpoint = Checkpoint { hlc: *hlc, ..installed.checkpoint.clone() };
-        (recovered.ancestry, recovered.floor) = (installed.ancestry.clone(), installed.floor.clone());
+        (recovered.ancestry, recovered.log_start_vector) =
+            (installed.ancestry.clone(), installed.log_start_vector.clone());
         self.feed(id, Input::Installed(Box::new(installed)));
     }
 

@@ -88,7 +88,7 @@ fn newer_name_shows_only_its_own_value() {
 }
 
 #[test]
-fn increment_does_not_continue_the_part_of_the_other_name() {
+fn increment_does_not_continue_the_shard_of_the_other_name() {
     let [_, second] = colliding_names();
     for (kind, mut nodes) in conflicts() {
         assert_converges(&mut nodes, kind, [None, Some(100)]);

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use self::NumberCommand::{Delete, Expire, Float, Set, Whole};
-use super::legacy::{old_map, old_part};
+use super::legacy::{old_map, old_shard};
 use super::node::{KEY, TestNode};
 use crate::builders::options;
 
@@ -159,7 +159,7 @@ fn increments_add_up_within_the_range_of_a_base() {
 #[test]
 fn increments_count_on_top_of_legacy_forms() {
     let cases =
-        [(NumberPlace::Key, old_part(10), "10.5"), (NumberPlace::Field, old_map(&[(FIELD, b"10.25")]), "10.75")];
+        [(NumberPlace::Key, old_shard(10), "10.5"), (NumberPlace::Field, old_map(&[(FIELD, b"10.25")]), "10.75")];
     for (place, first, sum) in cases {
         let mut cluster = NumberCluster::new(place);
         cluster.nodes[0].store(first);
@@ -174,7 +174,7 @@ fn increments_count_on_top_of_legacy_forms() {
 }
 
 #[test]
-fn fraction_is_a_base_only_beside_a_decimal_part() {
+fn fraction_is_a_base_only_beside_a_decimal_shard() {
     for place in PLACES {
         let mut cluster = NumberCluster::new(place);
         cluster.run(0, &[Set("10.5")]);

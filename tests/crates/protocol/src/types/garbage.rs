@@ -83,11 +83,11 @@ fn expired_string_goes_only_if_it_is_older_than_the_one_that_stays() {
 #[test]
 fn removal_of_a_string_carries_its_recent_reset_on() {
     let [a, b] = &mut pair();
-    let part = a.run(|keys| keys.add(KEY, None, 1)).dot;
+    let shard = a.run(|keys| keys.add(KEY, None, 1)).dot;
     b.receive(a);
     b.run(|keys| keys.set(KEY, b"v", ExpiryChange::Set(SHORT)));
     let tombstone = removal(b).unwrap().meta.unwrap();
-    assert_eq!(Vec::from_iter(tombstone.resets.iter().map(|reset| reset.part)), [part]);
+    assert_eq!(Vec::from_iter(tombstone.resets.iter().map(|reset| reset.shard)), [shard]);
     assert_eq!(tombstone.written, LATER);
 }
 

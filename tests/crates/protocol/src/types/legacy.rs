@@ -13,8 +13,8 @@ use super::node::{KEY, TestNode, exchange, pair};
 use crate::builders::{push, statement};
 
 /// Returns a counter of release 0.2.0.
-pub(super) fn old_part(total: i128) -> Value {
-    LegacyValue::Part(total.into()).into()
+pub(super) fn old_shard(total: i128) -> Value {
+    LegacyValue::CounterShard(total.into()).into()
 }
 
 /// Returns a hash of release 0.2.0.

@@ -122,7 +122,7 @@ fn whole_increment_makes_a_float_without_fraction_a_counter_again() {
 }
 
 #[test]
-fn score_index_has_one_sibling_for_all_parts() {
+fn score_index_has_one_sibling_for_all_shards() {
     let [a, b] = &mut pair();
     let score = |number| Score::new(number).unwrap();
     a.run(|keys| keys.raise_score(KEY, b"m", score(1.0)));

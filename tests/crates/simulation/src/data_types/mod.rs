@@ -207,7 +207,7 @@ impl SmallCluster {
             let outcome = oracle.observe(*durable, &read).and_then(|()| score_order::check_records(volume, key));
             outcome.map_err(|violation| located(violation, node, key))?;
             rare_paths::count_scores(&mut self.record.coverage, volume, key);
-            rare_paths::count_archives(&mut self.record.coverage, volume, key);
+            rare_paths::count_packed_shards(&mut self.record.coverage, volume, key);
         }
         Ok(())
     }

@@ -16,8 +16,8 @@ use causeway_protocol::causality::{Hlc, WallMs};
 use causeway_protocol::replica::{Op, Replaces, Seed};
 use causeway_protocol::types::CollectionType::Hash;
 use causeway_protocol::types::{
-    Change, Element, ElementEntry, Entry, Expiry, Key, KeyStates, Keyspace, LegacyValue, Map, Meta, NameRange, Part,
-    Ttl, Value,
+    Change, CounterShard, Element, ElementEntry, Entry, Expiry, Key, KeyStates, Keyspace, LegacyValue, Map, Meta,
+    NameRange, Ttl, Value,
 };
 
 use super::member::SimulatedMember;
@@ -64,7 +64,7 @@ impl OldWrite {
             Release::V0_2 if self.before.siblings(&entry.key).expect(READABLE).summary().has_new_forms => entry.clone(),
             Release::V0_2 => match &entry.value {
                 _ if self.collections.contains(&entry.key) => self.with_map(entry, op.hlc, after),
-                Some(Value::Part(part)) => self.with_old_part(entry, part, after),
+                Some(Value::CounterShard(shard)) => self.with_old_shard(entry, shard, after),
                 _ => entry.clone(),
             },
             Release::V0_3 if !self.has_context && !self.collections.contains(&entry.key) => {
@@ -86,14 +86,14 @@ impl OldWrite {
     }
 
     /// The node starts again after each such op, so it has no part of its own to continue.
-    fn with_old_part(&self, entry: &Entry, part: &Part, after: &Volume) -> Entry {
-        if part.base.is_none() && part.continues.is_none() {
-            let value = LegacyValue::Part(part.total.truncated().into()).into();
+    fn with_old_shard(&self, entry: &Entry, shard: &CounterShard, after: &Volume) -> Entry {
+        if shard.base.is_none() && shard.continues.is_none() {
+            let value = LegacyValue::CounterShard(shard.total.truncated().into()).into();
             return Entry { value: Some(value), meta: None, ..entry.clone() };
         }
         let sum =
             self.keyspace(after).string(&entry.key).expect(READABLE).map(|sum| Value::from_bytes(&sum.value.bytes()));
-        self.overwrite(&entry.key, sum.unwrap_or_else(|| part.total.to_string().into()), entry.expiry)
+        self.overwrite(&entry.key, sum.unwrap_or_else(|| shard.total.to_string().into()), entry.expiry)
     }
 
     fn with_map(&self, entry: &Entry, hlc: Hlc, after: &Volume) -> Entry {

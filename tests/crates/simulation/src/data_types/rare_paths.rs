@@ -21,8 +21,8 @@ pub(super) fn count_last_op(coverage: &mut Coverage, staged: &[Append]) {
     for entry in &append.op.entries {
         for value in entry.value.iter().chain(entry.elements.iter().flat_map(|element| &element.value)) {
             match value {
-                Value::Part(part) if part.base.is_some() => coverage.count("part with a base"),
-                Value::Part(part) if part.continues.is_some() => coverage.count("part on a plain number"),
+                Value::CounterShard(shard) if shard.base.is_some() => coverage.count("part with a base"),
+                Value::CounterShard(shard) if shard.continues.is_some() => coverage.count("part on a plain number"),
                 Value::Renewal(_) => coverage.count("renewal of a counter or collection"),
                 Value::Tombstone => coverage.count("tombstone"),
                 Value::Legacy(LegacyValue::Clearing) => coverage.count("clearing"),
@@ -36,8 +36,10 @@ pub(super) fn count_last_op(coverage: &mut Coverage, staged: &[Append]) {
         let kept = append.states.iter().filter(|state| state.key == entry.key).flat_map(|it| it.siblings.iter());
         for sibling in kept.filter(|_| is_new) {
             coverage.count_if(matches!(sibling.value, Value::Legacy(LegacyValue::Map(_))), "elements over an old map");
-            coverage
-                .count_if(matches!(sibling.value, Value::Legacy(LegacyValue::Part(_))), "new part beside an old one");
+            coverage.count_if(
+                matches!(sibling.value, Value::Legacy(LegacyValue::CounterShard(_))),
+                "new part beside an old one",
+            );
         }
     }
 }
@@ -54,7 +56,7 @@ pub(super) fn has_scores(records: &dyn KeyStates, key: &str) -> bool {
     records.elements(key, &NameRange::in_order(CollectionType::SortedSet)).next().is_some()
 }
 
-pub(super) fn count_archives(coverage: &mut Coverage, records: &dyn KeyStates, key: &str) {
+pub(super) fn count_packed_shards(coverage: &mut Coverage, records: &dyn KeyStates, key: &str) {
     coverage.count_if(records.siblings(key).is_ok_and(|record| record.is_packed()), "counter with an archive");
     for (name, _) in records.elements(key, &NameRange::all()).flatten().filter(|(_, record)| record.is_packed()) {
         let is_score = name.kind() == CollectionType::SortedSet;
@@ -69,11 +71,11 @@ pub(super) fn count_scores(coverage: &mut Coverage, records: &dyn KeyStates, key
     }
     let all = records.elements(key, &NameRange::all()).flatten();
     for (name, record) in all.filter(|(name, _)| name.kind() == CollectionType::SortedSet) {
-        let (parts, has_resets) =
-            (record.parts().count(), record.iter().flat_map(|it| &it.meta).any(|it| !it.resets.is_empty()));
+        let (shards, has_resets) =
+            (record.shards().count(), record.iter().flat_map(|it| &it.meta).any(|it| !it.resets.is_empty()));
         let lives = score_index_changes(&name, &Siblings::default(), &record).len();
-        coverage.count_if(parts > 1, "score with parts of several origins");
-        coverage.count_if(parts > 0 && has_resets, "score with a reset");
+        coverage.count_if(shards > 1, "score with parts of several origins");
+        coverage.count_if(shards > 0 && has_resets, "score with a reset");
         coverage.count_if(lives > 1, "member indexed for several lives");
         coverage.count_if(name.element_type().is_none(), "sorted set beside a clearing");
     }

@@ -21,7 +21,7 @@ const SKEWS_MS: [i64; 6] = [0, 700, 45_000, 90_000, 7_200_000, 86_400_000];
 #[derive(Clone, Copy)]
 enum Usage {
     /// Only adds, without a time to live.
-    Tally,
+    ElementCounts,
     /// Bytes that clients write, renew and delete. The schedules for data types do all that to counters.
     Session,
 }
@@ -68,7 +68,7 @@ pub fn generate_with_messages(seed: u64) -> Schedule {
 }
 
 fn replace_writes(rng: &mut Rng, scale_ms: u64, schedule: &mut Schedule) {
-    let all = [Usage::Tally, Usage::Session, Usage::Session];
+    let all = [Usage::ElementCounts, Usage::Session, Usage::Session];
     let usages: Vec<Usage> = (0..schedule.settings.keys).map(|_| *pick(rng, &all)).collect();
     for Step { action, .. } in &mut schedule.steps {
         if let Action::Client(step) = action
@@ -99,7 +99,7 @@ fn command(rng: &mut Rng, usage: Usage, scale_ms: u64) -> Command {
     // Few values, so that a write often has the bytes that the key holds.
     let (ttl, bytes) = (ttl(rng, scale_ms), pick(rng, &[&b"7"[..], b"\xff"]).to_vec());
     match (usage, rng.u8(0..8)) {
-        (Usage::Tally, _) => Command::Increment(rng.i64(-100..1_000)),
+        (Usage::ElementCounts, _) => Command::Increment(rng.i64(-100..1_000)),
         (_, 0) => Command::Delete,
         (_, 1 | 2) => Command::Expire(ttl),
         (_, 3) => Command::SetKeepingTtl(bytes),
@@ -111,7 +111,7 @@ fn change(rng: &mut Rng, usage: Usage, scale_ms: u64) -> Change {
     let ttl = ttl(rng, scale_ms);
     let amount = if rng.u8(0..20) == 0 { *pick(rng, &[i64::MIN, i64::MAX, 0]) } else { rng.i64(-100..1_000) };
     match (usage, rng.u8(0..12)) {
-        (Usage::Tally, _) => Change::Add(Add::new(amount, None)),
+        (Usage::ElementCounts, _) => Change::Add(Add::new(amount, None)),
         (_, 0) => Change::Delete,
         (_, 1..7) => Change::Touch(ttl),
         (_, _) => {

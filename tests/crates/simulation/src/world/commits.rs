@@ -36,10 +36,10 @@ impl World {
         self.wake_after(takes, machine, ProcessEvent::Synced);
     }
 
-    pub(super) fn trimmed(&mut self, machine: usize, floor: VersionVector) {
+    pub(super) fn trimmed(&mut self, machine: usize, log_start_vector: VersionVector) {
         let Some(process) = self.machines[machine].process.as_mut() else { return };
         process.is_committing = false;
-        self.feed(machine, Input::Trimmed { floor });
+        self.feed(machine, Input::Trimmed { log_start_vector });
     }
 
     /// The disk has finished a commit: readers see it, and the process will learn the result.

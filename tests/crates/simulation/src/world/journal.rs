@@ -143,8 +143,8 @@ fn expiry(expiry: Expiry) -> Option<journal::Expiry> {
 }
 
 fn content(value: &Value) -> Content {
-    if let Value::Part(part) = value {
-        Content::Counter(part.total.truncated())
+    if let Value::CounterShard(shard) = value {
+        Content::Counter(shard.total.truncated())
     } else {
         Content::Bytes(value.bytes().into_owned())
     }

@@ -248,7 +248,7 @@ impl World {
             }
             ProcessEvent::LogSynced(synced) => self.end_sync(machine, synced),
             ProcessEvent::Hurry => self.feed(machine, Input::Hurry),
-            ProcessEvent::Trimmed(floor) => self.trimmed(machine, floor),
+            ProcessEvent::Trimmed(log_start_vector) => self.trimmed(machine, log_start_vector),
             ProcessEvent::ChunkWritten(packet, chunk, answer) => self.chunk_written(machine, packet, &chunk, *answer),
             ProcessEvent::Switched => self.switched(machine),
             ProcessEvent::Installed(outcome) => self.installed(machine, outcome),

@@ -22,7 +22,7 @@ impl World {
 
     pub(super) fn count_read(&mut self, stored: &Siblings, now: WallMs) {
         let coverage = &mut self.record.coverage;
-        let sum: i128 = stored.iter().filter_map(part_total).sum();
+        let sum: i128 = stored.iter().filter_map(shard_total).sum();
         coverage.count_if(
             stored.iter().any(|it| it.value.string().is_some() && it.value.text().is_none()),
             "bytes that are not text",
@@ -52,8 +52,8 @@ impl World {
             coverage.count_if(entry.is_touch() && entry.touches.is_empty(), "touch of a missing key");
             coverage.count_if(entry.is_touch() && entry.expiry.stamp > op.hlc, "stamp raised above the clock");
             if entry.is_add() {
-                let own_parts = after.siblings.dots().filter(|dot| dot.origin.node == *node).count();
-                coverage.count_if(own_parts > 1, "add beside a part of another incarnation");
+                let own_shards = after.siblings.dots().filter(|dot| dot.origin.node == *node).count();
+                coverage.count_if(own_shards > 1, "add beside a part of another incarnation");
                 coverage.count_if(replaced.is_some(), "add on a wiped or restored volume");
                 coverage.count_if(machine >= self.settings.nodes, "add on a copied volume");
             }
@@ -80,13 +80,13 @@ impl World {
         let coverage = &mut self.record.coverage;
         for theirs in theirs.iter() {
             let own = own.iter().find(|own| own.dot == theirs.dot).map(|own| own.expiry);
-            coverage.count_if(own.is_none() && part_total(theirs).is_some(), "state has a part of a counter");
+            coverage.count_if(own.is_none() && shard_total(theirs).is_some(), "state has a part of a counter");
             coverage.count_if(own.is_some_and(|own| own < theirs.expiry), "state has a newer expiry");
             coverage.count_if(own.is_some_and(|own| own > theirs.expiry), "state has an older expiry");
         }
     }
 }
 
-fn part_total(sibling: &Sibling) -> Option<i128> {
-    if let Value::Part(part) = &sibling.value { Some(part.total.truncated()) } else { None }
+fn shard_total(sibling: &Sibling) -> Option<i128> {
+    if let Value::CounterShard(shard) = &sibling.value { Some(shard.total.truncated()) } else { None }
 }

@@ -39,17 +39,17 @@ impl World {
             .flat_map(|installation| &installation.incoming)
             .map(|incoming| incoming.builder.position());
         let held = outgoing.chain(incoming).chain(installing).min();
-        let (floor, ended) = volume.trim(held.map_or(through, |held| held.min(through)));
+        let (log_start_vector, ended) = volume.trim(held.map_or(through, |held| held.min(through)));
         let Some(ended) = ended else { return false };
         // A node trims only what it has flushed, and a flush syncs the log.
         unsynced.clear();
         // Idempotency keys are stored in the log.
         *remembers_since = ended.max(*remembers_since);
         self.record.coverage.count("log trimmed");
-        self.record.coverage.count_if(!view.all_have(&floor), "log trimmed of what a peer lacks");
+        self.record.coverage.count_if(!view.all_have(&log_start_vector), "log trimmed of what a peer lacks");
         process.is_committing = true;
-        self.record.say(now, || format!("node{machine} trims its log of {}", short_dots(floor.entries())));
-        self.wake_after(20, machine, ProcessEvent::Trimmed(floor));
+        self.record.say(now, || format!("node{machine} trims its log of {}", short_dots(log_start_vector.entries())));
+        self.wake_after(20, machine, ProcessEvent::Trimmed(log_start_vector));
         true
     }
 }

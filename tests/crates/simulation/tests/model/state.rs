@@ -146,19 +146,19 @@ impl VolumeContents {
     }
 
     fn add(&self, key: usize, id: usize, origin: Origin, variant: Variant) -> Entry {
-        let is_own = |part: &&Sibling| match variant {
-            Variant::SumIsTakenOver => part.dot.origin.node == origin.node,
-            _ => part.dot.origin == origin,
+        let is_own = |shard: &&Sibling| match variant {
+            Variant::SumIsTakenOver => shard.dot.origin.node == origin.node,
+            _ => shard.dot.origin == origin,
         };
         let own = || self.keys[key].iter().filter(is_own);
         let sum = amount(id)
             + own()
-                .map(|part| if let Value::Legacy(LegacyValue::Part(sum)) = &part.value { **sum } else { 0 })
+                .map(|shard| if let Value::Legacy(LegacyValue::CounterShard(sum)) = &shard.value { **sum } else { 0 })
                 .sum::<i128>();
         Entry::new(
             KEYS[key].into(),
-            Some(Value::Legacy(LegacyValue::Part(Box::new(sum)))),
-            own().map(|part| part.dot).collect(),
+            Some(Value::Legacy(LegacyValue::CounterShard(Box::new(sum)))),
+            own().map(|shard| shard.dot).collect(),
         )
     }
 

@@ -176,12 +176,12 @@ pub(crate) const BUGS: &[Bug] = &[
     bug("window-never-falls-back", WINDOW).replace("self.has_fallen_back = «true»;", "false"),
     // Trimming and state transfer.
     bug("state-never-offered", LINK)
-        .replace("«peer_progress::is_trimmed(&wanted, log.floor(), log.ancestry())»", "false"),
+        .replace("«peer_progress::is_trimmed(&wanted, log.log_start_vector(), log.ancestry())»", "false"),
     bug("state-offered-for-anything", LINK)
-        .replace("«peer_progress::is_trimmed(&wanted, log.floor(), log.ancestry())»", "!wanted.is_empty()"),
+        .replace("«peer_progress::is_trimmed(&wanted, log.log_start_vector(), log.ancestry())»", "!wanted.is_empty()"),
     bug("floor-lost-at-a-start", REPLICA).replace(
-        "let Recovered { checkpoint, ancestry, keyed, floor } = «recovered»;",
-        "Recovered { floor: Default::default(), ..recovered }",
+        "let Recovered { checkpoint, ancestry, keyed, log_start_vector } = «recovered»;",
+        "Recovered { log_start_vector: Default::default(), ..recovered }",
     ),
     bug("merge-keeps-what-was-replaced", STATE_MERGE)
         .replace("has(theirs, sibling) || «!self.theirs.covers(sibling.dot)»", "true"),

@@ -37,7 +37,7 @@ pub(crate) const INVALIDATION_BUGS: &[Bug] = &[
     bug("elements-are-not-searched", INVALIDATION)
         .replace("«self.merged_in(database_of(key)).is_some()» && !siblings", "false"),
     bug("new-collection-goes-with-a-found-one", INVALIDATION)
-        .replace("«search.may_hide_suspect(key, &siblings)» ||", "!siblings.tally.is_empty()"),
+        .replace("«search.may_hide_suspect(key, &siblings)» ||", "!siblings.element_counts.is_empty()"),
     // Only a search before the flush finds a key that has no stale write, and so must stay.
     bug("new-collection-goes-with-a-found-one", INVALIDATION).replace("«self.vector != *before»", "true"),
     bug("search-ends-a-later-flush", INVALIDATION)
@@ -55,5 +55,5 @@ pub(crate) const MIXED_BUGS: &[Bug] = &[
     bug("outage-counts-as-a-wait", REMOVAL).replace("is_low && «has_waited» &&", "true"),
     bug("freeze-counts-as-a-wait", REMOVAL).replace("> «FREEZE_MS» {", "u64::MAX"),
     bug("removal-is-forced-on-any-disk", REMOVAL).replace("= «is_low» &&", "true"),
-    bug("new-disk-speaks-for-the-old-one", STABLE).replace("«self.writers.contains(&reset.part.origin)»", "true"),
+    bug("new-disk-speaks-for-the-old-one", STABLE).replace("«self.writers.contains(&reset.shard.origin)»", "true"),
 ];

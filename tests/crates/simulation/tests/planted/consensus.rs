@@ -60,10 +60,12 @@ const FAULTS_BUGS: &[Bug] = &[
     bug("entry-taken-without-its-dependencies", INBOUND).replace("«has_dependencies(writes, before, view)»", "true"),
     bug("old-entry-forgets-its-ops", LOG).replace("let vector = «writes.vector_after()»", "writes.vector.clone()"),
     bug("primary-lacks-the-dependencies", PROPOSER).replace("«context.until_on_disk(&writes.vector).await»", "()"),
-    bug("snapshot-taken-without-its-ops", INBOUND)
-        .replace("«timeout(HOLD, member.state.context.until_on_disk(&snapshot.vector)).await.ok()?»", "()"),
+    bug("snapshot-taken-without-its-ops", INBOUND).replace(
+        "«timeout(DEPENDENCY_TIMEOUT, member.state.context.until_on_disk(&snapshot.vector)).await.ok()?»",
+        "()",
+    ),
     bug("batch-runs-without-what-its-client-has-read", LEADERSHIP)
-        .replace("«timeout(HOLD, self.context.until_has(&vector)).await.is_err()»", "false"),
+        .replace("«timeout(DEPENDENCY_TIMEOUT, self.context.until_has(&vector)).await.is_err()»", "false"),
     // Replies.
     bug("batch-sent-again-after-a-snapshot", OPEN_BATCHES)
         .replace("self.clear(&mut table, &«BatchOutcome::InDoubt»)", "BatchOutcome::Declined"),

@@ -4,7 +4,7 @@ use crate::bugs::{Bug, INCOMING_STATE, OVERLAY, STATE_MERGE, bug};
 use crate::extended::{BUILDER, KEY_WRITE, NEXT_OP};
 
 const APPLY: &str = "src/protocol/replica/apply.rs";
-const ARCHIVE: &str = "src/protocol/types/record/archive.rs";
+const PACKED_SHARDS: &str = "src/protocol/types/record/packed_shards.rs";
 const LEGACY_WRITE: &str = "src/protocol/types/write/legacy.rs";
 const COLLECTION: &str = "src/protocol/types/view/collection.rs";
 const COLLECTION_WRITE: &str = "src/protocol/types/write/collection.rs";
@@ -19,7 +19,7 @@ const LIST: &str = "src/protocol/types/transaction/list.rs";
 const MASK: &str = "src/protocol/types/record/bulk_removal.rs";
 const NUMBER: &str = "src/protocol/types/view/number.rs";
 const PACKING: &str = "src/protocol/types/view/packing.rs";
-const PART: &str = "src/protocol/types/record/part.rs";
+const SHARD: &str = "src/protocol/types/record/counter_shard.rs";
 const REMOVAL_WRITE: &str = "src/protocol/types/write/removal.rs";
 const SCAN: &str = "src/protocol/replica/removal_scan.rs";
 const SCORES: &str = "src/protocol/types/view/scores.rs";
@@ -55,21 +55,21 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
         "values.into_iter().filter(|value| value.is_live(now)).max_by_key(|value| value.newest.age())",
     ),
     // Simpler rules that look right.
-    bug("reset-without-runs", PART).replace("«self.run == part.run»", "true"),
+    bug("reset-without-runs", SHARD).replace("«self.run == shard.run»", "true"),
     bug("resets-not-carried-on", NEXT_OP).replace("«self.resets_end < reset.kept_until()»", "false"),
     bug("newest-end-alone", LIFE).replace("«head.expiry.at > written» ||", "true"),
     bug("one-life-for-all-heads", LIFE).replace("«next < self.expiry.at» ||", "true"),
     bug("write-does-not-copy-the-end", BUILDER).replace("unwrap_or(«value.life.expiry»)", "Expiry::UNSET"),
     bug("touch-moves-a-plain-number", LIFE).replace("let since = if «wall < expiry.at»", "false"),
-    bug("base-is-written-with-its-parts", COUNTER).replace("«own.written.min(part.written)»", "part.written"),
+    bug("base-is-written-with-its-parts", COUNTER).replace("«own.written.min(shard.written)»", "shard.written"),
     // Numbers.
-    bug("oldest-reset-counts", NUMBER).replace("max_by_key(|reset| «reset.part.counter»)", "!reset.part.counter"),
+    bug("oldest-reset-counts", NUMBER).replace("max_by_key(|reset| «reset.shard.counter»)", "!reset.shard.counter"),
     bug("reset-leaves-a-carried-base", NUMBER)
         .replace("«resets.carried_base(member)»", "RecordResets::of(&Siblings::default()).carried_base(member)"),
-    bug("context-write-becomes-a-base", COUNTER).replace("«!number.meta().ignores_parts»", "true"),
+    bug("context-write-becomes-a-base", COUNTER).replace("«!number.meta().ignores_shards»", "true"),
     // Collections.
     bug("elements-of-earlier-lives-shown", COLLECTION).replace("«since >= beginning»", "true"),
-    bug("length-counts-earlier-lives", COLLECTION).replace("tally.values_since(kind, «since»)", "WallMs(0)"),
+    bug("length-counts-earlier-lives", COLLECTION).replace("element_counts.values_since(kind, «since»)", "WallMs(0)"),
     bug("clearing-hides-nothing", COLLECTION).replace("«!self.legacy.hides(sibling)»", "true"),
     bug("clearing-hides-the-next-life", LEGACY_WRITE).replace("now.max(«cleared.plus(1)»)", "cleared"),
     bug("empty-collection-hides-other-values", VALUES).replace("«collection.is_empty(key, records)?»", "false"),
@@ -127,7 +127,7 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
         }",
     ),
     bug("merge-forgets-the-tally", INCOMING_STATE)
-        .replace("«siblings.tally.change(name.kind(), None, merged.class(name))»;", "()"),
+        .replace("«siblings.element_counts.change(name.kind(), None, merged.class(name))»;", "()"),
     bug("merge-drops-tombstones", STATE_MERGE).replace(
         "|sibling| «!has(own, sibling)» &&",
         "!has(own, sibling) && sibling.value != crate::types::Value::Tombstone",
@@ -156,10 +156,10 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     bug("skipped-scan-ignores-changes", SCAN).replace("«self.progress == ScanProgress::Skipped» ||", "false"),
     bug("gap-not-split", SCAN).replace("«self.split_gap(name)»", "()"),
     bug("surviving-score-not-indexed", SCAN).replace("«self.rescored.insert(name.clone())»", "false"),
-    bug("archive-stays-for-an-op-that-names-its-part", ARCHIVE)
+    bug("archive-stays-for-an-op-that-names-its-part", PACKED_SHARDS)
         .replace("«has_new_reset || !names.all(is_loose)»", "false"),
-    bug("undone-part-is-packed", PACKING).replace("«resets.undone(sibling.dot, part).is_none()»", "true"),
-    bug("parts-of-two-lives-share-an-archive", PACKING).replace("«part.is_like(first)»", "true"),
+    bug("undone-part-is-packed", PACKING).replace("«resets.undone(sibling.dot, shard).is_none()»", "true"),
+    bug("parts-of-two-lives-share-an-archive", PACKING).replace("«shard.is_like(first)»", "true"),
     bug("reset-is-spent-before-the-peers-have-it", STABLE).replace("«self.has(sibling.dot)»", "true"),
 ];
 

@@ -3,7 +3,7 @@
 use crate::bugs::{Bug, bug};
 use crate::extended::REMOVAL;
 
-const BIRTHS: &str = "src/protocol/types/record/births.rs";
+const CREATION_DOTS: &str = "src/protocol/types/record/creation_dots.rs";
 const COLLECTION: &str = "src/protocol/types/write/collection.rs";
 const GARBAGE: &str = "src/protocol/types/view/garbage.rs";
 const KEYSPACE: &str = "src/protocol/types/transaction/keyspace.rs";
@@ -11,11 +11,11 @@ const MERGE: &str = "src/protocol/replica/state_transfer/merge.rs";
 const SESSION: &str = "src/protocol/types/write/session.rs";
 
 pub(crate) const SESSION_BUGS: &[Bug] = &[
-    bug("birth-is-a-sibling", BIRTHS).replace(
+    bug("birth-is-a-sibling", CREATION_DOTS).replace(
         "        «self.note_if_ended(position)»;",
-        "self.births = self.births.iter().filter(|birth| self.get(*birth).is_some()).collect()",
+        "self.creation_dots = self.creation_dots.iter().filter(|creation_dot| self.get(*creation_dot).is_some()).collect()",
     ),
-    bug("only-stale-siblings-are-hidden", BIRTHS).replace(
+    bug("only-stale-siblings-are-hidden", CREATION_DOTS).replace(
         "«self.iter().any(|sibling| self.is_stale(sibling))»",
         "!self.is_empty() && self.stale().count() == self.len()",
     ),
@@ -31,8 +31,8 @@ pub(crate) const SESSION_BUGS: &[Bug] = &[
     bug("session-is-removed-without-all", REMOVAL)
         .replace("«time.of_past(peer.shared()?)»", "Some(self.cluster_time())"),
     bug("merge-unites-births", MERGE).replace(
-        "«self.merge_births(&own.births, &theirs.births)»",
-        "own.births.iter().chain(theirs.births.iter()).collect()",
+        "«self.merge_creation_dots(&own.creation_dots, &theirs.creation_dots)»",
+        "own.creation_dots.iter().chain(theirs.creation_dots.iter()).collect()",
     ),
     bug("ended-key-stays", GARBAGE).replace("&& («is_settled» ||", "key.ended_at().is_none()"),
 ];

@@ -11,7 +11,7 @@ const STREAM: &str = "src/protocol/types/transaction/stream/mod.rs";
 
 pub(crate) const STREAM_BUGS: &[Bug] = &[
     bug("nodes-share-stream-ids", ID).replace("«u64::from(node.0)»", "0"),
-    bug("lanes-of-earlier-processes-ignored", STREAM).replace("«recent.has_archive»", "false"),
+    bug("lanes-of-earlier-processes-ignored", STREAM).replace("«recent.has_old_lanes»", "false"),
     bug("group-passes-the-end-of-a-lane", DELIVERY).replace("«self.lane.last <= reached»", "false"),
     bug("concurrent-delivery-forgotten", NOTES).replace("«self.positions.merged(&other.positions)»", "other.positions"),
     bug("removed-group-moves-the-new-one", GROUPS).replace("«values.iter().any(is_current)»", "false"),

@@ -191,7 +191,11 @@ impl SessionRun {
                 let Some(key) = KEYS.iter().position(|key| **key == *entry.key) else { continue };
                 self.oracles[key].note(number, SessionChange { past: *past, deletes: true, ..Default::default() });
                 let coverage = &mut cluster.record.coverage;
-                coverage.count(if entry.ends_births() { "expired session removed" } else { "ended session removed" });
+                coverage.count(if entry.ends_creation_dots() {
+                    "expired session removed"
+                } else {
+                    "ended session removed"
+                });
                 coverage.count_if(!entry.removals.is_empty(), "session deleted in bulk");
             }
         }
@@ -210,7 +214,7 @@ impl SessionRun {
                 let volume = &cluster.nodes[node].volume;
                 let record = volume.siblings(name).expect(READABLE);
                 cluster.record.say(cluster.record.length, || {
-                    format!("node{node}, {name}: {:?} {}", record.births, ports::describe(volume, name))
+                    format!("node{node}, {name}: {:?} {}", record.creation_dots, ports::describe(volume, name))
                 });
                 cluster.record.coverage.count_if(record.is_ended(), "session ended");
                 self.judge_values(cluster, node, key)
@@ -257,9 +261,11 @@ impl SessionRun {
             check(is_equal, "sessions-converge", || "a node with the same ops has other records".to_owned())?;
         }
         let record = member.volume.siblings(key).expect(READABLE);
-        let is_named = |birth| record.iter().filter_map(|it| it.meta.as_ref()).any(|meta| meta.births.contains(birth));
-        let has_no_leftover = self.has_toggled || record.births.iter().all(is_named);
-        check(has_no_leftover, "no-leftover-births", || format!("no sibling names one of {:?}", record.births))
+        let is_named = |creation_dot| {
+            record.iter().filter_map(|it| it.meta.as_ref()).any(|meta| meta.creation_dots.contains(creation_dot))
+        };
+        let has_no_leftover = self.has_toggled || record.creation_dots.iter().all(is_named);
+        check(has_no_leftover, "no-leftover-births", || format!("no sibling names one of {:?}", record.creation_dots))
     }
 }
 
@@ -298,7 +304,7 @@ fn fingerprint(records: &dyn KeyStates, key: &str) -> Vec<Vec<u8>> {
         let mut siblings = record.unpacked().as_slice().to_vec();
         siblings.sort_by_key(|sibling| sibling.dot);
         siblings.iter().for_each(|sibling| sibling.fingerprint(&mut field));
-        record.births.fingerprint("has", &mut field);
+        record.creation_dots.fingerprint("has", &mut field);
     };
     add(records.siblings(key).expect(READABLE));
     records.elements(key, &NameRange::all()).for_each(|record| add(record.expect(READABLE).1));

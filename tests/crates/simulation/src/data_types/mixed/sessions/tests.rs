@@ -75,13 +75,13 @@ fn ended_key_waits_for_all_members_from_when_the_node_found_it_ended() {
 }
 
 #[test]
-fn node_without_the_setting_names_no_births_but_ends_those_that_are_left() {
+fn node_without_the_setting_names_no_creation_dots_but_ends_those_that_are_left() {
     for is_deleted in [true, false] {
         let mut sites = Sites::logged_in();
         sites.0.make_for_sessions(&SessionMove::ToggleSetting(1)).unwrap();
         sites.request(1, SETEX);
         let record = sites.record(1);
-        assert!(!record.births.is_empty() && record.iter().all(|sibling| sibling.meta.is_none()));
+        assert!(!record.creation_dots.is_empty() && record.iter().all(|sibling| sibling.meta.is_none()));
         if is_deleted {
             sites.request(1, DEL);
         } else {
@@ -93,7 +93,7 @@ fn node_without_the_setting_names_no_births_but_ends_those_that_are_left() {
 }
 
 #[test]
-fn wiped_node_names_births_while_a_member_is_away_but_makes_none() {
+fn wiped_node_names_creation_dots_while_a_member_is_away_but_makes_none() {
     let mut sites = Sites::logged_in();
     sites.0.make(&MixedMove::Wipe(1)).unwrap();
     sites.0.make(&MixedMove::Meet(1, 0)).unwrap();

@@ -9,7 +9,7 @@ use causeway_protocol::format::siblings::EncodedRecord;
 pub(crate) type Addresses = Range<Vec<u8>>;
 
 #[derive(Clone, Default)]
-pub(crate) struct ElementStretch {
+pub(crate) struct CachedRange {
     pub(crate) addresses: Addresses,
     /// The address and the encoding of each record, also of those that were replaced.
     bytes: Vec<u8>,
@@ -26,7 +26,7 @@ struct RecordOffsets {
     end: u32,
 }
 
-impl ElementStretch {
+impl CachedRange {
     /// The size at which a walk ends a stretch. It is small, because a commit must copy a stretch to change it while a reader holds it.
     pub(crate) const FULL_BYTES: usize = 16 << 10;
     /// The size limit of a cached record. The engine reads a larger record about as quickly as the cache would.

@@ -29,15 +29,15 @@ pub struct CountedKeys {
 }
 
 #[derive(Default)]
-pub(crate) struct Census {
+pub(crate) struct KeyCountIndex {
     /// A commit is published under this lock, so the timeline always describes the published snapshot.
-    state: Mutex<CensusState>,
+    state: Mutex<KeyCountState>,
     /// Held while all keys are read.
     counting: Mutex<()>,
 }
 
 #[derive(Default)]
-struct CensusState {
+struct KeyCountState {
     /// While a count is running, the timeline has the changes of all commits since the count began, but only those keys that the
     /// count has read so far.
     timeline: Option<Timeline>,
@@ -47,9 +47,9 @@ struct CensusState {
 
 /// Spans to add to a timeline, each with its database and its sign.
 #[derive(Default)]
-struct CensusChanges(Vec<(usize, ShownSpan, i64)>);
+struct KeyCountChanges(Vec<(usize, ShownSpan, i64)>);
 
-impl CensusChanges {
+impl KeyCountChanges {
     fn of_commit(batch: &CommitBatch, before: &DiskSnapshot, after: &DiskSnapshot) -> Result<Self, Unreadable> {
         let updates = batch.appends.iter().flat_map(|append| &append.states);
         let ends = |update: &KeyUpdate| update.before.shown_until.zip(update.after.shown_until);
@@ -83,14 +83,14 @@ impl CensusChanges {
     }
 }
 
-impl Census {
+impl KeyCountIndex {
     /// Drops the counts, because the state is replaced. Call between commits.
     pub(crate) fn reset(&self) {
         self.state.lock().timeline = None;
     }
 }
 
-impl CensusState {
+impl KeyCountState {
     fn at(&mut self, now: WallMs) -> Option<KeyCounts> {
         let counts = self.timeline.as_mut().filter(|_| self.is_complete)?.at(now)?;
         Some(*self.last.insert(counts))
@@ -101,9 +101,9 @@ impl DiskStorage {
     /// Makes the state after a commit visible, and counts its changes.
     pub(crate) fn publish_commit(&self, batch: &CommitBatch, after: DiskSnapshot) {
         let published = &self.shared.published;
-        let is_counted = self.census.state.lock().timeline.is_some();
-        let changes = is_counted.then(|| CensusChanges::of_commit(batch, &published.load(), &after));
-        let mut state = self.census.state.lock();
+        let is_counted = self.key_counts.state.lock().timeline.is_some();
+        let changes = is_counted.then(|| KeyCountChanges::of_commit(batch, &published.load(), &after));
+        let mut state = self.key_counts.state.lock();
         match (changes, &mut state.timeline) {
             (Some(Ok(changes)), Some(timeline)) => changes.apply(timeline),
             // The next count meets the unreadable record, and reports it.
@@ -117,24 +117,24 @@ impl DiskStorage {
     /// Returns the counts at the cluster time `now`, or the last known ones while the keys must be read again. Never waits
     /// for the disk.
     pub fn recent_key_counts(&self, now: WallMs) -> Option<KeyCounts> {
-        let mut state = self.census.state.lock();
+        let mut state = self.key_counts.state.lock();
         state.at(now).or(state.last)
     }
 
     /// Returns the last commit's state with its counts at the cluster time `now`, unless the keys must be read for that.
     pub fn counted_keys(&self, now: WallMs) -> Option<CountedKeys> {
-        let mut state = self.census.state.lock();
+        let mut state = self.key_counts.state.lock();
         state.at(now).map(|databases| CountedKeys { snapshot: self.shared.published.load_full(), databases })
     }
 
     /// Like [`counted_keys`](Self::counted_keys), but reads all keys if necessary. Commits go on meanwhile.
     pub fn count_keys(&self, now: WallMs) -> Result<CountedKeys, StorageError> {
-        let _counting = self.census.counting.lock();
+        let _counting = self.key_counts.counting.lock();
         loop {
             if let Some(counted) = self.counted_keys(now) {
                 return Ok(counted);
             }
-            self.read_all_keys(now).inspect_err(|_| self.census.reset())?;
+            self.read_all_keys(now).inspect_err(|_| self.key_counts.reset())?;
         }
     }
 
@@ -142,23 +142,23 @@ impl DiskStorage {
     fn read_all_keys(&self, now: WallMs) -> Result<(), StorageError> {
         let snapshot = {
             let _between_commits = self.commits.lock();
-            let mut state = self.census.state.lock();
+            let mut state = self.key_counts.state.lock();
             (state.timeline, state.is_complete) = (Some(Timeline::new(now)), false);
             self.shared.published.load_full()
         };
         let mut keys = snapshot.walk("", None).peekable();
         while keys.peek().is_some() {
-            let mut changes = CensusChanges::default();
+            let mut changes = KeyCountChanges::default();
             for record in keys.by_ref().take(KEYS_PER_LOCK) {
                 let (key, siblings) = record?;
                 changes.note(&key, &siblings, &snapshot, 1).map_err(|Unreadable(why)| StorageError::Engine(why))?;
             }
-            match &mut self.census.state.lock().timeline {
+            match &mut self.key_counts.state.lock().timeline {
                 Some(timeline) => changes.apply(timeline),
                 None => return Ok(()),
             }
         }
-        self.census.state.lock().is_complete = true;
+        self.key_counts.state.lock().is_complete = true;
         Ok(())
     }
 }

@@ -22,9 +22,9 @@ use crate::causality::Dot;
 
 /// The dots of the ops that began a session, in ascending order. Nodes that begin it concurrently make one birth each.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Births(Option<Arc<[Dot]>>);
+pub struct CreationDots(Option<Arc<[Dot]>>);
 
-impl Births {
+impl CreationDots {
     pub const NONE: Self = Self(None);
 
     pub fn as_slice(&self) -> &[Dot] {
@@ -40,18 +40,18 @@ impl Births {
         self.0.is_none()
     }
 
-    pub fn contains(&self, birth: Dot) -> bool {
-        self.as_slice().contains(&birth)
+    pub fn contains(&self, creation_dot: Dot) -> bool {
+        self.as_slice().contains(&creation_dot)
     }
 }
 
-impl From<Dot> for Births {
+impl From<Dot> for CreationDots {
     fn from(only: Dot) -> Self {
         Self(Some(Arc::new([only])))
     }
 }
 
-impl FromIterator<Dot> for Births {
+impl FromIterator<Dot> for CreationDots {
     fn from_iter<I: IntoIterator<Item = Dot>>(dots: I) -> Self {
         let mut dots = Vec::from_iter(dots);
         dots.sort_unstable();
@@ -62,32 +62,34 @@ impl FromIterator<Dot> for Births {
 
 /// What an entry does with the births of its key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct BirthChange {
+pub struct CreationDotChange {
     /// The births that a delete ends.
-    pub ended: Births,
+    pub ended: CreationDots,
     /// The births that the entry's value names.
-    pub named: Births,
+    pub named: CreationDots,
     /// Whether the entry's op is a new birth. The value then names only that one.
-    pub is_birth: bool,
+    pub is_creation: bool,
 }
 
-impl BirthChange {
+impl CreationDotChange {
     /// Returns the change as an entry holds it: `None` if it changes nothing.
     pub fn boxed(self) -> Option<Box<Self>> {
-        (self.is_birth || !self.named.is_empty() || !self.ended.is_empty()).then(|| self.into())
+        (self.is_creation || !self.named.is_empty() || !self.ended.is_empty()).then(|| self.into())
     }
 
     /// Returns the metadata of the sibling that the op `dot` writes. `meta` is that of its entry.
     pub(super) fn meta_of_sibling(&self, dot: Dot, meta: Option<&Meta>) -> Option<Arc<Meta>> {
-        let births = if self.is_birth { dot.into() } else { self.named.clone() };
-        Meta { births, ..meta.cloned().unwrap_or_default() }.shared()
+        let creation_dots = if self.is_creation { dot.into() } else { self.named.clone() };
+        Meta { creation_dots, ..meta.cloned().unwrap_or_default() }.shared()
     }
 }
 
 impl Siblings {
     #[inline]
     fn is_stale(&self, sibling: &Sibling) -> bool {
-        sibling.meta.as_ref().is_some_and(|meta| meta.births.iter().any(|birth| !self.births.contains(birth)))
+        sibling.meta.as_ref().is_some_and(|meta| {
+            meta.creation_dots.iter().any(|creation_dot| !self.creation_dots.contains(creation_dot))
+        })
     }
 
     /// Iterates over the siblings that continue a session which a delete has ended.
@@ -110,14 +112,14 @@ impl Siblings {
 
     /// Whether the key has births or is ended. Such a key is deleted and removed only as a whole.
     pub fn is_session(&self) -> bool {
-        !self.births.is_empty() || self.is_ended()
+        !self.creation_dots.is_empty() || self.is_ended()
     }
 
     /// Applies the change of the op `dot`, after the rest of its entry. `position` is that of the op in this node's log.
-    pub(super) fn change_births(&mut self, dot: Dot, position: u64, change: &BirthChange) {
-        if change.is_birth || !change.ended.is_empty() {
-            let kept = self.births.iter().filter(|birth| !change.ended.contains(*birth));
-            self.births = kept.chain(change.is_birth.then_some(dot)).collect();
+    pub(super) fn change_creation_dots(&mut self, dot: Dot, position: u64, change: &CreationDotChange) {
+        if change.is_creation || !change.ended.is_empty() {
+            let kept = self.creation_dots.iter().filter(|creation_dot| !change.ended.contains(*creation_dot));
+            self.creation_dots = kept.chain(change.is_creation.then_some(dot)).collect();
         }
         self.note_if_ended(position);
     }

@@ -17,7 +17,7 @@ use crate::clock::wall_now;
 const TRIM_FIRST: Duration = Duration::from_secs(3);
 
 impl Owner {
-    pub(super) fn upkeep(&mut self) -> Option<Work> {
+    pub(super) fn maintenance(&mut self) -> Option<Work> {
         let work = self.identity_change().map(Work::Identity).or_else(|| self.trim());
         work.or_else(|| std::mem::take(&mut self.state.is_directory_check_due).then_some(Work::CheckDirectory))
     }
@@ -122,7 +122,7 @@ impl Owner {
     pub(super) fn trimmed(&mut self, outcome: Result<VersionVector, StorageError>) {
         let is_news = self.trimming.is_news(outcome.is_err());
         match outcome {
-            Ok(floor) => self.feed(Input::Trimmed { floor }),
+            Ok(log_start_vector) => self.feed(Input::Trimmed { log_start_vector }),
             Err(error) if is_news => tracing::error!(%error, "old ops could not be dropped from the log"),
             Err(_) => {}
         }

@@ -19,9 +19,9 @@ use std::sync::Arc;
 use minicbor::data::Type;
 use minicbor::{Decoder, Encoder, decode};
 
+use super::counter_shard::CounterShard;
 use super::meta::Meta;
 use super::number::{Decimal, Number};
-use super::part::Part;
 use super::siblings::{Sibling, Siblings};
 use super::value::Value;
 use crate::causality::{Dot, Hlc, Incarnation, NodeId, Origin, WallMs};
@@ -30,7 +30,7 @@ const INFALLIBLE: &str = "writing to memory can't fail";
 
 /// Parts without a base, which [are alike](Sibling::is_like).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PartArchive {
+pub struct PackedShards {
     pub(crate) count: usize,
     /// A sequence of CBOR items for each part. Its times and its arrival are differences from those of the part before it.
     pub(crate) bytes: Box<[u8]>,
@@ -39,30 +39,30 @@ pub struct PartArchive {
 /// The clock reading of a part, the time at which it was written, and its arrival.
 type Moments = [u64; 3];
 
-impl PartArchive {
-    pub(crate) fn of(parts: &[Sibling]) -> Self {
+impl PackedShards {
+    pub(crate) fn of(shards: &[Sibling]) -> Self {
         let mut to = Encoder::new(Vec::new());
         let mut previous = Moments::default();
-        for sibling in parts {
-            let part = sibling.value.part().expect("only parts are packed");
+        for sibling in shards {
+            let shard = sibling.value.shard().expect("only parts are packed");
             let Dot { origin, counter } = sibling.dot;
             to.u32(origin.node.0).and_then(|to| to.u64(origin.incarnation.0)).expect(INFALLIBLE);
-            to.u64(counter).and_then(|to| to.u64(part.run)).expect(INFALLIBLE);
+            to.u64(counter).and_then(|to| to.u64(shard.run)).expect(INFALLIBLE);
             let moments = [sibling.hlc.0, sibling.meta().written.0, sibling.arrival];
             for (moment, before) in moments.into_iter().zip(previous) {
                 to.i64(moment.wrapping_sub(before).cast_signed()).expect(INFALLIBLE);
             }
             previous = moments;
-            write_total(&mut to, part);
+            write_total(&mut to, shard);
         }
-        Self { count: parts.len(), bytes: to.into_writer().into() }
+        Self { count: shards.len(), bytes: to.into_writer().into() }
     }
 
     /// Decodes the archive's parts. `packed` is the sibling that holds the archive; it supplies the fields that all parts share.
-    fn parts(&self, packed: &Sibling, continues: Option<Dot>) -> Result<Vec<Sibling>, decode::Error> {
+    fn shards(&self, packed: &Sibling, continues: Option<Dot>) -> Result<Vec<Sibling>, decode::Error> {
         let mut from = Decoder::new(&self.bytes);
         let mut moments = Moments::default();
-        let mut parts = Vec::with_capacity(self.count);
+        let mut shards = Vec::with_capacity(self.count);
         while from.position() < self.bytes.len() {
             let origin = Origin::new(NodeId(from.u32()?), Incarnation(from.u64()?));
             let dot = origin.dot(from.u64()?);
@@ -72,20 +72,21 @@ impl PartArchive {
             }
             let [hlc, written, arrival] = moments;
             let (total, is_float) = read_total(&mut from)?;
-            let value = Value::Part(Part { total, continues, is_float, ..Part::empty(run) }.into());
+            let value =
+                Value::CounterShard(CounterShard { total, continues, is_float, ..CounterShard::empty(run) }.into());
             let meta = Meta { written: WallMs(written), ..packed.meta().clone() }.shared();
-            parts.push(Sibling { dot, hlc: Hlc(hlc), arrival, value, expiry: packed.expiry, meta });
+            shards.push(Sibling { dot, hlc: Hlc(hlc), arrival, value, expiry: packed.expiry, meta });
         }
-        Ok(parts)
+        Ok(shards)
     }
 }
 
 /// Encodes the total of a part. A decimal begins with a flag that says whether a float increment wrote it. A large number is
 /// written without its trailing zero bytes, of which the total of a score has many.
-fn write_total(to: &mut Encoder<Vec<u8>>, part: &Part) {
-    let bits = match part.total {
+fn write_total(to: &mut Encoder<Vec<u8>>, shard: &CounterShard) {
+    let bits = match shard.total {
         Number::Whole(whole) => whole,
-        Number::Decimal(decimal) => to.bool(part.is_float).map(|_| decimal.units).expect(INFALLIBLE),
+        Number::Decimal(decimal) => to.bool(shard.is_float).map(|_| decimal.units).expect(INFALLIBLE),
     };
     let length = size_of::<i128>() - bits.trailing_zeros() as usize / 8;
     match i64::try_from(bits) {
@@ -110,35 +111,36 @@ fn read_total(from: &mut Decoder<'_>) -> Result<(Number, bool), decode::Error> {
 }
 
 impl Sibling {
-    pub fn archive(&self) -> Option<&Arc<PartArchive>> {
-        self.value.part()?.archive.as_ref()
+    pub fn packed_shards(&self) -> Option<&Arc<PackedShards>> {
+        self.value.shard()?.packed_shards.as_ref()
     }
 
     /// Whether two parts can share an archive: they differ only in the fields that an archive stores for each part.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
         let shared = |sibling: &Self| Meta { written: WallMs(0), ..sibling.meta().clone() };
-        let continues = |sibling: &Self| sibling.value.part().map(|part| part.continues);
+        let continues = |sibling: &Self| sibling.value.shard().map(|shard| shard.continues);
         self.expiry == other.expiry && continues(self) == continues(other) && shared(self) == shared(other)
     }
 
     /// Returns the parts of the sibling's archive, or else the sibling itself.
     pub(crate) fn unpacked(&self) -> Cow<'_, [Self]> {
-        match self.value.part() {
-            Some(Part { archive: Some(archive), continues, .. }) => {
-                archive.parts(self, *continues).expect("this node has written the archive, with a checksum").into()
-            }
+        match self.value.shard() {
+            Some(CounterShard { packed_shards: Some(packed_shards), continues, .. }) => packed_shards
+                .shards(self, *continues)
+                .expect("this node has written the archive, with a checksum")
+                .into(),
             _ => std::slice::from_ref(self).into(),
         }
     }
 }
 
 impl Siblings {
-    pub fn archives(&self) -> impl Iterator<Item = &Arc<PartArchive>> {
-        self.iter().filter_map(Sibling::archive)
+    pub fn all_packed_shards(&self) -> impl Iterator<Item = &Arc<PackedShards>> {
+        self.iter().filter_map(Sibling::packed_shards)
     }
 
     pub fn is_packed(&self) -> bool {
-        self.archives().next().is_some()
+        self.all_packed_shards().next().is_some()
     }
 
     /// Returns the record with each archive replaced by its parts. This form is the same on every node.
@@ -151,7 +153,7 @@ impl Siblings {
 
     /// Returns the number of siblings that the [unpacked](Self::unpacked) record has.
     pub fn unpacked_len(&self) -> usize {
-        self.iter().map(|sibling| sibling.archive().map_or(1, |archive| archive.count)).sum()
+        self.iter().map(|sibling| sibling.packed_shards().map_or(1, |packed_shards| packed_shards.count)).sum()
     }
 
     /// Unpacks the record if an entry may concern a packed part: by a dot that it `names`, or by a reset in its `meta`.
@@ -159,7 +161,7 @@ impl Siblings {
         if !self.is_packed() {
             return;
         }
-        let is_loose = |dot: &Dot| self.get(*dot).is_some_and(|sibling| sibling.archive().is_none());
+        let is_loose = |dot: &Dot| self.get(*dot).is_some_and(|sibling| sibling.packed_shards().is_none());
         let has_new_reset = meta.is_some_and(|meta| meta.resets.iter().any(|new| self.resets().all(|old| old != new)));
         if has_new_reset || !names.all(is_loose) {
             *self = self.unpacked().into_owned();

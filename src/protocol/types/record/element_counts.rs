@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
+use super::counter_shard::Reset;
 use super::data_type::CollectionType;
 use super::expiry::DAY_MS;
-use super::part::Reset;
 use crate::causality::WallMs;
 
 /// What the record of an element holds.
@@ -43,15 +43,15 @@ pub struct RecordGroup {
 
 /// The groups that have records, in order. Cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tally(Option<Arc<Vec<RecordGroup>>>);
+pub struct ElementCounts(Option<Arc<Vec<RecordGroup>>>);
 
-impl From<Vec<RecordGroup>> for Tally {
+impl From<Vec<RecordGroup>> for ElementCounts {
     fn from(groups: Vec<RecordGroup>) -> Self {
         Self((!groups.is_empty()).then(|| groups.into()))
     }
 }
 
-impl Tally {
+impl ElementCounts {
     pub fn groups(&self) -> &[RecordGroup] {
         self.0.as_deref().map_or(&[], |groups| groups)
     }

@@ -32,7 +32,7 @@ const BACKOFF: Duration = Duration::from_millis(100);
 const BEAT: Duration = Duration::from_millis(BEAT_MS);
 
 #[derive(Default)]
-pub(crate) struct Gathering {
+pub(crate) struct GroupCommit {
     awaited: Option<AwaitedWrites>,
     busy_until: Option<Instant>,
     suspended_until: Option<Instant>,
@@ -49,7 +49,7 @@ struct AwaitedWrites {
     is_long: bool,
 }
 
-impl Gathering {
+impl GroupCommit {
     pub(crate) fn note_commit_time(&mut self, time: Duration) {
         self.commit_times.rotate_right(1);
         self.commit_times[0] = time;
@@ -116,23 +116,23 @@ mod tests {
     #[test]
     fn only_several_clients_wait_and_for_a_limited_group() {
         for (open_writes, awaited) in [(1, 0), (4, 0), (5, 5), (8, 8), (9, 8)] {
-            let mut gathering = Gathering::default();
-            gathering.begin(Instant::now(), open_writes);
-            assert_eq!((0..20).find(|queued| gathering.deadline(*queued).is_none()), Some(awaited));
+            let mut group_commit = GroupCommit::default();
+            group_commit.begin(Instant::now(), open_writes);
+            assert_eq!((0..20).find(|queued| group_commit.deadline(*queued).is_none()), Some(awaited));
         }
     }
 
     /// Returns the state after 16 commits whose durations alternate between the two values of `micros`.
-    fn after_commits(micros: [u64; 2]) -> Gathering {
-        let mut gathering = Gathering::default();
-        micros.repeat(8).into_iter().for_each(|time| gathering.note_commit_time(Duration::from_micros(time)));
-        gathering
+    fn after_commits(micros: [u64; 2]) -> GroupCommit {
+        let mut group_commit = GroupCommit::default();
+        micros.repeat(8).into_iter().for_each(|time| group_commit.note_commit_time(Duration::from_micros(time)));
+        group_commit
     }
 
     /// Returns for how many writes the next commit waits, and for how many microseconds.
-    fn next_wait(gathering: &mut Gathering, now: Instant, open_writes: usize) -> Option<(usize, u128)> {
-        gathering.begin(now, open_writes);
-        gathering.awaited.map(|awaited| (awaited.count, (awaited.deadline - now).as_micros()))
+    fn next_wait(group_commit: &mut GroupCommit, now: Instant, open_writes: usize) -> Option<(usize, u128)> {
+        group_commit.begin(now, open_writes);
+        group_commit.awaited.map(|awaited| (awaited.count, (awaited.deadline - now).as_micros()))
     }
 
     #[test]
@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn long_waits_pause_while_they_keep_running_out() {
-        let mut gathering = after_commits([2_000, 2_000]);
+        let mut group_commit = after_commits([2_000, 2_000]);
         let start = Instant::now();
         // Each pair is one wait: the number of writes that it should await, and the number that arrive.
         let waits_by_ms: [(u64, &[(usize, usize)]); 4] = [
@@ -165,33 +165,33 @@ mod tests {
         ];
         for (ms, waits) in waits_by_ms {
             for (awaited, queued) in waits {
-                let wait = next_wait(&mut gathering, start + Duration::from_millis(ms), 16);
+                let wait = next_wait(&mut group_commit, start + Duration::from_millis(ms), 16);
                 assert_eq!(wait.map(|(count, _)| count), Some(*awaited), "after {ms} ms");
-                gathering.finish(*queued);
+                group_commit.finish(*queued);
             }
         }
     }
 
     #[test]
     fn further_commit_does_not_extend_the_wait() {
-        let mut gathering = Gathering::default();
+        let mut group_commit = GroupCommit::default();
         let now = Instant::now();
-        gathering.begin(now, 6);
-        gathering.begin(now + SHORT_WAIT, 6);
-        assert_eq!(gathering.deadline(1), Some(now + SHORT_WAIT));
+        group_commit.begin(now, 6);
+        group_commit.begin(now + SHORT_WAIT, 6);
+        assert_eq!(group_commit.deadline(1), Some(now + SHORT_WAIT));
     }
 
     #[test]
     fn suspension_lasts_two_beats() {
-        let mut gathering = Gathering::default();
+        let mut group_commit = GroupCommit::default();
         let now = Instant::now();
-        gathering.begin(now, 6);
-        assert!(gathering.is_busy(now) && !gathering.is_busy(now + BEAT));
-        gathering.suspend(now);
-        assert!(!gathering.is_busy(now));
+        group_commit.begin(now, 6);
+        assert!(group_commit.is_busy(now) && !group_commit.is_busy(now + BEAT));
+        group_commit.suspend(now);
+        assert!(!group_commit.is_busy(now));
         for (later_ms, waits) in [(2 * BEAT_MS - 1, false), (2 * BEAT_MS, true)] {
-            gathering.begin(now + Duration::from_millis(later_ms), 6);
-            assert_eq!(gathering.deadline(1).is_some(), waits);
+            group_commit.begin(now + Duration::from_millis(later_ms), 6);
+            assert_eq!(group_commit.deadline(1).is_some(), waits);
         }
     }
 }

@@ -6,7 +6,7 @@ use causeway_protocol::causality::{Hlc, WallMs};
 use causeway_protocol::replica::{Append, KeyUpdate, Op};
 use causeway_protocol::types::key_name::database_of;
 use causeway_protocol::types::{
-    CollectionType, ElementEntry, Entry, Expiry, Keyspace, KeyspaceLimits, Map, Meta, Part, Sibling, Ttl,
+    CollectionType, CounterShard, ElementEntry, Entry, Expiry, Keyspace, KeyspaceLimits, Map, Meta, Sibling, Ttl,
 };
 
 use super::*;
@@ -42,9 +42,9 @@ fn any_entry(key: &str, siblings: &Siblings, hlc: Hlc, random: &mut fastrand::Rn
     let (value, meta) = match random.u8(..8) {
         0 => (Some("7".into()), None),
         1 => (Some("v".repeat(Value::LARGE_BYTES).into()), None),
-        2 => (Some(Value::Legacy(LegacyValue::Part(Box::new(1)))), None),
+        2 => (Some(Value::Legacy(LegacyValue::CounterShard(Box::new(1)))), None),
         3 => (Some(Value::Legacy(LegacyValue::Map(map.into()))), None),
-        4 => (Some(Value::Part(Part::empty(1).plus(1.into()).into())), meta),
+        4 => (Some(Value::CounterShard(CounterShard::empty(1).plus(1.into()).into())), meta),
         5 => (Some(Value::Head(CollectionType::Hash)), meta),
         _ => (None, None),
     };
@@ -55,7 +55,7 @@ fn any_entry(key: &str, siblings: &Siblings, hlc: Hlc, random: &mut fastrand::Rn
     let replaces_all = random.bool();
     (entry.replaces, entry.touches) = siblings.dots().partition(|_| replaces_all || random.bool());
     // A key that has records of elements keeps a sibling.
-    if entry.value.is_none() && !siblings.tally.is_empty() {
+    if entry.value.is_none() && !siblings.element_counts.is_empty() {
         entry.value = Some(Value::Tombstone);
     }
     if matches!(entry.value, Some(Value::Head(_))) {
@@ -119,7 +119,7 @@ fn commits_keep_the_counts_exact_without_another_read() {
     for step in 1..=500 {
         commit_at_random(&mut store, &mut random);
         if step % 50 == 0 {
-            store.census.reset();
+            store.key_counts.reset();
             check(store.count_keys(WallMs(LAST_MS / 2)).unwrap(), WallMs(LAST_MS / 2));
         }
         for now in [(); 3].map(|()| WallMs(random.u64(..=LAST_MS))) {
@@ -137,7 +137,7 @@ fn a_count_includes_the_commits_during_it() {
     thread::scope(|scope| {
         let counter = scope.spawn(|| {
             for _ in 0..5 {
-                disk.census.reset();
+                disk.key_counts.reset();
                 check(disk.count_keys(WallMs(0)).unwrap(), WallMs(0));
             }
         });

@@ -12,30 +12,30 @@ use crate::handle::NodeHandle;
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// With at most this many pending sweeps, the worker pauses after each round for as long as the round took. With more, it does not pause.
-const FEW_SWEEPS: usize = 4;
+const FEW_GC_PASSES: usize = 4;
 /// While ops are written, the pauses are so many times as long.
 const BUSY_FACTOR: u32 = 4;
 
-pub(super) struct SweepWorker {
+pub(super) struct GcPassWorker {
     node: NodeHandle,
     is_failing: bool,
     /// The position of the log after the last round.
     position: u64,
 }
 
-impl SweepWorker {
+impl GcPassWorker {
     pub(super) fn new(node: NodeHandle) -> Self {
         Self { node, is_failing: false, position: 0 }
     }
 }
 
-impl Worker for SweepWorker {
+impl Worker for GcPassWorker {
     const NAME: &str = "the sweep of removed elements";
 
     async fn work(&mut self) -> WorkerState {
-        let sweeping = self.node.clone();
+        let node = self.node.clone();
         let began = Instant::now();
-        let round = spawn_blocking(move || sweep(&sweeping)).await;
+        let round = spawn_blocking(move || run_gc_round(&node)).await;
         if !self.is_failing
             && let Ok(Err(error)) = &round
         {
@@ -45,7 +45,7 @@ impl Worker for SweepWorker {
         let before = std::mem::replace(&mut self.position, self.node.view().position);
         let pause = began.elapsed() * if self.position > before { BUSY_FACTOR } else { 1 };
         match round {
-            Ok(Ok(true)) if self.node.disk().sweeps() > FEW_SWEEPS => WorkerState::Busy,
+            Ok(Ok(true)) if self.node.disk().gc_passes() > FEW_GC_PASSES => WorkerState::Busy,
             Ok(Ok(true)) => WorkerState::Idle(pause.min(CHECK_INTERVAL)),
             _ => WorkerState::Idle(CHECK_INTERVAL),
         }
@@ -53,7 +53,7 @@ impl Worker for SweepWorker {
 }
 
 /// Does one round of the work. Returns whether the store has advanced a sweep.
-fn sweep(node: &NodeHandle) -> Result<bool, StorageError> {
+fn run_gc_round(node: &NodeHandle) -> Result<bool, StorageError> {
     let storage = node.disk();
-    Ok(storage.sweeps() > 0 && storage.sweep()?)
+    Ok(storage.gc_passes() > 0 && storage.run_gc_round()?)
 }

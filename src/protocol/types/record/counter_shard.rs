@@ -1,6 +1,6 @@
 //! Numbers that several nodes add to: counters, fields of hashes, and scores.
 //!
-//! Each origin that added has one sibling, a [`Part`]. Only that origin changes the part, so concurrent adds never conflict.
+//! Each origin that added has one sibling, a [`CounterShard`]. Only that origin changes the part, so concurrent adds never conflict.
 //! If it adds while another node deletes, its next part still includes what was deleted. So whatever replaces another
 //! origin's part records that part's total in a [`Reset`], and readers subtract it:
 //!
@@ -14,13 +14,13 @@
 
 use std::sync::Arc;
 
-use super::archive::PartArchive;
 use super::expiry::DAY_MS;
 use super::number::{Number, Precision};
+use super::packed_shards::PackedShards;
 use crate::causality::{Dot, Hlc, WallMs};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Part {
+pub struct CounterShard {
     /// The counter of the op that began this part's *run*. The origin begins a new run after its part was removed.
     pub run: u64,
     /// The sum of what the origin added in this run. It is decimal once the origin has made or continued a float
@@ -34,13 +34,13 @@ pub struct Part {
     /// Whether the op that wrote the part had a float increment. `total` is decimal then.
     pub is_float: bool,
     /// The packed parts, if this part stands for several. No op has such a part.
-    pub archive: Option<Arc<PartArchive>>,
+    pub packed_shards: Option<Arc<PackedShards>>,
 }
 
-impl Part {
+impl CounterShard {
     /// Returns the part with which the op with this counter begins a run, before it adds.
     pub fn empty(run: u64) -> Self {
-        Self { run, total: Number::ZERO, base: None, continues: None, is_float: false, archive: None }
+        Self { run, total: Number::ZERO, base: None, continues: None, is_float: false, packed_shards: None }
     }
 
     /// Returns the part after an op that adds `amount`.
@@ -59,8 +59,8 @@ impl Part {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reset {
     /// The part that was replaced.
-    pub part: Dot,
-    /// See [`Part::run`].
+    pub shard: Dot,
+    /// See [`CounterShard::run`].
     pub run: u64,
     pub total: Number,
     /// When the part was replaced.
@@ -73,8 +73,8 @@ impl Reset {
     pub(super) const TTL_MS: u64 = 7 * DAY_MS;
 
     /// Whether the reset undoes some of the part that the op `dot` wrote.
-    pub(crate) fn concerns(&self, dot: Dot, part: &Part) -> bool {
-        self.part.origin == dot.origin && self.run == part.run
+    pub(crate) fn concerns(&self, dot: Dot, shard: &CounterShard) -> bool {
+        self.shard.origin == dot.origin && self.run == shard.run
     }
 
     /// Returns when the reset may be dropped, unless its part is there.
