@@ -56,11 +56,11 @@ impl DirectWrites {
     pub(crate) async fn run_here(&self, context: &GroupContext, batch: ForwardedBatch) -> BatchOutcome {
         let _running = self.begin();
         match context.route() {
-            WriteRoute::Apart(writer) if writer.node == context.options.node => {
+            WriteRoute::WithoutQuorum(writer) if writer.node == context.options.node => {
                 context.host.run(batch, RunMode::Direct).await
             }
             WriteRoute::Local => context.host.run(batch, RunMode::Unordered).await,
-            WriteRoute::Wait | WriteRoute::Refuse | WriteRoute::Primary(_) | WriteRoute::Apart(_) => {
+            WriteRoute::Wait | WriteRoute::Refuse | WriteRoute::Primary(_) | WriteRoute::WithoutQuorum(_) => {
                 BatchOutcome::Declined
             }
         }
@@ -74,7 +74,7 @@ impl DirectWrites {
         batch: ForwardedBatch,
     ) -> Option<GroupAnswer> {
         timeout(DEPENDENCY_TIMEOUT, context.until_has(&vector)).await.ok()?;
-        if !matches!(context.route(), WriteRoute::Apart(_)) {
+        if !matches!(context.route(), WriteRoute::WithoutQuorum(_)) {
             return None;
         }
         let outcome = self.run_here(context, batch).await;
@@ -97,11 +97,11 @@ impl DirectWrites {
         };
         let _running = self.begin();
         let mut views = context.view.subscribe();
-        if views.borrow().route != WriteRoute::Apart(to) {
+        if views.borrow().route != WriteRoute::WithoutQuorum(to) {
             return BatchOutcome::Declined;
         }
         let until_lost = async {
-            drop(views.wait_for(|view| view.route != WriteRoute::Apart(to)).await);
+            drop(views.wait_for(|view| view.route != WriteRoute::WithoutQuorum(to)).await);
             tokio::time::sleep(GRACE).await;
         };
         tokio::select! {
@@ -115,7 +115,7 @@ impl DirectWrites {
 async fn call(context: &GroupContext, [from, to]: [VoterId; 2], batch: ForwardedBatch) -> BatchOutcome {
     context.host.hurry();
     let bytes = batch.size();
-    let call = GroupCall::RunApart(context.host.readable(), batch.into());
+    let call = GroupCall::RunWithoutQuorum(context.host.readable(), batch.into());
     let request = GroupRequest { from, to, group: None, call };
     match context.call("", request, bytes, RUN_TIMEOUT).await {
         Ok(GroupAnswer::Outcome(vector, outcome)) => {

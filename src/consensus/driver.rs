@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use causeway_protocol::format::group::reports::{GroupStatus, Standing};
+use causeway_protocol::format::group::reports::{GroupState, GroupStatus};
 use causeway_protocol::replica::View;
 use tokio::time::{Instant, timeout};
 
@@ -14,9 +14,9 @@ use crate::host::{GroupNetwork, HostCondition};
 use crate::lifecycle::MemberLifecycle;
 use crate::reports::VoterReports;
 use crate::rules::diagnosis;
+use crate::rules::group_state::{self, GroupStateRule, OwnCondition};
 use crate::rules::rivalry::{RivalGroup, RivalryRule};
 use crate::rules::side::{OwnActivity, SideRule, SideState};
-use crate::rules::standing::{self, OwnCondition, StandingRule};
 use crate::tasks::MemberStatus;
 use crate::view::{GroupView, WriteRoute};
 
@@ -37,7 +37,7 @@ impl ConsensusGroup {
         let mut driver = GroupDriver {
             group: self,
             lifecycle: MemberLifecycle::start(self).await,
-            standing: StandingRule::default(),
+            group_state: GroupStateRule::default(),
             side: SideRule::default(),
             side_state: SideState::default(),
             rivalry: RivalryRule::default(),
@@ -57,7 +57,7 @@ impl ConsensusGroup {
 struct GroupDriver<'a> {
     group: &'a ConsensusGroup,
     lifecycle: MemberLifecycle<'a>,
-    standing: StandingRule,
+    group_state: GroupStateRule,
     side: SideRule,
     side_state: SideState,
     rivalry: RivalryRule,
@@ -110,9 +110,9 @@ impl GroupDriver<'_> {
             refuses_ops: host.refuses_ops,
             side: self.side_state,
         };
-        reports.own.standing = self.standing.update(counted, condition, &reports);
+        reports.own.group_state = self.group_state.update(counted, condition, &reports);
         self.update_side(awake, host, &reports);
-        let route = self.standing.route(reports.own.voter, status.followed, self.side_state);
+        let route = self.group_state.route(reports.own.voter, status.followed, self.side_state);
         let obstacle = if is_removed { Some(diagnosis::REMOVED.to_owned()) } else { self.lifecycle.obstacle() };
         self.publish_view(route, status, obstacle, rival.as_ref(), &reports);
         self.publish_report(&mut reports);
@@ -151,27 +151,29 @@ impl GroupDriver<'_> {
         rival: Option<&RivalGroup>,
         reports: &VoterReports<'_>,
     ) {
-        let standing = reports.own.standing;
+        let group_state = reports.own.group_state;
         let primary = match route {
-            WriteRoute::Apart(writer) => Some(writer.node),
-            _ => member.group.primary.filter(|_| standing == Standing::Led),
+            WriteRoute::WithoutQuorum(writer) => Some(writer.node),
+            _ => member.group.primary.filter(|_| group_state == GroupState::Led),
         };
-        let is_ready = match standing {
-            Standing::Led => member.followed.is_some() && member.is_settled,
-            Standing::Searching => false,
-            Standing::CutOff => {
-                !standing::is_expected(reports)
+        let is_ready = match group_state {
+            GroupState::Led => member.followed.is_some() && member.is_settled,
+            GroupState::Searching => false,
+            GroupState::Partitioned => {
+                !group_state::is_expected(reports)
                     || self.lifecycle.has_failed()
                     || rival.is_some_and(|rival| !rival.supersedes)
             }
-            Standing::Apart | Standing::Unordered | Standing::Alone => true,
+            GroupState::WithoutQuorum | GroupState::Unordered | GroupState::Alone => true,
         };
         let is_ready = is_ready || (!reports.options.needs_majority && self.began.elapsed() >= READY_AFTER);
-        let is_unavailable = route == WriteRoute::Refuse || self.standing.is_far_behind();
-        let rivalry = rival.filter(|_| matches!(standing, Standing::CutOff | Standing::Apart)).map(diagnosis::rivalry);
+        let is_unavailable = route == WriteRoute::Refuse || self.group_state.is_far_behind();
+        let rivalry = rival
+            .filter(|_| matches!(group_state, GroupState::Partitioned | GroupState::WithoutQuorum))
+            .map(diagnosis::rivalry);
         let obstacle = obstacle.or(rivalry).or_else(|| diagnosis::obstacle(reports, &member.forgotten_voters));
         let status =
-            GroupStatus { standing, primary, obstacle, warnings: diagnosis::warnings(reports), ..member.group };
+            GroupStatus { group_state, primary, obstacle, warnings: diagnosis::warnings(reports), ..member.group };
         let views = &self.group.context.view;
         let old = views.borrow().clone();
         let new = GroupView { route, status, is_ready: old.is_ready || is_ready, is_unavailable };
@@ -179,7 +181,9 @@ impl GroupDriver<'_> {
             log_changes(&old.status, &new.status);
             views.send_replace(new);
         }
-        if let (Standing::CutOff | Standing::Apart, Some(member)) = (standing, &*self.group.member.borrow()) {
+        if let (GroupState::Partitioned | GroupState::WithoutQuorum, Some(member)) =
+            (group_state, &*self.group.member.borrow())
+        {
             member.state.open.give_up();
         }
     }
@@ -188,10 +192,10 @@ impl GroupDriver<'_> {
     fn publish_report(&self, reports: &mut VoterReports<'_>) {
         // A new group begins with the reported ops, so a node reports them only when its direct writes have ended. Writes apart
         // are the exception: they go on until there is a primary, and merge later.
-        let has_all = match reports.own.standing {
-            Standing::Apart => true,
-            Standing::Searching | Standing::CutOff => self.group.direct.is_idle(),
-            Standing::Led | Standing::Unordered | Standing::Alone => false,
+        let has_all = match reports.own.group_state {
+            GroupState::WithoutQuorum => true,
+            GroupState::Searching | GroupState::Partitioned => self.group.direct.is_idle(),
+            GroupState::Led | GroupState::Unordered | GroupState::Alone => false,
         };
         reports.own.vector =
             (has_all && self.lifecycle.may_form()).then(|| self.group.context.durable().vector.clone());
@@ -207,19 +211,19 @@ fn log_changes(old: &GroupStatus, new: &GroupStatus) {
     for warning in new.warnings.iter().filter(|warning| !old.warnings.contains(warning)) {
         tracing::warn!("{warning}");
     }
-    match new.standing {
-        unchanged if unchanged == old.standing => {}
-        Standing::CutOff => tracing::warn!("this node has no primary, and refuses writes to ordered databases"),
-        Standing::Apart => tracing::warn!(
+    match new.group_state {
+        unchanged if unchanged == old.group_state => {}
+        GroupState::Partitioned => tracing::warn!("this node has no primary, and refuses writes to ordered databases"),
+        GroupState::WithoutQuorum => tracing::warn!(
             "this node has no primary, and its side writes apart: ids, locks and jobs can repeat. To refuse such writes, run three nodes \
              or more with CAUSEWAY_REDIS_ORDERED_MAJORITY=1"
         ),
-        Standing::Unordered => {
+        GroupState::Unordered => {
             tracing::warn!("writes to ordered databases are local, because a peer has no ordered databases");
         }
-        Standing::Led if matches!(old.standing, Standing::CutOff | Standing::Apart) => {
+        GroupState::Led if matches!(old.group_state, GroupState::Partitioned | GroupState::WithoutQuorum) => {
             tracing::info!("this node has a primary again");
         }
-        Standing::Led | Standing::Searching | Standing::Alone => {}
+        GroupState::Led | GroupState::Searching | GroupState::Alone => {}
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use causeway_protocol::format::group::GroupEntryId;
-use causeway_protocol::format::group::reports::Standing;
+use causeway_protocol::format::group::reports::GroupState;
 use tokio::time::Instant;
 
 use crate::context::FRESH;
@@ -52,7 +52,8 @@ impl FollowerProgress {
             || state.context.host.condition().is_receiving_state
             || state.is_applying.load(Ordering::Relaxed);
         // A commit proves a majority sooner than a report does.
-        let is_leading = reports.report_of(voter).is_some_and(|report| report.standing == Standing::Led || has_applied);
+        let is_leading =
+            reports.report_of(voter).is_some_and(|report| report.group_state == GroupState::Led || has_applied);
         // This node gets no reports from a primary that it does not list, and assumes that such a primary has a majority.
         let is_usable = (is_leading || !reports.lists(voter.node)) && (is_followed || is_advancing);
         Some(CallingPrimary { leader: LeaderId { term, voter }, is_usable, is_followed })

@@ -8,7 +8,7 @@ use causeway_protocol::format::forwarding::{BatchOutcome, ForwardedBatch};
 use causeway_protocol::format::group::VoterId;
 use causeway_protocol::format::group::calls::{self, GroupAnswer, GroupCall, GroupRequest};
 use causeway_protocol::format::group::journal::{self, JournalRecord};
-use causeway_protocol::format::group::reports::{GroupPosition, Standing, VoterReport};
+use causeway_protocol::format::group::reports::{GroupPosition, GroupState, VoterReport};
 use causeway_protocol::replica::LinkId;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -113,10 +113,10 @@ impl ConsensusGroup {
                 Some(member) => submission::submit(&member, leader, batch, unwanted).await,
                 None => BatchOutcome::Declined,
             },
-            WriteRoute::Apart(voter) if voter.node != context.options.node => {
+            WriteRoute::WithoutQuorum(voter) if voter.node != context.options.node => {
                 self.direct.run_at(context, [self.own(), voter], batch, unwanted).await
             }
-            WriteRoute::Apart(_) | WriteRoute::Local => self.direct.run_here(context, batch).await,
+            WriteRoute::WithoutQuorum(_) | WriteRoute::Local => self.direct.run_here(context, batch).await,
             WriteRoute::Wait | WriteRoute::Refuse => BatchOutcome::Declined,
         }
     }
@@ -170,7 +170,7 @@ impl ConsensusGroup {
         let goes_on = |peer: &VoterReport| {
             pair.contains(&peer.voter)
                 && !peer.is_stopping
-                && matches!(peer.standing, Standing::Led | Standing::Searching)
+                && matches!(peer.group_state, GroupState::Led | GroupState::Searching)
         };
         !self.context.options.needs_majority && self.context.peers.lock().answering().any(goes_on)
     }
@@ -191,7 +191,7 @@ impl ConsensusGroup {
         if to != self.own() || !context.talks_to(from.node) {
             return None;
         }
-        if let GroupCall::RunApart(vector, batch) = call {
+        if let GroupCall::RunWithoutQuorum(vector, batch) = call {
             return self.direct.answer(context, vector, *batch).await;
         }
         let member = match self.member() {

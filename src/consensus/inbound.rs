@@ -28,7 +28,7 @@ pub(crate) async fn answer(member: &RaftMember, call: GroupCall) -> Option<Group
         GroupCall::DropReplies(id) => member.state.kept.take(id).map(|_| GroupAnswer::Accepted),
         GroupCall::Ping => Some(GroupAnswer::Accepted),
         GroupCall::Propose(bundle) => Some(member.leadership(bundle.term)?.take(bundle).await),
-        GroupCall::RunApart(..) | GroupCall::Relay(_) => None,
+        GroupCall::RunWithoutQuorum(..) | GroupCall::Relay(_) => None,
         // While the disk hangs, the calls of Raft would pile up in the library.
         _ if member.state.journal.is_hung() => None,
         _ if timeout(DEPENDENCY_TIMEOUT, member.state.journal.until_rewritten()).await.is_err() => None,

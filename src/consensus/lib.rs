@@ -41,7 +41,7 @@
 //! | yield to another group? | [`rules::rivalry`] | [`driver`], [`lifecycle`] |
 //! | change the voters? | [`rules::membership`] | [`term`] |
 //! | hand the role of the primary over? | [`rules::transfer`], [`watchdog`] | [`term`] |
-//! | what becomes of writes without a primary? | [`rules::standing`], [`rules::side`] | [`direct`] |
+//! | what becomes of writes without a primary? | [`rules::group_state`], [`rules::side`] | [`direct`] |
 //! | what must the operator know? | [`rules::diagnosis`] | [`driver`] |
 //!
 //! No two modules import each other, not even through others.

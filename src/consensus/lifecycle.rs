@@ -6,7 +6,7 @@
 use causeway_protocol::format::group::VoterId;
 use causeway_protocol::format::group::calls::{GroupAnswer, GroupCall};
 use causeway_protocol::format::group::journal::{JournalRecord, NO_GROUP};
-use causeway_protocol::format::group::reports::{Standing, VoterReport};
+use causeway_protocol::format::group::reports::{GroupState, VoterReport};
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
@@ -134,7 +134,10 @@ impl<'a> MemberLifecycle<'a> {
     /// not look like a lost disk. The node stores the id only when a group can form, because a node that starts with a journal
     /// never writes unordered.
     async fn store_identity(&mut self, reports: &VoterReports<'_>) {
-        let lacks_primary = matches!(reports.own.standing, Standing::Searching | Standing::CutOff | Standing::Apart);
+        let lacks_primary = matches!(
+            reports.own.group_state,
+            GroupState::Searching | GroupState::Partitioned | GroupState::WithoutQuorum
+        );
         if lacks_primary && reports.is_complete() && !self.has_identity && self.tasks.is_none() {
             self.has_identity =
                 journal::replace(&*self.group.context.host, without_group(reports.own.voter)).await.is_ok();

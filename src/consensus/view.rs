@@ -30,6 +30,6 @@ pub enum WriteRoute {
     Refuse,
     Primary(LeaderId),
     /// The write runs without a majority at this voter, which is this node or a peer.
-    Apart(VoterId),
+    WithoutQuorum(VoterId),
     Local,
 }

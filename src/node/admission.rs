@@ -131,7 +131,7 @@ impl<'a> Demand<'a> {
                 Some(SpaceDemand::of_write(write, growth, bytes))
             }
             RequestKind::Push(ops) | RequestKind::Committed(ops) => Some(SpaceDemand::of_ops(ops, bytes)),
-            RequestKind::Chunk { .. } => Some(SpaceDemand::new(bytes, Spender::PeerState)),
+            RequestKind::Chunk { .. } => Some(SpaceDemand::new(bytes, Spender::TransferredState)),
         }
     }
 }

@@ -54,7 +54,7 @@ pub trait Observer: Send + Sync + 'static {
 #[derive(Clone, Copy, Debug)]
 pub enum NodeIncident<'a> {
     /// Consumers at two nodes got the same element.
-    DoublePop(&'a Key),
+    DuplicateDelivery(&'a Key),
     LostUpdate(&'a Key),
     /// Two writers have changed a key of an ordered database concurrently. `cause` completes the sentence "At node 1, ".
     ConcurrentOrderedWrite {

@@ -136,7 +136,7 @@ pub fn start(
         events: components.events.clone(),
         waiters: components.waiters.clone(),
         tombstones: components.tombstones.clone(),
-        warnings: KeyWarnings::new(observer, components.ordering.apart.clone()),
+        warnings: KeyWarnings::new(observer, components.ordering.without_quorum.clone()),
         view,
         state: OwnerState::default(),
     };

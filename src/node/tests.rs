@@ -80,11 +80,11 @@ fn spawn_write(node: &NodeHandle, key: &str, value: &str) -> JoinHandle<Result<A
     tokio::spawn(async move { node.write(write).await })
 }
 
-pub(crate) fn statement(node: NodeId, boot: u64, vector: VersionVector) -> Statement {
-    Statement::new(node, boot, 1, vector)
+pub(crate) fn peer_state(node: NodeId, boot: u64, vector: VersionVector) -> PeerState {
+    PeerState::new(node, boot, 1, vector)
 }
 
-fn digest(sender: Statement) -> Push {
+fn digest(sender: PeerState) -> Push {
     Push { cluster: "test".into(), to: Some(NodeId(0)), sender, ops: Vec::new(), echo: None }
 }
 
@@ -296,7 +296,7 @@ async fn writes_that_wait_do_not_keep_pushes_out() {
     let waiting = spawn_write(&node, "k", "v");
     node.until_waiting(1).await;
     assert!(matches!(node.reserve(1), Err(SubmitError::Overloaded(_))));
-    let digest = digest(statement(NodeId(1), 1, VersionVector::new()));
+    let digest = digest(peer_state(NodeId(1), 1, VersionVector::new()));
     // Admission does not check whether the sender is a peer.
     let answer = tokio::time::timeout(Duration::from_secs(10), node.push(digest)).await.unwrap();
     assert!(!matches!(answer, Err(PushError::Overloaded(_))), "{answer:?}");

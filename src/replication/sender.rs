@@ -386,7 +386,7 @@ impl Sender {
 
 /// Whether the peer answers, and says that it makes progress with a state transfer.
 fn is_receiving_state(node: &NodeHandle, link: LinkId) -> bool {
-    node.view().links.get(link.0).is_some_and(|link| link.is_receiving_state && link.away_since.is_none())
+    node.view().links.get(link.0).is_some_and(|link| link.is_receiving_state && link.unreachable_since.is_none())
 }
 
 fn encode(push: &Push, ops: &[StoredOp]) -> CallBody {

@@ -212,9 +212,9 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use causeway_protocol::causality::{Ancestry, Hlc, Incarnation, Origin};
-    use causeway_protocol::replica::Statement;
+    use causeway_protocol::replica::PeerState;
     use causeway_protocol::types::Sibling;
-    use causeway_storage::{DiskStorage, MergeBase, PeerState, Storage, StoreIdentity};
+    use causeway_storage::{DiskStorage, MergeBase, Storage, StoreIdentity, TransferredState};
     use tempfile::TempDir;
 
     use super::*;
@@ -226,7 +226,7 @@ mod tests {
         let identity = StoreIdentity { cluster: "test".to_owned(), node: NodeId(0) };
         let (store, _) = DiskStorage::open(directory.path(), &identity).unwrap();
         let dot = Origin::new(NodeId(2), Incarnation(1)).dot(1);
-        let peer = PeerState { vector: [dot].into_iter().collect(), ancestry: Ancestry::new() };
+        let peer = TransferredState { vector: [dot].into_iter().collect(), ancestry: Ancestry::new() };
         let mut builder = store.begin_state_transfer(peer, MergeBase::State).unwrap();
         builder.put(vec![("k".into(), Sibling::new(dot, Hlc(1), 1, "v".into()).into())], None).unwrap();
         store.install(builder).unwrap();
@@ -240,7 +240,7 @@ mod tests {
         let snapshot = store.snapshot().unwrap();
         let other_readers = Arc::strong_count(&snapshot);
         let head = StateHead { vector: snapshot.vector().clone(), ancestry: Ancestry::new(), keys: 1 };
-        let sender = Statement::new(NodeId(0), 1, 1, head.vector.clone());
+        let sender = PeerState::new(NodeId(0), 1, 1, head.vector.clone());
         let push = Push { cluster: "test".into(), to: Some(NodeId(1)), sender, ops: Vec::new(), echo: None };
         let mut transfer =
             TransferSender::of_snapshot(snapshot.clone(), head, store.pin_log(), NodeId(1), Span::none());

@@ -8,7 +8,7 @@ use causeway_net::security::auth::{Keyring, Secrets, SharedKeyring};
 use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format::message;
 use causeway_protocol::format::state_transfer::{self, ChunkAnswer, ChunkOutcome};
-use causeway_protocol::replica::{Protocol, PushAnswer, Rejection, Statement};
+use causeway_protocol::replica::{PeerState, Protocol, PushAnswer, Rejection};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
@@ -30,7 +30,7 @@ fn transport_with(url: &str, keys: SharedKeyring) -> Transport {
 }
 
 fn an_answer() -> PushAnswer {
-    let receiver = Statement::new(NodeId(1), 1, 1, VersionVector::new());
+    let receiver = PeerState::new(NodeId(1), 1, 1, VersionVector::new());
     PushAnswer { receiver, implied: Vec::new(), missing: Vec::new(), redundant: 0, duplicate_ms: None }
 }
 

@@ -136,7 +136,7 @@ impl Inspector {
             primary: self.node.roles().report().primary,
             ordered: self.node.ordering().settings(),
             group: self.node.ordering().status(),
-            apart: self.node.ordering().apart_writes(),
+            without_quorum: self.node.ordering().writes_without_quorum(),
             cache: self.node.caches().report(),
             sessions: (!view.named_sessions.is_empty())
                 .then_some(SessionReport { configured: view.named_sessions.0, common: view.confirmed_sessions.0 }),
@@ -192,13 +192,13 @@ impl Inspector {
         let view = &*status.view;
         let link: &LinkView = &view.links[index];
         let lacks = view.lacks(link);
-        let failure = link.away_since.and_then(|_| self.node.contacts().failure(LinkId(index)));
+        let failure = link.unreachable_since.and_then(|_| self.node.contacts().failure(LinkId(index)));
         let unreadable = || unreadable_for(link, self.node.disk().versions().held);
         let why = failure.or_else(unreadable);
         Ok(LinkReport {
             to: link.node.map(|node| node.0),
             address: self.node.members().addresses.get(index).cloned().unwrap_or_default(),
-            away_since_ms: link.away_since.map(|at| at.0),
+            unreachable_since_ms: link.unreachable_since.map(|at| at.0),
             why,
             heard_ms: link.heard.map(|at| at.0),
             up_to_date: link.vector.as_ref().map(|theirs| view.ancestry.includes(theirs, &view.vector)),

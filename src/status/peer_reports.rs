@@ -60,7 +60,7 @@ struct PeerSlot {
 struct OwnReport {
     content: Arc<NodeReport>,
     at: Instant,
-    away: Vec<bool>,
+    unreachable: Vec<bool>,
 }
 
 /// The last reports: the peers' in the configured order, and this node's own.
@@ -115,14 +115,15 @@ impl Inspector {
     /// Like [`Self::report`] without a write, for frequent calls. The report may be a moment old, unless a peer was
     /// lost or came back.
     pub fn recent_report(&self) -> Result<Arc<NodeReport>, StorageError> {
-        let away: Vec<bool> = self.node.view().links.iter().map(|link| link.away_since.is_some()).collect();
+        let unreachable: Vec<bool> =
+            self.node.view().links.iter().map(|link| link.unreachable_since.is_some()).collect();
         let mut own = self.state.reports.own.lock();
-        if let Some(last) = own.as_ref().filter(|last| last.at.elapsed() < FRESH && last.away == away) {
+        if let Some(last) = own.as_ref().filter(|last| last.at.elapsed() < FRESH && last.unreachable == unreachable) {
             return Ok(last.content.clone());
         }
         // Callers that come meanwhile wait for the lock, and share this report.
         let content = Arc::new(self.report(None)?);
-        *own = Some(OwnReport { content: content.clone(), at: Instant::now(), away });
+        *own = Some(OwnReport { content: content.clone(), at: Instant::now(), unreachable });
         Ok(content)
     }
 
@@ -147,7 +148,7 @@ impl Inspector {
     /// Renews the reports that the findings rest on. Does not wait for peers that are away.
     pub async fn ask_reachable_peers(&self) {
         let view = self.node.view();
-        let reachable = view.links.iter().enumerate().filter(|(_, link)| link.away_since.is_none());
+        let reachable = view.links.iter().enumerate().filter(|(_, link)| link.unreachable_since.is_none());
         join_all(reachable.map(|(index, link)| self.ask_peer(index, link, None, REPORT_TIMEOUT))).await;
     }
 

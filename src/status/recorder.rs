@@ -60,9 +60,9 @@ impl Observer for Recorder {
     fn incident(&self, incident: NodeIncident<'_>) {
         let note = |kind, text, key, events| self.incidents.note(kind, text, key, events);
         match incident {
-            NodeIncident::DoublePop(key) => {
+            NodeIncident::DuplicateDelivery(key) => {
                 let text = "consumers got elements that another node gave out, too";
-                note(FindingKind::DoublePops, text, Some(&**key), 1);
+                note(FindingKind::DuplicateDeliveries, text, Some(&**key), 1);
             }
             NodeIncident::LostUpdate(key) => {
                 let text = "updates were lost, because two nodes changed a key at once";
@@ -73,7 +73,7 @@ impl Observer for Recorder {
             }
             NodeIncident::UnknownOverlap => {
                 let text = "it is unknown whether both sides of a partition have written the same keys";
-                note(FindingKind::WroteApart, text, None, 1);
+                note(FindingKind::WroteWithoutQuorum, text, None, 1);
             }
             NodeIncident::ForcedExpiry { keys } => {
                 let text = "the disk is low, so expired values were removed without waiting for all members";

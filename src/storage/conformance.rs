@@ -20,8 +20,8 @@ use causeway_protocol::types::{Entry, Key, LegacyValue, Number, Siblings, Value}
 use tempfile::TempDir;
 
 use super::{
-    BatchLimit, DiskOptions, DiskStorage, KeyChunk, LogSection, LogSize, MergeBase, PeerState, Storage, StoreIdentity,
-    StoredOp,
+    BatchLimit, DiskOptions, DiskStorage, KeyChunk, LogSection, LogSize, MergeBase, Storage, StoreIdentity, StoredOp,
+    TransferredState,
 };
 
 pub(super) const OWN: Origin = Origin { node: NodeId(0), incarnation: Incarnation(7) };

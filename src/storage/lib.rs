@@ -27,7 +27,7 @@ pub use batch::CommitBatch;
 use bytes::Bytes;
 use causeway_protocol::causality::{Dot, Hlc, NodeId, VersionVector};
 use causeway_protocol::format;
-pub use causeway_protocol::replica::PeerState;
+pub use causeway_protocol::replica::TransferredState;
 use causeway_protocol::replica::{Append, Checkpoint, KeyStates};
 use causeway_protocol::types::{Address, Key, Removal, Siblings};
 pub use damage::Damage;
@@ -75,7 +75,8 @@ pub trait Storage: KeyStates + Send + Sync + 'static {
 
     /// Begins a state transfer: builds a new state from a peer's, beside the present one. Commits and readers see
     /// nothing of it before it is installed. Earlier builders become invalid.
-    fn begin_state_transfer(&self, peer: PeerState, basis: MergeBase) -> Result<Box<StateBuilder>, StorageError>;
+    fn begin_state_transfer(&self, peer: TransferredState, basis: MergeBase)
+    -> Result<Box<StateBuilder>, StorageError>;
 
     fn disk_space(&self) -> Result<DiskSpace, StorageError>;
 }

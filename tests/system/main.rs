@@ -22,8 +22,8 @@ mod cluster {
     mod replication {
         mod jaeger;
     }
+    mod duplicate_ids;
     mod scenarios;
-    mod twins;
 }
 
 mod deploy {

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::format::fetched_ops::{FetchedOps, OpSupply};
-use causeway_storage::backup::archive::{Archive, ArchiveWriter, CUT_OFF_MS};
+use causeway_storage::backup::archive::{Archive, ArchiveWriter, PARTITIONED_MS};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use itertools::Itertools;
@@ -55,12 +55,12 @@ struct NodeOffer {
     node: String,
     answer: FetchedOps,
     continues: bool,
-    is_cut_off: bool,
+    is_partitioned: bool,
 }
 
 impl NodeOffer {
     fn is_good(&self) -> bool {
-        self.continues && !self.is_cut_off
+        self.continues && !self.is_partitioned
     }
 
     /// Returns the pause before the next request.
@@ -73,7 +73,7 @@ impl NodeOffer {
         match self.answer.supply {
             OpSupply::Trimmed => format!("{node} no longer has the next writes in its log"),
             OpSupply::Behind => format!("{node} lacks writes that the archive has"),
-            _ if self.is_cut_off => format!("following {node}, which may lack the writes of most nodes"),
+            _ if self.is_partitioned => format!("following {node}, which may lack the writes of most nodes"),
             _ => format!("following {node}"),
         }
     }
@@ -146,11 +146,11 @@ impl Follower<'_> {
                 sleep(FETCH_PAUSE).await;
                 continue;
             };
-            let FetchedOps { time, supply, horizon, horizon_of_all, away, .. } = &offer.answer;
-            let reached = if away.is_empty() { horizon_of_all } else { horizon };
+            let FetchedOps { time, supply, horizon, horizon_of_all, unreachable, .. } = &offer.answer;
+            let reached = if unreachable.is_empty() { horizon_of_all } else { horizon };
             let has_backup = self.archive.end().is_some_and(|end| end.backup.is_some());
             if *reached >= *stopped.get_or_insert(*time) && *supply == OpSupply::All && has_backup {
-                for peer in away {
+                for peer in unreachable {
                     output::note(format_args!(
                         "the archive may lack writes that only {peer} has, which does not answer"
                     ));
@@ -185,7 +185,7 @@ impl Follower<'_> {
             check_history(&self.client.only(&node), &self.arguments.file).await?;
         }
         self.time.store(answer.time.0, Relaxed);
-        Ok(NodeOffer { node, continues, is_cut_off: answer.horizon.plus(CUT_OFF_MS) < answer.time, answer })
+        Ok(NodeOffer { node, continues, is_partitioned: answer.horizon.plus(PARTITIONED_MS) < answer.time, answer })
     }
 
     /// Returns the answers of the other nodes, up to the first good one.
@@ -209,7 +209,7 @@ impl Follower<'_> {
         if offers.is_empty() && errors.iter().all(is_refusal) {
             return Err(errors.swap_remove(0));
         }
-        offers.sort_by_key(|offer| (offer.is_cut_off, !offer.continues));
+        offers.sort_by_key(|offer| (offer.is_partitioned, !offer.continues));
         let why =
             offers.iter().map(NodeOffer::describe).chain(errors.iter().map(CliError::to_string)).sorted().join("; ");
         if offers.first().is_some_and(|best| !best.continues) {

@@ -188,9 +188,9 @@ impl BackupSource<'_> {
     async fn warn_of_absent_peers(&self) {
         let Self::Node { client, .. } = self else { return };
         if let Ok((state, node)) = fetch::fetch_ops(client, None, None).await
-            && !state.away.is_empty()
+            && !state.unreachable.is_empty()
         {
-            let peers = state.away.join(", ");
+            let peers = state.unreachable.join(", ");
             output::note(format_args!("{node} does not reach {peers}: the backup may lack their writes"));
         }
     }

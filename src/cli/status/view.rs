@@ -159,7 +159,7 @@ impl StatusAnswer {
     fn node_state(&self, node: &StatusNode) -> Cell {
         match (&node.facts, self.link_to(node)) {
             _ if self.has_duplicate_id(node) => styled("two processes", BAD),
-            (_, Some(StatusLink { away_since: Some(since), .. })) => self.away(since),
+            (_, Some(StatusLink { away_since: Some(since), .. })) => self.unreachable(since),
             (Some(facts), _) if facts.is_removed => styled("removed", BAD),
             (Some(facts), _) if facts.read_only => styled("read-only", BAD),
             (Some(facts), _) if facts.draining => styled("draining", WAITING),
@@ -221,23 +221,23 @@ impl StatusAnswer {
 
     fn link_state(&self, from: &StatusNode, link: &StatusLink) -> Cell {
         match (&link.away_since, &link.heard) {
-            (Some(since), _) => self.away(since),
+            (Some(since), _) => self.unreachable(since),
             (None, None) => styled("not heard yet", WAITING),
             (None, Some(_)) if self.is_old(from) => styled("was up", WAITING),
-            (None, Some(_)) if self.is_away_back(from, link) => styled("up, one way", WAITING),
+            (None, Some(_)) if self.is_unreachable_in_reverse(from, link) => styled("up, one way", WAITING),
             (None, Some(_)) => styled("up", GOOD),
         }
     }
 
     /// Whether the link in the other direction is known to be down.
-    fn is_away_back(&self, from: &StatusNode, link: &StatusLink) -> bool {
+    fn is_unreachable_in_reverse(&self, from: &StatusNode, link: &StatusLink) -> bool {
         let other = self.nodes.iter().find(|node| node.node.is_some() && node.node == link.to);
         let other = other.filter(|other| !self.is_old(other));
         let back = other.and_then(|other| other.facts.as_ref()?.links.iter().find(|back| back.to == from.node));
         back.is_some_and(|back| back.away_since.is_some())
     }
 
-    fn away(&self, since: &str) -> Cell {
+    fn unreachable(&self, since: &str) -> Cell {
         styled(format!("away {}", self.since(since)), BAD)
     }
 

@@ -42,7 +42,7 @@ impl UndoNode {
 
     async fn fetch(&self, after: Option<&VersionVector>) -> Result<FetchedOps, CliError> {
         let (answer, node) = fetch_ops(&self.client, Some(&self.cluster), after).await?;
-        match answer.away.first() {
+        match answer.unreachable.first() {
             None => Ok(answer),
             Some(peer) => Err(CliError::Failed(format!(
                 "{node} does not reach its peer {peer}, whose clients may have changed the keys: try again when it is back or removed"

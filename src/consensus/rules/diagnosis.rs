@@ -1,7 +1,7 @@
 //! Tells the operator what is wrong with the group, and what to do. The log, `causeway status` and the console show these texts.
 
 use causeway_protocol::causality::NodeId;
-use causeway_protocol::format::group::reports::{Standing, VoterReport};
+use causeway_protocol::format::group::reports::{GroupState, VoterReport};
 
 use super::rivalry::{RivalGroup, is_in_living_group};
 use crate::reports::{MAX_ROUND_TRIP, VoterReports};
@@ -37,7 +37,7 @@ pub(crate) fn rivalry(rival: &RivalGroup) -> String {
 /// `forgotten` are the [forgotten voters](super::membership::Membership::forgotten_voters) of its group.
 pub(crate) fn obstacle(reports: &VoterReports<'_>, forgotten: &[NodeId]) -> Option<String> {
     let own = &reports.own;
-    if !matches!(own.standing, Standing::CutOff | Standing::Apart) {
+    if !matches!(own.group_state, GroupState::Partitioned | GroupState::WithoutQuorum) {
         return None;
     }
     let has_other_list = |peer: &&VoterReport| own.list.is_some() && peer.list.is_some() && peer.list != own.list;
@@ -56,7 +56,7 @@ pub(crate) fn obstacle(reports: &VoterReports<'_>, forgotten: &[NodeId]) -> Opti
             ids(peer.list.as_ref()?),
             peer.voter.node
         ))
-    } else if reports.peers().any(|peer| peer.standing == Standing::Led) {
+    } else if reports.peers().any(|peer| peer.group_state == GroupState::Led) {
         None
     } else if let Some(peer) = reports.peers().find(|peer| is_in_living_group(peer)) {
         Some(format!(
@@ -85,7 +85,7 @@ pub(crate) fn obstacle(reports: &VoterReports<'_>, forgotten: &[NodeId]) -> Opti
 
 pub(crate) fn warnings(reports: &VoterReports<'_>) -> Vec<String> {
     let mut warnings = Vec::new();
-    let takes_writes = matches!(reports.own.standing, Standing::Led | Standing::Apart);
+    let takes_writes = matches!(reports.own.group_state, GroupState::Led | GroupState::WithoutQuorum);
     if takes_writes && !reports.all().any(|report| report.has_confirmed_time) {
         warnings.push(
             "expiries in ordered databases may be wrong, because the clocks of no majority have agreed within a second. Check the time \

@@ -16,7 +16,7 @@
 
 use causeway_protocol::causality::VersionVector;
 use causeway_protocol::format::group::journal::JournalRecord;
-use causeway_protocol::format::group::reports::{Standing, VoterReport};
+use causeway_protocol::format::group::reports::{GroupState, VoterReport};
 use causeway_protocol::format::group::{GroupEntryId, GroupMembers, GroupSnapshot, VoterId};
 
 use super::rivalry::{ReportedGroup, is_in_living_group};
@@ -38,7 +38,7 @@ pub(crate) fn next_action(reports: &VoterReports<'_>) -> Option<FormingAction> {
     }
     let group_of = |report: &VoterReport| report.group.map(|position| position.id);
     if own.group.is_some()
-        && reports.peers().any(|peer| peer.standing == Standing::Led && group_of(peer) != group_of(own))
+        && reports.peers().any(|peer| peer.group_state == GroupState::Led && group_of(peer) != group_of(own))
     {
         // The others have formed a group without this node.
         return Some(FormingAction::Leave);

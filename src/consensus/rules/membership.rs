@@ -19,7 +19,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use causeway_protocol::causality::NodeId;
-use causeway_protocol::format::group::reports::{Standing, VoterReport};
+use causeway_protocol::format::group::reports::{GroupState, VoterReport};
 use causeway_protocol::format::group::{GroupEntryId, GroupMembers, VoterId};
 use causeway_protocol::replica::majority;
 use openraft::ChangeMembers;
@@ -129,7 +129,8 @@ impl Membership<'_> {
 
     /// Iterates over the nodes that answer and may be members.
     fn candidates(&self) -> impl Iterator<Item = &VoterReport> {
-        let may_join = |it: &&VoterReport| it.group.map_or(it.standing != Standing::Alone, |at| at.id == self.group);
+        let may_join =
+            |it: &&VoterReport| it.group.map_or(it.group_state != GroupState::Alone, |at| at.id == self.group);
         self.reports.all().filter(may_join)
     }
 

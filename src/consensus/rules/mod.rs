@@ -2,8 +2,8 @@
 
 pub(crate) mod diagnosis;
 pub(crate) mod forming;
+pub(crate) mod group_state;
 pub(crate) mod membership;
 pub(crate) mod rivalry;
 pub(crate) mod side;
-pub(crate) mod standing;
 pub(crate) mod transfer;

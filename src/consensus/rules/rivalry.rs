@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::group::VoterId;
-use causeway_protocol::format::group::reports::{Standing, VoterReport};
+use causeway_protocol::format::group::reports::{GroupState, VoterReport};
 
 use super::membership::holds_for_majority;
 use crate::reports::{MAX_AGE, VoterReports};
@@ -77,7 +77,7 @@ impl<'a> ReportedGroup<'a> {
     }
 
     fn has_primary(&self) -> bool {
-        self.members.iter().any(|member| member.standing == Standing::Led && !member.is_suspended)
+        self.members.iter().any(|member| member.group_state == GroupState::Led && !member.is_suspended)
     }
 
     fn is_active(&self) -> bool {

@@ -8,7 +8,7 @@
 //! next writer has the last ordered write, and need not catch up with the ongoing writes to other databases.
 //!
 //! The ops that a node awaits for this are its *backlog*. If a node finds no writer, and receives no backlog, the
-//! [standing rule](super::standing) lets it write by itself.
+//! [standing rule](super::group_state) lets it write by itself.
 //!
 //! ```text
 //! node 0 lacks ops of node 1      1 claims, 0 supports it, and 1 writes. The writes of node 0's clients wait until it has caught up
@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format::group::VoterId;
-use causeway_protocol::format::group::reports::{SideReport, Standing, VoterReport, WriterClaim};
+use causeway_protocol::format::group::reports::{GroupState, SideReport, VoterReport, WriterClaim};
 use causeway_protocol::replica::View;
 
 use crate::reports::{MAX_AGE, VoterReports};
@@ -53,7 +53,7 @@ pub(crate) struct SideRule {
     /// has these ops, because the reply would have to wait for them.
     awaited: VersionVector,
     /// For how long the node has not been cut off; `None` while it is.
-    since_cut_off: Option<Duration>,
+    since_partitioned: Option<Duration>,
     /// For how long the node has had a primary.
     led_for: Duration,
     /// The ops that the node had at the last tick, and for how much longer its backlog counts as arriving.
@@ -69,19 +69,20 @@ impl SideRule {
         activity: OwnActivity,
         reports: &VoterReports<'_>,
     ) -> SideState {
-        let standing = reports.own.standing;
-        self.led_for = if standing == Standing::Led { self.led_for + awake } else { Duration::ZERO };
-        self.keep_report(awake, durable, activity.is_idle, standing);
-        let is_apart = standing == Standing::Apart;
-        self.support(is_apart.then(|| self.best_claim(durable, reports)).flatten(), reports);
-        let has_advanced = is_apart && (activity.is_receiving_state || self.has_received_backlog(durable, reports));
+        let group_state = reports.own.group_state;
+        self.led_for = if group_state == GroupState::Led { self.led_for + awake } else { Duration::ZERO };
+        self.keep_report(awake, durable, activity.is_idle, group_state);
+        let is_without_quorum = group_state == GroupState::WithoutQuorum;
+        self.support(is_without_quorum.then(|| self.best_claim(durable, reports)).flatten(), reports);
+        let has_advanced =
+            is_without_quorum && (activity.is_receiving_state || self.has_received_backlog(durable, reports));
         self.backlog_arrives_for = if has_advanced { MAX_AGE } else { self.backlog_arrives_for.saturating_sub(awake) };
         self.last_vector.clone_from(&durable.vector);
-        if !is_apart {
+        if !is_without_quorum {
             return SideState::NoWriter;
         }
         // A peer that still searches for a primary may complete a majority, so choose no writer yet.
-        let has_searching_peer = reports.peers().any(|peer| peer.standing == Standing::Searching);
+        let has_searching_peer = reports.peers().any(|peer| peer.group_state == GroupState::Searching);
         match (!has_searching_peer).then(|| self.writer(durable, reports)).flatten() {
             Some(writer) => SideState::Writer(writer),
             None if self.backlog_arrives_for.is_zero() => SideState::NoWriter,
@@ -108,12 +109,12 @@ impl SideRule {
 
     /// Creates the side report when the node is cut off, and drops it a while after that ends. Records in the report
     /// the ops that a writer needs.
-    fn keep_report(&mut self, awake: Duration, durable: &View, is_idle: bool, standing: Standing) {
-        if !matches!(standing, Standing::CutOff | Standing::Apart) {
-            let since = self.since_cut_off.unwrap_or_default() + awake;
-            self.since_cut_off = Some(since);
+    fn keep_report(&mut self, awake: Duration, durable: &View, is_idle: bool, group_state: GroupState) {
+        if !matches!(group_state, GroupState::Partitioned | GroupState::WithoutQuorum) {
+            let since = self.since_partitioned.unwrap_or_default() + awake;
+            self.since_partitioned = Some(since);
             self.report.take_if(|_| since >= 2 * MAX_AGE);
-        } else if self.since_cut_off.take().is_some() || self.report.is_none() {
+        } else if self.since_partitioned.take().is_some() || self.report.is_none() {
             self.report.get_or_insert_default().needed = durable.vector.clone();
         }
         if let Some(report) =
@@ -127,11 +128,12 @@ impl SideRule {
     fn best_claim(&self, durable: &View, reports: &VoterReports<'_>) -> Option<WriterClaim> {
         let own = &reports.own;
         let has_caught_up = side_reports(reports).all(|side| durable.includes(&side.needed));
-        let is_fit_enough = own.is_fit || !apart_peers(reports).any(|peer| peer.is_fit);
+        let is_fit_enough = own.is_fit || !peers_without_quorum(reports).any(|peer| peer.is_fit);
         let may_claim = has_caught_up && is_fit_enough && !reports.lacks_confirmed_time();
 
         let own_side = self.report.as_ref().filter(|_| may_claim).map(|side| (own.voter, side));
-        let sides = apart_peers(reports).filter_map(|peer| Some((peer.voter, peer.side.as_ref()?))).chain(own_side);
+        let sides =
+            peers_without_quorum(reports).filter_map(|peer| Some((peer.voter, peer.side.as_ref()?))).chain(own_side);
         let claiming = sides.filter(|(voter, side)| side.supported.is_some_and(|claim| claim.voter == *voter));
         match claiming.min_by_key(|(voter, side)| (!side.has_written, *voter)) {
             Some((_, side)) => side.supported,
@@ -153,7 +155,7 @@ impl SideRule {
         let report = self.report.as_mut()?;
         let claim = report.supported?;
         let is_unanimous =
-            apart_peers(reports).all(|peer| peer.side.as_ref().and_then(|side| side.supported) == Some(claim));
+            peers_without_quorum(reports).all(|peer| peer.side.as_ref().and_then(|side| side.supported) == Some(claim));
         let claimant = reports.report_of(claim.voter)?;
         let has_begun = claim.voter == reports.own.voter || claimant.side.as_ref()?.has_written;
         report.has_written |= is_unanimous && has_begun;
@@ -166,8 +168,8 @@ fn linked_peers<'a>(reports: &'a VoterReports<'_>) -> impl Iterator<Item = &'a V
     reports.peers().filter(|peer| peer.has_path_to(reports.options.node))
 }
 
-fn apart_peers<'a>(reports: &'a VoterReports<'_>) -> impl Iterator<Item = &'a VoterReport> {
-    linked_peers(reports).filter(|peer| peer.standing == Standing::Apart)
+fn peers_without_quorum<'a>(reports: &'a VoterReports<'_>) -> impl Iterator<Item = &'a VoterReport> {
+    linked_peers(reports).filter(|peer| peer.group_state == GroupState::WithoutQuorum)
 }
 
 /// Iterates over the side reports of the linked peers, including the peers that refuse writes.

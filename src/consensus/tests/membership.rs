@@ -26,7 +26,7 @@ fn members_change_one_step_at_a_time() {
     let wiped = VoterId { identity: 1, ..voter(2) };
     let rows: &[Row<Option<ChangeMembers<VoterId, String>>>] = &[
         ("all is well", |_| {}, None),
-        ("a voter is away", |s| s.away = vec![2], None),
+        ("a voter is away", |s| s.unreachable = vec![2], None),
         ("a new node", |s| _ = s.list(&[0], &FOUR), Some(AddNodes([(voter(3), String::new())].into()))),
         ("a minority lists it", |s| _ = with_learner(s, 3).list(&[0, 3], &FOUR), None),
         ("a majority lists it", |s| _ = with_learner(s, 3).list(&[0, 1, 3], &FOUR), voters(&FOUR)),
@@ -63,10 +63,10 @@ fn one_of_two_voters_is_a_learner_while_it_is_stopped() {
     let rows: &[Row<Option<ChangeMembers<VoterId, String>>>] = &[
         ("the other one stops", |s| _ = stopping(pair(s, &[0, 1]), &[1]), voters(&[0])),
         ("both stop", |s| _ = stopping(pair(s, &[0, 1]), &[0, 1]), None),
-        ("the other one is away", |s| pair(s, &[0, 1]).away = vec![1], None),
+        ("the other one is away", |s| pair(s, &[0, 1]).unreachable = vec![1], None),
         ("with the majority setting", |s| stopping(pair(s, &[0, 1]), &[1]).needs_majority = true, None),
         ("one of three stops", |s| _ = stopping(s, &[1]), None),
-        ("the learner is away", |s| pair(s, &[0]).away = vec![1], None),
+        ("the learner is away", |s| pair(s, &[0]).unreachable = vec![1], None),
         ("it catches up", |s| _ = unfit(pair(s, &[0]), &[1]), None),
         ("it has caught up", |s| _ = pair(s, &[0]), voters(&[0, 1])),
     ];
@@ -78,7 +78,7 @@ fn one_of_two_voters_is_a_learner_while_it_is_stopped() {
 #[test]
 fn group_is_doomed_when_half_of_its_voters_are_dead() {
     let rows: &[Row<bool>] = &[
-        ("two are away", |s| s.away = vec![1, 2], false),
+        ("two are away", |s| s.unreachable = vec![1, 2], false),
         ("one is wiped", |s| _ = s.wipe(&[1]), false),
         ("two are wiped", |s| _ = s.wipe(&[1, 2]), true),
         ("wiped and removed", |s| s.wipe(&[1]).removed = vec![2], true),
@@ -97,10 +97,10 @@ fn primary_needs_the_best_time_of_a_majority() {
         scene.change(nodes, |report| report.has_confirmed_time = false)
     }
     let rows: &[Row<bool>] = &[
-        ("its time is confirmed", |s| s.away = vec![1, 2], true),
+        ("its time is confirmed", |s| s.unreachable = vec![1, 2], true),
         ("only a peer's is", |s| _ = unconfirmed(s, &[0, 1]), false),
-        ("that peer is away", |s| unconfirmed(s, &[0, 1]).away = vec![2], true),
-        ("no majority has told", |s| unconfirmed(s, &[0]).away = vec![1, 2], false),
+        ("that peer is away", |s| unconfirmed(s, &[0, 1]).unreachable = vec![2], true),
+        ("no majority has told", |s| unconfirmed(s, &[0]).unreachable = vec![1, 2], false),
     ];
     for (name, change, expected) in rows {
         assert_eq!(Scene::with(change).judge_members(|members| members.has_best_time()), *expected, "{name}");
@@ -143,7 +143,7 @@ fn role_goes_to_the_best_voter_that_stays() {
         let found = Scene::with(change).judge_members(|members| successor(members, TERM, None));
         assert_eq!(found, expected.map(|(node, reason)| (voter(node), reason)), "{name}");
     }
-    let of_sick = Scene::with(|s| stopping(s, &[1]).away = vec![2])
+    let of_sick = Scene::with(|s| stopping(s, &[1]).unreachable = vec![2])
         .judge_members(|members| successor(members, TERM, Some("sick")));
     assert_eq!(of_sick, Some((voter(2), TransferReason::Sick("sick"))));
 }

@@ -3,18 +3,18 @@
 #![allow(clippy::unwrap_used)]
 
 mod forming;
+mod group_state;
 mod membership;
 mod open_batches;
 mod paths;
 mod rivalry;
 mod side;
-mod standing;
 mod storage;
 
 use std::time::Duration;
 
 use causeway_protocol::causality::NodeId;
-use causeway_protocol::format::group::reports::{GroupPosition, Standing, VoterReport};
+use causeway_protocol::format::group::reports::{GroupPosition, GroupState, VoterReport};
 use causeway_protocol::format::group::{GroupEntryId, GroupMembers, VoterId};
 use causeway_protocol::replica::LinkId;
 
@@ -41,7 +41,7 @@ struct Scene {
     own: u32,
     /// The report of each node, indexed by node id. The list in the report of `own` decides which nodes are its peers.
     nodes: Vec<VoterReport>,
-    away: Vec<u32>,
+    unreachable: Vec<u32>,
     outsiders: Vec<u32>,
     http_only: Vec<u32>,
     removed: Vec<u32>,
@@ -57,7 +57,7 @@ impl Scene {
             voter: voter(node),
             list: Some(ids(&[0, 1, 2])),
             reached: ids(&[0, 1, 2, 3, 4]),
-            standing: Standing::Led,
+            group_state: GroupState::Led,
             is_fit: true,
             is_current: true,
             group: Some(position),
@@ -69,7 +69,7 @@ impl Scene {
         Self {
             own: 0,
             nodes: (0..5).map(report).collect(),
-            away: Vec::new(),
+            unreachable: Vec::new(),
             outsiders: Vec::new(),
             http_only: Vec::new(),
             removed: Vec::new(),
@@ -97,9 +97,9 @@ impl Scene {
     }
 
     /// No node has a primary.
-    fn cut_off(&mut self) -> &mut Self {
+    fn isolate(&mut self) -> &mut Self {
         self.change(&[0, 1, 2, 3, 4], |report| {
-            report.standing = Standing::CutOff;
+            report.group_state = GroupState::Partitioned;
             report.vector = Some(Default::default());
         })
     }
@@ -130,7 +130,7 @@ impl Scene {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
         let _entered = runtime.enter();
         let mut heard = HeardPeers::new(&options);
-        for (link, node) in peers.iter().enumerate().filter(|(_, node)| !self.away.contains(&node.0)) {
+        for (link, node) in peers.iter().enumerate().filter(|(_, node)| !self.unreachable.contains(&node.0)) {
             let report = self.nodes[node.0 as usize].clone();
             let news = if self.outsiders.contains(&node.0) {
                 PeerNews::Outsider(*node)

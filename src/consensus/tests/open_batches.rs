@@ -17,12 +17,12 @@ enum Event {
     HalfDone,
     LaterTerm,
     Snapshot,
-    CutOff,
+    Partitioned,
 }
 
 #[test]
 fn batch_is_declined_only_if_nothing_of_it_has_run() {
-    use Event::{CutOff, HalfDone, LaterTerm, Outcome, Snapshot};
+    use Event::{HalfDone, LaterTerm, Outcome, Partitioned, Snapshot};
     let rows: [(u64, &[Event], Option<BatchOutcome>); 9] = [
         (TERM, &[Outcome(OWN), LaterTerm], Some(OUTCOME)),
         (TERM, &[Outcome(2)], None),
@@ -32,7 +32,7 @@ fn batch_is_declined_only_if_nothing_of_it_has_run() {
         (TERM, &[HalfDone, Outcome(OWN)], Some(OUTCOME)),
         (TERM, &[HalfDone, LaterTerm], Some(InDoubt)),
         (TERM, &[Snapshot], Some(InDoubt)),
-        (TERM, &[CutOff], Some(InDoubt)),
+        (TERM, &[Partitioned], Some(InDoubt)),
     ];
     for (term, events, expected) in rows {
         let batches = OpenBatches::new(OWN, TERM);
@@ -45,7 +45,7 @@ fn batch_is_declined_only_if_nothing_of_it_has_run() {
                 HalfDone => batches.note_entry(TERM, &[(first_of(OWN), LoggedOutcome::HalfDone)]),
                 LaterTerm => batches.note_entry(TERM + 1, &[]),
                 Snapshot => batches.skip_to(TERM),
-                CutOff => batches.give_up(),
+                Partitioned => batches.give_up(),
             }
         }
         assert_eq!(batches.settled_before(), u64::from(expected.is_some()), "{events:?}");

@@ -33,7 +33,7 @@ fn seen_by(own: u32, scene: &mut Scene) -> &mut Scene {
 
 /// Like `seen_by`, but node 0 is away, so no report shows which group is the later one. Also suspends the nodes in `suspended`.
 fn undecided<'a>(own: u32, suspended: &[usize], scene: &'a mut Scene) -> &'a mut Scene {
-    scene.away = vec![0];
+    scene.unreachable = vec![0];
     seen_by(own, scene).change(suspended, |report| report.is_suspended = true)
 }
 
@@ -52,14 +52,14 @@ fn at_most_one_of_two_groups_goes_on() {
         ("the superseded group", |s| _ = seen_by(1, s), Leaves),
         ("it has its old list", |s| _ = seen_by(1, s).list(&OLD, &[0, 1, 2]), Leaves),
         ("its successor", |s| _ = seen_by(3, s), GoesOn),
-        ("the successor has no primary", |s| _ = seen_by(1, s).cut_off(), Yields),
+        ("the successor has no primary", |s| _ = seen_by(1, s).isolate(), Yields),
         ("the successor is doomed", |s| NEW.iter().for_each(|it| seen_by(1, s).position(*it).is_doomed = true), GoesOn),
         ("both are active", |s| _ = undecided(1, &[], s), Yields),
         ("the rival has just started", |s| _ = undecided(3, &OLD, s), GoesOn),
-        ("the rival holds an election", |s| _ = undecided(1, &OLD, s).cut_off(), Yields),
+        ("the rival holds an election", |s| _ = undecided(1, &OLD, s).isolate(), Yields),
         ("both start, the higher id", |s| _ = undecided(1, &[1, 2, 3, 4], s), GoesOn),
         ("both start, the lower id", |s| _ = undecided(3, &[1, 2, 3, 4], s), Yields),
-        ("the rival has no majority", |s| undecided(3, &NEW, s).cut_off().away.push(2), GoesOn),
+        ("the rival has no majority", |s| undecided(3, &NEW, s).isolate().unreachable.push(2), GoesOn),
         ("a member without a vote", |s| undecided(1, &OLD, s).nodes[1].voter.identity = 1, Leaves),
         (
             "a wiped voter has joined the rival",
@@ -94,7 +94,7 @@ fn doomed_groups_apply_their_rests_one_at_a_time() {
     ];
     for (name, change, expected) in rows {
         let mut scene = Scene::with(change);
-        scene.cut_off().nodes.iter_mut().flat_map(|report| &mut report.group).for_each(|at| at.is_doomed = true);
+        scene.isolate().nodes.iter_mut().flat_map(|report| &mut report.group).for_each(|at| at.is_doomed = true);
         assert_eq!(scene.judge(next_action), *expected, "{name}");
     }
 }

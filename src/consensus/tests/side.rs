@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use causeway_protocol::causality::{Dot, Incarnation, NodeId, Origin};
-use causeway_protocol::format::group::reports::Standing;
+use causeway_protocol::format::group::reports::GroupState;
 use causeway_protocol::replica::View;
 
 use super::{Scene, voter};
@@ -23,7 +23,9 @@ type Step = (&'static str, fn(&mut Side), [SideState; 2]);
 
 impl Side {
     fn new() -> Self {
-        let scene = Scene::with(|s| s.change(&[0, 1], |report| report.standing = Standing::Apart).away = vec![2]);
+        let scene = Scene::with(|s| {
+            s.change(&[0, 1], |report| report.group_state = GroupState::WithoutQuorum).unreachable = vec![2]
+        });
         Self { scene, rules: Default::default(), ops: [[1; 2]; 2], is_idle: true }
     }
 
@@ -52,7 +54,7 @@ impl Side {
         for (name, change, expected) in steps {
             change(&mut side);
             let states = [(); 10].map(|()| side.tick());
-            assert!(side.scene.away.contains(&0) || !states.contains(&[at(0), at(1)]), "{name}: {states:?}");
+            assert!(side.scene.unreachable.contains(&0) || !states.contains(&[at(0), at(1)]), "{name}: {states:?}");
             assert_eq!(states[9], *expected, "{name}");
         }
         side
@@ -92,9 +94,9 @@ fn role_is_handed_over_with_the_last_write() {
 #[test]
 fn of_two_writers_the_first_to_catch_up_goes_on() {
     Side::play(&[
-        ("they are cut", |s| s.scene.away = vec![0, 1, 2], [at(0), at(1)]),
+        ("they are cut", |s| s.scene.unreachable = vec![0, 1, 2], [at(0), at(1)]),
         ("both write", |s| s.ops = [[2, 1], [1, 9]], [at(0), at(1)]),
-        ("they meet", |s| s.scene.away = vec![2], [NoWriter; 2]),
+        ("they meet", |s| s.scene.unreachable = vec![2], [NoWriter; 2]),
         ("the few ops arrive", |s| s.ops[1] = [2, 9], [NoWriter, at(1)]),
     ]);
 }
@@ -103,9 +105,9 @@ fn of_two_writers_the_first_to_catch_up_goes_on() {
 fn writer_needs_the_time_and_the_ops_of_each_peer() {
     Side::play(&[("node 0 lacks the time", |s| s.scene.nodes[0].has_confirmed_time = false, [at(1); 2])]);
     Side::play(&[
-        ("node 1 searches", |s| s.scene.nodes[1].standing = Standing::Searching, [NoWriter; 2]),
+        ("node 1 searches", |s| s.scene.nodes[1].group_state = GroupState::Searching, [NoWriter; 2]),
         ("it gets ops", |s| s.ops[1] = [1, 9], [NoWriter; 2]),
-        ("it has the majority setting", |s| s.scene.nodes[1].standing = Standing::CutOff, [NoWriter; 2]),
+        ("it has the majority setting", |s| s.scene.nodes[1].group_state = GroupState::Partitioned, [NoWriter; 2]),
         ("its ops arrive", |s| s.ops[0] = [1, 9], [at(0), NoWriter]),
     ]);
 }
@@ -115,7 +117,7 @@ fn new_primary_awaits_the_last_write_for_two_seconds() {
     let mut side = Side::play(&[
         ("node 0 writes", |_| {}, [at(0); 2]),
         ("again", |s| s.ops[0] = [2, 1], [at(0); 2]),
-        ("node 1 is elected", |s| _ = s.scene.change(&[0, 1], |it| it.standing = Standing::Led), [NoWriter; 2]),
+        ("node 1 is elected", |s| _ = s.scene.change(&[0, 1], |it| it.group_state = GroupState::Led), [NoWriter; 2]),
     ]);
     let awaits =
         |side: &Side, ops_of| side.scene.judge(|reports| side.rules[1].awaits_last_writes(&side.view(ops_of), reports));

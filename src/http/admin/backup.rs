@@ -86,13 +86,13 @@ async fn check_caught_up(node: &NodeHandle) -> Result<(), Problem> {
     node.health().wait_for_catch_up().await;
     node.health().check_loaded()?;
     // A removed node can never catch up. Its backup is allowed, because it saves the writes that only this node has.
-    let catch_up = if node.health().is_removed() { CatchUp::CutOff } else { node.health().catch_up() };
+    let catch_up = if node.health().is_removed() { CatchUp::Partitioned } else { node.health().catch_up() };
     let why = match catch_up {
         _ if node.health().is_receiving_state() => "this node is receiving a state transfer",
         CatchUp::UnderWay => "this node may still lack writes from before its start",
         CatchUp::Stalled(_) => "this node lacks writes of a peer that does not send them",
-        CatchUp::CutOff if node.view().totals.keys == 0 => "this node is empty, and reaches no peer that has data",
-        CatchUp::CutOff | CatchUp::Done => return Ok(()),
+        CatchUp::Partitioned if node.view().totals.keys == 0 => "this node is empty, and reaches no peer that has data",
+        CatchUp::Partitioned | CatchUp::Done => return Ok(()),
     };
     Err(Problem::new(Kind::CatchingUp, format!("{why}: take the backup later, or from another node")))
 }

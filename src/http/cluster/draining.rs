@@ -74,7 +74,7 @@ impl From<PeerBehind> for BehindView {
             node: behind.node.map(|node| node.0),
             address: behind.address,
             ops: behind.ops,
-            away_since: behind.away_since.map(time),
+            away_since: behind.unreachable_since.map(time),
             why: behind.why,
         }
     }

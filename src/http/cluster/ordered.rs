@@ -1,7 +1,7 @@
 //! The section of `GET /status` and `GET /cluster` that describes a node's ordered databases.
 
 use causeway_protocol::causality::{NodeId, WallMs};
-use causeway_protocol::format::group::reports::{ApartWrites, GroupStatus};
+use causeway_protocol::format::group::reports::{GroupStatus, WritesWithoutQuorum};
 use causeway_protocol::format::report::{NodeReport, TwoPrimariesReport};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -25,7 +25,7 @@ pub(super) struct OrderedDatabasesView {
     group: Option<GroupStatusView>,
     /// `null` if the node has not written apart since its start.
     #[schema(required)]
-    apart: Option<ApartWritesView>,
+    apart: Option<WritesWithoutQuorumView>,
 }
 
 /// A node's view of the consensus group, which decides the writes of ordered databases.
@@ -59,7 +59,7 @@ struct GroupStatusView {
 /// minute without such a write.
 #[derive(Serialize, PartialEq, ToSchema)]
 #[schema(as = ApartWrites)]
-struct ApartWritesView {
+struct WritesWithoutQuorumView {
     /// The number of these writes since the node started.
     writes: u64,
     #[schema(format = DateTime)]
@@ -96,7 +96,7 @@ impl OrderedDatabasesView {
             majority: settings.needs_majority,
             two_primaries: report.two_primaries.as_ref().map(|report| TwoPrimariesView::new(report, access)),
             group: report.group.as_ref().map(GroupStatusView::from),
-            apart: report.apart.as_ref().map(ApartWritesView::from),
+            apart: report.without_quorum.as_ref().map(WritesWithoutQuorumView::from),
         }
     }
 }
@@ -118,7 +118,7 @@ impl From<&GroupStatus> for GroupStatusView {
     fn from(status: &GroupStatus) -> Self {
         let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
         Self {
-            standing: status.standing.name(),
+            standing: status.group_state.name(),
             primary: status.primary.map(|node| node.0),
             term: status.term,
             voters: ids(&status.voters),
@@ -130,12 +130,12 @@ impl From<&GroupStatus> for GroupStatusView {
     }
 }
 
-impl From<&ApartWrites> for ApartWritesView {
-    fn from(apart: &ApartWrites) -> Self {
+impl From<&WritesWithoutQuorum> for WritesWithoutQuorumView {
+    fn from(without_quorum: &WritesWithoutQuorum) -> Self {
         Self {
-            writes: apart.writes,
-            first_written: time(WallMs(apart.first_written_ms)),
-            last_written: time(WallMs(apart.last_written_ms)),
+            writes: without_quorum.writes,
+            first_written: time(WallMs(without_quorum.first_written_ms)),
+            last_written: time(WallMs(without_quorum.last_written_ms)),
         }
     }
 }

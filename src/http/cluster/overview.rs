@@ -295,9 +295,9 @@ async fn changed(
     let began = Instant::now();
     loop {
         let node = &state.node;
-        let before = away(&node.view());
+        let before = unreachable(&node.view());
         // A link that fails or recovers is shown at once.
-        node.views().until(SHORTEST_PAUSE, |view| away(view) != before).await;
+        node.views().until(SHORTEST_PAUSE, |view| unreachable(view) != before).await;
         // If the node has ended, the call above does not wait.
         if node.views().has_ended() {
             return Err(StreamEnd::Stopping);
@@ -314,8 +314,8 @@ async fn changed(
 }
 
 /// Returns for each peer whether it does not answer.
-fn away(view: &View) -> Vec<bool> {
-    view.links.iter().map(|link| link.away_since.is_some()).collect()
+fn unreachable(view: &View) -> Vec<bool> {
+    view.links.iter().map(|link| link.unreachable_since.is_some()).collect()
 }
 
 /// Returns whether two views are equal, except for ages and times of contact.

@@ -354,7 +354,7 @@ impl From<&LinkReport> for ReachabilityView {
         let time = |at: Option<u64>| at.map(|at| time(WallMs(at)));
         Self {
             address: link.address.clone(),
-            away_since: time(link.away_since_ms),
+            away_since: time(link.unreachable_since_ms),
             why: link.why.clone(),
             heard: time(link.heard_ms),
             up_to_date: link.up_to_date,

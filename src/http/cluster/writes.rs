@@ -204,7 +204,7 @@ fn blocked(view: &View, link: &LinkView, receipt: Option<&WriteReceipt>, why: Op
     let before = |range: &OpRange| range.origin == dot.origin && range.first < dot.counter;
     let lacks = view.lacks(link);
     let ops_before = lacks.iter().find(|range| before(range)).map_or(0, |range| dot.counter - range.first);
-    let answer = match (link.away_since, receipt) {
+    let answer = match (link.unreachable_since, receipt) {
         (Some(since), _) => BlockedView {
             kind: "away",
             since: Some(time(since)),

@@ -203,7 +203,11 @@ impl Caches {
     fn least_capacity(&self) -> CacheCapacity {
         let own = *self.capacity.lock();
         let view = self.views.latest();
-        view.links.iter().filter(|link| link.away_since.is_none()).map(|link| link.cache_capacity).fold(own, Ord::max)
+        view.links
+            .iter()
+            .filter(|link| link.unreachable_since.is_none())
+            .map(|link| link.cache_capacity)
+            .fold(own, Ord::max)
     }
 
     /// Returns the bytes by which the caches exceed the size from which writes wait.

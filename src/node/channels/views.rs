@@ -167,7 +167,7 @@ impl Views {
     /// Returns how many other nodes have the ops on disk; without ops, how many answer.
     pub fn peers_with(view: &View, ops: &[Dot]) -> usize {
         let has = |link: &&LinkView| match &link.vector {
-            Some(_) if ops.is_empty() => link.away_since.is_none(),
+            Some(_) if ops.is_empty() => link.unreachable_since.is_none(),
             Some(vector) => covers_all(view, vector, ops),
             None => false,
         };
@@ -250,7 +250,7 @@ fn holders(view: &View, own: NodeId, dot: Dot) -> BTreeSet<NodeId> {
 fn obtainable(asked: &View, view: &View, dot: Dot) -> bool {
     asked.links.iter().zip(&view.links).any(|(before, link)| match &link.vector {
         Some(vector) => {
-            let unheard = link.away_since.is_some() || link.heard == before.heard;
+            let unheard = link.unreachable_since.is_some() || link.heard == before.heard;
             let mut lives = vector.entries_of(dot.origin.node);
             unheard || lives.any(|last| !view.is_visible(last)) || view.ancestry.covers(vector, dot)
         }

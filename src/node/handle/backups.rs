@@ -59,7 +59,10 @@ impl NodeHandle {
             ops,
             horizon: horizon.map(|horizon| horizon.majority).unwrap_or_default(),
             horizon_of_all: horizon.map(|horizon| horizon.all).unwrap_or_default(),
-            away: peers.filter(|(_, link)| link.away_since.is_some()).map(|(address, _)| address.clone()).collect(),
+            unreachable: peers
+                .filter(|(_, link)| link.unreachable_since.is_some())
+                .map(|(address, _)| address.clone())
+                .collect(),
             cache_databases: view.caches.numbers().collect(),
             ordered_databases: (0..DATABASES.len()).filter(|database| with_quorum.has(*database)).collect(),
         })

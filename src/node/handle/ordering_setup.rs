@@ -9,9 +9,9 @@ use causeway_protocol::format::role::OrderedSettings;
 use causeway_storage::JournalFile;
 
 use super::NodeHandle;
-use crate::service::apart::ApartHistory;
 use crate::service::ordering::NodeHost;
 use crate::service::roles::OrderedRole;
+use crate::service::without_quorum::WithoutQuorumTracker;
 
 impl NodeHandle {
     /// Turns ordered databases on, before any peer can ask for a report. `address` is this node's own URL, and `seed` are random
@@ -38,8 +38,8 @@ impl NodeHandle {
             journal.set_needs_majority(settings.needs_majority)?;
         }
         if !settings.needs_majority && members.count > 1 {
-            let history = ApartHistory::recover(members.own, &self.view(), self.disk());
-            *self.ordering().apart.lock() = history;
+            let history = WithoutQuorumTracker::recover(members.own, &self.view(), self.disk());
+            *self.ordering().without_quorum.lock() = history;
         }
         let stored = journal.read()?;
         let host = NodeHost::new(self.ordering(), self.shared.inbox.clone(), self.shared.storage.clone(), journal);

@@ -49,7 +49,7 @@ pub(crate) enum Spender {
     /// at every page view.
     Touch,
     /// A state transfer from a peer. The state omits the keys that the peer has deleted, so it may fit where the peer's ops don't.
-    PeerState,
+    TransferredState,
     /// A delete from a client or a peer, or the removal of expired values. Also a peer's new expiry, which must not
     /// hold up the deletes after it.
     Delete,
@@ -71,7 +71,7 @@ impl Spender {
             Self::ClientWrite => reserve,
             Self::PeerWrite => reserve - reserve / 4,
             Self::Touch => reserve / 2 + reserve / 8,
-            Self::PeerState => reserve / 2,
+            Self::TransferredState => reserve / 2,
             Self::Delete => (reserve / 4).min(MAX_LAST_SHARE_BYTES),
         }
     }
@@ -183,7 +183,7 @@ impl DiskReserve {
         });
         match (spender, taken.is_err()) {
             (Spender::ClientWrite, true) => _ = self.needed.fetch_max(min_free + bytes, Ordering::Relaxed),
-            (Spender::PeerWrite, is_refused) | (Spender::PeerState, is_refused @ true) => {
+            (Spender::PeerWrite, is_refused) | (Spender::TransferredState, is_refused @ true) => {
                 self.refuses_peers.store(is_refused, Ordering::Relaxed);
             }
             _ => {}
@@ -281,7 +281,7 @@ impl SpaceWatch {
 
 #[cfg(test)]
 mod tests {
-    use super::Spender::{ClientWrite, Delete, PeerState, PeerWrite, Touch};
+    use super::Spender::{ClientWrite, Delete, PeerWrite, Touch, TransferredState};
     use super::*;
 
     impl DiskReserve {
@@ -318,8 +318,13 @@ mod tests {
     #[test]
     fn each_spender_leaves_capacity_for_the_next() {
         let (reserve, ..) = reserve(125);
-        let shares =
-            [(ClientWrite, 25, 100), (PeerWrite, 25, 75), (Touch, 13, 62), (PeerState, 12, 50), (Delete, 25, 25)];
+        let shares = [
+            (ClientWrite, 25, 100),
+            (PeerWrite, 25, 75),
+            (Touch, 13, 62),
+            (TransferredState, 12, 50),
+            (Delete, 25, 25),
+        ];
         for (spender, bytes, min_free) in shares {
             assert_eq!(reserve.take(bytes, spender), Ok(()));
             assert_eq!(reserve.take(1, spender), Err(DiskReserveReached { free: min_free, min_free }));
@@ -375,7 +380,7 @@ mod tests {
         assert_eq!(shortage_at(85), DiskShortage::PeerOps);
         assert!(reserve.take(10, PeerWrite).is_ok());
         assert_eq!(shortage_at(70), DiskShortage::Low);
-        assert!(reserve.take(30, PeerState).is_err());
+        assert!(reserve.take(30, TransferredState).is_err());
         assert_eq!(shortage_at(99), DiskShortage::PeerOps);
         assert_eq!(shortage_at(100), DiskShortage::Low);
         assert_eq!(shortage_at(99), DiskShortage::Low);

@@ -12,7 +12,7 @@ use causeway_util::throttle::Throttle;
 use parking_lot::Mutex;
 
 use crate::observer::{NodeIncident, Observer};
-use crate::service::apart::{ApartHistory, Overlap};
+use crate::service::without_quorum::{Overlap, WithoutQuorumTracker};
 
 /// The least time between two log lines about one kind of event.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -36,28 +36,28 @@ impl EventCount {
 
 pub(crate) struct KeyWarnings {
     observer: Arc<dyn Observer>,
-    apart: Arc<Mutex<ApartHistory>>,
-    double_pops: EventCount,
+    without_quorum: Arc<Mutex<WithoutQuorumTracker>>,
+    duplicate_deliveries: EventCount,
     lost_updates: EventCount,
-    apart_writes: EventCount,
+    writes_without_quorum: EventCount,
     concurrent_writes: EventCount,
 }
 
 impl KeyWarnings {
-    pub(crate) fn new(observer: Arc<dyn Observer>, apart: Arc<Mutex<ApartHistory>>) -> Self {
+    pub(crate) fn new(observer: Arc<dyn Observer>, without_quorum: Arc<Mutex<WithoutQuorumTracker>>) -> Self {
         Self {
             observer,
-            apart,
-            double_pops: EventCount::new(),
+            without_quorum,
+            duplicate_deliveries: EventCount::new(),
             lost_updates: EventCount::new(),
-            apart_writes: EventCount::new(),
+            writes_without_quorum: EventCount::new(),
             concurrent_writes: EventCount::new(),
         }
     }
 
-    pub(crate) fn double_pop(&mut self, key: &Key) {
-        self.observer.incident(NodeIncident::DoublePop(key));
-        if let Some(count) = self.double_pops.add() {
+    pub(crate) fn duplicate_delivery(&mut self, key: &Key) {
+        self.observer.incident(NodeIncident::DuplicateDelivery(key));
+        if let Some(count) = self.duplicate_deliveries.add() {
             tracing::warn!(
                 count,
                 database = database_of(key),
@@ -81,10 +81,10 @@ impl KeyWarnings {
     pub(crate) fn ordered_op(&mut self, visible: &Visible, view: &View) {
         let op = &*visible.op;
         if visible.from.is_none() {
-            if self.apart.lock().record(op, visible.received) {
-                self.apart_writes.lines.reset();
+            if self.without_quorum.lock().record(op, visible.received) {
+                self.writes_without_quorum.lines.reset();
             }
-            if let Some(count) = self.apart_writes.add() {
+            if let Some(count) = self.writes_without_quorum.add() {
                 tracing::info!(count, "this node has written apart: the writes merge when it has a primary again");
             }
             return;
@@ -95,7 +95,7 @@ impl KeyWarnings {
             let keys = op.entries.iter().map(|entry| &entry.key);
             self.concurrent_write("two primaries have written, each with a majority", keys);
         }
-        let overlap = self.apart.lock().compare(op, &view.ancestry);
+        let overlap = self.without_quorum.lock().compare(op, &view.ancestry);
         match overlap {
             Overlap::None => {}
             Overlap::Merged(count) => tracing::info!(count, "the writes that this node ran apart have merged"),
@@ -106,7 +106,7 @@ impl KeyWarnings {
 
     /// `before` is the view without the peer's state.
     pub(crate) fn state_transfer(&self, before: &View) {
-        if self.apart.lock().awaits_other_side(before) {
+        if self.without_quorum.lock().awaits_other_side(before) {
             self.observer.incident(NodeIncident::UnknownOverlap);
         }
     }

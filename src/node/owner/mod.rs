@@ -362,7 +362,7 @@ impl Owner {
         self.catch_up.note_links(self.now().mono, &view.links);
         self.storage
             .disk()
-            .set_cut_off(!view.links.is_empty() && view.links.iter().all(|link| link.away_since.is_some()));
+            .set_partitioned(!view.links.is_empty() && view.links.iter().all(|link| link.unreachable_since.is_some()));
         if before.buffer_full != view.buffer_full {
             self.observer.delivery_buffer(&view);
         }
@@ -397,7 +397,7 @@ impl Owner {
             Effect::Peer { link, node, change } => self.observer.peer(link, node, change),
             Effect::UnknownMember { node } => self.observer.unknown_member(node),
             Effect::DuplicateId { node, seen } => self.observer.duplicate_id(node, seen),
-            Effect::DoublePop { key } => self.warnings.double_pop(&key),
+            Effect::DuplicateDelivery { key } => self.warnings.duplicate_delivery(&key),
             Effect::LostUpdate { key } => self.warnings.lost_update(&key),
             Effect::ResetsLeftOut { key } => warn_of_resets(&key),
         }

@@ -31,7 +31,7 @@ pub enum CatchUp {
     /// serves what it has, unless it is new.
     Stalled(NodeId),
     /// The node has caught up with no peer, and no peer answers, except empty peers that a new node ignores. It serves what it has.
-    CutOff,
+    Partitioned,
     /// The node has caught up with a peer, and with all others that answer. Or it has no peers.
     Done,
 }
@@ -113,7 +113,7 @@ impl CatchUpTracker {
             CatchUp::Stalled(peer) => {
                 tracing::warn!("this node can't catch up: node {peer} answers, but sends nothing")
             }
-            CatchUp::CutOff => tracing::info!("this node waits for its peers, and serves clients meanwhile"),
+            CatchUp::Partitioned => tracing::info!("this node waits for its peers, and serves clients meanwhile"),
             CatchUp::Done => tracing::info!(after_ms = now.0, "this node has caught up with its peers"),
         }
     }
@@ -135,10 +135,10 @@ impl CatchUpTracker {
             let may_return = is_new && answered.is_some_and(|answered| now.since(answered) < SILENCE_MS);
             match link.contact.flow(now) {
                 PeerFlow::Sending => return CatchUp::UnderWay,
-                PeerFlow::Unknown if link.away_since.is_none() => return CatchUp::UnderWay,
+                PeerFlow::Unknown if link.unreachable_since.is_none() => return CatchUp::UnderWay,
                 PeerFlow::Stalled => stalling_peer = stalling_peer.or(link.node),
-                PeerFlow::Away if may_return => stalling_peer = stalling_peer.or(link.node),
-                PeerFlow::Current | PeerFlow::Away | PeerFlow::Unknown => {}
+                PeerFlow::Unreachable if may_return => stalling_peer = stalling_peer.or(link.node),
+                PeerFlow::Current | PeerFlow::Unreachable | PeerFlow::Unknown => {}
             }
         }
         let needs_data = is_new && !self.has_reached_all();
@@ -146,7 +146,7 @@ impl CatchUpTracker {
         match stalling_peer {
             Some(peer) => CatchUp::Stalled(peer),
             None if has_reached_one => CatchUp::Done,
-            None => CatchUp::CutOff,
+            None => CatchUp::Partitioned,
         }
     }
 }

@@ -28,7 +28,7 @@ impl PeerBacklogs {
     pub(crate) fn update(&mut self, view: &View, sections: &[LogSection], small_bytes: u64, now: Instant) {
         self.0.resize_with(view.links.len(), || None);
         for (backlog, link) in self.0.iter_mut().zip(&view.links) {
-            if link.is_receiving_state && link.away_since.is_none() {
+            if link.is_receiving_state && link.unreachable_since.is_none() {
                 *backlog = Some(PeerBacklog { awaited: awaited(view, link), advanced: now });
             } else if let Some(known) = backlog {
                 let before = std::mem::replace(&mut known.awaited, awaited(view, link));

@@ -53,7 +53,7 @@ impl VersionCheck {
         let addresses = &self.addresses;
         let stored = known_at_start(self.storage.disk().versions());
         let is_settled = |(address, link): (&String, &LinkView)| {
-            stored.contains_key(address) || link.protocol.is_some() || link.away_since.is_some()
+            stored.contains_key(address) || link.protocol.is_some() || link.unreachable_since.is_some()
         };
         Box::pin(self.views.until(left, |view| addresses.iter().zip(&view.links).all(is_settled))).await;
     }

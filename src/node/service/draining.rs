@@ -36,7 +36,7 @@ pub struct PeerBehind {
     /// How many ops it lacks by its last statement; `None` if it never made one. Can be 0 if the peer is away.
     pub ops: Option<u64>,
     /// Since when it does not answer.
-    pub away_since: Option<WallMs>,
+    pub unreachable_since: Option<WallMs>,
     /// Why it does not answer.
     pub why: Option<String>,
 }
@@ -128,13 +128,13 @@ fn peers_behind(view: &View, all: &VersionVector, addresses: &[String], contacts
         let lacks = view.lacks_of(link, all);
         let has_all = link.vector.is_some() && lacks.is_empty();
         // A peer that is away may have lost its disk since its last statement.
-        let is_heard = link.away_since.is_none();
+        let is_heard = link.unreachable_since.is_none();
         (!has_all || !is_heard).then(|| PeerBehind {
             node: link.node,
             address: addresses.get(index).cloned().unwrap_or_default(),
             ops: link.vector.as_ref().map(|_| lacks.iter().map(OpRange::count).sum()),
-            away_since: link.away_since,
-            why: link.away_since.and_then(|_| contacts.failure(LinkId(index))),
+            unreachable_since: link.unreachable_since,
+            why: link.unreachable_since.and_then(|_| contacts.failure(LinkId(index))),
         })
     });
     behind.collect()

@@ -22,8 +22,9 @@ impl Loading {
     /// Names the peers that this node has not caught up with. The others are loading themselves.
     pub(crate) fn of(view: &View, addresses: &[String], catch_up: CatchUp) -> Self {
         let peers = || view.links.iter().zip(addresses);
-        let is_awaited =
-            |link: &LinkView| link.away_since.is_some() || link.contact.awaits_since.is_some() || !link.has_answered;
+        let is_awaited = |link: &LinkView| {
+            link.unreachable_since.is_some() || link.contact.awaits_since.is_some() || !link.has_answered
+        };
         let names = Vec::from_iter(
             peers().filter(|(link, _)| is_awaited(link)).map(|(link, address)| peer_name(link, address)),
         );

@@ -7,8 +7,8 @@ use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::replica::{Checkpoint, Unreadable};
 use causeway_protocol::types::{ElementRecords, KeyStates, Name, NameRange, Siblings};
 use causeway_storage::{
-    CommitBatch, Damage, DiskOptions, DiskSpace, DiskStorage, MergeBase, PeerState, Snapshot, StateBuilder, Storage,
-    StorageError, StoreIdentity,
+    CommitBatch, Damage, DiskOptions, DiskSpace, DiskStorage, MergeBase, Snapshot, StateBuilder, Storage, StorageError,
+    StoreIdentity, TransferredState,
 };
 use tempfile::TempDir;
 
@@ -93,7 +93,11 @@ impl Storage for GatedStorage {
         self.inner.trim(through)
     }
 
-    fn begin_state_transfer(&self, peer: PeerState, basis: MergeBase) -> Result<Box<StateBuilder>, StorageError> {
+    fn begin_state_transfer(
+        &self,
+        peer: TransferredState,
+        basis: MergeBase,
+    ) -> Result<Box<StateBuilder>, StorageError> {
         self.fills_waiting.store(true, Ordering::SeqCst);
         let _open = self.fill_gate.blocking_lock();
         self.fails_when_told()?;

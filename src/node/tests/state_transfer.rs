@@ -40,7 +40,7 @@ impl Peer {
         let KeyChunk { keys, is_last } =
             self.storage.snapshot().unwrap().chunk(after.map(Into::into).as_ref(), limit).unwrap();
         let decode = |(key, bytes): (_, bytes::Bytes)| (key, format::siblings::decode(&bytes).unwrap());
-        let push = digest(statement(self.node, self.boot, self.vector()));
+        let push = digest(peer_state(self.node, self.boot, self.vector()));
         let head = after.is_none().then(|| self.head.clone());
         let after = after.map(Into::into);
         let keys = keys.into_iter().map(decode).collect();

@@ -26,7 +26,8 @@ pub fn spawn_workers(inspector: &Inspector, sources: SymptomSources) {
     let now = Instant::now();
     let (rules, log) = Default::default();
     FindingWorker { inspector: inspector.clone(), sources, rules, log, started: now }.spawn();
-    PartitionWorker { inspector: inspector.clone(), were_away: Vec::new(), verdicts_left: 0, fell_asleep: now }.spawn();
+    PartitionWorker { inspector: inspector.clone(), were_unreachable: Vec::new(), verdicts_left: 0, fell_asleep: now }
+        .spawn();
 }
 
 /// The regular check.
@@ -62,7 +63,7 @@ impl Worker for FindingWorker {
 /// With the regular check alone, the history would miss a short partition, and show a long one as up to three seconds too long.
 struct PartitionWorker {
     inspector: Inspector,
-    were_away: Vec<bool>,
+    were_unreachable: Vec<bool>,
     verdicts_left: u32,
     fell_asleep: Instant,
 }
@@ -74,11 +75,17 @@ impl Worker for PartitionWorker {
     async fn work(&mut self) -> WorkerState {
         // The links of a node that was frozen show no change, but its peers have missed it.
         let was_frozen = self.fell_asleep.elapsed() > INTERVAL;
-        let are_away = Vec::from_iter(self.inspector.node().view().links.iter().map(|link| link.away_since.is_some()));
-        if was_frozen || are_away.iter().zip(&self.were_away).any(|(is_away, was_away)| is_away != was_away) {
+        let are_unreachable =
+            Vec::from_iter(self.inspector.node().view().links.iter().map(|link| link.unreachable_since.is_some()));
+        if was_frozen
+            || are_unreachable
+                .iter()
+                .zip(&self.were_unreachable)
+                .any(|(is_unreachable, was_unreachable)| is_unreachable != was_unreachable)
+        {
             self.verdicts_left = EXTRA_VERDICTS;
         }
-        self.were_away = are_away;
+        self.were_unreachable = are_unreachable;
         if self.verdicts_left > 0 {
             self.verdicts_left -= 1;
             let inspector = self.inspector.clone();

@@ -7,7 +7,7 @@ use causeway_net::security::auth::RejectReason;
 use causeway_net::security::secrets::FileGauges;
 use causeway_node::NodeHandle;
 use causeway_protocol::causality::NodeId;
-use causeway_protocol::format::group::reports::Standing;
+use causeway_protocol::format::group::reports::GroupState;
 use causeway_protocol::format::report::Symptom;
 use causeway_status::{FindingKind, Inspector};
 use prometheus::{IntCounter, IntCounterVec};
@@ -91,7 +91,7 @@ impl SymptomRules {
     /// Returns a symptom for each voter that has lagged for [`VOTER_LAG_TIMEOUT`]. Only the primary reports lagging voters.
     fn lagging_voters(&mut self, node: &NodeHandle) -> Vec<Symptom> {
         let group = node.ordering().status().unwrap_or_default();
-        let is_primary = group.standing == Standing::Led && group.primary == Some(node.members().own);
+        let is_primary = group.group_state == GroupState::Led && group.primary == Some(node.members().own);
         let lagging = Vec::from_iter(group.lagging.iter().filter(|member| is_primary && group.voters.contains(member)));
         self.lagging_since.retain(|voter, _| lagging.contains(&voter));
         let mut symptoms = Vec::new();

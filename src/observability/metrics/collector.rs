@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use causeway_node::{NodeHandle, NodeOptions, ServiceState, TransferProgress, TransferTotals, wall_now};
 use causeway_protocol::causality::NodeId;
-use causeway_protocol::format::group::reports::Standing;
+use causeway_protocol::format::group::reports::GroupState;
 use causeway_protocol::replica::{LinkId, LinkView, OpRange, View};
 use causeway_status::{FindingKind, Inspector, NodeStatus};
 use causeway_storage::Damage;
@@ -116,10 +116,10 @@ impl NodeCollector {
     /// Without ordered databases, all values are 0.
     fn add_group(&self, scrape: &mut Scrape) {
         let status = self.node.ordering().status();
-        let present = status.as_ref().map(|status| status.standing);
-        for standing in Standing::ALL {
-            let labels = [("standing", standing.name())];
-            let value = (Some(standing) == present).into();
+        let present = status.as_ref().map(|status| status.group_state);
+        for group_state in GroupState::ALL {
+            let labels = [("standing", group_state.name())];
+            let value = (Some(group_state) == present).into();
             scrape.gauge("causeway_ordered_standing", "1 for this node's standing in its group.", &labels, value);
         }
         let status = status.unwrap_or_default();
@@ -140,8 +140,14 @@ impl NodeCollector {
                 status.lagging.contains(member),
             );
         }
-        let apart = self.node.ordering().apart_writes().map_or(0, |apart| apart.writes);
-        scrape.counter("causeway_ordered_apart_writes_total", "Ordered writes run without a majority.", &[], apart);
+        let without_quorum =
+            self.node.ordering().writes_without_quorum().map_or(0, |without_quorum| without_quorum.writes);
+        scrape.counter(
+            "causeway_ordered_apart_writes_total",
+            "Ordered writes run without a majority.",
+            &[],
+            without_quorum,
+        );
     }
 
     fn add_storage(&self, view: &View, scrape: &mut Scrape) {
@@ -228,7 +234,7 @@ impl NodeCollector {
         let ops: u64 = lacks.iter().map(OpRange::count).sum();
         let silence = seconds_since(link.heard.unwrap_or(self.metrics.started), now);
         let mut gauge = |name, help, value| scrape.gauge(name, help, labels, value);
-        gauge("causeway_peer_away", "1 while the peer does not answer.", link.away_since.is_some().into());
+        gauge("causeway_peer_away", "1 while the peer does not answer.", link.unreachable_since.is_some().into());
         gauge("causeway_peer_since_heard_seconds", "Time since the peer's last message, or since the start.", silence);
         gauge("causeway_peer_to_ship_ops", "Ops in this node's log that the peer lacks.", ops as f64);
         if let Ok(Some(bytes)) = self.inspector.op_bytes(&lacks) {
@@ -258,11 +264,11 @@ fn add_counters(status: &NodeStatus, scrape: &mut Scrape) {
         "Messages of peers that came too late to be delivered.",
         view.late_messages,
     );
-    let doubles = view.double_pops + view.double_deliveries;
+    let duplicates = view.duplicate_deliveries + view.duplicate_stream_deliveries;
     counter(
         "causeway_double_pops_total",
         "Elements that two nodes have popped, or delivered to a consumer group.",
-        doubles,
+        duplicates,
     );
     counter("causeway_stale_session_writes_total", "Writes to sessions that a delete has beaten.", view.stale_writes);
     counter("causeway_lost_updates_total", "Updates that a concurrent write hides.", view.lost_updates);

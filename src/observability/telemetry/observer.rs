@@ -131,7 +131,7 @@ impl Observer for TelemetryObserver {
         let address = failure.map_or("", |failure| &failure.address);
         let peer = node.map_or_else(|| address.to_owned(), name);
         match change {
-            PeerChange::Away => {
+            PeerChange::Unreachable => {
                 let (error_type, error) =
                     failure.map_or(("", ""), |failure| (failure.error_type, failure.message.as_str()));
                 let mut known = self.known.lock();
@@ -142,12 +142,12 @@ impl Observer for TelemetryObserver {
                     tracing::warn!(peer, address, error.type = error_type, error, "peer {peer} is away");
                 }
             }
-            PeerChange::Back { away_ms, lacks } => {
-                let seconds = away_ms as f64 / 1e3;
+            PeerChange::Back { unreachable_ms, lacks } => {
+                let seconds = unreachable_ms as f64 / 1e3;
                 tracing::info!(
                     peer,
                     address,
-                    away_ms,
+                    away_ms = unreachable_ms,
                     lacks,
                     "peer {peer} is back after {seconds:.1} s, lacks {lacks} ops"
                 );

@@ -37,7 +37,7 @@ pub struct FetchedOps {
     pub horizon_of_all: WallMs,
     /// The addresses of the peers that do not answer.
     #[n(8)]
-    pub away: Vec<String>,
+    pub unreachable: Vec<String>,
     #[n(9)]
     pub cache_databases: Vec<usize>,
     #[n(10)]

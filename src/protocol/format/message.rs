@@ -11,8 +11,8 @@ use super::dto::List;
 use super::{FormatError, dto, op};
 use crate::causality::{Dot, Incarnation, NodeId, WallMs};
 use crate::replica::{
-    CacheCapacity, CacheSettings, ClusterId, DatabaseSet, Echo, ForeignCluster, Protocol, Push, PushAnswer, Rejection,
-    Statement, WithoutClusterId,
+    CacheCapacity, CacheSettings, ClusterId, DatabaseSet, Echo, ForeignCluster, PeerState, Protocol, Push, PushAnswer,
+    Rejection, WithoutClusterId,
 };
 
 /// The media type of messages between nodes.
@@ -34,7 +34,7 @@ pub(super) struct PushDto<'a> {
     #[n(1)]
     to: Option<NodeId>,
     #[n(2)]
-    sender: StatementDto,
+    sender: PeerStateDto,
     #[b(3)]
     ops: Vec<&'a ByteSlice>,
     #[n(4)]
@@ -47,7 +47,7 @@ struct EchoDto(#[n(0)] u64, #[n(1)] u64);
 
 #[derive(Encode, Decode)]
 #[cbor(map)]
-struct StatementDto {
+struct PeerStateDto {
     #[n(0)]
     node: NodeId,
     #[n(1)]
@@ -105,7 +105,7 @@ struct ProtocolDto(#[n(0)] u32, #[n(1)] u32);
 #[cbor(map)]
 pub(super) struct PushAnswerDto<'a> {
     #[n(0)]
-    receiver: StatementDto,
+    receiver: PeerStateDto,
     #[b(1)]
     implied: List<'a, Dot>,
     #[b(2)]
@@ -188,7 +188,7 @@ pub(super) fn write_push<'a>(push: &'a Push, ops: &'a [impl AsRef<[u8]>]) -> Pus
     PushDto {
         cluster: &push.cluster,
         to: push.to,
-        sender: write_statement(&push.sender),
+        sender: write_peer_state(&push.sender),
         ops: ops.iter().map(|op| op.as_ref().into()).collect(),
         echo: push.echo.map(|Echo { boot, number }| EchoDto(boot, number)),
     }
@@ -199,7 +199,7 @@ pub(super) fn read_push(what: &'static str, dto: PushDto<'_>) -> Result<Push, Fo
     Ok(Push {
         cluster: dto.cluster.into(),
         to: dto.to,
-        sender: read_statement(what, dto.sender)?,
+        sender: read_peer_state(what, dto.sender)?,
         ops: ops.collect::<Result<_, _>>()?,
         echo: dto.echo.map(|EchoDto(boot, number)| Echo { boot, number }),
     })
@@ -207,7 +207,7 @@ pub(super) fn read_push(what: &'static str, dto: PushDto<'_>) -> Result<Push, Fo
 
 pub(super) fn write_answer(answer: &PushAnswer) -> PushAnswerDto<'_> {
     PushAnswerDto {
-        receiver: write_statement(&answer.receiver),
+        receiver: write_peer_state(&answer.receiver),
         implied: List::Borrowed(&answer.implied),
         missing: List::Borrowed(&answer.missing),
         redundant: answer.redundant,
@@ -217,7 +217,7 @@ pub(super) fn write_answer(answer: &PushAnswer) -> PushAnswerDto<'_> {
 
 pub(super) fn read_answer(what: &'static str, dto: PushAnswerDto<'_>) -> Result<PushAnswer, FormatError> {
     Ok(PushAnswer {
-        receiver: read_statement(what, dto.receiver)?,
+        receiver: read_peer_state(what, dto.receiver)?,
         implied: dto::check_dots(what, dto.implied.into_vec())?,
         missing: dto::check_dots(what, dto.missing.into_vec())?,
         redundant: dto.redundant,
@@ -225,35 +225,35 @@ pub(super) fn read_answer(what: &'static str, dto: PushAnswerDto<'_>) -> Result<
     })
 }
 
-fn write_statement(statement: &Statement) -> StatementDto {
-    StatementDto {
-        node: statement.node,
-        boot: statement.boot,
-        number: statement.number,
-        vector: dto::write_vector(&statement.vector),
-        protocol: ProtocolDto(statement.protocol.oldest, statement.protocol.newest),
-        wants_state: statement.wants_state,
-        clock: statement.clock,
-        is_full: statement.is_full,
-        synced: statement.synced.as_ref().map(dto::write_vector),
-        caches: Some(statement.caches.databases.0).filter(|bits| *bits != 0),
-        max_cache_bytes: Some(statement.caches.max_bytes).filter(|bytes| *bytes != 0),
-        holds_cache_writes: statement.cache_capacity != CacheCapacity::Free,
-        refuses_cache_writes: statement.cache_capacity == CacheCapacity::Exhausted,
-        wants_sync: statement.wants_sync,
-        confirmed_time: statement.confirmed_time,
-        removed: statement.removed.clone(),
-        incarnation: statement.incarnation.map(|incarnation| incarnation.0),
-        sessions: Some(statement.sessions.0).filter(|bits| *bits != 0),
-        is_loading: statement.is_loading,
-        is_receiving_state: statement.is_receiving_state,
-        cluster_id: statement.cluster_id,
-        without_cluster_id: statement.without_cluster_id.clone(),
+fn write_peer_state(peer_state: &PeerState) -> PeerStateDto {
+    PeerStateDto {
+        node: peer_state.node,
+        boot: peer_state.boot,
+        number: peer_state.number,
+        vector: dto::write_vector(&peer_state.vector),
+        protocol: ProtocolDto(peer_state.protocol.oldest, peer_state.protocol.newest),
+        wants_state: peer_state.wants_state,
+        clock: peer_state.clock,
+        is_full: peer_state.is_full,
+        synced: peer_state.synced.as_ref().map(dto::write_vector),
+        caches: Some(peer_state.caches.databases.0).filter(|bits| *bits != 0),
+        max_cache_bytes: Some(peer_state.caches.max_bytes).filter(|bytes| *bytes != 0),
+        holds_cache_writes: peer_state.cache_capacity != CacheCapacity::Free,
+        refuses_cache_writes: peer_state.cache_capacity == CacheCapacity::Exhausted,
+        wants_sync: peer_state.wants_sync,
+        confirmed_time: peer_state.confirmed_time,
+        removed: peer_state.removed.clone(),
+        incarnation: peer_state.incarnation.map(|incarnation| incarnation.0),
+        sessions: Some(peer_state.sessions.0).filter(|bits| *bits != 0),
+        is_loading: peer_state.is_loading,
+        is_receiving_state: peer_state.is_receiving_state,
+        cluster_id: peer_state.cluster_id,
+        without_cluster_id: peer_state.without_cluster_id.clone(),
     }
 }
 
-fn read_statement(what: &'static str, dto: StatementDto) -> Result<Statement, FormatError> {
-    let StatementDto { node, protocol: ProtocolDto(oldest, newest), .. } = dto;
+fn read_peer_state(what: &'static str, dto: PeerStateDto) -> Result<PeerState, FormatError> {
+    let PeerStateDto { node, protocol: ProtocolDto(oldest, newest), .. } = dto;
     let protocol = Protocol { oldest, newest };
     if protocol.oldest > protocol.newest {
         return Err(FormatError::malformed(what, "its oldest version of the protocol is newer than its newest"));
@@ -261,7 +261,7 @@ fn read_statement(what: &'static str, dto: StatementDto) -> Result<Statement, Fo
     if !protocol.meets(Protocol::OWN) {
         return Err(FormatError::Protocol { node, found: protocol });
     }
-    Ok(Statement {
+    Ok(PeerState {
         node,
         boot: dto.boot,
         number: dto.number,

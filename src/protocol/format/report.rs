@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use minicbor::{Decode, Encode};
 
-use super::group::reports::{ApartWrites, GroupStatus};
+use super::group::reports::{GroupStatus, WritesWithoutQuorum};
 use super::role::OrderedSettings;
 use super::{FormatError, dto};
 use crate::causality::Dot;
@@ -112,7 +112,7 @@ pub struct NodeReport {
     pub group: Option<GroupStatus>,
     /// `None` if the node has not written apart since its start.
     #[n(23)]
-    pub apart: Option<ApartWrites>,
+    pub without_quorum: Option<WritesWithoutQuorum>,
     /// `None` if the node's settings name no cache database.
     #[n(24)]
     pub cache: Option<CacheReport>,
@@ -333,7 +333,7 @@ pub struct LinkReport {
     pub address: String,
     /// Since when the peer does not answer.
     #[n(2)]
-    pub away_since_ms: Option<u64>,
+    pub unreachable_since_ms: Option<u64>,
     /// A sentence that says why the peer does not answer, or can't get the ops that it lacks.
     #[n(3)]
     pub why: Option<String>,

@@ -10,7 +10,7 @@
 //!        |------------------------------- applied -------------------------------|
 //! ```
 //!
-//! A [`Statement`](super::Statement) has both version vectors. Links push by the applied one. A [`LinkView`](super::LinkView) shows
+//! A [`PeerState`](super::PeerState) has both version vectors. Links push by the applied one. A [`LinkView`](super::LinkView) shows
 //! only the synced one, so acknowledgements, drains and trims never count on an op that a peer may lose. While a client waits for
 //! peers, pushes ask for a sync.
 

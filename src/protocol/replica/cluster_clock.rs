@@ -13,7 +13,7 @@
 
 use super::effect::{LinkId, MonoMs, Now};
 use super::members::majority;
-use super::message::Statement;
+use super::message::PeerState;
 use crate::causality::WallMs;
 
 /// Wall clocks agree if they differ by at most this much.
@@ -64,8 +64,8 @@ pub(super) struct PeerTimes {
 }
 
 impl PeerTimes {
-    pub(super) fn of(statement: &Statement) -> Self {
-        Self { wall: statement.clock, confirmed: statement.confirmed_time }
+    pub(super) fn of(peer_state: &PeerState) -> Self {
+        Self { wall: peer_state.clock, confirmed: peer_state.confirmed_time }
     }
 }
 

@@ -14,7 +14,7 @@ use minicbor::{Decode, Encode};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Replica;
-use super::message::{Rejection, Statement};
+use super::message::{PeerState, Rejection};
 use crate::causality::{Dot, NodeId};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -53,23 +53,23 @@ pub struct ForeignCluster {
 
 impl Replica {
     /// Checks that a statement comes from this node's cluster.
-    pub(super) fn is_of_own_cluster(&self, peer: &Statement) -> bool {
-        if let (Some(own), Some(theirs)) = (self.statements.cluster_id, peer.cluster_id) {
+    pub(super) fn is_of_own_cluster(&self, peer: &PeerState) -> bool {
+        if let (Some(own), Some(theirs)) = (self.own_state.cluster_id, peer.cluster_id) {
             return own == theirs;
         }
         let Some(WithoutClusterId { restored_ops, .. }) = &peer.without_cluster_id else { return true };
         // A loading node may have only the writes of its own clients. The peer is then its best source, unless another one has the data.
-        let is_source = |other: &Statement| other.node != peer.node && !other.is_loading && other.cluster_id.is_some();
-        let has_history = match self.statements.is_loading {
-            true => self.links.answering_statements().any(is_source),
+        let is_source = |other: &PeerState| other.node != peer.node && !other.is_loading && other.cluster_id.is_some();
+        let has_history = match self.own_state.is_loading {
+            true => self.links.answering_peer_states().any(is_source),
             false => !self.log.staged().vector.is_empty(),
         };
         !has_history || restored_ops.is_empty() || restored_ops.iter().any(|dot| self.log.has_staged(*dot))
     }
 
-    pub(super) fn check_cluster_of_push(&mut self, sender: &Statement) -> Result<(), Rejection> {
+    pub(super) fn check_cluster_of_push(&mut self, sender: &PeerState) -> Result<(), Rejection> {
         if !self.is_of_own_cluster(sender) {
-            return Err(Rejection::OtherCluster(ForeignCluster { id: self.statements.cluster_id }));
+            return Err(Rejection::OtherCluster(ForeignCluster { id: self.own_state.cluster_id }));
         }
         if !self.options.is_restored {
             self.adopt_cluster_id(sender.cluster_id);
@@ -78,17 +78,17 @@ impl Replica {
     }
 
     pub(super) fn adopt_cluster_id(&mut self, id: Option<ClusterId>) {
-        self.statements.cluster_id = self.statements.cluster_id.or(id);
+        self.own_state.cluster_id = self.own_state.cluster_id.or(id);
     }
 
     /// Whether it is this node's turn to make the cluster's id.
     pub(super) fn makes_cluster_id(&self) -> bool {
-        if self.statements.cluster_id.is_some() {
+        if self.own_state.cluster_id.is_some() {
             return false;
         }
-        let members = &self.statements.without_cluster_id.members;
-        let agrees = |peer: &Statement| peer.without_cluster_id.as_ref().is_some_and(|peer| peer.members == *members);
+        let members = &self.own_state.without_cluster_id.members;
+        let agrees = |peer: &PeerState| peer.without_cluster_id.as_ref().is_some_and(|peer| peer.members == *members);
         members.first() == Some(&self.options.node)
-            && self.links.current_statements(self.now.mono).all(|peer| peer.is_some_and(agrees))
+            && self.links.current_peer_states(self.now.mono).all(|peer| peer.is_some_and(agrees))
     }
 }

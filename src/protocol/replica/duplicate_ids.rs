@@ -17,7 +17,7 @@
 use std::collections::BTreeMap;
 
 use super::effect::{Effect, MonoMs, Now};
-use super::message::{Echo, Statement};
+use super::message::{Echo, PeerState};
 use crate::causality::{NodeId, WallMs};
 
 /// How long a process counts as alive after it was last proven to be.
@@ -67,12 +67,12 @@ impl DuplicateIds {
     }
 
     /// Whether a statement comes from another process with this node's id.
-    pub(super) fn is_duplicate(&self, statement: &Statement) -> bool {
-        statement.node == self.node && statement.boot != self.boot
+    pub(super) fn is_duplicate(&self, peer_state: &PeerState) -> bool {
+        peer_state.node == self.node && peer_state.boot != self.boot
     }
 
-    /// Records a push. `statements`: how many this node has made.
-    fn hear(&mut self, now: MonoMs, sender: &Statement, echoed: u64, statements: u64) {
+    /// Records a push. `peer_state_count`: how many this node has made.
+    fn hear(&mut self, now: MonoMs, sender: &PeerState, echoed: u64, peer_state_count: u64) {
         if !self.processes.contains_key(&sender.node) && self.processes.len() == MAX_NODES {
             let last_heard = |processes: &Vec<HeardProcess>| processes.iter().map(|process| process.heard).max();
             let oldest =
@@ -91,7 +91,13 @@ impl DuplicateIds {
             let oldest = (0..processes.len()).min_by_key(|index| processes[*index].heard).expect("there are some");
             processes.remove(oldest);
         }
-        processes.push(HeardProcess { boot: sender.boot, first_contact: statements, echoed, alive: now, heard: now });
+        processes.push(HeardProcess {
+            boot: sender.boot,
+            first_contact: peer_state_count,
+            echoed,
+            alive: now,
+            heard: now,
+        });
     }
 
     /// Returns when another process with this process's id was last proven to be alive, if both were alive at the same
@@ -124,19 +130,19 @@ impl DuplicateIds {
     pub(super) fn note_push(
         &mut self,
         now: Now,
-        sender: &Statement,
+        sender: &PeerState,
         echo: Option<Echo>,
-        statements: u64,
+        peer_state_count: u64,
         effects: &mut Vec<Effect>,
     ) -> Option<u64> {
-        let Statement { node, boot, .. } = *sender;
+        let PeerState { node, boot, .. } = *sender;
         if boot == self.boot {
             // The address of a peer leads to this node itself.
             return None;
         }
         // An echo of an earlier process of this node proves nothing.
         let echoed = echo.filter(|echo| echo.boot == self.boot).map_or(0, |echo| echo.number);
-        self.hear(now.mono, sender, echoed, statements);
+        self.hear(now.mono, sender, echoed, peer_state_count);
         if node == self.node {
             // The sender echoed a statement of this process, so both were alive at once. The answer shows the sender its
             // own id.
@@ -151,7 +157,7 @@ impl DuplicateIds {
     }
 
     /// An unexpected node answered a push of this node. If it has this node's id, it is another process.
-    pub(super) fn note_unexpected_answer(&mut self, now: Now, answering: &Statement, effects: &mut Vec<Effect>) {
+    pub(super) fn note_unexpected_answer(&mut self, now: Now, answering: &PeerState, effects: &mut Vec<Effect>) {
         if self.is_duplicate(answering) {
             self.claim(now, self.node, now.mono, effects);
         }

@@ -159,7 +159,7 @@ pub enum Effect {
     /// accepted.
     UnknownMember { node: NodeId },
     /// A peer has popped an element that this node had popped too. Reported each time.
-    DoublePop { key: Key },
+    DuplicateDelivery { key: Key },
     /// A write of a peer has revealed a [lost update](super::statistics). Reported each time.
     LostUpdate { key: Key },
     /// This node has removed more incremented elements of a key than one op can [give resets](crate::types::RemovalBudgets).
@@ -500,11 +500,11 @@ impl Visible {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerChange {
     /// The peer stopped answering.
-    Away,
+    Unreachable,
     /// The peer answers again.
     Back {
         /// For how long the peer did not answer, in milliseconds.
-        away_ms: u64,
+        unreachable_ms: u64,
         /// How many of the ops visible on this node the peer lacks.
         lacks: u64,
     },
@@ -586,10 +586,10 @@ pub struct View {
     pub stale_writes: u64,
     /// How many messages this node has dropped since the start, because they came too late.
     pub late_messages: u64,
-    /// How many [double pops](super::double_pops) this node has noticed since the start.
-    pub double_pops: u64,
+    /// How many [double pops](super::duplicate_deliveries) this node has noticed since the start.
+    pub duplicate_deliveries: u64,
     /// How many entries of streams this node has seen a consumer group deliver twice, since the start.
-    pub double_deliveries: u64,
+    pub duplicate_stream_deliveries: u64,
     /// How many [lost updates](super::statistics) this node has noticed since the start.
     pub lost_updates: u64,
     /// How many entries of streams have arrived after one with a greater id, since the start.
@@ -621,7 +621,7 @@ pub struct LinkView {
     /// The peer's id, if it is known.
     pub node: Option<NodeId>,
     /// Since when the peer does not answer; `None` if it answers.
-    pub away_since: Option<WallMs>,
+    pub unreachable_since: Option<WallMs>,
     /// When the peer last answered or pushed.
     pub heard: Option<WallMs>,
     pub contact: PeerContact,
@@ -638,7 +638,7 @@ pub struct LinkView {
     pub protocol: Option<Protocol>,
     /// Whether the peer's newest statement asks for a state.
     pub wants_state: bool,
-    /// See [`Statement::is_receiving_state`](super::Statement::is_receiving_state).
+    /// See [`PeerState::is_receiving_state`](super::PeerState::is_receiving_state).
     pub is_receiving_state: bool,
     /// The cache settings that the peer last reported; `None` if it has reported none, or may have got other settings since.
     pub caches: Option<CacheSettings>,

@@ -21,7 +21,7 @@ use super::Replica;
 use super::effect::{MonoMs, OpRange, View};
 use super::log::LogState;
 use super::members::majority;
-use super::message::{Echo, Statement};
+use super::message::{Echo, PeerState};
 use crate::causality::{Dot, WallMs};
 
 /// How much older than the interval of digests the horizon of a healthy peer may be. A peer aborts a stalled push after 2 s.
@@ -47,7 +47,7 @@ pub enum PeerFlow {
     Sending,
     /// The peer answers, but does not send what this node lacks: it can't reach this node, or does not list it.
     Stalled,
-    Away,
+    Unreachable,
     /// This node has not tried the peer lately, as after a start or a freeze.
     Unknown,
 }
@@ -82,7 +82,7 @@ impl PeerContact {
         } else if may_send && is_within(self.pushed, SILENCE_MS) {
             PeerFlow::Sending
         } else if is_within(self.failed, 2 * SILENCE_MS) {
-            PeerFlow::Away
+            PeerFlow::Unreachable
         } else if is_within(self.answered, self.interval_ms + SILENCE_MS) {
             PeerFlow::Stalled
         } else {
@@ -128,8 +128,8 @@ impl Replica {
 
 /// A statement with ops that this node lacks.
 #[derive(Clone, Debug)]
-struct AwaitedStatement {
-    statement: Statement,
+struct AwaitedPeerState {
+    peer_state: PeerState,
     /// The peer made the statement at this moment, or later.
     asked: MonoMs,
     arrived: MonoMs,
@@ -140,9 +140,9 @@ struct AwaitedStatement {
 pub(super) struct PeerHorizon {
     pub(super) reached: Option<MonoMs>,
     /// The newest statement whose ops have all arrived at this node.
-    pub(super) received: Option<Statement>,
+    pub(super) received: Option<PeerState>,
     /// Newer statements don't replace it: under load, the newest is always ahead of this node.
-    awaited: Option<AwaitedStatement>,
+    awaited: Option<AwaitedPeerState>,
     /// The last moment of which this node knows that the peer has received the ops that this node had written by then.
     delivered: Option<MonoMs>,
     /// The next value of `delivered`, and this node's last op at that moment.
@@ -227,15 +227,15 @@ impl PeerHorizon {
     }
 
     /// Takes a statement that the peer made at the moment `asked`, or later.
-    pub(super) fn note_statement(&mut self, asked: MonoMs, now: MonoMs, statement: &Statement, log: &LogState) {
-        if has_all(log, statement) {
+    pub(super) fn note_peer_state(&mut self, asked: MonoMs, now: MonoMs, peer_state: &PeerState, log: &LogState) {
+        if has_all(log, peer_state) {
             self.awaited = None;
-            return self.reach(asked, statement.clone());
+            return self.reach(asked, peer_state.clone());
         }
         self.check_awaited(log);
         // A restarted peer may have lost the awaited ops.
-        if self.awaited.as_ref().is_none_or(|awaited| awaited.statement.boot != statement.boot) {
-            self.awaited = Some(AwaitedStatement { statement: statement.clone(), asked, arrived: now });
+        if self.awaited.as_ref().is_none_or(|awaited| awaited.peer_state.boot != peer_state.boot) {
+            self.awaited = Some(AwaitedPeerState { peer_state: peer_state.clone(), asked, arrived: now });
         }
     }
 
@@ -248,21 +248,21 @@ impl PeerHorizon {
     }
 
     fn check_awaited(&mut self, log: &LogState) {
-        if let Some(awaited) = self.awaited.take_if(|awaited| has_all(log, &awaited.statement)) {
-            self.reach(awaited.asked, awaited.statement);
+        if let Some(awaited) = self.awaited.take_if(|awaited| has_all(log, &awaited.peer_state)) {
+            self.reach(awaited.asked, awaited.peer_state);
         }
     }
 
-    fn reach(&mut self, moment: MonoMs, statement: Statement) {
+    fn reach(&mut self, moment: MonoMs, peer_state: PeerState) {
         self.reached = self.reached.max(Some(moment));
         // Answers come in the order of their pushes. If a push has overtaken another, the later answer has the older statement.
-        let is_newer = |known: &Statement| known.boot == statement.boot && known.number > statement.number;
+        let is_newer = |known: &PeerState| known.boot == peer_state.boot && known.number > peer_state.number;
         if !self.received.as_ref().is_some_and(is_newer) {
-            self.received = Some(statement);
+            self.received = Some(peer_state);
         }
     }
 }
 
-fn has_all(log: &LogState, statement: &Statement) -> bool {
-    log.ancestry().includes(&log.applied().vector, &statement.vector)
+fn has_all(log: &LogState, peer_state: &PeerState) -> bool {
+    log.ancestry().includes(&log.applied().vector, &peer_state.vector)
 }

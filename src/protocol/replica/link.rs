@@ -17,7 +17,7 @@ use super::cluster_id::ForeignCluster;
 use super::effect::{Effect, LinkId, LinkView, MonoMs, Now, OpRange, SendOrder};
 use super::horizon::{PeerContact, PeerFlow, PeerHorizon};
 use super::log::LogState;
-use super::message::{Echo, Push, Statement};
+use super::message::{Echo, PeerState, Push};
 use super::peer_progress::{self, PeerProgress};
 use super::window::{BEAT_MS, HURRY_MS, InFlight, PushPayload, SendWindow};
 use super::{ReplicaOptions, TICK_MS};
@@ -91,7 +91,7 @@ struct Link {
     /// The next time at which there may be something to send. Events that may change this reset it.
     due: MonoMs,
     /// Since when the peer is away. A single quick failure does not count.
-    away: Option<Now>,
+    unreachable: Option<Now>,
     heard: Option<WallMs>,
     /// Set if the last attempt has found a node of another cluster at the peer's address.
     foreign: Option<ForeignCluster>,
@@ -132,24 +132,24 @@ enum LinkAction {
 impl Link {
     fn view(&self, contact: PeerContact) -> LinkView {
         let progress = self.progress.as_ref();
-        let statement = progress.map(|progress| &progress.statement);
+        let peer_state = progress.map(|progress| &progress.peer_state);
         // The peer may have the implied ops only through an incarnation that it has not synced, so the view leaves them out.
         let implied = progress.filter(|_| !self.has_unsynced_ops()).map(|progress| progress.implied.clone());
         LinkView {
             node: self.node,
-            away_since: self.away.map(|since| since.wall),
+            unreachable_since: self.unreachable.map(|since| since.wall),
             heard: self.heard,
             foreign: self.foreign,
             contact,
             has_answered: progress.is_some_and(|progress| progress.answered),
-            vector: statement.map(|statement| statement.synced.as_ref().unwrap_or(&statement.vector).clone()),
+            vector: peer_state.map(|peer_state| peer_state.synced.as_ref().unwrap_or(&peer_state.vector).clone()),
             implied: implied.unwrap_or_default(),
-            protocol: statement.map(|statement| statement.protocol),
+            protocol: peer_state.map(|peer_state| peer_state.protocol),
             wants_state: self.wants_state(),
-            is_receiving_state: statement.is_some_and(|statement| statement.is_receiving_state),
+            is_receiving_state: peer_state.is_some_and(|peer_state| peer_state.is_receiving_state),
             caches: self.caches,
             sessions: self.sessions,
-            cache_capacity: statement.map(|statement| statement.cache_capacity).unwrap_or_default(),
+            cache_capacity: peer_state.map(|peer_state| peer_state.cache_capacity).unwrap_or_default(),
         }
     }
 
@@ -158,7 +158,7 @@ impl Link {
     }
 
     fn has_unsynced_ops(&self) -> bool {
-        self.progress.as_ref().is_some_and(|progress| progress.statement.synced.is_some())
+        self.progress.as_ref().is_some_and(|progress| progress.peer_state.synced.is_some())
     }
 
     fn lacks(&mut self, log: &LogState) -> Arc<[OpRange]> {
@@ -167,32 +167,34 @@ impl Link {
             .map_or_else(Default::default, |progress| progress.lacks(&log.applied().vector, log.ancestry()))
     }
 
-    /// Whether `statement` is newer than the known one. A statement of an earlier boot counts only in an answer,
+    /// Whether `peer_state` is newer than the known one. A statement of an earlier boot counts only in an answer,
     /// because only an answer proves which process is at the peer's address.
-    fn is_newer(&self, statement: &Statement, answers: bool) -> bool {
+    fn is_newer(&self, peer_state: &PeerState, answers: bool) -> bool {
         match &self.progress {
-            Some(progress) if progress.statement.boot == statement.boot => progress.statement.number < statement.number,
-            _ => answers || !self.old_boots.contains(&statement.boot),
+            Some(progress) if progress.peer_state.boot == peer_state.boot => {
+                progress.peer_state.number < peer_state.number
+            }
+            _ => answers || !self.old_boots.contains(&peer_state.boot),
         }
     }
 
     /// Replaces the peer's statement with a newer one. `implied` lists ops that the peer has although its vector omits
     /// them, because a later incarnation includes them. Earlier lists of the same boot stay valid.
-    fn replace_progress(&mut self, statement: Statement, implied: Option<Vec<Dot>>, ancestry: &Ancestry) {
+    fn replace_progress(&mut self, peer_state: PeerState, implied: Option<Vec<Dot>>, ancestry: &Ancestry) {
         let mut answered = implied.is_some();
         let mut implied = implied.unwrap_or_default();
-        if let Some(old) = self.progress.take_if(|old| old.statement.boot == statement.boot) {
+        if let Some(old) = self.progress.take_if(|old| old.peer_state.boot == peer_state.boot) {
             answered |= old.answered;
             let newer: BTreeSet<Origin> = implied.iter().map(|dot| dot.origin).collect();
             implied.extend(old.implied.into_iter().filter(|dot| !newer.contains(&dot.origin)));
             // Drop the dots that the vector covers through the known ancestry.
-            implied.retain(|dot| !ancestry.covers(&statement.vector, *dot));
+            implied.retain(|dot| !ancestry.covers(&peer_state.vector, *dot));
         }
-        let boot = statement.boot;
+        let boot = peer_state.boot;
         // If a statement is still there, it belongs to another boot: the peer has restarted.
-        if let Some(old) = self.progress.replace(PeerProgress::new(statement, implied, answered)) {
+        if let Some(old) = self.progress.replace(PeerProgress::new(peer_state, implied, answered)) {
             self.old_boots.retain(|old| *old != boot);
-            self.old_boots.push_back(old.statement.boot);
+            self.old_boots.push_back(old.peer_state.boot);
             if self.old_boots.len() > MAX_OLD_BOOTS {
                 self.old_boots.pop_front();
             }
@@ -228,7 +230,7 @@ impl Link {
     }
 
     fn wants_state(&self) -> bool {
-        self.progress.as_ref().is_some_and(|progress| progress.statement.wants_state)
+        self.progress.as_ref().is_some_and(|progress| progress.peer_state.wants_state)
     }
 
     /// Returns the lacking ops that this node must send: its own, and those that it forwards.
@@ -310,21 +312,24 @@ impl Links {
     }
 
     /// Iterates over the newest statement of each peer that was heard.
-    pub(super) fn statements(&self) -> impl Iterator<Item = &Statement> {
-        self.links.iter().filter_map(|link| Some(&link.progress.as_ref()?.statement))
+    pub(super) fn peer_states(&self) -> impl Iterator<Item = &PeerState> {
+        self.links.iter().filter_map(|link| Some(&link.progress.as_ref()?.peer_state))
     }
 
-    /// Like [`statements`](Self::statements), without the peers that are away.
-    pub(super) fn answering_statements(&self) -> impl Iterator<Item = &Statement> {
-        self.links.iter().filter(|link| link.away.is_none()).filter_map(|link| Some(&link.progress.as_ref()?.statement))
+    /// Like [`peer_states`](Self::peer_states), without the peers that are away.
+    pub(super) fn answering_peer_states(&self) -> impl Iterator<Item = &PeerState> {
+        self.links
+            .iter()
+            .filter(|link| link.unreachable.is_none())
+            .filter_map(|link| Some(&link.progress.as_ref()?.peer_state))
     }
 
     /// Iterates over the peers. For each one that is [current](PeerFlow::Current), yields the newest statement whose ops this node has.
-    pub(super) fn current_statements(&self, now: MonoMs) -> impl Iterator<Item = Option<&Statement>> {
+    pub(super) fn current_peer_states(&self, now: MonoMs) -> impl Iterator<Item = Option<&PeerState>> {
         let period_ms = self.digest_period_ms();
         self.links.iter().map(move |link| {
             let is_current = link.horizon.contact(period_ms, MonoMs(0)).flow(now) == PeerFlow::Current;
-            link.horizon.received.as_ref().filter(|_| is_current && link.away.is_none())
+            link.horizon.received.as_ref().filter(|_| is_current && link.unreachable.is_none())
         })
     }
 
@@ -399,15 +404,15 @@ impl Links {
         now: MonoMs,
         log: &LogState,
         is_damaged: bool,
-        mut statement: impl FnMut() -> Statement,
+        mut peer_state: impl FnMut() -> PeerState,
         effects: &mut Vec<Effect>,
     ) {
         for index in 0..self.links.len() {
             let id = LinkId(index);
             while self.links[index].due <= now {
                 match self.next(id, now, log, is_damaged) {
-                    LinkAction::Send(ops) => effects.push(self.send(id, now, ops, false, statement())),
-                    LinkAction::State(ops) => effects.push(self.send(id, now, ops, true, statement())),
+                    LinkAction::Send(ops) => effects.push(self.send(id, now, ops, false, peer_state())),
+                    LinkAction::State(ops) => effects.push(self.send(id, now, ops, true, peer_state())),
                     LinkAction::Wait(until) => self.links[index].due = until,
                 }
             }
@@ -486,7 +491,7 @@ impl Links {
         self.options.digest_interval_ms * answering.max(share) as u64 / share as u64
     }
 
-    fn send(&mut self, id: LinkId, now: MonoMs, ops: Vec<OpRange>, state: bool, sender: Statement) -> Effect {
+    fn send(&mut self, id: LinkId, now: MonoMs, ops: Vec<OpRange>, state: bool, sender: PeerState) -> Effect {
         let link = &mut self.links[id.0];
         let probe = link.failures > 0 || (ops.is_empty() && !state);
         let payload = match (state, probe) {
@@ -497,7 +502,7 @@ impl Links {
         link.window.send(now, payload, ops.clone(), link.failures);
         let is_hurried = self.hurried.is_some_and(|at| now.0 < at.0 + self.options.digest_interval_ms);
         link.has_asked_for_sync = (link.is_asked || is_hurried) && link.has_caches();
-        let sender = Statement { wants_sync: link.has_asked_for_sync, ..sender };
+        let sender = PeerState { wants_sync: link.has_asked_for_sync, ..sender };
         link.is_asked = false;
         link.in_state_transfer = state || (link.in_state_transfer && probe);
         link.last_sent = Some(now);

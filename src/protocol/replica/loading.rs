@@ -13,18 +13,18 @@ use super::Replica;
 impl Replica {
     /// Call this when a peer has made a statement, or ops have become visible.
     pub(super) fn check_loading(&mut self) {
-        if !self.statements.is_loading {
+        if !self.own_state.is_loading {
             return;
         }
         let has_data = self.links.horizons().any(|peer| peer.received.as_ref().is_some_and(|peer| !peer.is_loading));
-        let has_all_peers = self.links.current_statements(self.now.mono).all(|peer| peer.is_some());
-        let is_first_start = has_all_peers && self.links.statements().all(|peer| peer.is_loading);
+        let has_all_peers = self.links.current_peer_states(self.now.mono).all(|peer| peer.is_some());
+        let is_first_start = has_all_peers && self.links.peer_states().all(|peer| peer.is_loading);
         if has_data || is_first_start {
             self.end_loading();
         }
     }
 
     pub(super) fn end_loading(&mut self) {
-        self.statements.is_loading = false;
+        self.own_state.is_loading = false;
     }
 }

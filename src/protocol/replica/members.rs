@@ -40,8 +40,8 @@ impl AgreedRemovals {
     pub(super) fn count_peers(&mut self, options: &ReplicaOptions, links: &Links) {
         let needed = majority(options.peers.len() + 1).max(2);
         for removed in &options.removed - &self.others {
-            let statements = links.statements().filter(|statement| statement.removed.contains(&removed));
-            let naming: BTreeSet<_> = statements.map(|statement| statement.node).chain([options.node]).collect();
+            let peer_states = links.peer_states().filter(|peer_state| peer_state.removed.contains(&removed));
+            let naming: BTreeSet<_> = peer_states.map(|peer_state| peer_state.node).chain([options.node]).collect();
             if naming.len() >= needed {
                 self.others.insert(removed);
             }

@@ -15,7 +15,7 @@ use crate::types::DatabaseSet;
 /// A node's message about its own state. Of two statements of one boot, the one with the higher `number` *replaces* the
 /// other. Statements are never merged, because the vector of a restored node goes back.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Statement {
+pub struct PeerState {
     pub node: NodeId,
     /// Random bits that identify this process among all starts of its node.
     pub boot: u64,
@@ -55,7 +55,7 @@ pub struct Statement {
     pub without_cluster_id: Option<WithoutClusterId>,
 }
 
-impl Statement {
+impl PeerState {
     /// Returns the statement of a healthy node of this release, without its clock.
     pub fn new(node: NodeId, boot: u64, number: u64, vector: VersionVector) -> Self {
         Self {
@@ -95,7 +95,7 @@ pub struct Push {
     pub cluster: Arc<str>,
     /// The intended receiver; `None` while the sender knows only the peer's address.
     pub to: Option<NodeId>,
-    pub sender: Statement,
+    pub sender: PeerState,
     pub ops: Vec<Arc<Op>>,
     /// Names the statement in the last answer that came from the receiver's address. It proves that the sender was
     /// alive after that statement was made.
@@ -113,7 +113,7 @@ pub struct Echo {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PushAnswer {
     /// The receiver's statement. It acknowledges all ops that its vector includes.
-    pub receiver: Statement,
+    pub receiver: PeerState,
     /// For each origin in the push that the receiver's vector does not list but implies: the last op that the receiver
     /// has. The sender may not know the ancestry that implies them.
     pub implied: Vec<Dot>,

@@ -27,7 +27,7 @@
 //!
 //! # Push only
 //!
-//! Ops travel only in a [`Push`], to the peer's own address. An answer says what the receiver holds ([`Statement`]) and
+//! Ops travel only in a [`Push`], to the peer's own address. An answer says what the receiver holds ([`PeerState`]) and
 //! never carries ops. So a node whose address is unreachable gets nothing, even if it can reach others.
 //!
 //! # Anti-entropy
@@ -111,7 +111,7 @@ mod cluster_id;
 mod deferred;
 mod delivery;
 mod dot_cache;
-mod double_pops;
+mod duplicate_deliveries;
 mod duplicate_ids;
 mod effect;
 mod horizon;
@@ -126,6 +126,7 @@ mod mixtures;
 mod op;
 mod overlay;
 mod own_ops;
+mod own_state;
 mod peer_progress;
 mod preload;
 mod preparation;
@@ -137,7 +138,6 @@ mod sessions;
 mod staged_keys;
 mod staging;
 mod state_transfer;
-mod statements;
 mod statistics;
 mod tentative;
 mod two_primaries;
@@ -169,18 +169,18 @@ use link::Links;
 use log::LogState;
 use members::UnknownMembers;
 pub use members::{AgreedRemovals, majority};
-pub use message::{Echo, Push, PushAnswer, Rejection, Statement};
+pub use message::{Echo, PeerState, Push, PushAnswer, Rejection};
 pub use op::{Op, Publication, RequestRecord, TraceContext};
 pub use overlay::{StagedRecords, StagedState};
 use own_ops::OwnOps;
+use own_state::OwnState;
 pub use protocol::{COMMON_OP_BYTES, Protocol};
 use receive::PendingAnswer;
 pub use removal::DiskShortage;
 use removal::RemovalState;
 pub use sessions::KeyEnding;
 use staged_keys::StagedKeys;
-pub use state_transfer::{IncomingState, InvalidState, LEAP, PeerState, StateMerge};
-use statements::OwnStatements;
+pub use state_transfer::{IncomingState, InvalidState, LEAP, StateMerge, TransferredState};
 use statistics::ReplicaStatistics;
 pub use tentative::{TentativeEntry, TentativeOp, TermWriter};
 pub use two_primaries::TwoPrimaries;
@@ -320,7 +320,7 @@ pub struct Replica {
     /// The keys that need a [clean-up](invalidation). It is empty between two inputs.
     stale_keys: BTreeSet<Key>,
     answers: VecDeque<PendingAnswer>,
-    statements: OwnStatements,
+    own_state: OwnState,
     links: Links,
     removal: RemovalState,
     unknown_members: UnknownMembers,
@@ -340,7 +340,7 @@ impl Replica {
             now: Now::default(),
             cluster_clock: ClusterClock::new(options.peers.len()),
             random: SplitMix64(seed.random),
-            statements: OwnStatements::new(&options, seed.boot, &log),
+            own_state: OwnState::new(&options, seed.boot, &log),
             own,
             log,
             keys: StagedKeys::new(options.dot_cache_bytes, seed),
@@ -390,7 +390,7 @@ impl Replica {
                 self.log.note_sync(synced);
                 self.answer_durable(&mut effects);
             }
-            Input::CacheCapacity(capacity) => self.statements.cache_capacity = capacity,
+            Input::CacheCapacity(capacity) => self.own_state.cache_capacity = capacity,
             Input::FoundSuspects(keys) => self.note_found_keys(keys, states),
             Input::Searched(suspects) => self.log.suspects_mut().remove(&suspects),
             Input::PersistFailed => self.persist_failed(&mut effects),
@@ -404,7 +404,7 @@ impl Replica {
             }
             Input::Installed(installed) => self.installed(*installed, states, &mut effects),
             Input::WantsState(wants) => {
-                self.statements.is_damaged = wants;
+                self.own_state.is_damaged = wants;
                 self.links.make_all_due();
             }
             Input::RoundTrip { link, took_ms } => self.links.note_round_trip(link, took_ms),
@@ -428,9 +428,9 @@ impl Replica {
     fn offer(&mut self, effects: &mut Vec<Effect>) {
         let now = self.now;
         self.duplicate_ids.expire(now.mono, effects);
-        let is_damaged = self.statements.is_damaged;
-        let statement = || self.statements.next(now, self.cluster_clock.time(), &self.log, &self.own, &self.deferred);
-        self.links.offer_all(now.mono, &self.log, is_damaged, statement, effects);
+        let is_damaged = self.own_state.is_damaged;
+        let peer_state = || self.own_state.next(now, self.cluster_clock.time(), &self.log, &self.own, &self.deferred);
+        self.links.offer_all(now.mono, &self.log, is_damaged, peer_state, effects);
     }
 
     fn answered(&mut self, link: LinkId, carried: &[Dot], answer: PushAnswer, effects: &mut Vec<Effect>) {
@@ -444,7 +444,7 @@ impl Replica {
             return self.links.send_failed(self.now, link, Some(rejection), self.random.next(), effects);
         }
         self.adopt_cluster_id(answer.receiver.cluster_id);
-        self.statements.without_cluster_id.members.insert(answer.receiver.node);
+        self.own_state.without_cluster_id.members.insert(answer.receiver.node);
         let times = PeerTimes::of(&answer.receiver);
         let duplicate_ms = answer.duplicate_ms;
         let sent = self.links.answered(self.now, link, carried, answer, &self.log, effects);
@@ -525,16 +525,16 @@ impl Replica {
             horizon: self.horizon(),
             removal_horizon: self.removal_horizon(),
             expiry_wait_ms: self.options.expiry_wait_ms,
-            is_loading: self.statements.is_loading,
-            cluster_id: self.statements.cluster_id,
+            is_loading: self.own_state.is_loading,
+            cluster_id: self.own_state.cluster_id,
             makes_cluster_id: self.makes_cluster_id(),
             stable_ops: self.stable_ops(),
             expired_keys: self.statistics.expired_keys,
             stale_keys: self.statistics.stale_keys,
             stale_writes: self.statistics.stale_writes,
             late_messages: self.statistics.late_messages,
-            double_pops: self.statistics.pops.count,
-            double_deliveries: self.statistics.pops.deliveries,
+            duplicate_deliveries: self.statistics.pops.count,
+            duplicate_stream_deliveries: self.statistics.pops.deliveries,
             late_entries: self.statistics.late_entries,
             lost_updates: self.statistics.lost_updates,
             two_primaries: self.statistics.ordered_ops.two_primaries.clone(),

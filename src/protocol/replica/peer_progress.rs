@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::effect::{LinkView, OpRange, View};
-use super::message::Statement;
+use super::message::PeerState;
 use crate::causality::{Ancestry, Dot, NodeId, Origin, VersionVector};
 
 /// The newest statement of a peer, with the ops that the peer reported as implied by it.
 #[derive(Clone, Debug)]
 pub(super) struct PeerProgress {
-    pub(super) statement: Statement,
+    pub(super) peer_state: PeerState,
     pub(super) implied: Vec<Dot>,
     /// Whether the peer has answered since it started. If so, `implied` is complete.
     pub(super) answered: bool,
@@ -28,8 +28,8 @@ struct MissingOps {
 }
 
 impl PeerProgress {
-    pub(super) fn new(statement: Statement, implied: Vec<Dot>, answered: bool) -> Self {
-        Self { statement, implied, answered, cached: None }
+    pub(super) fn new(peer_state: PeerState, implied: Vec<Dot>, answered: bool) -> Self {
+        Self { peer_state, implied, answered, cached: None }
     }
 
     /// Returns the nodes for which it is not clear yet what the peer lacks, because it has an incarnation of them that
@@ -37,7 +37,7 @@ impl PeerProgress {
     /// all earlier incarnations of such a node, perhaps a hundred thousand: wasted work after each start.
     pub(super) fn unclear(&self, vector: &VersionVector, ancestry: &Ancestry) -> BTreeSet<NodeId> {
         let is_new = |last: &Dot| ancestry.covered_up_to(vector, last.origin) == 0;
-        let new = self.statement.vector.entries().filter(|last| !self.answered && is_new(last));
+        let new = self.peer_state.vector.entries().filter(|last| !self.answered && is_new(last));
         new.map(|last| last.origin.node).collect()
     }
 
@@ -48,7 +48,7 @@ impl PeerProgress {
         if let Some(cached) = self.cached.as_ref().filter(is_of) {
             return cached.ranges.clone();
         }
-        let theirs = &self.statement.vector;
+        let theirs = &self.peer_state.vector;
         let unclear = self.unclear(vector, ancestry);
         let open = vector.above(theirs).filter(|last| !unclear.contains(&last.origin.node)).collect();
         let ranges: Arc<[OpRange]> = walk(theirs, &self.implied, open, ancestry).into();

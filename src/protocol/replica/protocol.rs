@@ -1,6 +1,6 @@
 //! The versions of the protocol that a node speaks, and the version that an op needs.
 //!
-//! Every [`Statement`](super::Statement) names its node's versions. A release speaks its own version and that of the release
+//! Every [`PeerState`](super::PeerState) names its node's versions. A release speaks its own version and that of the release
 //! before it, so a cluster can be upgraded node by node. Nodes without a common version refuse each other.
 //!
 //! A new field that older nodes skip needs no new version. Anything else that an older node would not understand comes

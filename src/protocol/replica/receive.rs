@@ -47,7 +47,7 @@ impl Replica {
             return;
         }
         let duplicate_ms =
-            self.duplicate_ids.note_push(self.now, &push.sender, push.echo, self.statements.count, effects);
+            self.duplicate_ids.note_push(self.now, &push.sender, push.echo, self.own_state.count, effects);
         let mut outcome = PushOutcome { sender: push.sender.vector.clone(), duplicate_ms, ..PushOutcome::default() };
         outcome.of_ops.extend(push.ops.iter().map(|op| op.dot.origin));
         outcome.of_ops.dedup();
@@ -60,7 +60,7 @@ impl Replica {
             self.links.note_sender(push.sender.caches);
             self.unknown_members.note(self.now.wall, sender, &self.links, effects);
         }
-        self.links.note_push_of_peer(self.now.mono, &push, self.statements.next_echo(), &self.log);
+        self.links.note_push_of_peer(self.now.mono, &push, self.own_state.next_echo(), &self.log);
         self.links.heard_from(self.now, push.sender, &self.log, &mut self.cluster_clock, effects);
         self.agreed_removals.count_peers(&self.options, &self.links);
         // Usually one effect for each op. Without this, the growing vector would be copied repeatedly.
@@ -198,7 +198,7 @@ impl Replica {
         let implied = named.into_iter().map(|origin| origin.dot(self.log.ancestry().covered_up_to(applied, origin)));
         let implied = implied.filter(|dot| dot.counter > 0).collect();
         PushAnswer {
-            receiver: self.statements.next(self.now, self.cluster_clock.time(), &self.log, &self.own, &self.deferred),
+            receiver: self.own_state.next(self.now, self.cluster_clock.time(), &self.log, &self.own, &self.deferred),
             implied,
             missing,
             redundant,

@@ -72,7 +72,7 @@ impl Replica {
         if now.since(std::mem::replace(&mut removal.reported, now)) > FREEZE_MS {
             removal.running_since = now;
         }
-        self.statements.disk_shortage = shortage;
+        self.own_state.disk_shortage = shortage;
     }
 
     /// Call this when the link and the clock have taken an answer.
@@ -97,7 +97,7 @@ impl Replica {
         let RemovalState { reported, running_since, .. } = self.removal;
         let wait_ms = self.options.expiry_wait_ms;
         let has_waited = reported.since(running_since.max(self.cluster_clock.time().steady_since)) >= wait_ms;
-        let is_low = self.statements.disk_shortage != DiskShortage::Nothing;
+        let is_low = self.own_state.disk_shortage != DiskShortage::Nothing;
         let is_forced = is_low && has_waited && !self.cluster_clock.is_disputed();
         is_forced.then(|| WallMs(self.cluster_clock.time().at(reported).0.saturating_sub(wait_ms)))
     }
@@ -121,9 +121,10 @@ impl PeerKnowledge for Replica {
 
     /// Returns `None` until, for each peer, this node has had all ops of one of that peer's statements.
     fn stable_ops(&self) -> Option<StableOps> {
-        let statements = self.links.horizons().map(|peer| peer.received.as_ref()).collect::<Option<Vec<_>>>()?;
-        let peers = statements.iter().map(|statement| statement.vector.clone()).collect();
-        let writers = statements.iter().filter_map(|statement| statement.origin()).chain(self.own.origin()).collect();
+        let peer_states = self.links.horizons().map(|peer| peer.received.as_ref()).collect::<Option<Vec<_>>>()?;
+        let peers = peer_states.iter().map(|peer_state| peer_state.vector.clone()).collect();
+        let writers =
+            peer_states.iter().filter_map(|peer_state| peer_state.origin()).chain(self.own.origin()).collect();
         Some(StableOps { peers, writers, ancestry: self.log.ancestry().clone() })
     }
 }

@@ -10,7 +10,7 @@
 //! transfer, and a `SET` or `HSET` whose value a client or a script has computed from a read.
 
 use super::apply::KeyBefore;
-use super::double_pops::DoublePops;
+use super::duplicate_deliveries::DuplicateDeliveries;
 use super::effect::Effect;
 use super::two_primaries::OrderedOps;
 use crate::causality::Dot;
@@ -29,7 +29,7 @@ pub(super) struct ReplicaStatistics {
     pub(super) late_messages: u64,
     pub(super) late_entries: u64,
     pub(super) lost_updates: u64,
-    pub(super) pops: DoublePops,
+    pub(super) pops: DuplicateDeliveries,
     pub(super) ordered_ops: OrderedOps,
 }
 

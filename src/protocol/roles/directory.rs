@@ -128,7 +128,7 @@ impl Announcer {
                     let is_undecided = report.primary.is_none() && report.last_primary.is_some();
                     report.named() == Some(view.own.node) || (has_referred && is_undecided)
                 }
-                PeerRole::Unasked | PeerRole::Away { .. } => has_referred,
+                PeerRole::Unasked | PeerRole::Unreachable { .. } => has_referred,
             };
             has_lost_one |= has_referred && !*refers;
         }
@@ -162,6 +162,6 @@ impl Announcer {
 
 fn listed(peer: &PeerRole) -> Option<ListedPeer> {
     let report = peer.last_report()?;
-    let is_down = matches!(peer, PeerRole::Away { .. });
+    let is_down = matches!(peer, PeerRole::Unreachable { .. });
     Some(ListedPeer { redis: report.address.clone()?, sentinel: report.sentinel.clone(), is_down })
 }

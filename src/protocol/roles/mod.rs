@@ -27,7 +27,7 @@ use directory::Announcer;
 pub use directory::{Directory, ListedPeer, Primary};
 
 use crate::causality::NodeId;
-use crate::format::group::reports::{GroupStatus, Standing, VoterReport};
+use crate::format::group::reports::{GroupState, GroupStatus, VoterReport};
 use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
 use crate::replica::{LinkId, MonoMs};
 
@@ -55,7 +55,7 @@ pub enum Fitness {
 #[derive(Clone, Debug)]
 enum PeerRole {
     Unasked,
-    Away { last: Option<RoleReport> },
+    Unreachable { last: Option<RoleReport> },
     Answered { report: RoleReport, round_trip: Duration },
 }
 
@@ -63,7 +63,7 @@ impl PeerRole {
     fn last_report(&self) -> Option<&RoleReport> {
         match self {
             Self::Unasked => None,
-            Self::Away { last } => last.as_ref(),
+            Self::Unreachable { last } => last.as_ref(),
             Self::Answered { report, .. } => Some(report),
         }
     }
@@ -81,7 +81,7 @@ impl RoleView {
     fn answers(&self) -> impl Iterator<Item = (&RoleReport, Duration)> {
         self.peers.iter().filter_map(|peer| match peer {
             PeerRole::Answered { report, round_trip } => Some((report, *round_trip)),
-            PeerRole::Unasked | PeerRole::Away { .. } => None,
+            PeerRole::Unasked | PeerRole::Unreachable { .. } => None,
         })
     }
 
@@ -148,8 +148,11 @@ impl RoleView {
 
 /// Whether the group, or the lack of it, decides which primary a node names.
 fn is_appointed(node: &RoleReport) -> bool {
-    let standing = node.voter.as_ref().map(|voter| voter.standing);
-    matches!(standing, Some(Standing::Searching | Standing::Led | Standing::CutOff | Standing::Apart))
+    let group_state = node.voter.as_ref().map(|voter| voter.group_state);
+    matches!(
+        group_state,
+        Some(GroupState::Searching | GroupState::Led | GroupState::Partitioned | GroupState::WithoutQuorum)
+    )
 }
 
 /// One node's state in the choice. Changes take effect at the next call of [`decide`](Self::decide).
@@ -194,7 +197,7 @@ impl RoleChoice {
     pub fn appoint(&mut self, report: VoterReport, status: &GroupStatus) {
         self.view.own.voter = Some(report);
         // A primary that is late for a second must not cost the Sentinel clients their connections.
-        if status.primary.is_some() || status.standing != Standing::Searching {
+        if status.primary.is_some() || status.group_state != GroupState::Searching {
             self.appointed = (status.primary, status.term);
         }
     }
@@ -210,7 +213,7 @@ impl RoleChoice {
                 self.note_demand(report.demand);
                 PeerRole::Answered { report, round_trip }
             }
-            _ => PeerRole::Away { last: self.view.peers[link.0].last_report().cloned() },
+            _ => PeerRole::Unreachable { last: self.view.peers[link.0].last_report().cloned() },
         };
     }
 

@@ -30,7 +30,7 @@ fn nodes_that_start_together_make_one_claim() {
 }
 
 #[test]
-fn primary_that_was_cut_off_or_frozen_does_not_take_the_role_back() {
+fn primary_that_was_partitioned_or_frozen_does_not_take_the_role_back() {
     for (mut network, size) in networks(&[2, 3, 5]) {
         if network.random.bool() {
             network.split(&[0]);

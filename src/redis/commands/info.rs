@@ -123,7 +123,7 @@ fn membership(node: &NodeHandle, text: &mut InfoText) {
     let peers: Vec<_> = peers.map(|(link, boot)| format!("{}={}", or_unknown(link.node), or_unknown(boot))).collect();
     let sync = if node.health().expects_older_writes() {
         "behind"
-    } else if !links.is_empty() && links.iter().all(|link| link.away_since.is_some()) {
+    } else if !links.is_empty() && links.iter().all(|link| link.unreachable_since.is_some()) {
         "cut-off"
     } else {
         "ok"

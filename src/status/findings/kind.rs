@@ -91,7 +91,7 @@ kinds! {
     ConcurrentOrderedWrites "concurrent-ordered-writes" Critical
         "An id, a lock or a job may have been given twice."
         "Check the keys that this finding names. To refuse writes without a majority, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 beside CAUSEWAY_REDIS_ORDERED on all nodes. If they have it, two groups have written: keep removed hosts from starting."
-    DoublePops "double-pops" Critical
+    DuplicateDeliveries "double-pops" Critical
         "Jobs may have run twice."
         "Keep queues in an ordered database, which is the default. To prevent this in a partition, too, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 beside CAUSEWAY_REDIS_ORDERED on all nodes."
     LostUpdates "lost-updates" Critical
@@ -148,13 +148,13 @@ kinds! {
     Unordered "unordered" Warning
         "Ids, locks and jobs can repeat."
         "Finish the upgrade, if one is under way. Otherwise give all nodes with a Redis port the same CAUSEWAY_REDIS_ORDERED."
-    WritingApart "writing-apart" Warning
+    WritingWithoutQuorum "writing-apart" Warning
         "Ids, locks and jobs can repeat."
         "Check the links and the disks of the nodes. If half of them or more are gone for good, follow docs/redis/recovery.md. To refuse such writes, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 beside CAUSEWAY_REDIS_ORDERED on all nodes."
     TwoPrimaries "two-primaries" Warning
         "Clients of different primaries can get the same id, lock or job."
         "Repair the links between these nodes. One primary then remains."
-    WroteApart "wrote-apart" Warning
+    WroteWithoutQuorum "wrote-apart" Warning
         "An id, a lock or a job may have been given twice."
         "Check the ids, locks and jobs from the time of the partition. To refuse writes without a majority, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 beside CAUSEWAY_REDIS_ORDERED on all nodes."
     HttpWriteToOrdered "http-write-to-ordered" Warning
@@ -218,10 +218,10 @@ impl FindingKind {
     /// members, so a remedy that could lead to that case gets a further sentence.
     pub(super) fn remedy_in(self, members: usize, needs_majority: bool) -> String {
         let condition = match self {
-            Self::WritingApart
-            | Self::WroteApart
+            Self::WritingWithoutQuorum
+            | Self::WroteWithoutQuorum
             | Self::ConcurrentOrderedWrites
-            | Self::DoublePops
+            | Self::DuplicateDeliveries
             | Self::LostUpdates
                 if members < 3 =>
             {

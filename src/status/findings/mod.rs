@@ -179,7 +179,7 @@ impl Inspector {
         for (link, report) in self.node.view().links.iter().zip(self.last_reports()) {
             // A peer with a slow disk answers no push in time, so it counts as away. Its report is kept, because nothing else tells the cause.
             if let Some(report) = report
-                && (link.away_since.is_none() || waits_for_its_disk(&report.content))
+                && (link.unreachable_since.is_none() || waits_for_its_disk(&report.content))
                 && link.node.is_some_and(|node| node.0 == report.content.node)
                 && report.at.elapsed() < MAX_REPORT_AGE
             {

@@ -1,7 +1,7 @@
 //! The symptoms that follow from the ordinary fields of a node report.
 
 use causeway_protocol::causality::WallMs;
-use causeway_protocol::format::group::reports::{GroupStatus, Standing};
+use causeway_protocol::format::group::reports::{GroupState, GroupStatus};
 use causeway_protocol::format::report::{LinkReport, NodeReport, Symptom};
 
 use super::FindingKind;
@@ -42,7 +42,7 @@ pub(super) fn symptoms(report: &NodeReport, made: WallMs) -> Vec<Symptom> {
 }
 
 fn lag(link: &LinkReport, made: WallMs) -> Option<Symptom> {
-    let has_other_finding = link.away_since_ms.is_some() || link.state_transfer.is_some();
+    let has_other_finding = link.unreachable_since_ms.is_some() || link.state_transfer.is_some();
     if has_other_finding || made.0.saturating_sub(link.oldest_waiting_ms?) <= MAX_LAG_MS {
         return None;
     }
@@ -52,18 +52,20 @@ fn lag(link: &LinkReport, made: WallMs) -> Option<Symptom> {
 }
 
 fn of_group(node: u32, group: &GroupStatus) -> Vec<Symptom> {
-    let of_standing = match group.standing {
+    let of_group_state = match group.group_state {
         // `Searching` is no symptom, because the search for a primary ends within six seconds, with a primary or with another standing.
-        Standing::Led | Standing::Alone | Standing::Searching => None,
-        Standing::CutOff => Some(FindingKind::NoMajority.at(node, "the ordered databases have no primary")),
-        Standing::Apart => Some(FindingKind::WritingApart.at(node, "ordered writes run without a majority")),
-        Standing::Unordered => {
+        GroupState::Led | GroupState::Alone | GroupState::Searching => None,
+        GroupState::Partitioned => Some(FindingKind::NoMajority.at(node, "the ordered databases have no primary")),
+        GroupState::WithoutQuorum => {
+            Some(FindingKind::WritingWithoutQuorum.at(node, "ordered writes run without a majority"))
+        }
+        GroupState::Unordered => {
             Some(FindingKind::Unordered.at(node, "no group decides the writes to ordered databases yet"))
         }
     };
     let obstacle = group.obstacle.iter().map(|text| FindingKind::GroupBlocked.at(node, text));
     let warnings = group.warnings.iter().map(|text| FindingKind::GroupAtRisk.at(node, text));
-    of_standing.into_iter().chain(obstacle).chain(warnings).collect()
+    of_group_state.into_iter().chain(obstacle).chain(warnings).collect()
 }
 
 #[cfg(test)]
@@ -75,6 +77,6 @@ mod tests {
         let link = LinkReport { to: Some(2), oldest_waiting_ms: Some(1_000), ..LinkReport::default() };
         assert_eq!(lag(&link, WallMs(11_000)), None);
         assert_eq!(lag(&link, WallMs(11_001)).map(|symptom| symptom.node), Some(2));
-        assert_eq!(lag(&LinkReport { away_since_ms: Some(1), ..link }, WallMs(11_001)), None);
+        assert_eq!(lag(&LinkReport { unreachable_since_ms: Some(1), ..link }, WallMs(11_001)), None);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use causeway_protocol::format::group::reports::Standing;
+use causeway_protocol::format::group::reports::GroupState;
 use causeway_protocol::format::report::{LinkReport, NodeReport};
 use causeway_protocol::members::nodes;
 
@@ -12,7 +12,8 @@ use super::{Finding, FindingKind, waits_for_its_disk};
 pub(super) fn findings(own: &NodeReport, current: &[&NodeReport]) -> Vec<Finding> {
     let mut by_peer = BTreeMap::<_, (Vec<u32>, Vec<&LinkReport>)>::new();
     for report in current.iter().filter(|report| !report.members.is_removed) {
-        for link in report.links.iter().filter(|link| link.away_since_ms.is_some() && !is_stalled(link, current)) {
+        for link in report.links.iter().filter(|link| link.unreachable_since_ms.is_some() && !is_stalled(link, current))
+        {
             let (sources, links) = by_peer.entry((link.to, peer_name(link))).or_default();
             sources.push(report.node);
             links.push(link);
@@ -40,13 +41,13 @@ fn is_stalled(link: &LinkReport, current: &[&NodeReport]) -> bool {
 /// Returns the end of the sentence "Node 1 reaches no peer", which says which writes the node still takes.
 fn writes_of(report: &NodeReport) -> &'static str {
     use FindingKind::{DiskFull, DiskStalled, Loading, ReadOnly};
-    let is_cut_off = report.group.as_ref().is_some_and(|group| group.standing == Standing::CutOff);
+    let is_partitioned = report.group.as_ref().is_some_and(|group| group.group_state == GroupState::Partitioned);
     if report.read_only
         || report.members.draining
         || [ReadOnly, DiskFull, DiskStalled, Loading].iter().any(|kind| kind.is_in(report))
     {
         ""
-    } else if is_cut_off || report.ordered.is_some_and(|ordered| ordered.needs_majority) {
+    } else if is_partitioned || report.ordered.is_some_and(|ordered| ordered.needs_majority) {
         ", and still takes writes outside its ordered databases"
     } else {
         ", and still takes writes"
@@ -60,13 +61,13 @@ fn unreachable(message: String, links: &[&LinkReport]) -> Finding {
     let error = |link: &&LinkReport| Some(format!("The last error for {}: {}.", link.address, link.why.as_ref()?));
     Finding {
         detail: links.iter().find_map(error),
-        since_ms: links.iter().filter_map(|link| link.away_since_ms).min(),
+        since_ms: links.iter().filter_map(|link| link.unreachable_since_ms).min(),
         ..Finding::new(FindingKind::Unreachable, peers, message)
     }
 }
 
 fn missing_report(link: &LinkReport, current: &[&NodeReport]) -> Option<Finding> {
-    if link.away_since_ms.is_some() || current.iter().any(|report| Some(report.node) == link.to) {
+    if link.unreachable_since_ms.is_some() || current.iter().any(|report| Some(report.node) == link.to) {
         return None;
     }
     let message = format!("{} has sent no recent report.", peer_name(link));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use causeway_protocol::causality::WallMs;
-use causeway_protocol::format::group::reports::Standing;
+use causeway_protocol::format::group::reports::GroupState;
 use causeway_protocol::format::report::{NodeReport, Symptom};
 use causeway_protocol::members::{MemberList, disagreements, nodes};
 
@@ -48,7 +48,9 @@ fn is_consequence(symptom: &Symptom, current: &[&NodeReport], of_links: &[Findin
         Some(FindingKind::ReplicationLags) => report.is_some_and(must_lag),
         Some(FindingKind::VoterLags) => report.is_some_and(must_lag) || of_links.iter().any(is_unreachable),
         // Writing apart is what a node should do in a partition.
-        Some(FindingKind::WritingApart) => of_links.iter().any(|finding| finding.kind == FindingKind::Unreachable),
+        Some(FindingKind::WritingWithoutQuorum) => {
+            of_links.iter().any(|finding| finding.kind == FindingKind::Unreachable)
+        }
         Some(FindingKind::CatchUpStalled) => report.is_some_and(|report| report.members.is_removed),
         _ => false,
     }
@@ -76,7 +78,9 @@ fn merge(symptoms: &[Symptom]) -> Vec<Finding> {
         let counts = group.iter().filter_map(|symptom| symptom.count);
         let count = match kind {
             // Several nodes notice the same event, so a sum would count it more than once.
-            FindingKind::DoublePops | FindingKind::LostUpdates | FindingKind::ConcurrentOrderedWrites => counts.max(),
+            FindingKind::DuplicateDeliveries | FindingKind::LostUpdates | FindingKind::ConcurrentOrderedWrites => {
+                counts.max()
+            }
             _ => counts.reduce(u64::saturating_add),
         };
         let since_ms = group.iter().filter_map(|symptom| symptom.since_ms).min();
@@ -109,7 +113,7 @@ fn differing_members(lists: &[MemberList]) -> Option<Finding> {
 
 fn differing_settings(own: &NodeReport, current: &[&NodeReport]) -> Vec<Finding> {
     let mut groups = current.iter().filter_map(|report| report.group.as_ref());
-    let is_unordered = groups.any(|group| group.standing == Standing::Unordered);
+    let is_unordered = groups.any(|group| group.group_state == GroupState::Unordered);
     let mut by_name = BTreeMap::<&str, Vec<(u32, String)>>::new();
     for report in current {
         let mut add = |name, value| by_name.entry(name).or_default().push((report.node, value));
@@ -181,10 +185,10 @@ fn several_primaries(current: &[&NodeReport]) -> Option<Finding> {
 fn is_deposed(report: &NodeReport, current: &[&NodeReport]) -> bool {
     let Some(group) = &report.group else { return false };
     let mut others = current.iter().filter_map(|other| other.group.as_ref());
-    match group.standing {
-        Standing::Searching | Standing::CutOff | Standing::Apart => true,
-        Standing::Led => others.any(|other| other.voters == group.voters && other.term > group.term),
-        Standing::Unordered | Standing::Alone => false,
+    match group.group_state {
+        GroupState::Searching | GroupState::Partitioned | GroupState::WithoutQuorum => true,
+        GroupState::Led => others.any(|other| other.voters == group.voters && other.term > group.term),
+        GroupState::Unordered | GroupState::Alone => false,
     }
 }
 
@@ -204,7 +208,7 @@ mod tests {
         let own = NodeReport {
             version: "0.9.0".to_owned(),
             ordered: Some(OrderedSettings { databases: u16::MAX, needs_majority: false }),
-            group: Some(GroupStatus { standing: Standing::Unordered, ..GroupStatus::default() }),
+            group: Some(GroupStatus { group_state: GroupState::Unordered, ..GroupStatus::default() }),
             links: link_to(1),
             ..NodeReport::default()
         };

@@ -8,7 +8,9 @@ use causeway_protocol::format::backup::{BackupFrame, BackupHead};
 use causeway_protocol::replica::{ClusterId, Op};
 
 use super::{BackupCheck, BackupError, BackupSummary, by_origin, check, each_block, system_time};
-use crate::{DirectoryBuilder, DiskOptions, DiskStorage, PeerState, Snapshot, Storage, StorageError, StoreIdentity};
+use crate::{
+    DirectoryBuilder, DiskOptions, DiskStorage, Snapshot, Storage, StorageError, StoreIdentity, TransferredState,
+};
 
 /// The data directory that a restore makes. It must be empty or missing, and stays so after an error.
 #[derive(Clone, Copy)]
@@ -65,7 +67,7 @@ pub(super) struct Restoration {
     summary: BackupSummary,
     cluster_id: Option<ClusterId>,
     /// The ops that the store has so far.
-    state: PeerState,
+    state: TransferredState,
     /// The cluster time of `state`.
     pub(super) time: WallMs,
     ops: u64,
@@ -86,7 +88,7 @@ impl Restoration {
                 (BackupFrame::Head(head), _) => {
                     let (cluster, _) = target.cluster.name_and_id(&head)?;
                     let identity = StoreIdentity { cluster, node: NodeId(target.node) };
-                    let state = PeerState { vector: head.state.vector, ancestry: head.state.ancestry };
+                    let state = TransferredState { vector: head.state.vector, ancestry: head.state.ancestry };
                     begun =
                         Some((DirectoryBuilder::begin(target.directory, &identity, state.clone(), options)?, state));
                 }
@@ -107,7 +109,7 @@ impl Restoration {
 
     /// Applies those of the next ops that the backup lacks.
     pub(super) fn apply(&mut self, mut ops: Vec<Op>) -> Result<(), BackupError> {
-        let PeerState { vector, ancestry } = &mut self.state;
+        let TransferredState { vector, ancestry } = &mut self.state;
         ops.retain(|op| !ancestry.covers(vector, op.dot));
         for op in &ops {
             ancestry.insert(op.dot.origin, &op.parents);

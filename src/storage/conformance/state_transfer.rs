@@ -15,7 +15,7 @@ use self::world::{World, script};
 use super::trimming::trim;
 use super::{
     ALL, Ancestry, BatchLimit, Checkpoint, DiskOptions, DiskStorage, Dot, Entry, Hlc, Incarnation, Key, KeyChunk,
-    MergeBase, OnDisk, Op, Origin, PeerState, Siblings, Storage, origin, range, values,
+    MergeBase, OnDisk, Op, Origin, Siblings, Storage, TransferredState, origin, range, values,
 };
 
 const KEYS: [&str; 6] = ["a", "a/b", "b", "c", "é", "z"];
@@ -84,8 +84,8 @@ impl Node {
         other.log.iter().filter(lacks).take(count).cloned().collect()
     }
 
-    fn state(&self) -> PeerState {
-        PeerState { vector: self.checkpoint.vector.clone(), ancestry: self.ancestry.clone() }
+    fn state(&self) -> TransferredState {
+        TransferredState { vector: self.checkpoint.vector.clone(), ancestry: self.ancestry.clone() }
     }
 
     fn keys(&self) -> Vec<(Address, Siblings)> {

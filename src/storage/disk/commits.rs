@@ -43,7 +43,7 @@ impl CommitState {
         &mut self,
         batch: &CommitBatch,
         checkpoint: &Checkpoint,
-        is_cut_off: bool,
+        is_partitioned: bool,
     ) -> Result<(), StorageError> {
         self.store_postponed(checkpoint.suspects.postponed)?;
         let Self { value_file_gc, appender, keys, checkpoint: before, last_synced, ancestry, log_start_vector, .. } =
@@ -61,7 +61,7 @@ impl CommitState {
             engine.directory.check_lock()?;
         }
         let may_point = !batch.large_values.is_empty()
-            && !is_cut_off
+            && !is_partitioned
             && engine.directory.has_hard_links()
             && engine.files.link(&durable);
         drop(wait);

@@ -65,7 +65,7 @@ use super::files::{self, FileResult};
 use super::oplog;
 use super::{
     BatchLimit, CommitBatch, DiskSpace, DiskWaits, GcPins, LogId, LogPin, LogSection, LogSize, MergeBase, OpenError,
-    PeerState, ReadSpeed, Snapshot, Storage, StorageError, StoreIdentity, StoredOp, check_order,
+    ReadSpeed, Snapshot, Storage, StorageError, StoreIdentity, StoredOp, TransferredState, check_order,
 };
 
 const STORE: &str = "store";
@@ -137,7 +137,7 @@ pub struct DiskStorage {
     commits: Mutex<CommitState>,
     generations: Generations,
     key_counts: KeyCountIndex,
-    is_cut_off: AtomicBool,
+    is_partitioned: AtomicBool,
     last_disk_bytes: AtomicU64,
     path: PathBuf,
 }
@@ -200,9 +200,12 @@ impl DiskStorage {
         });
         let path = path.to_owned();
         let key_counts = KeyCountIndex::default();
-        let is_cut_off = AtomicBool::new(false);
+        let is_partitioned = AtomicBool::new(false);
         let last_disk_bytes = AtomicU64::new(0);
-        Ok((Self { log_id, shared, commits, generations, key_counts, is_cut_off, last_disk_bytes, path }, recovered))
+        Ok((
+            Self { log_id, shared, commits, generations, key_counts, is_partitioned, last_disk_bytes, path },
+            recovered,
+        ))
     }
 
     /// Returns the ops in these ranges, in order of position, as many as `limit` allows (at least one, if there is
@@ -243,8 +246,8 @@ impl DiskStorage {
 
     /// Sets whether this node reaches none of its peers. No peer could then repair a new value, so the store keeps a second copy
     /// of each, besides the one in the log.
-    pub fn set_cut_off(&self, is_cut_off: bool) {
-        self.is_cut_off.store(is_cut_off, Relaxed);
+    pub fn set_partitioned(&self, is_partitioned: bool) {
+        self.is_partitioned.store(is_partitioned, Relaxed);
     }
 
     /// Drops the damaged section of the log and everything before it, even if a peer still needs it. Peers can then get
@@ -393,7 +396,7 @@ impl Storage for DiskStorage {
         // Reset only after success: it stays set if the engine panics.
         commits.failed = true;
         check_order(commits.appender.last_position(), &batch.appends, checkpoint)?;
-        commits.write(batch, checkpoint, self.is_cut_off.load(Relaxed))?;
+        commits.write(batch, checkpoint, self.is_partitioned.load(Relaxed))?;
         self.publish_commit(batch, DiskSnapshot::take(commits.keys.clone(), checkpoint, commits.last_synced.clone()));
         commits.failed = false;
         Ok(())
@@ -429,7 +432,11 @@ impl Storage for DiskStorage {
         Damage { keys, log: self.shared.log.damaged_through().is_some(), found: self.generations.found.get() }
     }
 
-    fn begin_state_transfer(&self, peer: PeerState, basis: MergeBase) -> Result<Box<StateBuilder>, StorageError> {
+    fn begin_state_transfer(
+        &self,
+        peer: TransferredState,
+        basis: MergeBase,
+    ) -> Result<Box<StateBuilder>, StorageError> {
         // Waits for a state that is being installed: the builder must not begin from one that is about to be replaced.
         let commits = self.lock_commits()?;
         // The builder holds the published snapshot for a long time, so publish one that holds no sealed write buffers.

@@ -52,7 +52,7 @@ async fn backlog_is_compressed_unless_the_sender_turns_that_off() {
 #[tokio::test(flavor = "multi_thread")]
 async fn state_is_compressed() {
     let (cluster, ports) = distant_nodes(|_, launch| with_all(launch, &[SHORT_LOG])).await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     write_sessions(&mut Client::connect(ports[0]), SESSIONS);
     heal_by_state_transfer(&cluster).await;
     cluster.until_converged().await;

@@ -25,7 +25,7 @@ async fn expect_loading(api: &Api, port: u16, awaited: &str) {
 
 async fn wipe_apart(cluster: &mut Cluster, ports: [u16; 3], wiped: &[usize]) {
     Client::connect(ports[2]).call("INCRBY id 5000; SET lock held; WAIT 2 0");
-    cluster.cut_off(2);
+    cluster.isolate(2);
     wiped.iter().for_each(|node| cluster.wipe(*node));
     for node in wiped {
         cluster.restart(*node).await;

@@ -49,11 +49,11 @@ async fn drain_lists_peers_with_missing_ops() {
     group.cut(&[2]);
     group.api(0).set("while", "it is cut").await;
     let port = group.port(0);
-    let away = async || {
+    let unreachable = async || {
         let told = ask(port, &["drain", "--wait", "0.1"]).failed(1);
         (told.contains("node 2 (") && told.contains("lacks 1 op and has not answered since")).then_some(told)
     };
-    let told = until(away, async || ask(port, &["drain", "--wait", "0"]).err).await;
+    let told = until(unreachable, async || ask(port, &["drain", "--wait", "0"]).err).await;
     assert!(told.contains("It still takes no writes") && !told.contains("node 1 ("), "{told}");
     let json: Value = serde_json::from_str(&ask(port, &["drain", "--wait", "0", "--json"]).out).unwrap();
     assert_eq!((&json["drain"]["behind"][0]["node"], &json["drain"]["done"]), (&json!(2), &json!(false)), "{json}");
@@ -65,11 +65,11 @@ async fn drain_lists_peers_with_missing_ops() {
     // A drain also waits for a peer that had all writes and then went away, because that peer may have lost its disk.
     group.until_equal(&BTreeSet::from(["after".to_owned()])).await;
     group.stop(1).await;
-    let away = async || {
+    let unreachable = async || {
         let told = ask(port, &["drain", "--wait", "0"]).err;
         told.contains("node 1 (").then_some(told)
     };
-    let told = until(away, async || group.api(0).status().await.to_string()).await;
+    let told = until(unreachable, async || group.api(0).status().await.to_string()).await;
     assert!(told.contains("had all of it and has not answered since"), "{told}");
 }
 
@@ -157,7 +157,7 @@ async fn agreed_removal_is_stored_after_a_failed_write() {
 async fn removed_node_leaves_the_service_until_its_peers_list_it_again() {
     let (mut cluster, ports) = redis::cluster(&[]).await;
     let listing = cluster.launches.clone();
-    cluster.cut_off(2);
+    cluster.isolate(2);
     cluster.api(2).set("unsent", "value").await;
     cluster.nodes[2].crash();
     let two = format!("0=http://127.0.0.1:{},1=http://127.0.0.1:{}", listing[0].port, listing[1].port);
@@ -185,7 +185,7 @@ async fn removed_node_leaves_the_service_until_its_peers_list_it_again() {
         let status = ask(node.port, &["status"]).printed();
         assert!(status.lines().any(|line| line.starts_with('2') && line.contains(" removed ")), "{status}");
         node.terminate().await;
-        cluster.cut_off(2);
+        cluster.isolate(2);
     }
     cluster.heal();
     cluster.launches = listing;

@@ -45,7 +45,7 @@ async fn partition_shows_backlog_and_heal_preview() {
     cluster.api(0).set("before", "v").await;
     cluster.until_equal(1).await;
     cluster.api(0).until_shows("/cluster", |seen| node(seen, 2)["facts"]["keys"] == 1).await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     let dot = cluster.api(0).set("during", "v").await.dot();
     cluster.api(0).set("during", "again").await;
     cluster.api(2).set("during", "there").await;
@@ -124,7 +124,7 @@ async fn receipt_lookup_lists_unreachable_nodes() {
     let cluster = Cluster::linked().await;
     cluster.api(0).set("before", "v").await;
     cluster.until_equal(1).await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     let dot = cluster.api(0).set("during", "v").await.dot();
     let answer = cluster.api(2).get(&format!("/writes/{dot}")).await;
     assert_eq!((answer.status, &answer.json()["type"]), (404, &json!("/problems/unknown-write")));

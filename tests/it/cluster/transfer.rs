@@ -166,7 +166,7 @@ async fn bytes_expiries_and_counters_of_both_sides_are_merged() {
     receiver.write(json!({"add": {"visits": 10}})).await;
     cluster.until_converged().await;
 
-    cluster.cut_off(2);
+    cluster.isolate(2);
     Written::default().many(sender, "meanwhile", 28).await;
     sender.write(json!({"values": {"logged-out": null}, "base64": {"bytes": "/wD+"}, "add": {"visits": 100}})).await;
     sender.write(json!({"values": {"short": "joe"}, "add": {"rate": 1}, "ttl": 3_600})).await;

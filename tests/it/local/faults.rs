@@ -8,8 +8,8 @@ use causeway_protocol::causality::VersionVector;
 use causeway_protocol::replica::{Checkpoint, KeyStates, Unreadable};
 use causeway_protocol::types::{Address, ElementRecords, Key, Name, NameRange, Removal, Siblings};
 use causeway_storage::{
-    BatchLimit, CommitBatch, Damage, DiskSpace, DiskStorage, KeyChunk, KeyFilter, MergeBase, PeerState, Snapshot,
-    StateBuilder, Storage, StorageError, StoredKeys,
+    BatchLimit, CommitBatch, Damage, DiskSpace, DiskStorage, KeyChunk, KeyFilter, MergeBase, Snapshot, StateBuilder,
+    Storage, StorageError, StoredKeys, TransferredState,
 };
 
 pub(crate) struct Faulty {
@@ -97,7 +97,11 @@ impl Storage for Faulty {
         self.inner.trim(through)
     }
 
-    fn begin_state_transfer(&self, peer: PeerState, basis: MergeBase) -> Result<Box<StateBuilder>, StorageError> {
+    fn begin_state_transfer(
+        &self,
+        peer: TransferredState,
+        basis: MergeBase,
+    ) -> Result<Box<StateBuilder>, StorageError> {
         self.inner.begin_state_transfer(peer, basis)
     }
 

@@ -241,9 +241,9 @@ async fn token_needs_the_scope_and_sees_only_keys_that_it_may_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_that_is_cut_off_has_one_finding() {
+async fn node_that_is_partitioned_has_one_finding() {
     let (cluster, _) = cluster(&[]).await;
-    cluster.cut_off(0);
+    cluster.isolate(0);
     cluster.api(0).until_peer(1, |peer| peer["away_since"].is_string()).await;
     cluster.api(0).until_peer(2, |peer| peer["away_since"].is_string()).await;
     let finding = &cluster.api(0).until_only_findings(&["unreachable"]).await[0];
@@ -258,7 +258,7 @@ async fn node_that_is_cut_off_has_one_finding() {
 #[tokio::test(flavor = "multi_thread")]
 async fn monitor_of_redis_programs_ignores_only_conflicts() {
     let (cluster, ports) = cluster(&[]).await;
-    cluster.cut_off(0);
+    cluster.isolate(0);
     for port in &ports[..2] {
         Client::connect(*port).call(&format!("SET key {port}"));
     }

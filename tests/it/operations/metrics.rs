@@ -81,38 +81,38 @@ async fn metrics_show_a_partition_until_it_heals() {
     let cluster = Cluster::linked().await;
     cluster.api(0).set("key", "before").await;
     cluster.until_equal(1).await;
-    let away = [("peer", "node2")];
-    until_shows(cluster.api(0), |shown| shown.get(ACKNOWLEDGED, &away) == 1.0).await;
+    let unreachable = [("peer", "node2")];
+    until_shows(cluster.api(0), |shown| shown.get(ACKNOWLEDGED, &unreachable) == 1.0).await;
 
-    cluster.cut_off(2);
+    cluster.isolate(2);
     cluster.api(0).set("key", "here").await;
     cluster.api(2).set("key", "there").await;
-    let is_away = |shown: &Scrape| {
-        shown.get("causeway_peer_away", &away) == 1.0
-            && shown.get("causeway_peer_to_ship_ops", &away) == 1.0
-            && shown.get("causeway_peer_to_ship_oldest_seconds", &away) >= 0.5
+    let is_unreachable = |shown: &Scrape| {
+        shown.get("causeway_peer_away", &unreachable) == 1.0
+            && shown.get("causeway_peer_to_ship_ops", &unreachable) == 1.0
+            && shown.get("causeway_peer_to_ship_oldest_seconds", &unreachable) >= 0.5
     };
-    let shown = until_shows(cluster.api(0), is_away).await;
-    assert!(shown.get("causeway_peer_to_ship_bytes", &away) > 10.0);
-    assert!(shown.get("causeway_peer_since_heard_seconds", &away) >= 0.5);
+    let shown = until_shows(cluster.api(0), is_unreachable).await;
+    assert!(shown.get("causeway_peer_to_ship_bytes", &unreachable) > 10.0);
+    assert!(shown.get("causeway_peer_since_heard_seconds", &unreachable) >= 0.5);
     assert!(
-        shown.get("causeway_pushes_total", &away)
+        shown.get("causeway_pushes_total", &unreachable)
             > shown.get("causeway_pushes_total", &[("peer", "node2"), ("outcome", "ok")])
     );
-    assert_eq!(shown.get(ACKNOWLEDGED, &away), 1.0);
+    assert_eq!(shown.get(ACKNOWLEDGED, &unreachable), 1.0);
     assert_eq!(shown.get("causeway_peer_away", &[("peer", "node1")]), 0.0);
 
     cluster.heal();
     cluster.until_equal(3).await;
     let is_back = |shown: &Scrape| {
-        shown.get("causeway_peer_away", &away) == 0.0
-            && shown.get("causeway_peer_to_ship_ops", &away) == 0.0
-            && shown.get(ACKNOWLEDGED, &away) == 2.0
+        shown.get("causeway_peer_away", &unreachable) == 0.0
+            && shown.get("causeway_peer_to_ship_ops", &unreachable) == 0.0
+            && shown.get(ACKNOWLEDGED, &unreachable) == 2.0
     };
     let shown = until_shows(cluster.api(0), is_back).await;
-    assert_eq!(shown.get("causeway_peer_to_ship_oldest_seconds", &away), 0.0);
+    assert_eq!(shown.get("causeway_peer_to_ship_oldest_seconds", &unreachable), 0.0);
     assert!(
-        shown.get("causeway_acknowledgement_latency_seconds_sum", &away) >= 0.5,
+        shown.get("causeway_acknowledgement_latency_seconds_sum", &unreachable) >= 0.5,
         "it took as long as the cut lasted"
     );
     assert_eq!(shown.sum("causeway_conflicts"), 1.0);

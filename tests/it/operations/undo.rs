@@ -187,7 +187,7 @@ async fn undo_needs_all_peers_and_keeps_their_writes() {
     write_unseen(&cluster, ports, "SET twice older").await;
     here.call("SET twice newer");
     expect_everywhere(&cluster, ports, "GET twice", json!(["newer"])).await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     here.call("FLUSHALL; WAIT 1 0");
     there.call("SET written new; DEL deleted");
     let flush = follower.last_flush().await;

@@ -38,7 +38,7 @@ async fn numbers_of_many_starts_stay_exact_through_deletes_transfers_and_backups
         .client()
         .expect(READS, json!(["12", "1.2", "12", "12"]));
 
-    cluster.cut_off(2);
+    cluster.isolate(2);
     there.call("DEL n f h z");
     here.call(INCREMENTS);
     heal_by_state_transfer(&cluster).await;
@@ -57,7 +57,7 @@ async fn tombstones_go_once_all_members_have_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tombstones_wait_for_a_member_that_is_away_however_many_they_are() {
+async fn tombstones_wait_for_a_member_that_is_unreachable_however_many_they_are() {
     let (cluster, ports) = cluster(&[]).await;
     let empty = fingerprint(cluster.api(0)).await;
     let [mut here, _, mut there] = ports.map(Client::connect);
@@ -68,7 +68,7 @@ async fn tombstones_wait_for_a_member_that_is_away_however_many_they_are() {
         there.call(&Vec::from_iter((hundred * 100..hundred * 100 + 100).map(increment)).join("; "));
     }
     there.call("INCRBY n 100; WAIT 2 0");
-    cluster.cut_off(2);
+    cluster.isolate(2);
     here.call("FLUSHDB; WAIT 1 0");
     until_removal_ran(cluster.api(0)).await;
     assert_eq!(there.call("INCR n"), 101);
@@ -82,7 +82,7 @@ async fn removal_of_tombstones_reaches_no_watch_subscriber_or_tracker() {
     let (cluster, ports) = cluster(&[]).await;
     let [mut here, mut tracker, mut there] = ports.map(Client::connect);
     there.call(&format!("{INCREMENTS}; HSET h kept 1; ZADD z 1 kept; WAIT 2 0"));
-    cluster.cut_off(2);
+    cluster.isolate(2);
     here.call("DEL n f; HDEL h f; ZREM z m; WAIT 1 0");
     let with_tombstones = fingerprint(cluster.api(1)).await;
     let mut changes = cluster.api(1).events("/watch").await;

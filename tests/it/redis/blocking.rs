@@ -91,7 +91,7 @@ async fn waiters_get_elements_of_peers_also_by_state_transfer() {
     Client::connect(ports[0]).call("LPUSH q a");
     assert_eq!(first.reply(), json!(["q", "a"]));
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     Client::connect(ports[0]).call("LPUSH q b");
     heal_by_state_transfer(&cluster).await;
     assert_eq!(second.reply(), json!(["q", "b"]));

@@ -237,7 +237,7 @@ async fn cached_reads_follow_a_state_transfer() {
         collections.write(&[Fill], 2);
         collections.expect_last_write();
     }
-    cluster.cut_off(2);
+    cluster.isolate(2);
     for collections in &mut all {
         collections.write(&[Overwrite, Append, RemoveFirst], 1);
     }

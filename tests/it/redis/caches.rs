@@ -158,11 +158,11 @@ async fn nothing_is_evicted_until_all_members_have_the_cache() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_cut_off_evicts_and_a_concurrent_write_survives() {
+async fn a_node_that_is_partitioned_evicts_and_a_concurrent_write_survives() {
     let (mut cluster, ports) = cluster(&SMALL_CACHE).await;
     assert_eq!(connect(ports[0]).call("SET both old; SET unused old; WAIT 2 0"), 2);
     until_caches_are_remembered(&cluster, ports[0]).await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     cluster.restart(2).await;
     let mut lonely = connect(ports[2]);
     write(&mut lonely, 0..3_000);
@@ -204,7 +204,7 @@ async fn expired_keys_free_capacity_before_any_other_goes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_evict_while_they_catch_up() {
     let (cluster, ports) = cluster(&SMALL_CACHE).await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     write(&mut connect(ports[0]), 0..700);
     write(&mut connect(ports[2]), 700..1_400);
     assert_eq!(ports.map(|port| evicted_keys(&mut connect(port))), [0; 3], "each side is below the limit");
@@ -222,7 +222,7 @@ async fn a_key_that_two_nodes_evict_counts_once() {
     let (cluster, ports) = cluster(&SMALL_CACHE).await;
     write(&mut connect(ports[0]), 0..1_000);
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     for (port, numbers) in [(ports[0], 1_000..1_300), (ports[2], 1_300..1_600)] {
         write(&mut connect(port), numbers);
         until_size(port, |bytes| bytes <= LIMIT).await;
@@ -247,7 +247,7 @@ async fn the_largest_limit_counts_and_a_large_eviction_is_logged() {
         cluster.launches[node] = with_all(cluster.launches[node].clone(), &SMALL_CACHE);
     }
     // The node must remember the limits of its peers.
-    cluster.cut_off(0);
+    cluster.isolate(0);
     cluster.restart(0).await;
     until_size(ports[0], |bytes| bytes == 3_000 << 10).await;
     connect(ports[0]).expect("CONFIG GET maxmemory; DBSIZE", json!([["maxmemory", "1073741824"], 3_000]));
@@ -256,7 +256,7 @@ async fn the_largest_limit_counts_and_a_large_eviction_is_logged() {
     cluster.api(0).until_finding_says("settings-differ", difference).await;
     cluster.nodes[0].until_finding_logged("settings-differ", 1).await;
 
-    cluster.cut_off(0);
+    cluster.isolate(0);
     cluster.restart(1).await;
     cluster.restart(2).await;
     cluster.heal();

@@ -28,7 +28,7 @@ async fn a_renewal_undoes_neither_a_delete_nor_a_change() {
     for_all(&mut here, &|_| "SET # ann EX 1000".into(), &["deleted", "changed", "kept"]);
     here.call("SET rewritten ann EX 1000");
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     for_all(&mut here, &|_| "DEL # rewritten".into(), &["deleted"]);
     for_all(&mut here, &|_| "SET # bob".into(), &["changed"]);
     for_all(&mut there, &str::to_owned, &["deleted", "changed", "kept"]);
@@ -47,7 +47,7 @@ async fn counters_sum_and_hashes_merge() {
     let [mut here, _, mut there] = ports.map(Client::connect);
     here.call("INCR visits; SET plain 10; HSET cart tea 1 milk 1; HSET emptied only 1; HSET both a 1 b 1");
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     here.call("INCRBY visits 10; INCR plain; HSET cart jam 2; HDEL cart milk; HDEL emptied only; HDEL both a");
     here.call("MULTI; INCR rate; EXPIREAT rate 9000000000; EXEC");
     there.call("INCRBY visits 101; DECR visits; INCR plain; INCR rate");
@@ -65,7 +65,7 @@ async fn counters_sum_and_hashes_merge() {
 async fn the_newest_sibling_decides_and_a_write_replaces_all() {
     let (cluster, ports) = cluster(&[]).await;
     let [mut earlier, mut other, mut later] = ports.map(Client::connect);
-    cluster.cut_off(2);
+    cluster.isolate(2);
     earlier.call("MSET text old counter word hash word; INCR number; HSET string a 1; SADD members x");
     until_newer(&mut later, &mut earlier).await;
     later.call("MSET text new number 40 string word; INCRBY counter 7; HSET hash a 1; HSET members a 1");
@@ -86,7 +86,7 @@ async fn wait_counts_the_nodes_that_have_the_writes() {
     let [mut here, mut near, mut there] = ports.map(Client::connect);
     assert_eq!(here.call("SET a 1; WAIT 2 0"), 2);
     assert_eq!(there.call("GET a"), "1");
-    cluster.cut_off(2);
+    cluster.isolate(2);
     here.expect("SET a 2; WAIT 1 0; WAIT 2 20", json!(["+OK", 1, 1]));
     assert_eq!(near.call("GET a"), "2");
     assert_eq!(there.call("SET b 1; WAIT 1 20"), 0);
@@ -110,7 +110,7 @@ async fn totals_count_a_collection_once_and_a_tombstone_never() {
     let [mut here, _, mut there] = ports.map(Client::connect);
     there.call("HSET h a 1 b 2; SADD s x y; SADD emptied x; INCR n; INCR deleted");
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     here.call("HSET h a here; SADD s x z; INCR n; DEL deleted; SREM emptied x; SADD mixed x");
     there.call("HSET h a there; SADD s x; INCR n; HSET mixed a 1");
     expect_everywhere(&cluster, ports, "KEYS *; HLEN h; SCARD s", json!([["h", "mixed", "n", "s"], 2, 3])).await;
@@ -133,7 +133,7 @@ async fn all_types_survive_transfer_restart_and_backup() {
     here.call_in_batches("SADD many", (0..3_000).map(|member| member.to_string()));
     there.call("INCRBY reset 100; HINCRBY fields n 100");
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     here.call(&format!("HDEL small gone; HDEL large gone; HSET large here {large}; SREM many 0 1; SADD many {long}"));
     here.call("INCR based; DEL reset deleted; HSET fields n 50");
     there.call(&format!("HSET small there 1; HSET large there {large}; EXPIREAT small 9000000000"));
@@ -179,8 +179,8 @@ async fn all_types_survive_transfer_restart_and_backup() {
 async fn float_increments_of_all_nodes_add_up() {
     let (mut cluster, ports) = cluster(&[]).await;
     Client::connect(ports[0]).call("SET set 10.5; INCRBY counted 10; HSET h set 10.5; HINCRBY h counted 10; WAIT 2 0");
-    cluster.cut_off(0);
-    cluster.cut_off(1);
+    cluster.isolate(0);
+    cluster.isolate(1);
     for (port, amount) in ports.into_iter().zip([0.25, -1.5, 4.0]) {
         let mut client = Client::connect(port);
         for name in ["new", "set", "counted"].repeat(2) {
@@ -201,7 +201,7 @@ async fn removal_takes_only_the_float_increments_that_it_saw() {
     let increments = "INCRBYFLOAT deleted #; INCRBYFLOAT set #; HINCRBYFLOAT h deleted #; HINCRBYFLOAT h set #";
     there.call(&increments.replace('#', "100.5"));
     there.call("WAIT 2 0");
-    cluster.cut_off(0);
+    cluster.isolate(0);
     here.call("DEL deleted; SET set 7.5; HDEL h deleted; HSET h set 7.5");
     there.call(&increments.replace('#', "0.25"));
     let sums = ["0.25", "7.75"];

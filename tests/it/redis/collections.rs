@@ -92,7 +92,7 @@ async fn large_delete_hides_at_once_and_keeps_later_writes() {
     let [mut here, _, mut there] = ports.map(Client::connect);
     fill(&mut here, names(MORE_THAN_ONE_OP));
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     assert_eq!(here.call("DEL h s"), 2);
     let reads = "KEYS *; HLEN h; HGET h name11999; HGETALL h; SISMEMBER s name11999; SRANDMEMBER s; SSCAN s 0";
     here.expect(reads, json!([[], 0, null, [], 0, null, ["0", []]]));

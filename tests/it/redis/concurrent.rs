@@ -124,7 +124,7 @@ async fn overwritten_field_does_not_return_when_an_expiry_passes() {
 async fn older_string_is_not_shown_when_the_newer_expires() {
     let (cluster, ports) = cluster(&[]).await;
     let [mut here, _, mut there] = ports.map(Client::connect);
-    cluster.cut_off(2);
+    cluster.isolate(2);
     here.call("SET k old");
     until_newer(&mut there, &mut here).await;
     there.call("SET k new PX 300");

@@ -36,9 +36,9 @@ async fn copy_within_one_cluster_needs_another_database() {
 
 /// Both clusters have the same name and ids.
 #[tokio::test(flavor = "multi_thread")]
-async fn node_that_is_cut_off_is_copied_only_to_another_cluster() {
+async fn node_that_is_partitioned_is_copied_only_to_another_cluster() {
     let ((mut cluster, ports), (_other, other_ports)) = tokio::join!(linked_cluster(), linked_cluster());
-    cluster.cut_off(2);
+    cluster.isolate(2);
     Client::connect(ports[2]).call("RPUSH list a b");
     assert!(copy(ports[2], ports[0]).failed(2).contains("they belong to one cluster"));
     until_info(ports[2], "causeway_sync", |sync| sync == "cut-off").await;
@@ -100,7 +100,7 @@ async fn selection_that_matches_no_key_names_its_mistake() {
 #[tokio::test(flavor = "multi_thread")]
 async fn node_that_lacks_the_writes_of_one_peer_is_incomplete() {
     let ((cluster, ports), to) = tokio::join!(linked_cluster(), RedisNode::start(&[]));
-    cluster.cut_off(2);
+    cluster.isolate(2);
     Client::connect(ports[2]).call("SET far v");
     assert_stale(&copy(ports[0], to.port), 0, "its peers");
 }

@@ -164,7 +164,7 @@ async fn each_node_announces_what_changes_there() {
         assert_eq!(events.join(", "), expected);
     }
 
-    cluster.cut_off(2);
+    cluster.isolate(2);
     let [first, _, last] = &mut listeners;
     for command in ["SET both older", "INCR n", "HSET cart b 1", "SET late 1 PX 1"] {
         last.client.call(command);

@@ -116,7 +116,7 @@ impl ExampleRun {
     async fn run(mut self, examples: &[Example]) {
         self.column(examples, 0, &[A]).await;
         self.cluster.until_converged().await;
-        self.cluster.cut_off(B);
+        self.cluster.isolate(B);
         self.column(examples, 1, &[A]).await;
         let [a, _, b] = &mut self.clients;
         until_newer(b, a).await;
@@ -155,9 +155,9 @@ impl ExampleRun {
     ///
     /// The monotonic clocks don't jump. So a running node would think that it has heard B a moment ago, after the jump.
     /// If B is cut off, the others are therefore down meanwhile.
-    async fn pass_minutes(&mut self, minutes: u64, is_b_cut_off: bool) {
+    async fn pass_minutes(&mut self, minutes: u64, is_b_partitioned: bool) {
         let now = self.clients.iter_mut().map(Client::time_ms).max().unwrap();
-        let (restarted, connected) = if is_b_cut_off { (0..B, 0..B) } else { (0..0, 0..3) };
+        let (restarted, connected) = if is_b_partitioned { (0..B, 0..B) } else { (0..0, 0..3) };
         restarted.clone().for_each(|node| self.cluster.nodes[node].crash());
         self.clocks.as_ref().unwrap().set_all(minutes as i64 * 60);
         for node in restarted {

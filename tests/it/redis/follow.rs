@@ -153,7 +153,7 @@ async fn end_needs_the_peers_of_both_sides() {
 
     let mut outward = follow(&[&outward[0], &outward[1], "--take-over"]).await;
     let mut inward = follow(&[&(url(single.port) + "/2"), &url(ports[0])]).await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     let (outward, inward) = tokio::join!(outward.stop(), inward.stop());
     assert!(outward.code == Some(1) && outward.out.contains("FROM has missed"), "{outward:?}");
     assert!(inward.code == Some(1) && inward.out.contains("the peers of TO lack"), "{inward:?}");

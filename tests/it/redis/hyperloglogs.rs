@@ -47,7 +47,7 @@ async fn three_nodes_count_as_one_redis_across_a_partition() {
     };
     add_sixths(0..3);
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     for (size, _) in COUNTS {
         Client::connect(ports[0]).call(&format!("EXPIREAT {size} {END}"));
     }

@@ -61,8 +61,8 @@ async fn every_hit_counts() {
         Client::connect(port).until_after(end).await;
     }
 
-    cluster.cut_off(1);
-    cluster.cut_off(2);
+    cluster.isolate(1);
+    cluster.isolate(2);
     let windows = [("known", 3, "21"), ("new", 3, "9"), ("brief", 1, "3"), ("ended", 2, "6")];
     windows.iter().for_each(|(window, hits, _)| hit_at(&ports, window, *hits));
     Client::connect(ports[2]).expect(&read("new"), json!([["3", "3", "3"]]));
@@ -80,7 +80,7 @@ async fn other_writes_of_scripts_stay_values() {
     let (cluster, ports) = cluster(&[]).await;
     Client::connect(ports[0]).call("SET reset 7");
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     let script =
         "if ARGV[2] then redis.call('INCR', KEYS[1]) redis.call('INCR', KEYS[2]) redis.call('INCR', KEYS[3]) end
         redis.call('SET', KEYS[1], 1, 'PX', ARGV[1])
@@ -96,7 +96,7 @@ async fn other_writes_of_scripts_stay_values() {
 #[tokio::test(flavor = "multi_thread")]
 async fn comment_or_string_does_not_turn_a_set_into_an_increment() {
     let (cluster, ports) = cluster(&[]).await;
-    cluster.cut_off(0);
+    cluster.isolate(0);
     for mut client in [ports[0], ports[1]].map(Client::connect) {
         for (key, text) in [("a", "-- @"), ("b", "--[[\n@\n]]"), ("c", "local s = \"@\""), ("d", "local s = [=[@]=]")] {
             let script = text.replace('@', "redis.call('INCR', KEYS[1])") + "\nreturn redis.call('SET', KEYS[1], 1)";

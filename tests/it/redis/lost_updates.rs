@@ -14,7 +14,7 @@ async fn noticed(cluster: &Cluster, node: usize) -> f64 {
 /// Runs commands at the nodes 0 and 2 while node 2 is cut off.
 async fn run_concurrently(cluster: &Cluster, ports: [u16; 3], at_first: &str, at_last: &str) {
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     Client::connect(ports[0]).call(at_first);
     Client::connect(ports[2]).call(at_last);
     cluster.heal();

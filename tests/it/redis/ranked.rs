@@ -9,7 +9,7 @@ use serde_json::json;
 
 /// With this limit, one op removes about 400 elements.
 const SMALL_OPS: [(&str, &str); 2] = [("CAUSEWAY_MAX_RESULT_BYTES", "327680"), ("CAUSEWAY_MAX_VALUE_BYTES", "4096")];
-const DOUBLE_POPS: &str = "causeway_double_pops_total";
+const DUPLICATE_DELIVERIES: &str = "causeway_double_pops_total";
 
 fn fill(client: &mut Client, elements: u64) {
     for first in (0..elements).step_by(100) {
@@ -92,24 +92,24 @@ async fn consumers_at_one_node_get_each_job_once() {
     }
     expect_everywhere(&cluster, ports, "EXISTS q", json!([0])).await;
     for node in 0..3 {
-        assert_eq!(cluster.api(node).metric(DOUBLE_POPS).await, Some(0.0));
+        assert_eq!(cluster.api(node).metric(DUPLICATE_DELIVERIES).await, Some(0.0));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn double_pops_are_counted_and_logged_without_their_keys() {
+async fn duplicate_deliveries_are_counted_and_logged_without_their_keys() {
     let (cluster, ports) = cluster(&[]).await;
     let [mut one, _, mut other] = ports.map(Client::connect);
     one.call("RPUSH jobs a b c d; ZADD due 1 a 2 b; RPUSH purged a; RPUSH ends a b");
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     let pops = |client: &mut Client| ["LPOP jobs", "LPOP jobs 2", "ZPOPMIN due"].map(|pop| client.call(pop));
     assert_eq!(pops(&mut one), pops(&mut other));
     one.call("DEL purged; LPOP ends");
     other.call("LPOP purged; RPOP ends");
     expect_everywhere(&cluster, ports, "LRANGE jobs 0 -1; ZRANGE due 0 -1", json!([["d"], ["b"]])).await;
     for (node, pops) in [(0, 4.0), (1, 0.0), (2, 4.0)] {
-        assert_eq!(cluster.api(node).metric(DOUBLE_POPS).await, Some(pops));
+        assert_eq!(cluster.api(node).metric(DUPLICATE_DELIVERIES).await, Some(pops));
     }
     assert_eq!(cluster.api(0).until_finding("double-pops").await["keys"], json!(["jobs", "due"]));
     for node in [&cluster.nodes[0], &cluster.nodes[2]] {
@@ -119,7 +119,7 @@ async fn double_pops_are_counted_and_logged_without_their_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn entries_that_a_group_delivers_at_two_nodes_are_double_pops() {
+async fn entries_that_a_group_delivers_at_two_nodes_are_duplicate_deliveries() {
     let (cluster, ports) = cluster(&[]).await;
     let [mut one, _, mut other] = ports.map(Client::connect);
     for key in ["jobs", "unacked", "own", "groups"] {
@@ -127,7 +127,7 @@ async fn entries_that_a_group_delivers_at_two_nodes_are_double_pops() {
     }
     one.call("XGROUP CREATE groups h 0; XREADGROUP GROUP g c STREAMS own >");
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     one.call("XREADGROUP GROUP g c STREAMS jobs groups > >");
     other.call("XREADGROUP GROUP g d COUNT 2 STREAMS jobs >; XREADGROUP GROUP h d STREAMS groups >");
     for _ in 0..2 {
@@ -139,7 +139,7 @@ async fn entries_that_a_group_delivers_at_two_nodes_are_double_pops() {
     cluster.heal();
     cluster.until_converged().await;
     for (node, pops) in [(0, 4.0), (1, 0.0), (2, 4.0)] {
-        assert_eq!(cluster.api(node).metric(DOUBLE_POPS).await, Some(pops), "node {node}");
+        assert_eq!(cluster.api(node).metric(DUPLICATE_DELIVERIES).await, Some(pops), "node {node}");
     }
     assert_eq!(cluster.api(1).until_finding_at("double-pops", &[0, 2]).await["keys"], json!(["jobs", "unacked"]));
 }

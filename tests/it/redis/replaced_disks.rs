@@ -7,14 +7,14 @@ use serde_json::{Value, json};
 
 /// Leaves only the links between two nodes, and waits until these have the same ops.
 async fn meet(cluster: &Cluster, one: usize, other: usize) {
-    cluster.cut_off(3 - one - other);
+    cluster.isolate(3 - one - other);
     [(one, other), (other, one)].iter().for_each(|link| cluster.links[link].heal());
     until_equal(&[cluster.api(one), cluster.api(other)], 1).await;
 }
 
 /// Wipes node 0 while node 2 is away, and lets it catch up from node 1.
 async fn wipe_beside_an_absent_member(cluster: &mut Cluster) {
-    cluster.cut_off(2);
+    cluster.isolate(2);
     cluster.wipe(0);
     cluster.restart(0).await;
     meet(cluster, 0, 1).await;
@@ -79,7 +79,7 @@ async fn postponed_clean_up_survives_a_crash_and_runs_once() {
 async fn new_disk_does_not_vouch_for_the_increments_of_the_old_one() {
     let (mut cluster, ports) = cluster(&[]).await;
     Client::connect(ports[1]).call("INCRBY n 100; HINCRBY h f 100; ZINCRBY z 100 m; WAIT 2 0");
-    cluster.cut_off(1);
+    cluster.isolate(1);
     Client::connect(ports[1]).call("INCR n; HINCRBY h f 1; ZINCRBY z 1 m");
     Client::connect(ports[0]).call("GETDEL n; HDEL h f; ZREM z m; WAIT 1 0");
     meet(&cluster, 1, 2).await;

@@ -31,7 +31,7 @@ async fn the_script_of_the_docs_counts_hits() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_script_is_one_op_and_its_increments_add_up() {
     let (cluster, ports) = cluster(&[]).await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     for port in ports {
         let script = "for _ = 1, 5 do redis.call('INCR', 'n') redis.call('HINCRBY', 'h', 'f', 2) end";
         assert_eq!(Client::connect(port).script(script), Value::Null);

@@ -176,7 +176,7 @@ async fn each_side_has_a_primary_and_the_loser_sends_its_clients_away() {
     listener.call("SUBSCRIBE +switch-master");
     let mut subscriber = sentinels.client(old);
     subscriber.call("SUBSCRIBE news");
-    sentinels.cluster.cut_off(old);
+    sentinels.cluster.isolate(old);
     let new = sentinels.until_primary_among(&others(old)).await;
     let mut winner = sentinels.client(new);
     sentinels.until_listed(old, "s_down,sentinel,disconnected").await;
@@ -217,7 +217,7 @@ async fn node_without_a_majority_stands_for_local_until_it_drains() {
     let node = others(sentinels.until_primary_among(&[0, 1, 2]).await)[0];
     let flags =
         |name: &str| sentinels.sentinel(node).call(&format!("HELLO 3; SENTINEL master {name}"))["flags"].clone();
-    sentinels.cluster.cut_off(node);
+    sentinels.cluster.isolate(node);
     until(async || (flags("nearest") == "s_down,master").then_some(()), async || flags("nearest").to_string()).await;
     assert_eq!(
         ["local", "sessions"].map(|name| (sentinels.named(node, name), flags(name))),

@@ -45,7 +45,7 @@ async fn log_in_and_cut(cluster: &Cluster, ports: [u16; 3], log_in: &str) -> [Cl
     let mut clients = ports.map(Client::connect);
     clients[0].call(log_in);
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     clients
 }
 
@@ -191,7 +191,7 @@ async fn log_out_holds_at_a_node_that_is_restored_from_an_older_backup() {
     here.call("DEL string hash");
     expect_everywhere(&cluster, ports, "DBSIZE", json!([0])).await;
 
-    cluster.cut_off(2);
+    cluster.isolate(2);
     cluster.wipe(2);
     restore(&backup, &cluster.launches[2].data_dir(2), 2).printed();
     cluster.restart(2).await;
@@ -248,7 +248,7 @@ async fn node_remembers_the_setting_of_an_absent_member_unless_it_is_wiped() {
     let (mut cluster, ports) = protected(&[]).await;
     Client::connect(ports[0]).call("SET k ann");
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     cluster.restart(0).await;
     assert_eq!(cluster.api(0).status().await["sessions"], json!({"databases": [0], "differing": []}));
 

@@ -31,7 +31,7 @@ async fn trace_of_a_partitioned_set_reaches_all_nodes() {
     let collector = Collector::bind("127.0.0.1:0").await;
     let settings = [("OTEL_EXPORTER_OTLP_ENDPOINT", &*collector.endpoint()), ("OTEL_BSP_SCHEDULE_DELAY", "50")];
     let (cluster, ports) = cluster(&settings).await;
-    cluster.cut_off(0);
+    cluster.isolate(0);
     let mut client = Client::connect(ports[0]);
     client.expect_error(&format!("SETNX {} 1", "private".repeat(2_000)), "CAUSEWAY_MAX_KEY_BYTES");
     client.call("SET private-key private-value");

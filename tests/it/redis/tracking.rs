@@ -126,7 +126,7 @@ async fn expiry_and_eviction_invalidate() {
 async fn a_state_transfer_invalidates_all_keys() {
     let (cluster, ports) = cluster(&[SHORT_LOG]).await;
     let mut tracker = CachingClient::over(Client::connect(ports[2]), "");
-    cluster.cut_off(2);
+    cluster.isolate(2);
     assert_eq!([tracker.get("filler"), tracker.get("unchanged")], ["_", "_"]);
     heal_by_state_transfer(&cluster).await;
     assert!(tracker.invalidated().contains(&"*".to_owned()));

@@ -8,7 +8,7 @@ use causeway_testkit::{Cluster, ask, until};
 use serde_json::{Value, json};
 
 const CONCURRENT: &str = "causeway_ordered_concurrent_writes_total";
-const APART: &str = "causeway_ordered_apart_writes_total";
+const WITHOUT_QUORUM: &str = "causeway_ordered_apart_writes_total";
 
 async fn until_status_prints(cluster: &Cluster, node: usize, text: &str) {
     let status = || ask(cluster.launches[node].port, &["status"]).printed();
@@ -44,7 +44,7 @@ async fn each_side_of_a_partition_counts_the_ordered_writes_of_the_other() {
     };
     for (node, concurrent, apart) in [(0, 2, 0), (2, 1, 2)] {
         assert_eq!(cluster.api(node).metric(CONCURRENT).await, Some(concurrent.into()));
-        assert_eq!(cluster.api(node).metric(APART).await, Some(apart.into()));
+        assert_eq!(cluster.api(node).metric(WITHOUT_QUORUM).await, Some(apart.into()));
         let report = &cluster.api(node).status().await["ordered"]["two_primaries"];
         assert_eq!((&report["writes"], &report["nodes"]), (&json!(concurrent), &json!([2])));
         expect_times(report);
@@ -53,33 +53,38 @@ async fn each_side_of_a_partition_counts_the_ordered_writes_of_the_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_that_starts_cut_off_is_shown_as_such_and_as_a_lagging_voter() {
+async fn node_that_starts_partitioned_is_shown_as_such_and_as_a_lagging_voter() {
     let (mut cluster, ports) = cluster(&[ORDERED, MAJORITY]).await;
     let primary = until_group(&cluster, 0, "led", &[]).await["primary"].as_u64().unwrap() as usize;
-    let away = (primary + 1) % 3;
-    assert_eq!(Client::connect(ports[away]).call("INCR id"), 1);
-    cluster.cut_off(away);
-    cluster.restart(away).await;
-    cluster.api(away).until_status(|status| status["caught_up"] == true).await;
+    let unreachable = (primary + 1) % 3;
+    assert_eq!(Client::connect(ports[unreachable]).call("INCR id"), 1);
+    cluster.isolate(unreachable);
+    cluster.restart(unreachable).await;
+    cluster.api(unreachable).until_status(|status| status["caught_up"] == true).await;
     let is_ready = async || {
-        let answer = cluster.api(away).get("/readyz/strict").await;
+        let answer = cluster.api(unreachable).get("/readyz/strict").await;
         assert!(answer.status == 200 || answer.body.contains("waits for the group"), "{answer:?}");
         (answer.status == 200).then_some(())
     };
-    until(is_ready, async || cluster.nodes[away].log()).await;
+    until(is_ready, async || cluster.nodes[unreachable].log()).await;
 
-    assert_eq!(until_group(&cluster, away, "cut-off", &[0, 1, 2]).await["primary"], Value::Null);
-    until_status_prints(&cluster, away, &format!("At node {away}, the ordered databases have no primary.")).await;
-    let group = until_group(&cluster, primary, "led", &[away]).await;
+    assert_eq!(until_group(&cluster, unreachable, "cut-off", &[0, 1, 2]).await["primary"], Value::Null);
+    until_status_prints(
+        &cluster,
+        unreachable,
+        &format!("At node {unreachable}, the ordered databases have no primary."),
+    )
+    .await;
+    let group = until_group(&cluster, primary, "led", &[unreachable]).await;
     assert_eq!((&group["voters"], &group["learners"]), (&json!([0, 1, 2]), &json!([])));
     let term = group["term"].as_f64().unwrap();
-    until_status_prints(&cluster, primary, &format!("Node {away} can't be reached from")).await;
+    until_status_prints(&cluster, primary, &format!("Node {unreachable} can't be reached from")).await;
     for (node, series, value) in [
-        (away, r#"causeway_ordered_standing{standing="cut-off"}"#.to_owned(), 1.0),
-        (away, r#"causeway_ordered_standing{standing="led"}"#.to_owned(), 0.0),
+        (unreachable, r#"causeway_ordered_standing{standing="cut-off"}"#.to_owned(), 1.0),
+        (unreachable, r#"causeway_ordered_standing{standing="led"}"#.to_owned(), 0.0),
         (primary, r#"causeway_ordered_standing{standing="led"}"#.to_owned(), 1.0),
-        (primary, format!(r#"causeway_ordered_voter{{member="node{away}"}}"#), 1.0),
-        (primary, format!(r#"causeway_ordered_lagging{{member="node{away}"}}"#), 1.0),
+        (primary, format!(r#"causeway_ordered_voter{{member="node{unreachable}"}}"#), 1.0),
+        (primary, format!(r#"causeway_ordered_lagging{{member="node{unreachable}"}}"#), 1.0),
         (primary, format!(r#"causeway_ordered_lagging{{member="node{primary}"}}"#), 0.0),
         (primary, "causeway_incarnations".to_owned(), 0.0),
     ] {
@@ -104,7 +109,7 @@ async fn handover_catching_up_and_local_writes_raise_no_alarm() {
     cluster.nodes[old].drain();
     until_primary_among(&cluster, &others).await;
     assert_eq!(client.call("INCR id"), 2);
-    cluster.cut_off(old);
+    cluster.isolate(old);
     cluster.restart(old).await;
     assert_eq!(client.call("INCR id"), 3);
     cluster.api(old).set("http", "1").await;

@@ -9,7 +9,7 @@ async fn wait_covers_what_a_write_has_read() {
     let (cluster, ports) = cluster(&[]).await;
     let [mut first, mut second] = [ports[0]; 2].map(Client::connect);
     second.expect("SET k 1; WAIT 2 0", json!(["+OK", 2]));
-    cluster.cut_off(0);
+    cluster.isolate(0);
     first.call("DEL k");
     second.expect("GET k; WAIT 2 0", json!([null, 2]));
     second.expect("DEL k; WAIT 1 50; WAITAOF 1 1 50", json!([0, 0, [1, 0]]));

@@ -12,7 +12,7 @@ async fn old_counters_and_hashes_merge_with_new_writes() {
     let (mut cluster, ports) = cluster_on(&fixture, &[]).await;
     cluster.until_converged().await;
     let [mut here, _, mut there] = ports.map(Client::connect);
-    cluster.cut_off(2);
+    cluster.isolate(2);
     here.call("HDEL hash a; HINCRBY hash count 1; INCR sum; INCR plain; DEL session");
     there.call("HSET hash b new c 3; HINCRBY hash count 2; INCR sum; INCR plain; HSET session seen 1");
     there.call("HSET emptied c 3");
@@ -22,7 +22,7 @@ async fn old_counters_and_hashes_merge_with_new_writes() {
     cluster.restart(1).await;
     expect_everywhere(&cluster, ports, reads, replies).await;
 
-    cluster.cut_off(2);
+    cluster.isolate(2);
     here.call("DEL hash sum");
     there.call("HSET hash d 4; INCR sum");
     expect_everywhere(&cluster, ports, "HGETALL hash; GET sum", json!([["d", "4"], "1"])).await;
@@ -57,7 +57,7 @@ async fn stored_increments_are_deleted_exactly_and_clearings_end() {
     let (cluster, ports) = cluster_on(&fixture, &[]).await;
     cluster.until_converged().await;
     let [mut here, mut there, _] = ports.map(Client::connect);
-    cluster.cut_off(0);
+    cluster.isolate(0);
     for key in ["large", "small"] {
         // One field was deleted, one overwritten, and one only incremented.
         let increments = format!("HINCRBY {key} e00000 1; HINCRBY {key} e00100 2; HINCRBY {key} e00199 3");

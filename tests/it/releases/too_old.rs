@@ -85,7 +85,7 @@ impl MixedCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_peer_is_away_until_its_upgrade_and_gets_all_writes_then() {
+async fn old_peer_is_unreachable_until_its_upgrade_and_gets_all_writes_then() {
     let cluster = MixedCluster::start(&[]).await;
     let process = &cluster.node.process;
     cluster.node.client().call("SET greeting hello; XADD stream 1-1 n 1");
@@ -116,7 +116,7 @@ async fn ordered_writes_are_refused_beside_an_old_peer_with_the_majority_setting
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_writes_apart_beside_an_old_peer_without_the_majority_setting() {
+async fn node_writes_without_quorum_beside_an_old_peer_without_the_majority_setting() {
     let cluster = MixedCluster::start(&[ORDERED]).await;
     cluster.node.client().expect("SELECT 2; INCR id", json!(["+OK", 1]));
     assert_eq!(cluster.node.process.api.status().await["ordered"]["group"]["standing"], "apart");

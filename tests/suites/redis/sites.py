@@ -41,7 +41,7 @@ class Site(NamedTuple):
         self.run(*command.split(), env={"PATH": f"{os.environ['PATH']}:/usr/sbin:/sbin"})
 
     @contextmanager
-    def cut_off(self) -> Iterator[None]:
+    def isolate(self) -> Iterator[None]:
         """Drops all packets from and to the other site, for a while."""
         rules = ["INPUT --in-interface wan --jump DROP", "OUTPUT --out-interface wan --jump DROP"]
         for rule in rules:

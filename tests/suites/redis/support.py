@@ -191,7 +191,7 @@ def sites_at(nodes: Sequence[Node], heading: str, name: str, command: str) -> It
         yield sites
 
 
-def double_pops(cluster: Cluster) -> list[float]:
+def duplicate_deliveries(cluster: Cluster) -> list[float]:
     """Returns how many double pops each node has counted since its start."""
     return [node.metric("causeway_double_pops_total") for node in cluster.nodes]
 

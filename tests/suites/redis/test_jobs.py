@@ -19,7 +19,7 @@ from support import (
     ask,
     ask_port,
     documented,
-    double_pops,
+    duplicate_deliveries,
     installed_with,
     primary_first,
     running,
@@ -125,7 +125,7 @@ def test_tasks_run_once_with_workers_at_every_node(each_cluster: Cluster, tmp_pa
         for name, site in zip(names, cycle(sites)):
             assert get(f"{site}/call?name={name}").text == name.upper()
     assert runs.read_text().split() == names
-    assert double_pops(each_cluster) == [0] * 3
+    assert duplicate_deliveries(each_cluster) == [0] * 3
 
 
 def cut_and_kill(cluster: Cluster, producers: list[Producer], victim: int, runs: Path) -> None:
@@ -180,7 +180,7 @@ def test_active_active_queue_runs_tasks_once_through_cuts_and_kills(active_activ
     cluster.until_equal()
     # A second copy of a task could still be queued, or reserved by a worker.
     assert [ask(node, *QUEUE_DATABASE, "EXISTS", "celery", "unacked") for node in cluster.nodes] == ["0"] * 3
-    assert double_pops(cluster) == [0] * 3
+    assert duplicate_deliveries(cluster) == [0] * 3
 
 
 @contextmanager

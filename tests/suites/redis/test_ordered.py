@@ -9,7 +9,7 @@ import pytest
 
 from nodes import Cluster
 from queues import QUEUES, JobQueue, Site, end_programs, until_all_ran, url_of
-from support import apps_python, ask, distant_cluster, double_pops, output_of, scaled
+from support import apps_python, ask, distant_cluster, duplicate_deliveries, output_of, scaled
 
 JOBS = scaled(10_000)
 # At each node. The workers of one node can't keep up with all producers, so every node runs jobs.
@@ -55,7 +55,7 @@ def check_jobs(cluster: Cluster, queue: JobQueue) -> None:
     assert all(runs)
     cluster.until_equal()
     assert [ask(node, "EXISTS", *queue.keys) for node in cluster.nodes] == ["0"] * size
-    assert double_pops(cluster) == [0] * size
+    assert duplicate_deliveries(cluster) == [0] * size
 
 
 def check_numbers(cluster: Cluster, action: str, times: int) -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from nodes import Cluster, Node, until
-from support import ask, double_pops, flush
+from support import ask, duplicate_deliveries, flush
 
 # Returns 1 if a request may pass. The arguments are the limit, the seconds of the window, and the request's id.
 SLIDING_WINDOW = """
@@ -92,22 +92,22 @@ def work(node: Node, worker: str) -> str:
 
 def test_workers_at_one_node_get_each_job_once(cluster: Cluster) -> None:
     near, far, third = cluster.nodes
-    before = double_pops(cluster)
+    before = duplicate_deliveries(cluster)
     with cluster.without(0):
         for job, node in enumerate([far, near, third]):
             ask(node, "LPUSH", "jobs", str(job))
         assert (work(near, "a"), ask(near, "LLEN", "jobs")) == ("1", "0")
     assert sorted([work(near, "a"), work(near, "b")]) == ["0", "2"]
     expect_everywhere(cluster, "EXISTS jobs a b", "0")
-    assert double_pops(cluster) == before
+    assert duplicate_deliveries(cluster) == before
 
 
 def test_workers_at_two_nodes_can_get_the_same_job(cluster: Cluster) -> None:
     near, far, _ = cluster.nodes
-    before = double_pops(cluster)
+    before = duplicate_deliveries(cluster)
     ask(near, "LPUSH", "jobs", "mail")
     cluster.until_equal()
     with cluster.without(0):
         assert [work(near, "a"), work(far, "b")] == ["mail", "mail"]
     expect_everywhere(cluster, "EXISTS jobs a b", "0")
-    until(lambda: double_pops(cluster) == [before[0] + 1, before[1] + 1, before[2]] or None)
+    until(lambda: duplicate_deliveries(cluster) == [before[0] + 1, before[1] + 1, before[2]] or None)

@@ -253,7 +253,7 @@ def test_both_sites_write_in_a_partition_and_merge(shards: ShardSet) -> None:
         members = [sorted(shards.ask(site, "SMEMBERS", f"{tag}sites").split()) for tag in TAGS]
         return list(zip(counts, members, strict=True))
 
-    with shards.sites[0].cut_off():
+    with shards.sites[0].isolate():
         for site in shards.sites:
             for shard in range(len(SHARDS)):
                 shards.until_alone(site, shard)

@@ -62,7 +62,7 @@ async fn chunk_that_takes_over_two_minutes_ends_no_transfer() {
     let on_disk =
         |launch| disk.attach(with_all(launch, &[("CAUSEWAY_MEMORY_BYTES", "256Mi"), ("CAUSEWAY_CACHE_BYTES", "1Mi")]));
     let (mut cluster, _) = with_node_behind(|node, launch| if node == 2 { on_disk(launch) } else { launch }).await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     cluster.restart(2).await;
     disk.set_delay(Duration::from_millis(500));
     cluster.heal();

@@ -66,7 +66,7 @@ async fn inject_faults(cluster: &mut Cluster, clients: &[Arc<Client>]) {
     cluster.restart(2).await;
 
     for node in 0..3 {
-        cluster.cut_off(node);
+        cluster.isolate(node);
         for victim in [node, (node + 1) % 3] {
             until_all_added(clients).await;
             cluster.restart(victim).await;
@@ -82,7 +82,7 @@ async fn inject_faults(cluster: &mut Cluster, clients: &[Arc<Client>]) {
     fs::remove_dir_all(&volume).unwrap();
     fs::rename(copy, volume).unwrap();
     // The restored node adds before it learns what it has forgotten.
-    cluster.cut_off(2);
+    cluster.isolate(2);
     cluster.restart(2).await;
     until_all_added(clients).await;
     cluster.heal();

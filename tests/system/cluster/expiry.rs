@@ -133,7 +133,7 @@ async fn removal_pauses_during_a_partition() {
     }
     clocks.set_all(2 * HOUR);
     api.until_metric(REMOVED, |removed| removed > 0.0).await;
-    cluster.cut_off(0);
+    cluster.isolate(0);
     let cut = cluster_time(api).await;
     let due_before = due.partition_point(|due| *due <= cut);
     until_cluster_time(api, due[due_before]).await;
@@ -152,7 +152,7 @@ async fn isolated_start_does_not_remove_renewed_values() {
     log_in(cluster.api(0), "renewed").await;
     log_in(cluster.api(0), "abandoned").await;
     cluster.until_converged().await;
-    cluster.cut_off(0);
+    cluster.isolate(0);
     cluster.api(1).write(json!({"touch": ["renewed"], "ttl": 24 * HOUR})).await;
     cluster.nodes[0].crash();
     clocks.set_all(3 * HOUR);

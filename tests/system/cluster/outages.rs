@@ -133,7 +133,7 @@ async fn renewals_survive_a_frozen_majority_that_meets_first() {
     let outage = Outage::start(&[]).await;
     outage.client(0).call(&LOG_IN.replace("60", "10"));
     outage.cluster.until_converged().await;
-    outage.cluster.cut_off(2);
+    outage.cluster.isolate(2);
     outage.client(2).expect(RENEW, json!([1, 1, 1]));
     for node in RETURNING {
         outage.cluster.nodes[node].freeze().await;
@@ -249,7 +249,7 @@ async fn renewals_of_a_healthy_node_survive_two_full_disks() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
-async fn lock_that_was_renewed_apart_survives_a_new_primary() {
+async fn lock_that_was_renewed_without_quorum_survives_a_new_primary() {
     let mut outage = Outage::start(&[ORDERED]).await;
     outage.cluster.until_healthy().await;
     outage.client(0).call("SET lock ann NX EX 600");
@@ -270,7 +270,7 @@ async fn deleted_increments_stay_away_after_an_outage_of_eight_days() {
     let mut outage = Outage::start(&[]).await;
     outage.client(2).call("INCRBY idle 100; INCRBY written 100");
     outage.cluster.until_converged().await;
-    outage.cluster.cut_off(2);
+    outage.cluster.isolate(2);
     outage.client(0).call("DEL idle written; WAIT 1 0");
     outage.crash_majority();
     outage.client(2).call("INCR idle; INCR written");
@@ -324,7 +324,7 @@ async fn nodes_catch_up_with_a_member_that_answers_late() {
     outage.crash_majority();
     outage.write_backlog(2);
     outage.client(2).call("SET session ann");
-    outage.cluster.cut_off(2);
+    outage.cluster.isolate(2);
     outage.restart_majority().await;
     let api = outage.cluster.api(0);
     until_answers(200, async || api.get("/readyz/strict").await).await;
@@ -351,7 +351,7 @@ async fn primary_stays_while_it_catches_up_with_a_member_that_answers_late() {
     assert_eq!(outage.client(first_primary).call("SELECT 2; SET k v; WAIT 2 0"), 2);
     outage.crash_majority();
     outage.write_backlog(2);
-    outage.cluster.cut_off(2);
+    outage.cluster.isolate(2);
     outage.restart_majority().await;
     let api = outage.cluster.api(until_primary_among(&outage.cluster, &RETURNING).await);
     until_answers(200, async || api.get("/readyz/strict").await).await;
@@ -374,7 +374,7 @@ async fn nodes_stand_in_if_all_catch_up_after_a_partition() {
     outage.heal();
     assert_eq!(outage.client(0).call("SET last 1; WAIT 1 0"), 1);
     outage.crash_majority();
-    outage.cluster.cut_off(2);
+    outage.cluster.isolate(2);
     outage.cluster.restart(2).await;
     outage.write_backlog(2);
     outage.restart_majority().await;

@@ -18,12 +18,12 @@ fn random_text(bytes: usize) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes 20 s"]
-async fn node_that_is_cut_off_ages_the_archive_unless_the_follower_can_move() {
+async fn node_that_is_partitioned_ages_the_archive_unless_the_follower_can_move() {
     let (cluster, _) = cluster(&[]).await;
     let [first, second] = [0, 1].map(|node| cluster.launches[node].port);
     let staying = BackupFollower::start(&[first], &[]).await;
     let moving = BackupFollower::start(&[first, second], &[]).await;
-    cluster.cut_off(0);
+    cluster.isolate(0);
     cluster.api(1).set("k", "v").await;
     cluster.api(2).until_reads("k", "v").await;
     moving.until_current().await;

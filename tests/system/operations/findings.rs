@@ -114,7 +114,7 @@ async fn node_that_only_answers_is_no_second_primary() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
-async fn nodes_that_reach_each_other_without_a_primary_write_apart() {
+async fn nodes_that_reach_each_other_without_a_primary_write_without_quorum() {
     let (cluster, _) = default_cluster(&[]).await;
     until_primary_among(&cluster, &[0, 1, 2]).await;
     cluster.links.values().for_each(|link| link.hold(GROUP_CALL));
@@ -130,7 +130,7 @@ async fn node_without_a_group_that_only_answers_is_a_second_primary() {
         cluster_with(|id, launch| launch.with("CAUSEWAY_REDIS_ADVERTISE", &format!("node{id}:6379"))).await;
     let primary = until_primary_among(&cluster, &[0, 1, 2]).await;
     let [second, witness] = [(primary + 1) % 3, (primary + 2) % 3];
-    cluster.cut_off(second);
+    cluster.isolate(second);
     until_primary_among(&cluster, &[second]).await;
     cluster.links[&(witness, second)].heal();
     let finding = cluster.api(witness).until_finding("two-primaries").await;

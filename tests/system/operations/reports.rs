@@ -15,7 +15,7 @@ async fn reports_on_a_large_write_do_not_hold_its_elements() {
     let mut client = Client::connect(ports[0]);
     fill(&mut client, "SADD set", "#", MEMBERS);
     cluster.until_acknowledged().await;
-    cluster.cut_off(0);
+    cluster.isolate(0);
     assert_eq!(client.call("COPY set copy"), 1);
     let pending = cluster.api(0).get("/pending?peer=1").await.json();
     assert_eq!(pending["keys"][0]["key"], "copy");

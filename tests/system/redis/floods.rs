@@ -192,7 +192,7 @@ async fn ten_thousand_subscribers_and_a_hundred_that_never_read() {
         client.call(&format!("SUBSCRIBE {channel}"));
         client
     };
-    let (before, times_away) = (cluster.nodes[1].most_memory(), cluster.times_away());
+    let (before, times_unreachable) = (cluster.nodes[1].most_memory(), cluster.times_unreachable());
     let mut readers: Vec<_> = (0..READERS).map(|_| subscribe("news".to_owned())).collect();
     let _deaf: Vec<_> = (0..DEAF).map(|number| subscribe(format!("bulk{}", number % 10))).collect();
     let (mut publisher, bulk) = (Client::connect(ports[0]), "b".repeat(MIB));
@@ -208,5 +208,5 @@ async fn ten_thousand_subscribers_and_a_hundred_that_never_read() {
     let max_growth = BUDGETS + PUBSUB_BYTES + READERS * IDLE_CONNECTION_BYTES;
     eprintln!("subscribers: +{} of {} MiB", growth / MIB, max_growth / MIB);
     assert!(growth <= max_growth, "memory grew by {growth} bytes");
-    assert_eq!(cluster.times_away(), times_away);
+    assert_eq!(cluster.times_unreachable(), times_unreachable);
 }

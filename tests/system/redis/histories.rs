@@ -52,7 +52,7 @@ async fn ordered_database_is_linearizable_without_faults() {
 /// The checker must find a real fault, or its silence about the others means nothing.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
-async fn checker_finds_the_ids_of_sides_that_write_apart() {
+async fn checker_finds_the_ids_of_sides_that_write_without_quorum() {
     let nodes = OrderedNodes::linked(&[ALL]).await;
     let histories = Histories::default();
     let history = histories.begin();

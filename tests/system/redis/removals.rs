@@ -63,14 +63,14 @@ async fn hide_elements(
     anew: impl FnOnce(&mut Client),
 ) {
     let [mut here, mut there, _] = ports.map(Client::connect);
-    cluster.cut_off(0);
+    cluster.isolate(0);
     expired(&mut here);
     keys.iter().for_each(|key| drop(here.call(&format!("PEXPIRE {key} 1"))));
     there.until_after(here.time_ms() + 1).await;
     anew(&mut there);
     cluster.heal();
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -134,7 +134,7 @@ async fn harvest_of_a_hash_with_many_tombstones_counts_each_increment_once() {
     increment_fields(&mut there, "h", names(MANY));
     here.call_in_batches("HDEL h", names(MANY));
     cluster.until_equal(1).await;
-    cluster.cut_off(0);
+    cluster.isolate(0);
     assert_eq!(here.call("MULTI; HGETALL h; DEL h; EXEC"), json!([["n", "100"], 1]));
     until_newer(&mut there, &mut here).await;
     assert_eq!(there.call("HINCRBY h n 1"), 101);

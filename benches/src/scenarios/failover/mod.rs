@@ -122,7 +122,7 @@ impl Timeline {
         match phase {
             Phase::Healthy => {}
             Phase::Kill => deployment.kill_server(victim),
-            Phase::Partition => deployment.network.cut_off(victim),
+            Phase::Partition => deployment.network.isolate(victim),
         }
         let began = Instant::now();
         thread::sleep(length);

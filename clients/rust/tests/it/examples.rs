@@ -53,7 +53,7 @@ async fn logout_survives_renewals_and_spares_other_sessions() {
     let before = items(here, "sessions/").await;
     assert_eq!(before.len(), 3, "one key for each session");
 
-    cluster.cut_off(0);
+    cluster.isolate(0);
     for (cookie, user) in cookies.iter().zip(users) {
         assert_eq!(pages(cookie, &all).await, [user; 3]);
     }
@@ -87,7 +87,7 @@ async fn a_cart_survives_a_partition() {
     cart(&["add", "tea", here, there, far]).await;
     assert_eq!(cart(&["add", "milk", here]).await, "milk, tea");
     cluster.until_equal(0).await;
-    cluster.cut_off(0);
+    cluster.isolate(0);
     // A removal covers what its side sees, not the milk that the other side adds.
     assert_eq!(cart(&["remove", "tea", here]).await, "milk");
     assert_eq!(cart(&["add", "milk", there]).await, "milk x2, tea");
@@ -109,7 +109,7 @@ async fn presence_expires_and_a_report_wins_against_leaving() {
         run_at("presence", &["say", name, "3600"], &all).await;
     }
     cluster.until_equal(0).await;
-    cluster.cut_off(0);
+    cluster.isolate(0);
     presence(&["say", "alan", "1", here]).await;
     presence(&["say", "ada", "3600", here]).await;
     presence(&["leave", "ada", there]).await;
@@ -128,7 +128,7 @@ async fn rate_limit_holds_per_side_and_counts_merge() {
     let requests = async |nodes: &[&str]| run_at("rate_limit", &["ada", "5", "290000000"], nodes).await;
     assert_eq!(requests(&all).await, ["allowed"; 3]);
     cluster.until_equal(0).await;
-    cluster.cut_off(0);
+    cluster.isolate(0);
     for node in [here, there] {
         assert_eq!(requests(&[node; 3]).await, ["allowed", "allowed", "denied"]);
     }
@@ -145,7 +145,7 @@ async fn the_stock_counts_the_sales_of_both_sides() {
     let all @ [here, there, far] = [0, 1, 2].map(|node| cluster.url(node));
     assert_eq!(run("stock", &["receive", "tea", "2", far]).await, "2");
     cluster.until_equal(0).await;
-    cluster.cut_off(0);
+    cluster.isolate(0);
     for node in [here, there] {
         assert_eq!(run_at("stock", &["sell", "tea"], &[node; 4]).await, ["sold", "sold", "sold out", "sold out"]);
     }
@@ -170,7 +170,7 @@ async fn flags_follow_and_off_wins() {
     assert_eq!(line().await, "on: checkout, search");
     // All nodes have both flags before the partition.
     cluster.until_equal(0).await;
-    cluster.cut_off(0);
+    cluster.isolate(0);
     set("checkout", "off", here).await;
     set("checkout", "on", there).await;
     assert_eq!(line().await, "on: checkout, search");

@@ -36,7 +36,7 @@ async fn context_of_a_dead_node_can_be_deferred() {
     let client = patient(cluster.urls()).wait(Duration::from_millis(100)).build().unwrap();
     let mut session = client.session();
     session.write(Values::new().set("k", "old"), at_all_nodes()).await.unwrap();
-    cluster.cut_off(0);
+    cluster.isolate(0);
     session.set("k", "new").await.unwrap();
     cluster.nodes[0].crash();
     let mut later = client.session_from(session.context().unwrap());

@@ -80,7 +80,7 @@ async fn nothing_acknowledged_is_lost_or_doubled() {
     };
     go_on().await;
     for node in 0..cluster.nodes.len() {
-        cluster.cut_off(node);
+        cluster.isolate(node);
         // The node is cut off: no other node can know the writes whose answers are lost.
         let before: usize = links.iter().map(Link::writes).sum();
         links[node].lose_answers(true);

@@ -102,7 +102,7 @@ async fn readme_update_survives_concurrency_and_partition() {
     let writers =
         |first| (first..first + 4).map(|writer| write(cluster.client_of(writer % 3), writer)).collect::<Vec<_>>();
     let mut wanted = try_join_all(writers(0)).await.unwrap();
-    cluster.cut_off(0);
+    cluster.isolate(0);
     wanted.extend(try_join_all(writers(4)).await.unwrap());
     cluster.heal();
     cluster.until_equal(0).await;

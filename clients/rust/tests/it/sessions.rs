@@ -42,7 +42,7 @@ async fn session_reads_its_writes_at_any_node() {
     assert!(session.read("b").await.unwrap().is_empty());
     let written = session.write(Values::new().set("b", "4"), at_all_nodes()).await.unwrap();
     assert_eq!((written.durable_on.as_slice(), written.enough), (&[0, 1, 2][..], true));
-    cluster.cut_off(0);
+    cluster.isolate(0);
     let all = WriteOptions::new().acks(Acks::All).wait(Duration::from_millis(100));
     let written = session.write(Values::new().set("b", "5"), all).await.unwrap();
     assert!(!written.enough && written.durable_on.contains(&0), "{written:?}");

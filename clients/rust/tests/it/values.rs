@@ -138,7 +138,7 @@ async fn a_prefix_of_several_pages_is_listed_and_deleted() {
     client.session().set("a/unseen", "stays").await.unwrap();
     assert_eq!(session.delete_prefix("a/").await.unwrap().keys, 1200);
 
-    cluster.cut_off(0);
+    cluster.isolate(0);
     let all = WriteOptions::new().acks(Acks::All).wait(Duration::from_millis(10));
     let deleted = client.session().delete_prefix_with("b/", all).await.unwrap();
     assert_eq!((deleted.keys, deleted.enough), (1200, false));
@@ -151,7 +151,7 @@ async fn an_add_whose_answer_is_lost_counts_once() {
     let mut cluster = Cluster::start().await;
     let link = Link::to(cluster.launches[0].port).await;
     // Node 1 does not get the add, so it would not recognize the idempotency key.
-    cluster.cut_off(0);
+    cluster.isolate(0);
     link.lose_answers(true);
     let mut session =
         Client::new([&link.url(), cluster.url(1)]).unwrap().session().with_timeout(Duration::from_secs(2));

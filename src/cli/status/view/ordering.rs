@@ -1,6 +1,6 @@
 //! The lines about the ordered databases and their consensus group.
 
-use causeway_protocol::format::group::reports::Standing;
+use causeway_protocol::format::group::reports::GroupState;
 use causeway_protocol::members::nodes;
 use causeway_protocol::types::key_name::DATABASES;
 use serde::Deserialize;
@@ -45,7 +45,7 @@ impl StatusAnswer {
     pub(super) fn ordering(&self) -> Option<String> {
         let own = self.own_report().filter(|own| !own.ordered.databases.is_empty())?;
         // A node without a group runs all writes, even if it has not claimed the role.
-        let is_alone = own.ordered.group.as_ref().is_some_and(|group| group.standing == Standing::Alone.name());
+        let is_alone = own.ordered.group.as_ref().is_some_and(|group| group.standing == GroupState::Alone.name());
         let primary =
             own.primary.or(is_alone.then_some(self.node)).map_or("none".to_owned(), |node| format!("node {node}"));
         let mut lines = vec![format!("ordered: {}", own.ordered.settings()), format!("primary: {primary}")];
@@ -61,7 +61,7 @@ impl StatusAnswer {
     /// Returns the group from the best fresh report. It prefers a node that has a primary, then a higher term, then the primary itself.
     fn best_informed_group(&self) -> Option<&StatusGroup> {
         let rank = |node: &&StatusNode| {
-            node.group().map(|group| (group.standing == Standing::Led.name(), group.term, group.primary == node.node))
+            node.group().map(|group| (group.standing == GroupState::Led.name(), group.term, group.primary == node.node))
         };
         self.nodes.iter().filter(|node| !self.is_old(node)).max_by_key(rank)?.group()
     }

@@ -43,10 +43,10 @@ fn printed(cluster: &Value) -> String {
 /// Returns the tables of a cluster in which node2 never answered. With `way_back`, only the link from node1 to node0 is
 /// down, since that time. Without it, the link from node0 to node1 is down, and the report of node1 is old.
 fn tables(way_back: Option<&str>) -> Vec<String> {
-    let away = Some("2026-11-24T14:09:23.000Z");
-    let (there, age_ms) = if way_back.is_some() { (link(1, None, 0), 20) } else { (link(1, away, 12), 37_400) };
+    let unreachable = Some("2026-11-24T14:09:23.000Z");
+    let (there, age_ms) = if way_back.is_some() { (link(1, None, 0), 20) } else { (link(1, unreachable, 12), 37_400) };
     let back = link(0, way_back, if way_back.is_some() { 12 } else { 0 });
-    let mut cluster = cluster(&[facts(&[there, link(2, away, 1)]), facts(&[back])]);
+    let mut cluster = cluster(&[facts(&[there, link(2, unreachable, 1)]), facts(&[back])]);
     cluster["nodes"][1]["age_ms"] = json!(age_ms);
     let silent = json!({"node": null, "address": "http://node2:7000", "self": false, "age_ms": null, "facts": null});
     cluster["nodes"].as_array_mut().unwrap().push(silent);

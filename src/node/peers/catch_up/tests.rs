@@ -1,6 +1,6 @@
 use causeway_protocol::causality::{Incarnation, Origin, WallMs};
 
-use super::CatchUp::{CutOff, Done, Stalled, UnderWay};
+use super::CatchUp::{Done, Partitioned, Stalled, UnderWay};
 use super::*;
 
 /// Node 0, whose links lead to the nodes 1 and 2. The tests of the replica show how a [`PeerContact`] follows from messages.
@@ -28,7 +28,7 @@ impl TrackedNode {
     /// Takes an answer that names ops which the node lacks.
     fn answer(&mut self, peer: usize) -> CatchUp {
         let link = &mut self.links[peer - 1];
-        link.away_since = None;
+        link.unreachable_since = None;
         link.vector = Some([Origin::new(NodeId(1), Incarnation(7)).dot(10)].into_iter().collect());
         link.contact.pushed.get_or_insert(self.now);
         link.contact.awaits_since.get_or_insert(self.now);
@@ -42,7 +42,7 @@ impl TrackedNode {
     }
 
     fn lose(&mut self, peer: usize) -> CatchUp {
-        self.links[peer - 1].away_since = Some(WallMs(1));
+        self.links[peer - 1].unreachable_since = Some(WallMs(1));
         self.links[peer - 1].contact.failed = Some(self.now);
         self.state()
     }
@@ -86,9 +86,9 @@ fn partition_after_the_catch_up_changes_nothing() {
 }
 
 #[test]
-fn node_that_starts_cut_off_catches_up_later() {
+fn node_that_starts_partitioned_catches_up_later() {
     let mut node = TrackedNode::restarted();
-    assert_eq!([node.lose(1), node.lose(2)], [UnderWay, CutOff]);
+    assert_eq!([node.lose(1), node.lose(2)], [UnderWay, Partitioned]);
     assert_eq!([node.answer(1), node.receive_all(1)], [UnderWay, Done]);
 }
 
@@ -97,7 +97,7 @@ fn peer_is_awaited_as_long_as_it_pushes() {
     let mut node = TrackedNode::restarted();
     assert_eq!([node.answer(1), node.lose(1), node.lose(2)], [UnderWay; 3]);
     assert_eq!([node.pass(SILENCE_MS - 1), node.push(1), node.pass(SILENCE_MS - 1)], [UnderWay; 3]);
-    assert_eq!([node.pass(1), node.push(1)], [CutOff, UnderWay]);
+    assert_eq!([node.pass(1), node.push(1)], [Partitioned, UnderWay]);
 }
 
 #[test]
@@ -110,18 +110,21 @@ fn peer_that_answers_but_does_not_push_is_awaited_again_when_it_does() {
 
 #[test]
 fn only_a_new_node_waits_for_a_stalling_peer_to_restart() {
-    for (is_new, while_away) in [(true, Stalled(NodeId(1))), (false, CutOff)] {
+    for (is_new, while_unreachable) in [(true, Stalled(NodeId(1))), (false, Partitioned)] {
         let mut node = TrackedNode::start(is_new);
         assert_eq!([node.lose(2), node.answer(1), node.pass(1), node.answer(1)], [UnderWay; 4]);
         assert_eq!([node.pass(SILENCE_MS - 1), node.answer(1)], [Stalled(NodeId(1)); 2]);
-        assert_eq!([node.lose(1), node.pass(SILENCE_MS - 1), node.pass(1)], [while_away, while_away, CutOff]);
+        assert_eq!(
+            [node.lose(1), node.pass(SILENCE_MS - 1), node.pass(1)],
+            [while_unreachable, while_unreachable, Partitioned]
+        );
     }
 }
 
 #[test]
 fn empty_peer_proves_nothing_to_a_new_node_until_all_have_answered() {
     let mut node = TrackedNode::start(true);
-    assert_eq!([node.lose(2), node.answer_empty(1)], [UnderWay, CutOff]);
+    assert_eq!([node.lose(2), node.answer_empty(1)], [UnderWay, Partitioned]);
     assert!(!node.tracker.take_joined());
     assert_eq!(node.answer_empty(2), Done);
     assert_eq!([node.tracker.take_joined(), node.tracker.take_joined()], [true, false]);

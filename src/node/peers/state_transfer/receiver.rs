@@ -16,7 +16,7 @@ use causeway_protocol::format::backup::count_keys;
 use causeway_protocol::format::state_transfer::{ChunkOutcome, StateHead, TransferChunk};
 use causeway_protocol::replica::View;
 use causeway_protocol::types::Address;
-use causeway_storage::{MergeBase, PeerState, ReplayedOps, StateBuilder, Storage, StorageError};
+use causeway_storage::{MergeBase, ReplayedOps, StateBuilder, Storage, StorageError, TransferredState};
 use causeway_util::budget::{MemoryPool, Reservation};
 use parking_lot::Mutex;
 
@@ -254,7 +254,7 @@ impl TransferReceiver {
         self.close(open);
         let progress = TransferProgress { peer: sender, began: wall_now(), keys: 0, bytes: 0, all_keys: *keys };
         self.transfers.set_incoming(Some(progress));
-        let peer = PeerState { vector: vector.clone(), ancestry: ancestry.clone() };
+        let peer = TransferredState { vector: vector.clone(), ancestry: ancestry.clone() };
         let begun = storage.begin_state_transfer(peer, basis).inspect_err(|_| self.transfers.set_incoming(None));
         let builder = match begun {
             Err(StorageError::Unfit(why)) => {

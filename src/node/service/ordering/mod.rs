@@ -14,7 +14,7 @@ use std::time::Duration;
 use causeway_consensus::{ConsensusGroup, GroupNetwork, RunMode, WriteRoute};
 use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format::forwarding::{BatchOutcome, ForwardedBatch};
-use causeway_protocol::format::group::reports::{ApartWrites, GroupStatus, Standing};
+use causeway_protocol::format::group::reports::{GroupState, GroupStatus, WritesWithoutQuorum};
 use causeway_protocol::format::role::OrderedSettings;
 use causeway_protocol::replica::View;
 use futures_util::FutureExt;
@@ -24,9 +24,9 @@ use parking_lot::Mutex;
 use tokio::sync::{RwLock, RwLockReadGuard};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::apart::ApartHistory;
 use super::health::NodeHealth;
 use super::roles::{OrderedRole, Roles};
+use super::without_quorum::WithoutQuorumTracker;
 use crate::admission::SubmitError;
 use crate::channels::views::Views;
 use crate::peers::catch_up::StalledJoin;
@@ -74,7 +74,7 @@ pub struct OrderedWrites {
     roles: Arc<Roles>,
     runner: Arc<RunnerSlot>,
     /// The writes that this node has run apart. The owner records them.
-    pub(crate) apart: Arc<Mutex<ApartHistory>>,
+    pub(crate) without_quorum: Arc<Mutex<WithoutQuorumTracker>>,
     /// Each write of this node's clients holds a read lock. A node that stops takes the write lock, and never releases it.
     gate: RwLock<()>,
     pub(crate) lacks_setting: AtomicBool,
@@ -95,7 +95,7 @@ impl OrderedWrites {
             health,
             roles,
             runner: Arc::default(),
-            apart: Arc::default(),
+            without_quorum: Arc::default(),
             gate: RwLock::default(),
             lacks_setting: false.into(),
         }
@@ -125,8 +125,8 @@ impl OrderedWrites {
     }
 
     /// Returns `None` if this node has not written apart since its start.
-    pub fn apart_writes(&self) -> Option<ApartWrites> {
-        self.apart.lock().counts.clone()
+    pub fn writes_without_quorum(&self) -> Option<WritesWithoutQuorum> {
+        self.without_quorum.lock().counts.clone()
     }
 
     /// Whether ordered writes must go through [`Self::open`], because this node has peers or is in a group.
@@ -190,7 +190,7 @@ impl OrderedWrites {
     fn runner_on(&self, route: WriteRoute, needs_majority: bool) -> Result<Option<NodeId>, OrderRefusal> {
         match route {
             WriteRoute::Primary(leader) => Ok(Some(leader.voter.node)),
-            WriteRoute::Apart(voter) => Ok(Some(voter.node)),
+            WriteRoute::WithoutQuorum(voter) => Ok(Some(voter.node)),
             WriteRoute::Local => Ok(Some(self.roles.own())),
             WriteRoute::Wait | WriteRoute::Refuse => {
                 self.health.check_join()?;
@@ -207,10 +207,10 @@ impl OrderedWrites {
     /// Returns the databases whose expired values only the primary removes. Without a group, and while this node writes apart, it
     /// removes them like those of other databases. A dead member would otherwise stop all removals.
     pub(crate) fn removed_by_primary(&self) -> OrderedSettings {
-        let awaits_primary = |status: GroupStatus| match status.standing {
-            Standing::Searching | Standing::Led => true,
-            Standing::CutOff => !status.voters.is_empty(),
-            Standing::Apart | Standing::Unordered | Standing::Alone => false,
+        let awaits_primary = |status: GroupStatus| match status.group_state {
+            GroupState::Searching | GroupState::Led => true,
+            GroupState::Partitioned => !status.voters.is_empty(),
+            GroupState::WithoutQuorum | GroupState::Unordered | GroupState::Alone => false,
         };
         self.settings().filter(|_| self.status().is_some_and(awaits_primary)).unwrap_or_default()
     }
@@ -228,12 +228,13 @@ impl OrderedWrites {
 
     /// Waits until no node needs this one, and the peers have its ops.
     async fn until_replaced(&self, group: &ConsensusGroup) {
-        let has_successor = || self.views.latest().links.iter().any(|link| link.away_since.is_none());
+        let has_successor = || self.views.latest().links.iter().any(|link| link.unreachable_since.is_none());
         while group.is_needed() && has_successor() {
             sleep(RETRY_PAUSE).await;
         }
         let own: VersionVector = self.views.latest().vector.entries_of(self.roles.own()).collect();
-        let all_have = |view: &View| view.links.iter().all(|link| link.away_since.is_some() || view.has(link, &own));
+        let all_have =
+            |view: &View| view.links.iter().all(|link| link.unreachable_since.is_some() || view.has(link, &own));
         self.views.until(RESIGN_TIMEOUT, all_have).await;
     }
 }

@@ -90,7 +90,7 @@ fn own_limit(node: &NodeHandle, limit: u64) -> u64 {
 fn evicts_first(node: &NodeHandle) -> bool {
     let view = node.views().latest();
     let own = node.members().own;
-    !view.links.iter().any(|link| link.away_since.is_none() && link.node.is_some_and(|peer| peer < own))
+    !view.links.iter().any(|link| link.unreachable_since.is_none() && link.node.is_some_and(|peer| peer < own))
 }
 
 /// Moves the hand only over a snapshot that is above the limit. After a large delete, the hand would otherwise take the few keys

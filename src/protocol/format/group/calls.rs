@@ -48,7 +48,7 @@ pub enum GroupCall {
     FetchReplies(#[n(0)] BatchId),
     /// Asks a node that writes apart to run a batch, once it has the sender's ops.
     #[n(7)]
-    RunApart(#[n(0)] VersionVector, #[n(1)] Box<ForwardedBatch>),
+    RunWithoutQuorum(#[n(0)] VersionVector, #[n(1)] Box<ForwardedBatch>),
     /// Says that the fetched replies have arrived.
     #[n(8)]
     DropReplies(#[n(0)] BatchId),

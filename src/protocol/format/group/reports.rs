@@ -12,7 +12,7 @@ use crate::causality::{NodeId, VersionVector};
 /// Whether a node has a primary, and what it does without one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
-pub enum Standing {
+pub enum GroupState {
     /// The node has had no primary for a moment. Its ordered writes wait.
     #[default]
     #[n(0)]
@@ -22,10 +22,10 @@ pub enum Standing {
     Led,
     /// The node has had no primary for five seconds, and refuses ordered writes.
     #[n(2)]
-    CutOff,
+    Partitioned,
     /// The node has had no primary for five seconds, and its side writes apart.
     #[n(3)]
-    Apart,
+    WithoutQuorum,
     /// No group can form yet, because a peer has no ordered databases in its settings. This node's writes are local.
     #[n(4)]
     Unordered,
@@ -34,15 +34,16 @@ pub enum Standing {
     Alone,
 }
 
-impl Standing {
-    pub const ALL: [Self; 6] = [Self::Searching, Self::Led, Self::CutOff, Self::Apart, Self::Unordered, Self::Alone];
+impl GroupState {
+    pub const ALL: [Self; 6] =
+        [Self::Searching, Self::Led, Self::Partitioned, Self::WithoutQuorum, Self::Unordered, Self::Alone];
 
     pub fn name(self) -> &'static str {
         match self {
             Self::Searching => "searching",
             Self::Led => "led",
-            Self::CutOff => "cut-off",
-            Self::Apart => "apart",
+            Self::Partitioned => "cut-off",
+            Self::WithoutQuorum => "apart",
             Self::Unordered => "unordered",
             Self::Alone => "alone",
         }
@@ -66,7 +67,7 @@ pub struct VoterReport {
     #[n(3)]
     pub reached: Vec<NodeId>,
     #[n(4)]
-    pub standing: Standing,
+    pub group_state: GroupState,
     /// Whether the node would be a good primary: it serves, its disk works, and it neither drains nor stops.
     #[n(5)]
     pub is_fit: bool,
@@ -187,7 +188,7 @@ pub struct GroupPosition {
 #[cbor(map)]
 pub struct GroupStatus {
     #[n(0)]
-    pub standing: Standing,
+    pub group_state: GroupState,
     /// The node that runs this node's ordered writes: the primary, or the node at which its side writes apart.
     #[n(1)]
     pub primary: Option<NodeId>,
@@ -214,7 +215,7 @@ pub struct GroupStatus {
 /// The writes that a node has run apart. All fields but the first describe the latest incident.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct ApartWrites {
+pub struct WritesWithoutQuorum {
     /// The number of writes that the node has run apart since its start.
     #[n(0)]
     pub writes: u64,

@@ -7,26 +7,26 @@ use super::{Link, Links};
 use crate::causality::NodeId;
 use crate::replica::caches::{CacheAgreement, CacheSettings};
 use crate::replica::log::LogState;
-use crate::replica::message::Statement;
+use crate::replica::message::PeerState;
 use crate::types::DatabaseSet;
 
 /// Whether the statement is still current: no staged op of its node comes from a later start of that node.
-fn is_current(statement: &Statement, log: &LogState) -> bool {
+fn is_current(peer_state: &PeerState, log: &LogState) -> bool {
     let staged = &log.staged().vector;
     let has = |vector, origin| log.ancestry().covered_up_to(vector, origin) > 0;
-    let is_ahead = statement.vector.entries_of(statement.node).any(|last| !has(staged, last.origin));
-    is_ahead || staged.entries_of(statement.node).all(|last| has(&statement.vector, last.origin))
+    let is_ahead = peer_state.vector.entries_of(peer_state.node).any(|last| !has(staged, last.origin));
+    is_ahead || staged.entries_of(peer_state.node).all(|last| has(&peer_state.vector, last.origin))
 }
 
 impl Link {
     pub(super) fn update_caches(&mut self, log: &LogState) {
-        let statement = self.progress.as_ref().map(|progress| &progress.statement);
-        self.caches = statement.filter(|statement| is_current(statement, log)).map(|statement| statement.caches);
+        let peer_state = self.progress.as_ref().map(|progress| &progress.peer_state);
+        self.caches = peer_state.filter(|peer_state| is_current(peer_state, log)).map(|peer_state| peer_state.caches);
     }
 
     /// Whether the peer may have commits without a sync.
     pub(super) fn has_caches(&self) -> bool {
-        let reported = self.progress.as_ref().map(|progress| progress.statement.caches).or(self.caches);
+        let reported = self.progress.as_ref().map(|progress| progress.peer_state.caches).or(self.caches);
         reported.is_some_and(|caches| !caches.databases.is_empty())
     }
 }

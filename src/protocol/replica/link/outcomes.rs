@@ -6,7 +6,7 @@ use crate::replica::ReplicaOptions;
 use crate::replica::cluster_clock::ClusterClock;
 use crate::replica::effect::{Effect, LinkId, MonoMs, Now, OpRange, PeerChange};
 use crate::replica::log::LogState;
-use crate::replica::message::{Echo, Push, PushAnswer, Rejection, Statement};
+use crate::replica::message::{Echo, PeerState, Push, PushAnswer, Rejection};
 use crate::replica::peer_progress::{self, PeerProgress};
 use crate::replica::window::PushPayload;
 
@@ -18,9 +18,9 @@ const TRANSFER_RETRY_MS: u64 = 1_000;
 
 impl Links {
     /// Notes which node has answered. Returns whether it is the expected peer; if not, the caller must treat the message as failed.
-    pub(in crate::replica) fn identify(&mut self, id: LinkId, answering: &Statement) -> bool {
+    pub(in crate::replica) fn identify(&mut self, id: LinkId, answering: &PeerState) -> bool {
         let link = &mut self.links[id.0];
-        let Statement { node, boot, number, .. } = *answering;
+        let PeerState { node, boot, number, .. } = *answering;
         link.echo = Some(Echo { boot, number });
         node != self.options.node && *link.node.get_or_insert(node) == node
     }
@@ -49,7 +49,7 @@ impl Links {
         let link = &mut self.links[id.0];
         let message = link.window.answered(now.mono, carried);
         link.horizon.note_answer(message.sent, now.mono, period_ms);
-        link.horizon.note_statement(message.sent, now.mono, &answer.receiver, log);
+        link.horizon.note_peer_state(message.sent, now.mono, &answer.receiver, log);
         self.ended(id, 0);
         let link = &mut self.links[id.0];
         link.note_push(&message, !carried.is_empty());
@@ -86,9 +86,9 @@ impl Links {
         link.horizon.note_delivery(message.sent, &undelivered);
         link.foreign = None;
         link.forward.extend(answer.missing.iter().map(|dot| dot.origin));
-        if let Some(since) = link.away.take() {
+        if let Some(since) = link.unreachable.take() {
             let lacks = link.lacks(log).iter().map(OpRange::count).sum();
-            let change = PeerChange::Back { away_ms: now.mono.since(since.mono), lacks };
+            let change = PeerChange::Back { unreachable_ms: now.mono.since(since.mono), lacks };
             effects.push(Effect::Peer { link: id, node: link.node, change });
         }
         message.sent
@@ -122,11 +122,11 @@ impl Links {
         }
         // A single quick failure may be due to a stale connection.
         let silent = now.mono.since(message.sent) >= SILENT_MS;
-        if (link.failures >= 2 || silent) && link.away.is_none() {
-            link.away = Some(now);
-            effects.push(Effect::Peer { link: id, node: link.node, change: PeerChange::Away });
+        if (link.failures >= 2 || silent) && link.unreachable.is_none() {
+            link.unreachable = Some(now);
+            effects.push(Effect::Peer { link: id, node: link.node, change: PeerChange::Unreachable });
         }
-        if link.away.is_some() {
+        if link.unreachable.is_some() {
             link.horizon.note_failure(message.sent);
         }
     }
@@ -136,9 +136,9 @@ impl Links {
     pub(in crate::replica) fn note_push_of_peer(&mut self, now: MonoMs, push: &Push, next: Echo, log: &LogState) {
         let Some(link) = self.links.iter_mut().find(|link| link.node == Some(push.sender.node)) else { return };
         if let Some(asked) = link.horizon.note_push(now, push.echo, next)
-            && link.away.is_some()
+            && link.unreachable.is_some()
         {
-            link.horizon.note_statement(asked, now, &push.sender, log);
+            link.horizon.note_peer_state(asked, now, &push.sender, log);
         }
     }
 
@@ -146,21 +146,21 @@ impl Links {
     pub(in crate::replica) fn heard_from(
         &mut self,
         now: Now,
-        statement: Statement,
+        peer_state: PeerState,
         log: &LogState,
         clock: &mut ClusterClock,
         effects: &mut Vec<Effect>,
     ) {
-        let Some(index) = self.links.iter().position(|link| link.node == Some(statement.node)) else { return };
+        let Some(index) = self.links.iter().position(|link| link.node == Some(peer_state.node)) else { return };
         let link = &mut self.links[index];
         link.make_due();
         if link.failures > 0 {
             link.retry_at = now.mono;
         }
-        if let Some(wall) = statement.clock.filter(|_| link.is_newer(&statement, false)) {
+        if let Some(wall) = peer_state.clock.filter(|_| link.is_newer(&peer_state, false)) {
             clock.read_push(LinkId(index), wall, now.mono);
         }
-        self.learn(now, LinkId(index), statement, None, log, effects);
+        self.learn(now, LinkId(index), peer_state, None, log, effects);
     }
 
     /// Takes a peer's statement and reports which of this node's ops it acknowledges. `implied` is set only for an
@@ -169,22 +169,22 @@ impl Links {
         &mut self,
         now: Now,
         id: LinkId,
-        statement: Statement,
+        peer_state: PeerState,
         implied: Option<Vec<Dot>>,
         log: &LogState,
         effects: &mut Vec<Effect>,
     ) {
-        let stagger_ms = self.forward_stagger_ms(statement.node);
+        let stagger_ms = self.forward_stagger_ms(peer_state.node);
         let ReplicaOptions { node: own, forward_after_ms, .. } = self.options;
         let link = &mut self.links[id.0];
         link.heard = Some(now.wall);
-        if !link.is_newer(&statement, implied.is_some()) {
+        if !link.is_newer(&peer_state, implied.is_some()) {
             return;
         }
         let before = link.lacks(log);
-        let peer = statement.node;
-        link.sessions = statement.sessions;
-        link.replace_progress(statement, implied, log.ancestry());
+        let peer = peer_state.node;
+        link.sessions = peer_state.sessions;
+        link.replace_progress(peer_state, implied, log.ancestry());
         link.update_caches(log);
         let lacks = link.lacks(log);
         link.note_lags(now.mono, &lacks, own, forward_after_ms + stagger_ms);

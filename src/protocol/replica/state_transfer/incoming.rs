@@ -10,7 +10,7 @@ use crate::types::{Address, Entry, Key, Siblings, join, score_index_changes};
 
 /// A peer's state that is to be merged into this node's, without its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PeerState {
+pub struct TransferredState {
     pub vector: VersionVector,
     pub ancestry: Ancestry,
 }
@@ -63,7 +63,7 @@ enum KeyProgress {
 
 impl IncomingState {
     /// `own` is the vector of this node's state, taken at `position` of its log.
-    pub fn new(own: &VersionVector, position: u64, mut ancestry: Ancestry, peer: PeerState) -> Self {
+    pub fn new(own: &VersionVector, position: u64, mut ancestry: Ancestry, peer: TransferredState) -> Self {
         for (origin, parents) in peer.ancestry.iter() {
             ancestry.insert(origin, parents);
         }
@@ -88,7 +88,7 @@ impl IncomingState {
         log_start_vector: &VersionVector,
         position: u64,
         ancestry: Ancestry,
-        peer: PeerState,
+        peer: TransferredState,
     ) -> Result<Self, InvalidState> {
         let incoming = Self::new(&VersionVector::new(), position, ancestry, peer);
         if !incoming.ancestry.includes(&incoming.theirs, log_start_vector) {
@@ -252,7 +252,7 @@ mod tests {
         let key: Key = "k".into();
         let hlc: Hlc = Hlc(5);
         let theirs = VersionVector::from_iter([dot]);
-        let peer = PeerState { vector: theirs.clone(), ancestry: Ancestry::new() };
+        let peer = TransferredState { vector: theirs.clone(), ancestry: Ancestry::new() };
         let mut incoming = IncomingState::new(&VersionVector::new(), 3, Ancestry::new(), peer);
         let held = Siblings::new(vec![Sibling::new(dot, hlc, 9, "v".into())]);
         let none = std::iter::empty::<Result<(Address, Siblings), InvalidState>>();

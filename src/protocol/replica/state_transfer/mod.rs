@@ -9,7 +9,7 @@
 mod incoming;
 mod merge;
 
-pub use incoming::{IncomingState, InvalidState, PeerState};
+pub use incoming::{IncomingState, InvalidState, TransferredState};
 pub use merge::{LEAP, StateMerge};
 
 use super::effect::{Effect, InstalledState, LinkView, View};
@@ -57,9 +57,9 @@ impl Replica {
 }
 
 impl super::Replica {
-    /// Sets what the next statements say in [`is_receiving_state`](super::Statement::is_receiving_state).
+    /// Sets what the next statements say in [`is_receiving_state`](super::PeerState::is_receiving_state).
     pub fn set_receiving_state(&mut self, is_receiving: bool) {
-        self.statements.is_receiving_state = is_receiving;
+        self.own_state.is_receiving_state = is_receiving;
     }
 }
 

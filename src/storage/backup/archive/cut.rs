@@ -18,7 +18,7 @@ use crate::backup::BackupError;
 /// lot.
 const USUAL_WINDOW_MS: u64 = 3_000;
 /// A node whose horizon is this far behind its time is cut off.
-pub const CUT_OFF_MS: u64 = 10_000;
+pub const PARTITIONED_MS: u64 = 10_000;
 
 /// Why a restore may differ from the cluster at the moment that was asked for.
 #[derive(Debug)]
@@ -152,7 +152,7 @@ impl Archive {
             last_time = search.walk.window.latest;
         }
         let is_covered =
-            if moment == WallMs::NEVER { last_time <= covered.plus(CUT_OFF_MS) } else { moment <= covered };
+            if moment == WallMs::NEVER { last_time <= covered.plus(PARTITIONED_MS) } else { moment <= covered };
         doubts.extend((!is_covered).then_some(RestoreDoubt::Uncovered(covered)));
         doubts.extend(search.earlier_write.map(RestoreDoubt::EarlierWrite));
         doubts.extend(search.doubts_the_clocks().then_some(RestoreDoubt::WrongClock));

@@ -31,7 +31,7 @@ use std::time::SystemTime;
 use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::format::archive::OpFileHead;
 use causeway_protocol::format::backup::BackupHead;
-pub use cut::{CUT_OFF_MS, ChainCut, RestoreDoubt};
+pub use cut::{ChainCut, PARTITIONED_MS, RestoreDoubt};
 pub use replay::{ArchiveChain, RestorePoint};
 pub use survey::{ArchiveSurvey, ListedDelete, SurveyDepth};
 pub use walk::{ArchiveEvent, ArchivePlace, ArchiveWalk};

@@ -35,7 +35,7 @@ fn answer(counter: u64, value: &str) -> FetchedOps {
         ops,
         horizon: time,
         horizon_of_all: time,
-        away: Vec::new(),
+        unreachable: Vec::new(),
         cache_databases: Vec::new(),
         ordered_databases: Vec::new(),
     }

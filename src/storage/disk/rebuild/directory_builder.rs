@@ -15,7 +15,7 @@ use causeway_protocol::types::{Address, Siblings};
 use crate::disk::directory::{self, IDENTITY, RESTORING};
 use crate::disk::{DiskOptions, DiskStorage, STORE};
 use crate::files::{self, FileResult};
-use crate::{MergeBase, OpenError, PeerState, StateBuilder, Storage, StorageError, StoreIdentity};
+use crate::{MergeBase, OpenError, StateBuilder, Storage, StorageError, StoreIdentity, TransferredState};
 
 /// The positions for the siblings that the ops after the saved state write. They lie above the positions of the saved state's
 /// siblings, and below the position at which the log continues.
@@ -41,7 +41,7 @@ impl DirectoryBuilder {
     pub(crate) fn begin(
         path: &Path,
         identity: &StoreIdentity,
-        state: PeerState,
+        state: TransferredState,
         options: DiskOptions,
     ) -> Result<Self, OpenError> {
         let lock = directory::reserve(path)?;

@@ -23,7 +23,7 @@ use crate::disk::engine::{CommitChanges, Engine};
 use crate::disk::record;
 use crate::disk::snapshot::DiskSnapshot;
 use crate::oplog::{self, OpLog};
-use crate::{BatchLimit, GcPins, LogPin, MergeBase, PeerState, Snapshot, StorageError, StoredOp};
+use crate::{BatchLimit, GcPins, LogPin, MergeBase, Snapshot, StorageError, StoredOp, TransferredState};
 
 /// Records that are written at once.
 const BATCH: BatchLimit = BatchLimit { ops: 1_024, bytes: 4 << 20 };
@@ -68,7 +68,7 @@ impl StateBuilder {
     pub(crate) fn begin(
         shared: SharedComponents,
         generations: &Generations,
-        peer: PeerState,
+        peer: TransferredState,
         basis: MergeBase,
         commits: MutexGuard<'_, CommitState>,
     ) -> Result<Self, StorageError> {

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use causeway_protocol::causality::{Ancestry, CausalContext};
 use causeway_protocol::replica::{
-    Effect, Input, Op, Replaces, ReplicaOptions, RequestId, Statement, Write, WriteError,
+    Effect, Input, Op, PeerState, Replaces, ReplicaOptions, RequestId, Write, WriteError,
 };
 use causeway_protocol::types::CollectionType::{Hash, List, Set, SortedSet, Stream};
 use causeway_protocol::types::{Change, End, Keyspace, NewId, Score, Sibling, score_index_changes};
@@ -122,7 +122,7 @@ impl ModelledNode {
     }
 
     /// Returns the peer's statement in its answer.
-    fn push_to(&mut self, peer: &mut Self) -> Statement {
+    fn push_to(&mut self, peer: &mut Self) -> PeerState {
         let answer = |effect| if let Effect::Pushed { outcome, .. } = effect { outcome.ok() } else { None };
         peer.feed(self.node.push()).into_iter().find_map(answer).unwrap().receiver
     }

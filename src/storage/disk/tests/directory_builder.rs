@@ -6,12 +6,12 @@ use causeway_protocol::types::{Address, Sibling};
 use super::*;
 use crate::disk::directory::RESTORING;
 
-fn state() -> PeerState {
+fn state() -> TransferredState {
     let life = origin(0, 7);
     let before = origin(0, 3);
     let mut ancestry = Ancestry::new();
     ancestry.insert(life, &[before.dot(9)]);
-    PeerState { vector: [life.dot(2), origin(1, 5).dot(4)].into_iter().collect(), ancestry }
+    TransferredState { vector: [life.dot(2), origin(1, 5).dot(4)].into_iter().collect(), ancestry }
 }
 
 fn key(name: &str, written: &[(Origin, u64)]) -> (Address, Siblings) {

@@ -157,7 +157,7 @@ fn an_installed_state_is_counted_anew() {
     let mut vector = VersionVector::new();
     ancestry.advance(&mut vector, dot);
     ancestry.insert(dot.origin, &[]);
-    let mut builder = store.begin_state_transfer(PeerState { vector, ancestry }, MergeBase::State).unwrap();
+    let mut builder = store.begin_state_transfer(TransferredState { vector, ancestry }, MergeBase::State).unwrap();
     builder.put(vec![("theirs".into(), Sibling::new(dot, Hlc(1), 1, "v".into()).into())], None).unwrap();
     store.install(builder).unwrap();
     assert!(store.counted_keys(WallMs(0)).is_none() && in_database_0() == 1);

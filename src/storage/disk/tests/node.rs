@@ -7,7 +7,7 @@ use std::sync::Arc;
 use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::format;
 use causeway_protocol::replica::{
-    Append, Effect, Input, MonoMs, Now, Op, Push, Replica, ReplicaOptions, RequestId, Seed, Statement, Write,
+    Append, Effect, Input, MonoMs, Now, Op, PeerState, Push, Replica, ReplicaOptions, RequestId, Seed, Write,
 };
 use causeway_protocol::types::{
     Address, BlockCounts, CollectionType, ElementRecords, Keyspace, KeyspaceLimits, RecordCursor, ResetNeed,
@@ -141,7 +141,7 @@ impl StoredNode {
 
     /// Returns the input that gives the other node the unsent ops.
     pub(super) fn push(&mut self) -> Input {
-        let sender = Statement::new(self.options.node, 0, 1, self.replica.view().vector);
+        let sender = PeerState::new(self.options.node, 0, 1, self.replica.view().vector);
         let cluster = self.options.cluster.clone();
         let ops = std::mem::take(&mut self.unsent);
         Input::Push { request: RequestId(2), push: Push { cluster, to: None, sender, ops, echo: None } }
@@ -152,12 +152,12 @@ impl StoredNode {
         peer.feed(self.push());
     }
 
-    pub(super) fn state(&mut self) -> (PeerState, Vec<(Address, Siblings)>) {
+    pub(super) fn state(&mut self) -> (TransferredState, Vec<(Address, Siblings)>) {
         self.settle();
         let view = self.replica.view();
         let chunk = self.store.snapshot().unwrap().chunk(None, ALL).unwrap();
         let records = chunk.keys.into_iter().map(|(address, it)| (address, format::siblings::decode(&it).unwrap()));
-        (PeerState { vector: view.vector, ancestry: Ancestry::clone(&view.ancestry) }, records.collect())
+        (TransferredState { vector: view.vector, ancestry: Ancestry::clone(&view.ancestry) }, records.collect())
     }
 
     pub(super) fn transfer_to(&mut self, peer: &mut Self) {

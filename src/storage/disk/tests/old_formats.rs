@@ -27,7 +27,7 @@ fn format_rises_before_an_op_or_a_transferred_record_is_stored() {
     assert_eq!(stored_format(&store.directory), FORMAT_OF_0_8_0);
 
     lower_format();
-    let peer = PeerState { vector: store.checkpoint.vector.clone(), ancestry: store.ancestry.clone() };
+    let peer = TransferredState { vector: store.checkpoint.vector.clone(), ancestry: store.ancestry.clone() };
     let mut builder = store.begin_state_transfer(peer, MergeBase::State).unwrap();
     builder.put(vec![("k".into(), store.siblings("k").unwrap())], None).unwrap();
     assert_eq!(stored_format(&store.directory), FORMAT_OF_0_8_0);

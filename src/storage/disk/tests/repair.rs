@@ -35,13 +35,13 @@ pub(super) fn flip_in_files(directory: &Path, text: &str) {
 }
 
 /// A peer's state with this node's first ops, the keys that they wrote, and one key of the peer.
-fn peer(keys_had: &[&str]) -> (PeerState, Vec<(Address, Siblings)>) {
+fn peer(keys_had: &[&str]) -> (TransferredState, Vec<(Address, Siblings)>) {
     let of = |key: &str, dot| Siblings::new(vec![Sibling::new(dot, Hlc(1), 1, key.into())]);
     let had = keys_had.iter().zip(1..).map(|(key, counter)| (Address::from(*key), of(key, OWN.dot(counter))));
     let mut had: Vec<_> = had.chain([(Address::from("theirs"), of("theirs", PEER.dot(1)))]).collect();
     had.sort_by(|(left, _), (right, _)| left.cmp(right));
     let vector = [OWN.dot(keys_had.len() as u64), PEER.dot(1)].into_iter().collect();
-    (PeerState { vector, ancestry: Ancestry::new() }, had)
+    (TransferredState { vector, ancestry: Ancestry::new() }, had)
 }
 
 /// What a store holds after [`KEYS`] and these keys were written.

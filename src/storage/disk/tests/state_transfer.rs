@@ -51,9 +51,9 @@ impl Images {
 /// The log file that begins after the installed state.
 const LEAPT: &str = "store/log/00000000006442450946.ops";
 
-fn peer() -> PeerState {
+fn peer() -> TransferredState {
     let vector = [OWN.dot(1), origin(1, 3).dot(2)].into_iter().collect();
-    PeerState { vector, ancestry: Ancestry::new() }
+    TransferredState { vector, ancestry: Ancestry::new() }
 }
 
 fn theirs() -> Vec<(Address, Siblings)> {

@@ -86,9 +86,9 @@ fn a_mostly_unused_file_is_deleted_after_its_last_reader() {
 }
 
 #[test]
-fn damage_is_an_error_unless_the_node_was_cut_off() {
+fn damage_is_an_error_unless_the_node_was_partitioned() {
     let mut subject = LargeStore::with_keys(6);
-    subject.store.set_cut_off(true);
+    subject.store.set_partitioned(true);
     subject.write(6, Some(&large(6)));
     ["<4>", "<6>"].iter().for_each(|text| flip_in_files(&path(&subject.store.directory).join("store/log"), text));
     fs::remove_file(&subject.files()[0]).unwrap();
@@ -164,7 +164,7 @@ fn random_history_loses_no_value_and_leaks_no_file() {
                     subject = subject.copied();
                 }
                 1 => older = random.bool().then(|| (subject.store.snapshot().unwrap(), model.clone())),
-                2 => subject.store.set_cut_off(random.u8(..3) == 0),
+                2 => subject.store.set_partitioned(random.u8(..3) == 0),
                 // The next ops read their siblings from the store, without the values.
                 3..5 => subject.store.states.clear(),
                 5..10 => subject.trim(1),

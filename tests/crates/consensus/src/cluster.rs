@@ -109,7 +109,7 @@ impl Cluster {
         let mut history = History::default();
         history.large_replies_percent = settings.large_replies_percent;
         history.counts_runs = settings.counts_runs;
-        history.may_write_apart = !settings.needs_majority;
+        history.may_write_without_quorum = !settings.needs_majority;
         history.may_write_unordered = settings.starts_unordered;
         Self {
             machines,

@@ -148,8 +148,8 @@ pub(crate) fn note_replies(process: &Process, key_set: usize, replies: &[Reply])
 }
 
 pub(crate) fn judge_route(process: &Process, route: WriteRoute) {
-    if matches!(route, WriteRoute::Refuse | WriteRoute::Apart(_))
-        && process.history.lock().never_cut_off.has(process.node)
+    if matches!(route, WriteRoute::Refuse | WriteRoute::WithoutQuorum(_))
+        && process.history.lock().never_partitioned.has(process.node)
     {
         violate("removed", format!("node{} is cut off by the wrong setting of a peer", process.node));
     }

@@ -49,7 +49,7 @@ impl Cluster {
             Action::WronglyRemove(victim) => {
                 count("node wrongly removed by one peer");
                 machine.wrongly_removed = Some((victim, until));
-                self.history.lock().never_cut_off = self.list.without(NodeSet::from_iter([node]));
+                self.history.lock().never_partitioned = self.list.without(NodeSet::from_iter([node]));
             }
             Action::Cut(fault, shape) => self.network.cuts.lock().push(Cut { fault, links: links(shape, node), until }),
             Action::Lose(loss) => self.lose(node, loss, lasts),

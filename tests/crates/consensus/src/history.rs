@@ -63,7 +63,7 @@ pub(crate) struct History {
     ticks: Tick,
     pub(crate) large_replies_percent: u32,
     pub(crate) counts_runs: bool,
-    pub(crate) may_write_apart: bool,
+    pub(crate) may_write_without_quorum: bool,
     /// For each request that waits, its node and when it was sent.
     pub(crate) waiting_since: BTreeMap<usize, (usize, Millis)>,
     /// Whether the operator turns ordered databases on node by node, and no group has answered a write yet.
@@ -81,7 +81,7 @@ pub(crate) struct History {
     /// The nodes that were removed, and have been started again.
     pub(crate) returned: NodeSet,
     /// The nodes that must neither refuse a write nor run it apart.
-    pub(crate) never_cut_off: NodeSet,
+    pub(crate) never_partitioned: NodeSet,
     /// For each node, the peers with which it has been in touch for a while.
     pub(crate) in_touch: [NodeSet; MACHINES],
     /// Whether each majority has a node with a confirmed time, and at most one clock is wrong.
@@ -178,7 +178,7 @@ impl History {
             }
             RunMode::Direct => {
                 count("write apart");
-                self.may_write_apart
+                self.may_write_without_quorum
             }
         };
         if !is_allowed {
@@ -222,7 +222,7 @@ impl History {
             set.is_excused |= is_connected || set.operations.iter().any(|operation| operation.reply.is_none());
         }
         self.end_key_sets();
-        self.may_write_apart = !is_connected;
+        self.may_write_without_quorum = !is_connected;
     }
 
     /// Checks the property [`once`](crate::links) on the state on which the nodes have converged.

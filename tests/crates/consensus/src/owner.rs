@@ -212,7 +212,7 @@ impl Owner {
     /// A short form of the node's `catch_up.rs`.
     fn note_catch_up(&mut self, view: &View) {
         let lacks = |(awaited, link): (&Option<VersionVector>, &LinkView)| {
-            link.away_since.is_none() && awaited.as_ref().is_none_or(|ops| !view.includes(ops))
+            link.unreachable_since.is_none() && awaited.as_ref().is_none_or(|ops| !view.includes(ops))
         };
         let is_behind = self.awaited.iter().zip(&view.links).any(lacks);
         let mut files = self.process.disk.files.lock();

@@ -206,7 +206,7 @@ impl Process {
         if let Some(group) = self.group.get() {
             group.resign();
             let deadline = now() + 3_000;
-            let has_successor = || self.views.borrow().links.iter().any(|link| link.away_since.is_none());
+            let has_successor = || self.views.borrow().links.iter().any(|link| link.unreachable_since.is_none());
             while group.is_needed() && has_successor() && now() < deadline {
                 sleep(20).await;
             }
@@ -284,7 +284,7 @@ impl Process {
             }
             (GroupCall::FetchReplies(_), GroupAnswer::Outcome(..)) => count("large reply fetched"),
             (GroupCall::Relay(_), GroupAnswer::Accepted) => count("call relayed"),
-            (GroupCall::RunApart(..), GroupAnswer::Outcome(..)) => count("write apart at a peer"),
+            (GroupCall::RunWithoutQuorum(..), GroupAnswer::Outcome(..)) => count("write apart at a peer"),
             _ => {}
         }
     }
@@ -305,7 +305,7 @@ fn describe(call: &GroupCall) -> String {
         GroupCall::FetchReplies(_) => "fetch".to_owned(),
         GroupCall::DropReplies(_) => "drop".to_owned(),
         GroupCall::Ping => "ping".to_owned(),
-        GroupCall::RunApart(..) => "batch apart".to_owned(),
+        GroupCall::RunWithoutQuorum(..) => "batch apart".to_owned(),
         GroupCall::Relay(call) => format!("relay to node{}", call.target),
     }
 }

@@ -94,7 +94,7 @@ impl Cluster {
         Self { nodes, launches, links, directory }
     }
 
-    pub fn cut_off(&self, node: usize) {
+    pub fn isolate(&self, node: usize) {
         let of_node = self.links.iter().filter(|((from, to), _)| [*from, *to].contains(&node));
         of_node.for_each(|(_, link)| link.cut());
     }
@@ -152,7 +152,7 @@ impl Cluster {
     }
 
     /// Returns how often a node has found a peer away.
-    pub fn times_away(&self) -> usize {
+    pub fn times_unreachable(&self) -> usize {
         self.nodes.iter().map(|node| node.times_logged(" is away")).sum()
     }
 

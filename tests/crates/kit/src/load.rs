@@ -93,13 +93,13 @@ impl Session {
                 Ok(answer) => understood(&sent.call, answer),
                 Err(error) => (unanswered(error), None),
             };
-            let away = matches!(outcome, Outcome::Refused { refusal: Refusal::Unreachable });
+            let unreachable = matches!(outcome, Outcome::Refused { refusal: Refusal::Unreachable });
             self.recorder.request(sent, outcome);
             if let Some(carried) = carried {
                 self.keep(carried);
             }
             let think = self.random.below(self.plan.think.as_micros() as u64 + 1);
-            tokio::time::sleep(if away { STAY_AWAY } else { Duration::from_micros(think) }).await;
+            tokio::time::sleep(if unreachable { STAY_AWAY } else { Duration::from_micros(think) }).await;
         }
     }
 

@@ -52,7 +52,7 @@ impl Network {
     }
 
     /// Silently drops all packets between this site and the others.
-    pub fn cut_off(&self, site: usize) {
+    pub fn isolate(&self, site: usize) {
         self.switch.ip(&format!("link set dev site{site} nomaster"));
     }
 

@@ -195,7 +195,7 @@ pub async fn until_newer(later: &mut Client, earlier: &mut Client) {
 pub async fn write_unseen(cluster: &Cluster, ports: [u16; 3], commands: &str) {
     let [mut here, mut there, _] = ports.map(Client::connect);
     cluster.until_equal(1).await;
-    cluster.cut_off(0);
+    cluster.isolate(0);
     there.call(commands);
     until_newer(&mut here, &mut there).await;
 }

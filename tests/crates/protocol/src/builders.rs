@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use causeway_protocol::causality::{Dot, Hlc, Incarnation, NodeId, Origin, WallMs};
-use causeway_protocol::replica::{MonoMs, Now, Op, Push, PushAnswer, ReplicaOptions, Statement};
+use causeway_protocol::replica::{MonoMs, Now, Op, PeerState, Push, PushAnswer, ReplicaOptions};
 use causeway_protocol::types::Entry;
 
 const CLUSTER: &str = "test";
@@ -28,14 +28,14 @@ pub(crate) fn op(dot: Dot, parents: &[Dot]) -> Op {
     Op { parents: parents.to_vec(), ..Op::new(dot, Hlc::default(), entries) }
 }
 
-pub(crate) fn statement(node: NodeId, boot: u64, number: u64, vector: &[Dot]) -> Statement {
-    Statement::new(node, boot, number, vector.iter().copied().collect())
+pub(crate) fn peer_state(node: NodeId, boot: u64, number: u64, vector: &[Dot]) -> PeerState {
+    PeerState::new(node, boot, number, vector.iter().copied().collect())
 }
 
-pub(crate) fn push(sender: Statement, ops: Vec<Arc<Op>>) -> Push {
+pub(crate) fn push(sender: PeerState, ops: Vec<Arc<Op>>) -> Push {
     Push { cluster: CLUSTER.into(), to: None, sender, ops, echo: None }
 }
 
-pub(crate) fn answer(receiver: Statement) -> PushAnswer {
+pub(crate) fn answer(receiver: PeerState) -> PushAnswer {
     PushAnswer { receiver, implied: Vec::new(), missing: Vec::new(), redundant: 0, duplicate_ms: None }
 }

@@ -7,15 +7,15 @@ use std::sync::Arc;
 
 use causeway_protocol::causality::{Dot, VersionVector};
 use causeway_protocol::replica::{
-    Append, Effect, Input, KeyUpdate, MonoMs, Now, Op, Push, Recovered, Replica, ReplicaOptions, RequestId, Seed,
-    Statement, Write,
+    Append, Effect, Input, KeyUpdate, MonoMs, Now, Op, PeerState, Push, Recovered, Replica, ReplicaOptions, RequestId,
+    Seed, Write,
 };
 use causeway_protocol::types::{
     BlockCounts, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, RecordCursor, ResetNeed, Siblings,
     StringChunk, StringDigest, Unreadable, Value,
 };
 
-use crate::builders::{at, push, statement};
+use crate::builders::{at, peer_state, push};
 
 /// The records on a disk. Only one key can have elements.
 #[derive(Clone, Default)]
@@ -204,7 +204,7 @@ impl TestNode {
     /// Gets all ops of a peer with its clock, and makes them durable.
     pub(crate) fn receive(&mut self, peer: &Self) -> Vec<Effect> {
         let (vector, clock) = (peer.vector(), Some(peer.now.wall));
-        let sender = Statement { vector, clock, ..statement(peer.options.node, peer.boot, 1, &[]) };
+        let sender = PeerState { vector, clock, ..peer_state(peer.options.node, peer.boot, 1, &[]) };
         self.process(Input::Push { request: RequestId(0), push: push(sender, peer.log.clone()) })
     }
 

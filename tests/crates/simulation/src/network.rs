@@ -85,7 +85,7 @@ impl Network {
     }
 
     /// Whether no other machine can reach this one.
-    pub fn is_cut_off(&self, machine: usize) -> bool {
+    pub fn is_partitioned(&self, machine: usize) -> bool {
         (0..self.settings.nodes).all(|other| other == machine || !self.is_open(other, machine))
     }
 

@@ -10,7 +10,7 @@ use causeway_protocol::causality::{Ancestry, Dot, NodeId, Origin, VersionVector}
 use causeway_protocol::format;
 use causeway_protocol::format::state_transfer::StateHead;
 use causeway_protocol::replica::{
-    Append, Checkpoint, IncomingState, InstalledState, KeptBytes, OpRange, PeerState, Recovered, View,
+    Append, Checkpoint, IncomingState, InstalledState, KeptBytes, OpRange, Recovered, TransferredState, View,
 };
 use causeway_protocol::types::{
     Address, BlockCounts, Change, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, RecordCursor,
@@ -306,7 +306,7 @@ pub struct StateBuilder {
 
 impl StateBuilder {
     /// Begins to merge a peer's state into the volume's current one.
-    pub fn begin(volume: &Volume, peer: PeerState) -> Self {
+    pub fn begin(volume: &Volume, peer: TransferredState) -> Self {
         let Checkpoint { vector, position, .. } = volume.checkpoint();
         let incoming = IncomingState::new(&vector, position, volume.ancestry(), peer);
         Self { own: volume.records.clone(), records: RecordStore::default(), incoming }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use causeway_protocol::causality::{Ancestry, Dot, Hlc, Incarnation, NodeId, Origin, VersionVector, WallMs};
 use causeway_protocol::format::state_transfer::{self, StateHead};
 use causeway_protocol::format::{message, op, siblings};
-use causeway_protocol::replica::{Op, Push, Rejection, Statement};
+use causeway_protocol::replica::{Op, PeerState, Push, Rejection};
 use causeway_protocol::types::{Entry, Sibling, Siblings};
 use causeway_replication::{CALL, TRANSFER_CALL};
 use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE};
@@ -22,7 +22,7 @@ fn an_op(counter: u64, key: &str) -> Op {
 
 fn a_push() -> Push {
     let vector = VersionVector::from_iter([ORIGIN.dot(1)]);
-    let sender = Statement::new(NodeId(1), 1, 1, vector);
+    let sender = PeerState::new(NodeId(1), 1, 1, vector);
     Push { cluster: Arc::from("test"), to: Some(NodeId(0)), sender, ops: Vec::new(), echo: None }
 }
 

@@ -138,8 +138,8 @@ impl Node {
     }
 
     /// Waits until the node reports that this peer does not answer.
-    pub(super) async fn until_away(&self, index: usize) {
-        until(async || self.link(index).away_since, async || format!("{:?}", self.link(index))).await;
+    pub(super) async fn until_unreachable(&self, index: usize) {
+        until(async || self.link(index).unreachable_since, async || format!("{:?}", self.link(index))).await;
     }
 
     /// Waits until a push has failed with this error type.
@@ -255,7 +255,7 @@ impl Plan {
         &self.ways.iter().find(|(ends, _)| *ends == (from, to)).unwrap().1
     }
 
-    pub(super) fn cut_off(&self, node: usize) {
+    pub(super) fn isolate(&self, node: usize) {
         self.ways.iter().filter(|((from, to), _)| *from == node || *to == node).for_each(|(_, link)| link.cut());
     }
 
@@ -267,7 +267,7 @@ impl Plan {
         until_equal(&nodes, 1).await;
         let links = || nodes.iter().flat_map(|node| node.handle.view().links.clone()).collect::<Vec<_>>();
         let all_work =
-            async || links().iter().all(|link| link.heard.is_some() && link.away_since.is_none()).then_some(());
+            async || links().iter().all(|link| link.heard.is_some() && link.unreachable_since.is_none()).then_some(());
         until(all_work, async || format!("{:?}", links())).await;
         nodes
     }

@@ -116,8 +116,8 @@ async fn state_transfer_resumes_after_a_cut() {
     let nodes = plan.start().await;
     for keys in [1, 60, 120] {
         until_filling(&nodes[1], keys).await;
-        plan.cut_off(0);
-        nodes[0].until_away(0).await;
+        plan.isolate(0);
+        nodes[0].until_unreachable(0).await;
         plan.heal();
     }
     until_same(&nodes, 0).await;
@@ -135,8 +135,8 @@ async fn state_transfer_to_a_full_node_resumes_after_a_cut() {
     plan.setups[1].min_free_bytes = giver.storage.disk_space().unwrap().free / 5 * 8;
     let nodes = [giver, plan.start_one(1).await];
     until_filling(&nodes[1], 100).await;
-    plan.cut_off(0);
-    nodes[0].until_away(0).await;
+    plan.isolate(0);
+    nodes[0].until_unreachable(0).await;
     plan.heal();
     until_same(&nodes, 0).await;
     let moved = nodes[0].handle.transfers().totals();
@@ -165,7 +165,7 @@ async fn stuck_state_transfer_does_not_block_trimming() {
     plan.setups[0].senders.state_bytes_per_second = NonZeroU64::new(VALUE_BYTES as u64);
     let nodes = plan.start().await;
     until_filling(&nodes[1], 1).await;
-    plan.cut_off(0);
+    plan.isolate(0);
     trim_new_ops_and_catch_up(plan, nodes).await;
 }
 

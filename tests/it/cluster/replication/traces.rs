@@ -56,9 +56,9 @@ async fn stop(nodes: Vec<Node>) {
 async fn a_write_during_a_cut_is_one_trace() {
     let (plan, collector) = plan().await;
     let nodes = plan.start_linked().await;
-    plan.cut_off(0);
-    nodes[0].until_away(0).await;
-    nodes[0].until_away(1).await;
+    plan.isolate(0);
+    nodes[0].until_unreachable(0).await;
+    nodes[0].until_unreachable(1).await;
     let cut = Instant::now();
     nodes[0].api.set_traced("key", "value", TRACE).await;
     let failed = nodes[0].tries.failed().len();
@@ -91,8 +91,8 @@ async fn push_span_links_to_all_its_writes() {
     let mut plan = Plan::of(2, true).await;
     plan.setups[0].collector = Some(collector.endpoint());
     let nodes = plan.start_linked().await;
-    plan.cut_off(0);
-    nodes[0].until_away(0).await;
+    plan.isolate(0);
+    nodes[0].until_unreachable(0).await;
     nodes[0].api.set_traced("key", "value", TRACE).await;
     nodes[0].api.set_traced("other", "value", OTHER).await;
     plan.heal();
@@ -113,12 +113,12 @@ async fn trace_survives_writer_restart() {
     let (plan, collector) = plan().await;
     let mut nodes = plan.start().await;
     until_equal(&nodes, 0).await;
-    plan.cut_off(0);
+    plan.isolate(0);
     let written = nodes[0].api.set_traced("key", "value", TRACE).await;
     assert!(nodes.remove(0).stop().await);
     nodes.insert(0, plan.start_one(0).await);
-    nodes[0].until_away(0).await;
-    nodes[0].until_away(1).await;
+    nodes[0].until_unreachable(0).await;
+    nodes[0].until_unreachable(1).await;
     plan.heal();
     let trace = collector.until_trace_has(HANG_TIMEOUT, TRACE, &WHOLE).await;
     check_whole(&trace);

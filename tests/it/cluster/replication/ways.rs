@@ -18,9 +18,9 @@ use crate::local::spawn_server;
 async fn unreachable_node_catches_up_after_heal() {
     let plan = Plan::of(3, true).await;
     let nodes = plan.start_linked().await;
-    plan.cut_off(2);
-    nodes[0].until_away(1).await;
-    nodes[2].until_away(0).await;
+    plan.isolate(2);
+    nodes[0].until_unreachable(1).await;
+    nodes[2].until_unreachable(0).await;
     for index in 0..100 {
         nodes[0].api.set(&format!("on0-{index}"), "v").await;
         nodes[2].api.set(&format!("on2-{index}"), "v").await;
@@ -29,7 +29,7 @@ async fn unreachable_node_catches_up_after_heal() {
     assert_eq!(nodes[2].api.read("on0-0").await, None, "it is cut off");
     plan.heal();
     until_equal(&nodes, 201).await;
-    let back = async || nodes[0].link(1).away_since.is_none().then_some(());
+    let back = async || nodes[0].link(1).unreachable_since.is_none().then_some(());
     until(back, async || format!("{:?}", nodes[0].link(1))).await;
 }
 
@@ -39,7 +39,7 @@ async fn a_node_that_can_only_call_out_gets_nothing() {
     let plan = Plan::of(2, true).await;
     let nodes = plan.start_linked().await;
     plan.way(0, 1).cut();
-    nodes[0].until_away(0).await;
+    nodes[0].until_unreachable(0).await;
     nodes[0].api.set("key", "value").await;
     nodes[1].api.set("called", "out").await;
     nodes[0].api.until_reads("called", "out").await;
@@ -56,7 +56,7 @@ async fn another_clusters_node_is_refused() {
     nodes[0].api.set("key", "value").await;
     nodes[0].until_failed("wrong-cluster").await;
     nodes[1].until_failed("wrong-cluster").await;
-    nodes[0].until_away(0).await;
+    nodes[0].until_unreachable(0).await;
     assert_eq!(nodes[1].api.read("key").await, None);
 }
 
@@ -104,8 +104,8 @@ async fn write_after_swap(by_id: bool) -> (Plan, Vec<Node>) {
 async fn swapped_addresses_get_no_misdirected_ops_and_recover() {
     let (plan, nodes) = write_after_swap(true).await;
     nodes[0].until_failed("misdirected").await;
-    nodes[0].until_away(0).await;
-    nodes[0].until_away(1).await;
+    nodes[0].until_unreachable(0).await;
+    nodes[0].until_unreachable(1).await;
     assert_eq!(nodes[1].api.read("second").await, None);
     assert_eq!(nodes[2].api.read("second").await, None);
     swap(&plan, &nodes[1], &nodes[2]);

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use causeway_net::security::auth::HEADER;
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::message;
-use causeway_protocol::replica::{PushAnswer, Statement};
+use causeway_protocol::replica::{PeerState, PushAnswer};
 use causeway_replication::CALL;
 use causeway_testkit::{Answer, Api, send, until};
 use reqwest::Method;
@@ -133,7 +133,7 @@ fn contains(bytes: &[u8], text: &str) -> bool {
 /// A forged answer: node 0 has everything that the sender of this push has.
 fn acknowledgement(push: &[u8], proof: Option<String>) -> Vec<u8> {
     let sender = message::decode_push(push).unwrap().sender;
-    let receiver = Statement { node: NodeId(0), boot: 77, number: 1, ..sender };
+    let receiver = PeerState { node: NodeId(0), boot: 77, number: 1, ..sender };
     let answer = PushAnswer { receiver, implied: Vec::new(), missing: Vec::new(), redundant: 0, duplicate_ms: None };
     let body = message::encode_answer(&answer);
     let proof = proof.map_or_else(String::new, |proof| format!("{HEADER}: {proof}\r\n"));

@@ -41,11 +41,11 @@ async fn moment_past_the_end_gets_a_warning() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn time_in_which_the_followed_node_was_cut_off_is_not_covered() {
+async fn time_in_which_the_followed_node_was_partitioned_is_not_covered() {
     let (cluster, ports) = cluster(&[]).await;
     let follower = BackupFollower::start(&[cluster.launches[0].port], &[]).await;
     let [mut alone, mut majority, _] = ports.map(Client::connect);
-    cluster.cut_off(0);
+    cluster.isolate(0);
     majority.call("SET of-majority v; WAIT 1 0");
     let moment = moment_between_writes(&mut majority).await;
     alone.call("SET alone v");

@@ -20,7 +20,7 @@ async fn ended_findings_and_primaries_are_listed_on_request() {
     let (cluster, _) = cluster(&[ORDERED]).await;
     let primary = until_primary_among(&cluster, &[0, 1, 2]).await;
     let (api, port) = (cluster.api(primary), cluster.nodes[primary].port);
-    let away = (primary + 1) % 3;
+    let unreachable = (primary + 1) % 3;
     let history = async || {
         let answer = api.get("/findings?history=true").await;
         document().await.check("GET", "/findings", 200, |name| answer.header(name).map(str::to_owned), &answer.body);
@@ -32,19 +32,19 @@ async fn ended_findings_and_primaries_are_listed_on_request() {
     };
     cluster.until_healthy().await;
     let earlier = partitions().await.len();
-    cluster.cut_off(away);
+    cluster.isolate(unreachable);
     api.until_lasting_finding("unreachable").await;
     assert_eq!(partitions().await.len(), earlier);
     cluster.heal();
     api.until_healthy().await;
 
     let [ended] = &partitions().await[earlier..] else { panic!("{}", history().await) };
-    assert_eq!(ended["finding"]["nodes"], json!([away]));
+    assert_eq!(ended["finding"]["nodes"], json!([unreachable]));
     assert!(ended["began"].as_str() < ended["ended"].as_str(), "{ended}");
     assert_eq!(history().await["primaries"].as_array().unwrap().last().unwrap()["node"], primary);
     assert_eq!(api.get("/findings").await.json().get("history"), None);
     let listed = ask(port, &["status", "--history"]).printed();
-    let rows = [format!("unreachable  Node {away} can't be reached"), format!("Node {primary} is the primary.")];
+    let rows = [format!("unreachable  Node {unreachable} can't be reached"), format!("Node {primary} is the primary.")];
     assert!(rows.iter().all(|row| listed.contains(row)), "{listed}");
 }
 

@@ -100,17 +100,17 @@ async fn status_watch_shows_cut_and_heal() {
     let port = cluster.launches[0].port;
     let (json, text) =
         (Following::start(port, &["status", "--watch", "--json"]), Following::start(port, &["status", "--watch"]));
-    let is_away = |line: &String| {
+    let is_unreachable = |line: &String| {
         let cluster: Value = serde_json::from_str(line).unwrap();
         let links = &cluster["nodes"][0]["facts"]["links"];
         links.as_array().unwrap().iter().any(|link| link["to"] == 2 && !link["away_since"].is_null())
     };
-    json.until(|lines| lines.len() > 1 && !is_away(&lines[lines.len() - 1])).await;
-    cluster.cut_off(2);
-    json.until(|lines| is_away(&lines[lines.len() - 1])).await;
+    json.until(|lines| lines.len() > 1 && !is_unreachable(&lines[lines.len() - 1])).await;
+    cluster.isolate(2);
+    json.until(|lines| is_unreachable(&lines[lines.len() - 1])).await;
     text.until(|lines| lines.iter().any(|line| line.contains("away "))).await;
     cluster.heal();
-    json.until(|lines| !is_away(&lines[lines.len() - 1])).await;
+    json.until(|lines| !is_unreachable(&lines[lines.len() - 1])).await;
     assert!(text.lines().iter().all(|line| !line.contains('\u{1b}')), "it is no terminal: {:?}", text.lines());
 }
 

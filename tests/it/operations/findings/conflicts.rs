@@ -35,7 +35,7 @@ async fn real_conflicts_are_found_behind_caches_and_equal_values() {
     let api = cluster.api(1);
     api.until_status(|status| status["caches"]["databases"] == json!([1])).await;
     let long = "v".repeat(100_000);
-    cluster.cut_off(2);
+    cluster.isolate(2);
     for node in [0, 2] {
         let mut client = Client::connect(ports[node]);
         client.call_in_batches("MSET", (0..EQUAL_KEYS).map(|number| format!("equal{number} same")));
@@ -66,7 +66,7 @@ async fn real_conflicts_are_found_behind_caches_and_equal_values() {
 async fn siblings_show_what_redis_clients_read() {
     let (cluster, ports) = cluster(&[]).await;
     let [mut earlier, _, mut later] = ports.map(Client::connect);
-    cluster.cut_off(2);
+    cluster.isolate(2);
     earlier.call("SET text a; SET alone a; HSET was-hash f v; SET was-text a");
     add(&mut earlier, "visitors", 0..600);
     until_newer(&mut later, &mut earlier).await;
@@ -102,7 +102,7 @@ async fn siblings_show_what_redis_clients_read() {
 #[tokio::test(flavor = "multi_thread")]
 async fn count_of_many_conflicts_says_that_it_may_be_too_low() {
     let (cluster, ports) = cluster(&[]).await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     for node in [0, 2] {
         Client::connect(ports[node]).call_in_batches("MSET", (0..1_500).map(|key| format!("{key} {node}")));
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use causeway_protocol::causality::{Hlc, Incarnation, NodeId, Origin, VersionVector, WallMs};
 use causeway_protocol::format::{frame, message, op};
-use causeway_protocol::replica::{Op, Protocol, Push, Statement};
+use causeway_protocol::replica::{Op, PeerState, Protocol, Push};
 use causeway_protocol::types::Entry;
 use causeway_replication::CALL;
 use causeway_testkit::namespace::{SmallDisk, enter_mounts};
@@ -56,7 +56,7 @@ const ORIGIN: Origin = Origin { node: NodeId(1), incarnation: Incarnation(7) };
 
 /// A push from node 1, which does not exist and claims to have five ops.
 fn push(number: u64) -> Push {
-    let sender = Statement::new(NodeId(1), 1, number, VersionVector::from_iter([ORIGIN.dot(5)]));
+    let sender = PeerState::new(NodeId(1), 1, number, VersionVector::from_iter([ORIGIN.dot(5)]));
     Push { cluster: Arc::from("causeway"), to: Some(NodeId(0)), sender, ops: Vec::new(), echo: None }
 }
 
@@ -159,7 +159,7 @@ async fn unreachable_peer_is_logged_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn peer_that_is_late_causes_a_warning_only_if_it_stays_away() {
+async fn peer_that_is_late_causes_a_warning_only_if_it_stays_unreachable() {
     let [launch, peer] = Launch::pair();
     let [lonely, _absent] = Launch::pair();
     let lonely = lonely.start_ready().await;

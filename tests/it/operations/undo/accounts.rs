@@ -63,7 +63,7 @@ async fn collections_come_back_without_what_another_site_has_removed() {
     let [mut here, _, mut there] = ports.map(Client::connect);
     fill(&mut here, "RPUSH jobs", "#", 5_000);
     here.call("HSET hash a 1 b 2; SADD set a b; SADD emptied a; SET renewed v EX 600; WAIT 2 0");
-    cluster.cut_off(2);
+    cluster.isolate(2);
     here.call("FLUSHDB; WAIT 1 0");
     for command in ["LPOP jobs", "LPOP jobs", "HDEL hash a", "SREM set a", "SREM emptied a", "PERSIST renewed"] {
         there.call(command);
@@ -82,7 +82,7 @@ async fn undo_of_one_of_two_concurrent_flushes_prints_the_command_for_both() {
     let [mut here, _, mut there] = ports.map(Client::connect);
     fill(&mut here, "MSET", "k# v", 3_000);
     here.call("WAIT 2 0");
-    cluster.cut_off(2);
+    cluster.isolate(2);
     here.call("FLUSHDB; WAIT 1 0");
     there.call("FLUSHDB");
     heal(&cluster).await;
@@ -109,7 +109,7 @@ async fn concurrent_flush_is_found_although_a_worker_has_changed_the_only_key() 
         let follower = follower_of(&cluster).await;
         let [mut here, _, mut there] = ports.map(Client::connect);
         here.call("RPUSH jobs a b c; WAIT 2 0");
-        cluster.cut_off(2);
+        cluster.isolate(2);
         here.call("FLUSHDB; WAIT 1 0");
         let first = follower.last_flush().await;
         there.call(&format!("{change}; FLUSHDB"));
@@ -211,7 +211,7 @@ async fn list_of_deletes_names_keys_and_notices_a_wildcard() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn backup_and_delete_of_a_prefix_warn_at_a_node_that_is_cut_off() {
+async fn backup_and_delete_of_a_prefix_warn_at_a_node_that_is_partitioned() {
     let (cluster, _) = cluster(&[]).await;
     let file = cluster.directory.path().join("backup");
     let commands = [vec!["backup", "--force", file.to_str().unwrap()], vec!["delete", "--prefix", "cart/"]];
@@ -220,7 +220,7 @@ async fn backup_and_delete_of_a_prefix_warn_at_a_node_that_is_cut_off() {
     heal(&cluster).await;
     cluster.api(0).until_peer(1, |peer| peer["away_since"].is_null()).await;
     assert!(!commands.iter().any(warns));
-    cluster.cut_off(0);
+    cluster.isolate(0);
     cluster.api(0).until_peer(1, |peer| peer["away_since"].is_string()).await;
     assert!(commands.iter().all(warns));
 }

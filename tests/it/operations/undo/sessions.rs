@@ -15,12 +15,12 @@ async fn flushed_sessions_come_back_with_their_stale_writes_unless_their_users_l
         "MSET idle ann viewed ann removed ann left ann ended ann anew ann; HSET hash user ann; HSET emptied user ann",
     );
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     here.call("DEL ended");
     there.call("SET ended page");
     expect_everywhere(&cluster, ports, "EXISTS ended", json!([0])).await;
 
-    cluster.cut_off(2);
+    cluster.isolate(2);
     here.call("FLUSHDB");
     there.call("SET viewed page; SET removed page; HSET hash page 1; SET left page");
     there.call("DEL left; HDEL emptied user");
@@ -33,7 +33,7 @@ async fn flushed_sessions_come_back_with_their_stale_writes_unless_their_users_l
     expect_everywhere(&cluster, ports, reads, json!([["ann", "page", "page", null, null, "bob"], ["ann", "1"], 0]))
         .await;
 
-    cluster.cut_off(2);
+    cluster.isolate(2);
     here.call("DEL idle hash");
     there.call("SET idle page; HSET hash page 2");
     expect_everywhere(&cluster, ports, "EXISTS idle hash", json!([0])).await;

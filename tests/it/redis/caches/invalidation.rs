@@ -29,7 +29,7 @@ async fn until_keys(cluster: &Cluster, ports: &[u16], keys: Value) {
 async fn delete_takes_concurrent_writes_only_in_a_cache() {
     let (cluster, ports) = cluster(&[CACHE]).await;
     connect(ports[0]).call("HSET cart apple 1; SET expired 1; SET renamed 1; SET rewritten old; WAIT 2 0");
-    cluster.cut_off(2);
+    cluster.isolate(2);
     connect(ports[2]).call(&format!("{STALE_WRITES}; SET expired 2; SET renamed 2; SELECT 0; SET price 10"));
     let mut client = connect(ports[0]);
     client.expect(
@@ -51,7 +51,7 @@ async fn flush_takes_concurrent_writes_and_no_later_ones() {
         // These take several ops of a flush.
         client.call_in_batches("MSET", (0..1_500).map(|key| format!("old{key} 1")));
         cluster.until_converged().await;
-        cluster.cut_off(2);
+        cluster.isolate(2);
         let mut there = connect(ports[2]);
         there.call(&format!("{STALE_WRITES}; SET old0 2; SELECT 2; SET session 1; SELECT 1"));
         there.call_in_batches("MSET", (0..1_000).map(|key| format!("stale{key} 1")));
@@ -64,7 +64,7 @@ async fn flush_takes_concurrent_writes_and_no_later_ones() {
 #[tokio::test(flavor = "multi_thread")]
 async fn delete_that_comes_with_a_state_takes_concurrent_writes() {
     let (cluster, ports) = cluster(&[CACHE, SHORT_LOG]).await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     connect(ports[2]).call(&format!("{STALE_WRITES}; SELECT 0; SET session 1"));
     connect(ports[0]).call("DEL price hits cart log seen; SET fresh 1");
     heal_by_state_transfer(&cluster).await;
@@ -88,7 +88,7 @@ async fn delete_at_a_node_that_is_catching_up_counts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn delete_takes_only_what_it_has_seen_while_a_member_lacks_the_cache() {
     let (cluster, ports) = cluster_with(|id, launch| if id == 1 { launch } else { with_all(launch, &[CACHE]) }).await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     connect(ports[2]).call("SET price 10");
     connect(ports[0]).call("DEL price; FLUSHDB");
     until_keys(&cluster, &ports, json!(["price"])).await;
@@ -97,7 +97,7 @@ async fn delete_takes_only_what_it_has_seen_while_a_member_lacks_the_cache() {
 #[tokio::test(flavor = "multi_thread")]
 async fn drain_waits_for_the_clean_up() {
     let (mut cluster, ports) = cluster(&[CACHE]).await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     connect(ports[2]).call(STALE_WRITES);
     connect(ports[0]).call("DEL price; FLUSHDB; WAIT 1 0");
     // The peers get the writes of node 2, but it does not get their deletes.
@@ -203,7 +203,7 @@ async fn no_value_outlasts_its_last_delete_through_partitions_kills_and_state_tr
     println!("without faults, {} of {} requests hit", source.hits.load(Relaxed), source.requests.load(Relaxed));
     for round in 0..sized(3, 12) {
         let faults = async {
-            cluster.cut_off(round % 3);
+            cluster.isolate(round % 3);
             source.until_more_requests(1_000).await;
             cluster.restart((round + round / 3) % 3).await;
             source.until_more_requests(1_000).await;

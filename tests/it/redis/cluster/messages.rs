@@ -26,7 +26,7 @@ fn expect_heard(subscriber: &mut Client, payloads: &[&str]) {
 async fn a_message_outlasts_a_partition_and_a_restart_of_its_publisher() {
     let (mut cluster, ports) = cluster(&[]).await;
     let [mut near, mut far] = [ports[1], ports[2]].map(subscriber);
-    cluster.cut_off(2);
+    cluster.isolate(2);
     Client::connect(ports[0]).call("PUBLISH news first; MULTI; SET row 7; PUBLISH news second; EXEC");
     expect_heard(&mut near, &["first", "second"]);
     let pending = cluster.api(0).get("/pending?peer=2").await.json();
@@ -55,7 +55,7 @@ async fn a_late_message_is_dropped_counted_and_traced() {
         cluster_with(|node, launch| with_all(launch, &settings).with("CAUSEWAY_MAX_MESSAGE_AGE_MS", age_ms(node)))
             .await;
     let ([mut here, _, mut there], [_, mut near, mut far]) = (ports.map(Client::connect), ports.map(subscriber));
-    cluster.cut_off(2);
+    cluster.isolate(2);
     here.call("PUBLISH private-channel private-payload");
     here.call("MULTI; SET row 7; PUBLISH news a; PUBLISH news b; EXEC");
     expect_heard(&mut near, &["a", "b"]);
@@ -99,7 +99,7 @@ async fn one_wrong_clock_makes_no_message_late() {
 async fn a_state_transfer_disconnects_the_subscribers_of_its_receiver() {
     let (cluster, ports) = cluster(&[SHORT_LOG]).await;
     let ([mut publisher, ..], [_, mut near, mut far]) = (ports.map(Client::connect), ports.map(subscriber));
-    cluster.cut_off(2);
+    cluster.isolate(2);
     publisher.call("PUBLISH news missed");
     heal_by_state_transfer(&cluster).await;
     // A push that was under way during the cut may still bring the message.

@@ -59,7 +59,7 @@ async fn delete_after_a_restart_waits_for_the_missed_write() {
     let (mut cluster, ports) = cluster(&[]).await;
     cluster.nodes[2].crash();
     Client::connect(ports[0]).call("SET session ann");
-    cluster.cut_off(2);
+    cluster.isolate(2);
     let before_start = Instant::now();
     cluster.restart(2).await;
     let mut client = Client::connect(ports[2]);
@@ -110,7 +110,7 @@ async fn node_whose_packets_vanish_becomes_ready() {
     let (mut cluster, ports) = cluster(&[]).await;
     cluster.api(2).set("own", "1").await;
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     cluster.restart(2).await;
     Client::connect(ports[2]).expect("GET own", json!(["1"]));
     let (api, port) = (cluster.api(2).clone(), cluster.launches[2].port);

@@ -133,7 +133,7 @@ async fn large_write_that_waits_for_a_majority_keeps_no_local_one_waiting() {
     large.send(&encode(LARGE));
     let later_ms = small.time_ms() + 500;
     small.until_after(later_ms).await;
-    nodes.cluster.cut_off(nodes.primary);
+    nodes.cluster.isolate(nodes.primary);
     small.send(&encode("INCR n"));
     assert_error(&local.reply(), "");
     assert_eq!(local.call(LARGE), json!([6_000_001, 6_000_001, 6_000_001]));

@@ -49,7 +49,7 @@ async fn flush_is_whole_at_a_single_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn flush_is_whole_at_a_node_that_writes_apart() {
+async fn flush_is_whole_at_a_node_that_writes_without_quorum() {
     let [launch, _absent] = Launch::pair();
     let [port] = free_ports();
     let node = with_all(with_port(launch, port), &[ORDERED, SMALL_OPS]).start_ready().await;

@@ -233,7 +233,7 @@ async fn concurrent_collections_are_one_value_for_each_type() {
     let [mut first, mut second, _] = ports.map(Client::connect);
     first.call("SADD emptied x y");
     cluster.until_converged().await;
-    cluster.cut_off(0);
+    cluster.isolate(0);
     first.call("HSET merged a 1; SADD mixed x; SREM emptied x; ZADD ranked 1 a");
     second.call("HSET merged b 2; HSET mixed f v; SREM emptied y; RPUSH ranked x");
     cluster.heal();
@@ -262,7 +262,7 @@ async fn concurrent_collections_are_one_value_for_each_type() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_page_waits_for_its_context() {
     let (cluster, ports) = cluster(&[]).await;
-    cluster.cut_off(0);
+    cluster.isolate(0);
     Client::connect(ports[0]).call("SADD s x");
     let written = get(cluster.api(0), "/elements?key=s", 200).await;
     let read = async |wait: &str| {

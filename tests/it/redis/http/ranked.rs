@@ -93,7 +93,7 @@ async fn order_survives_transfer_restart_and_backup() {
     here.call("ZADD z 1 raised 2 removed 3 moved 4 kept; RPUSH q popped a c; HSET h z 1 y 1 x 1");
     here.call_in_batches("ZADD many", (0..3_000).map(|member| format!("-{member} {member}")));
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     here.call(&format!("ZINCRBY z 10 raised; ZREM z removed; ZADD z 5 {long}; LPOP q; LINSERT q AFTER a b"));
     there.call("ZINCRBY z 0.5 raised; ZADD z -inf moved; RPUSH q d e");
     here.call("HSET h q 1 both 1; HDEL h y; HSET h y 2");

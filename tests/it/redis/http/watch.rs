@@ -136,7 +136,7 @@ async fn follow_concurrent_writes(before: &[&str], commands: &[&str]) {
     let cases: Vec<_> = cases.step_by(sized(7, 1)).collect();
     let key = |case: &[&str; 4]| case[..3].join("/").replace([' ', ';'], "");
     for steps in [&[(0, 1)][..], &[(1, 0), (2, 1)], &[(3, 2)]] {
-        cluster.cut_off(0);
+        cluster.isolate(0);
         for (step, node) in steps {
             // Commands for another type are refused, which is a case like any other.
             let commands: Vec<_> =

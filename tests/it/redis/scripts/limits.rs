@@ -171,7 +171,7 @@ async fn hostile_scripts_stop_neither_peers_nor_other_clients() {
     client.call(&format!("SET large {}", "v".repeat(MIB)));
     let hostile = BOMBS.into_iter().chain(RECURSIONS).map(|script| client.loaded(script)).collect::<Vec<_>>();
     let (endless, quick) = (client.loaded(ENDLESS), client.loaded("return redis.call('INCR', 'quick')"));
-    let (before, away) = (cluster.nodes[0].most_memory(), cluster.times_away());
+    let (before, unreachable) = (cluster.nodes[0].most_memory(), cluster.times_unreachable());
     let commands = hostile.iter().cycle().take(40).chain([&endless].repeat(CLIENTS));
     let send = |(number, command): (usize, &String)| {
         let mut client = Client::connect(ports[0]);
@@ -192,5 +192,5 @@ async fn hostile_scripts_stop_neither_peers_nor_other_clients() {
     let growth = cluster.nodes[0].most_memory() - before;
     println!("{rounds} rounds, the longest {longest:?}; memory grew by {} MiB", growth / MIB);
     assert!(growth < MAX_GROWTH, "{growth}");
-    assert_eq!(cluster.times_away(), away);
+    assert_eq!(cluster.times_unreachable(), unreachable);
 }

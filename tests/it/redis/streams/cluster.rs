@@ -22,7 +22,7 @@ async fn entries_of_both_sides_of_a_partition_reach_a_group_once() {
     let [mut here, _, mut there] = ports.map(Client::connect);
     here.call("XGROUP CREATE s g $ MKSTREAM");
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     for late in ["a", "b"] {
         until_newer(&mut there, &mut here).await;
         there.call(&format!("XADD s * f {late}"));
@@ -47,7 +47,7 @@ async fn entries_of_both_sides_of_a_partition_reach_a_group_once() {
 async fn groups_outlast_a_state_transfer_a_crash_and_a_backup() {
     let (mut cluster, ports) = cluster(&[SHORT_LOG]).await;
     let [mut here, _, mut there] = ports.map(Client::connect);
-    cluster.cut_off(2);
+    cluster.isolate(2);
     there.call("XADD s 1 f late");
     add_many(&mut here, 2_000);
     here.call("XGROUP CREATE s g $; XADD s MAXLEN 1 * f pending");
@@ -107,8 +107,8 @@ async fn consumers_stop_waiting_at_an_expiry_and_at_the_removal_by_a_peer() {
     let mut here = Client::connect(ports[0]);
     here.call("XGROUP CREATE far g $ MKSTREAM");
     cluster.until_converged().await;
-    cluster.cut_off(2);
-    let [mut cut_off] = waiters(ports[2], ["XREADGROUP GROUP g c BLOCK 0 STREAMS far >"]).await;
+    cluster.isolate(2);
+    let [mut partitioned] = waiters(ports[2], ["XREADGROUP GROUP g c BLOCK 0 STREAMS far >"]).await;
     for (removal, error) in REMOVALS {
         here.call(&format!("{CREATE}; WAIT 1 0"));
         let mut waiting = waiters(ports[1], [CONSUME; 2]).await;
@@ -117,7 +117,7 @@ async fn consumers_stop_waiting_at_an_expiry_and_at_the_removal_by_a_peer() {
     }
     here.call("DEL far");
     heal_by_state_transfer(&cluster).await;
-    assert_error(&cut_off.reply(), "UNBLOCKED");
+    assert_error(&partitioned.reply(), "UNBLOCKED");
 }
 
 /// Lets node 2 deliver the entries `a` and `b` of the group `g`, while it lacks the commands of node 0.
@@ -128,7 +128,7 @@ async fn read_beside(cluster: &Cluster, ports: [u16; 3], before: &str, commands:
     here.call(&format!("FLUSHALL; XADD s 11 f a; XADD s 12 f b; XGROUP CREATE s g 0; {before}"));
     here.call("XREADGROUP GROUP g earlier COUNT 1 STREAMS s >");
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     here.call(commands);
     assert_eq!(deliver(&mut there), ["b"]);
     cluster.heal();
@@ -174,7 +174,7 @@ async fn summary_of_pending_entries_counts_each_once_after_two_nodes_have_delive
     }
     here.call("XREADGROUP GROUP g stuck COUNT 4000 STREAMS s >; XGROUP CREATECONSUMER s g idle");
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     here.call("XREADGROUP GROUP g first COUNT 1000 STREAMS s >; XCLAIM s g first 0 7-0");
     until_newer(&mut there, &mut here).await;
     there.call("XREADGROUP GROUP g second COUNT 2 STREAMS s >; XCLAIM s g second 0 7-0");

@@ -198,14 +198,14 @@ struct Faults {
 impl Faults {
     async fn first_half(&mut self) {
         self.requests(200).await;
-        self.cluster.cut_off(WATCHED);
+        self.cluster.isolate(WATCHED);
         self.requests(250).await;
         self.cluster.heal();
         self.requests(150).await;
         self.kill(WATCHED).await;
         self.requests(200).await;
         // Kill the node again while it receives the ops that it missed.
-        self.cluster.cut_off(WATCHED);
+        self.cluster.isolate(WATCHED);
         self.requests(200).await;
         self.cluster.heal();
         self.kill(WATCHED).await;

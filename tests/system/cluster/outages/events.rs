@@ -47,7 +47,7 @@ async fn restarted_node_announces_no_expiry_while_its_backlog_pauses() {
     outage.restart_majority().await;
     let listener = Listener::connect(outage.ports[0]);
     outage.cluster.api(0).until_peer(2, |peer| peer["up_to_date"] == true).await;
-    outage.cluster.cut_off(2);
+    outage.cluster.isolate(2);
     until_removal_ran(outage.cluster.api(0)).await;
     outage.clocks.set_all(3_600);
     until_cluster_time(outage.cluster.api(0), SystemTime::now() + Duration::from_secs(3_602)).await;

@@ -33,7 +33,7 @@ impl Outage {
 #[ignore = "needs libfaketime"]
 async fn sessions_survive_a_partition_of_a_month() {
     let outage = Outage::with_sessions(&[SHORT_WAIT]).await;
-    outage.cluster.cut_off(2);
+    outage.cluster.isolate(2);
     outage.client(2).call(RENEW);
     outage.clocks.set_all(MONTH);
     outage.expect_sessions_to_wait().await;
@@ -45,7 +45,7 @@ async fn sessions_survive_a_partition_of_a_month() {
 async fn sessions_survive_a_majority_that_returns_after_a_month_with_a_full_disk() {
     let mut outage = Outage::with_sessions(&[]).await;
     outage.crash_majority();
-    outage.cluster.cut_off(2);
+    outage.cluster.isolate(2);
     outage.client(2).call(RENEW);
     outage.clocks.set_all(MONTH);
     outage.fill_disk(0).await;
@@ -143,7 +143,7 @@ async fn endurance_log_ins_log_outs_and_expiries_leave_disk_and_memory_flat() {
         run(0, &format!("SET # {} EX 3600", "v".repeat(200)), 0..USERS * 9 / 10, round);
         run(0, "HSET # user ann views 1; EXPIRE # 3600", USERS * 9 / 10..USERS, round);
         outage.cluster.until_converged().await;
-        outage.cluster.cut_off(2);
+        outage.cluster.isolate(2);
         run(1, "DEL #", 0..USERS / 2, round);
         run(2, "SET # page", 0..USERS / 40, round);
         outage.heal();

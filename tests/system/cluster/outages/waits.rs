@@ -104,7 +104,7 @@ async fn renewals_of_every_kind_survive_a_partition_of_nine_days() {
     let outage = Outage::start(&[SHORT_WAIT]).await;
     outage.client(0).call("SET set 1 EX 60; SET expire 1 EX 60; SET persist 1 EX 60; SET gone 1 EX 60; INCRBY n 100");
     outage.cluster.until_converged().await;
-    outage.cluster.cut_off(2);
+    outage.cluster.isolate(2);
     outage.client(0).call("DEL n");
     outage.client(2).call("SET set 1 EX 3000000; EXPIRE expire 3000000; PERSIST persist; INCR n");
     outage.clocks.set_all(9 * DAY);

@@ -160,12 +160,12 @@ impl Disks {
             api.until_trimmed(SHORT_LOG_BYTES).await;
         }
 
-        let twin = Twin::start(&copy);
-        twin.api.until_ready().await;
-        written.set(&twin.api, "twins/twin", "at its start").await;
+        let duplicate = DuplicateNode::start(&copy);
+        duplicate.api.until_ready().await;
+        written.set(&duplicate.api, "twins/twin", "at its start").await;
         written.set(&node0, "twins/original", "beside its twin").await;
-        for (name, api) in [("node0", &node0), (TWIN, &twin.api), ("node1", &node1), ("node2", &node2)] {
-            let is_only_node0 = |twins: &Vec<Value>| twins.len() == 1 && twins[0]["node"] == 0;
+        for (name, api) in [("node0", &node0), (DUPLICATE, &duplicate.api), ("node1", &node1), ("node2", &node2)] {
+            let is_only_node0 = |duplicate_ids: &Vec<Value>| duplicate_ids.len() == 1 && duplicate_ids[0]["node"] == 0;
             let status = api.until_status(|status| status["twins"].as_array().is_some_and(is_only_node0)).await;
             let line = match status["node"].as_u64() {
                 Some(0) => "another running process has the id of this node, 0",
@@ -174,7 +174,7 @@ impl Disks {
             assert_eq!(log(name).matches(line).count(), 1, "{line}: {}", log(name));
         }
         written.set(&node0, "twins/original", "after it was told").await;
-        written.set(&twin.api, "twins/twin", "after it was told").await;
+        written.set(&duplicate.api, "twins/twin", "after it was told").await;
         for api in [&node1, &node2] {
             written.until_shows(api, "twins/original").await;
             written.until_shows(api, "twins/twin").await;
@@ -182,55 +182,55 @@ impl Disks {
 
         // Whichever process remains has everything.
         docker(&["stop", "node0"]);
-        let others = [&twin.api, &node1, &node2].map(Api::clone);
+        let others = [&duplicate.api, &node1, &node2].map(Api::clone);
         written.until_on_all(&others).await;
-        assert!(installations(&twin.api).await >= 1.0, "the twin got what it lacks in no state");
-        written.set(&twin.api, "twins/alone", "the twin").await;
+        assert!(installations(&duplicate.api).await >= 1.0, "the twin got what it lacks in no state");
+        written.set(&duplicate.api, "twins/alone", "the twin").await;
         written.until_on_all(&others).await;
-        drop(twin);
+        drop(duplicate);
         docker(&["start", "node0"]);
         node0.until_ready().await;
         self.end("twins/after").await;
     }
 }
 
-const TWIN: &str = "causeway-test-twin";
+const DUPLICATE: &str = "causeway-test-twin";
 
 /// A second container with the configuration and network name of node0. It is removed when dropped.
-struct Twin {
+struct DuplicateNode {
     api: Api,
 }
 
-impl Twin {
+impl DuplicateNode {
     fn start(copy: &[u8]) -> Self {
         Self::remove();
         let of_node0 = |format: &str| docker(&["inspect", "-f", format, "node0"]);
         let environment = of_node0("{{range .Config.Env}}{{println .}}{{end}}");
-        let (volume, image) = (format!("{TWIN}:/data"), of_node0("{{.Image}}"));
+        let (volume, image) = (format!("{DUPLICATE}:/data"), of_node0("{{.Image}}"));
         let secret = format!("{}:/run/causeway:ro", volume_at("node0", "/run/causeway"));
-        let mut create = vec!["create", "--name", TWIN, "--network", "edge", "--volume", &volume];
+        let mut create = vec!["create", "--name", DUPLICATE, "--network", "edge", "--volume", &volume];
         create.extend(["--volume", &secret, "--read-only", "--publish", "127.0.0.1::8000"]);
         environment.lines().filter(|line| !line.is_empty()).for_each(|line| create.extend(["--env", line]));
         create.push(&image);
         docker(&create);
-        docker(&["network", "connect", "--alias", "node0", "replication", TWIN]);
-        put_back(copy, TWIN);
-        docker(&["start", TWIN]);
-        let address = docker(&["port", TWIN, "8000"]);
+        docker(&["network", "connect", "--alias", "node0", "replication", DUPLICATE]);
+        put_back(copy, DUPLICATE);
+        docker(&["start", DUPLICATE]);
+        let address = docker(&["port", DUPLICATE, "8000"]);
         Self { api: Api::new(address.rsplit_once(':').unwrap().1.parse().unwrap()) }
     }
 
     fn remove() {
-        for arguments in [["rm", "-f", TWIN].as_slice(), &["volume", "rm", "-f", TWIN]] {
+        for arguments in [["rm", "-f", DUPLICATE].as_slice(), &["volume", "rm", "-f", DUPLICATE]] {
             drop(Command::new("docker").args(arguments).output());
         }
     }
 }
 
-impl Drop for Twin {
+impl Drop for DuplicateNode {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            println!("---- {TWIN}:\n{}", log(TWIN));
+            println!("---- {DUPLICATE}:\n{}", log(DUPLICATE));
         }
         Self::remove();
     }

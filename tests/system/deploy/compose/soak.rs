@@ -116,13 +116,13 @@ impl Faults {
                 self.moment(self.longest).await;
                 cut.iter().for_each(|node| self.cluster.connect(*node));
             }
-            _ => self.away(recorder, node, kind).await,
+            _ => self.unreachable(recorder, node, kind).await,
         }
         self.moment(self.longest / 6).await;
     }
 
     /// Makes a node unavailable for a while.
-    async fn away(&mut self, recorder: &Recorder, node: usize, kind: &str) {
+    async fn unreachable(&mut self, recorder: &Recorder, node: usize, kind: &str) {
         let id = node as NodeId;
         recorder.node(id, What::Down);
         let name = NODES[node];

@@ -30,7 +30,7 @@ async fn jaeger_shows_a_redis_write_made_during_a_cut() {
     assert_eq!(succeed(Command::new("redis-cli").args(["-p", "6390", "SET", "traced", "value"])).stdout, b"OK\n");
     let (_, dot) = cluster.apis[0].siblings("traced").await.pop_first().unwrap();
     until_jaeger_has(TRACES, &dot).await;
-    until_away(&cluster, 0).await;
+    until_unreachable(&cluster, 0).await;
     cluster.connect(0);
     for name in ["replicate node1", "replicate node2", "try failed", "apply"] {
         until_jaeger_has(TRACES, &format!("\"{name}\"")).await;
@@ -49,7 +49,7 @@ async fn whole_trace(trace_id: &str, restart: bool) {
         // A restart does not undo the cut.
         docker(&["restart", "node0"]);
     }
-    until_away(&cluster, 0).await;
+    until_unreachable(&cluster, 0).await;
     let lasted = cut.elapsed();
     cluster.connect(0);
     let trace = collector.until_trace_has(HANG_TIMEOUT, trace_id, &WHOLE).await;
@@ -101,10 +101,10 @@ async fn long_partition_exports_bounded_spans() {
 }
 
 /// Waits until a node says that it can't reach any peer.
-async fn until_away(cluster: &Cluster, node: usize) {
+async fn until_unreachable(cluster: &Cluster, node: usize) {
     let api = &cluster.apis[node];
     api.until_ready().await;
-    let is_away = |peer: &Value| peer["away_since"].is_string();
-    let are_away = |peers: &Vec<Value>| peers.len() == NODES.len() - 1 && peers.iter().all(is_away);
-    api.until_status(|status| status["peers"].as_array().is_some_and(are_away)).await;
+    let is_unreachable = |peer: &Value| peer["away_since"].is_string();
+    let are_unreachable = |peers: &Vec<Value>| peers.len() == NODES.len() - 1 && peers.iter().all(is_unreachable);
+    api.until_status(|status| status["peers"].as_array().is_some_and(are_unreachable)).await;
 }

@@ -77,7 +77,7 @@ async fn previous_release_reads_removed_tombstones_and_a_postponed_clean_up() {
     until_removal_ran(cluster.api(1)).await;
     cluster.until_converged().await;
 
-    cluster.cut_off(2);
+    cluster.isolate(2);
     cluster.wipe(0);
     cluster.restart(0).await;
     until_equal(&[cluster.api(0), cluster.api(1)], 1).await;

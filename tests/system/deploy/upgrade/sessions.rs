@@ -10,7 +10,7 @@ use super::{NODES, old_cluster, previous, switch};
 async fn log_out_during_a_page_view(cluster: &Cluster, ports: [u16; 3], key: &str, expected: Value) {
     Client::connect(ports[0]).call(&format!("SET {key} ann"));
     cluster.until_converged().await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     Client::connect(ports[0]).call(&format!("DEL {key}"));
     Client::connect(ports[2]).call(&format!("SET {key} page"));
     cluster.heal();

@@ -161,7 +161,7 @@ impl FaultyRun {
         let mut nodes = vec![0, 1, 2];
         match self.random.below(6) {
             0 => self.follower.command.kill(),
-            1 => self.cluster.cut_off(nodes.remove(self.random.below(3) as usize)),
+            1 => self.cluster.isolate(nodes.remove(self.random.below(3) as usize)),
             2 => self.clocks.set(2, *self.random.pick(&[0, 30, -30, 2 * HOUR, -2 * HOUR]).unwrap()),
             3 => {
                 let seconds = *self.random.pick(&[2 * HOUR, -2 * HOUR]).unwrap();
@@ -240,7 +240,7 @@ async fn late_undo_brings_back_what_another_site_has_changed_during_the_flush() 
     let follower = BackupFollower::start(&[cluster.launches[0].port], &[]).await;
     let [mut here, _, mut there] = ports.map(Client::connect);
     here.call("RPUSH jobs a b c; INCRBY id 41; WAIT 2 0");
-    cluster.cut_off(2);
+    cluster.isolate(2);
     here.call("FLUSHDB; WAIT 1 0");
     there.call("LPOP jobs; EXPIRE id 3000000");
     let flush = follower.last_flush().await;

@@ -76,7 +76,7 @@ async fn write_under_faults(cluster: &mut Cluster, ports: [u16; 3], follower: &m
     follower.restart();
     steps.phase(ports).await;
     // The follower's node is cut off. It has writes that the others lack, so the follower moves on after a gap.
-    cluster.cut_off(2);
+    cluster.isolate(2);
     steps.phase(ports).await;
     follower.until_current().await;
     steps.phase(ports).await;

@@ -76,7 +76,7 @@ async fn page_reports_lost_node_and_reconnects() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium"]
-async fn page_shows_the_voters_writes_apart_and_different_settings() {
+async fn page_shows_the_voters_writes_without_quorum_and_different_settings() {
     let browser = Browser::start().await;
     let (mut cluster, ports) = cluster(&[ORDERED]).await;
     browser.open(&cluster.nodes[0], "/").await;

@@ -87,7 +87,7 @@ async fn cuts_of_other_links_and_of_all_own_links_are_described() {
     browser.until(".finding", "Node 2 can't be reached from node 1").await;
     browser.until(".finding", "cut one way only").await;
 
-    cluster.cut_off(0);
+    cluster.isolate(0);
     browser.until(".finding", "Node 0 reaches no peer, and still takes writes.").await;
     assert_eq!(browser.texts("[data-key=unreachable] dt").await, ["Effect", "Remedy"]);
     browser.pictures("cut-off").await;

@@ -15,24 +15,24 @@ const BAR: &str = "const event = [...document.querySelectorAll('.past li')].find
 async fn healed_partition_stays_on_the_time_line() {
     let browser = Browser::start().await;
     let (cluster, _) = cluster(&[(ORDERED.0, "2"), ("CAUSEWAY_REDIS_ORDERED_MAJORITY", "1")]).await;
-    let cut_off = until_primary_among(&cluster, &[0, 1, 2]).await;
-    let (other, third) = ((cut_off + 1) % 3, (cut_off + 2) % 3);
+    let partitioned = until_primary_among(&cluster, &[0, 1, 2]).await;
+    let (other, third) = ((partitioned + 1) % 3, (partitioned + 2) % 3);
     cluster.until_acknowledged().await;
     browser.open(&cluster.nodes[other], "/").await;
-    browser.until(".past .primary", &format!("node{cut_off} became the primary.")).await;
+    browser.until(".past .primary", &format!("node{partitioned} became the primary.")).await;
 
-    cluster.cut_off(cut_off);
-    cluster.api(cut_off).set("cart", "tea").await;
+    cluster.isolate(partitioned);
+    cluster.api(partitioned).set("cart", "tea").await;
     cluster.api(other).set("cart", "jam").await;
     let successor = until_primary_among(&cluster, &[other, third]).await;
-    for node in [other, cut_off] {
+    for node in [other, partitioned] {
         cluster.api(node).until_lasting_finding("unreachable").await;
     }
-    browser.until(".finding", &format!("Node {cut_off} can't be reached")).await;
+    browser.until(".finding", &format!("Node {partitioned} can't be reached")).await;
     assert!(browser.texts(".past strong").await.is_empty());
     cluster.heal();
 
-    let partition = format!("node{cut_off} was cut off for ");
+    let partition = format!("node{partitioned} was cut off for ");
     browser.until(".past .primary", &format!("node{successor} became the primary.")).await;
     browser.until("#verdict[data-level=warn]", "1 warning.").await;
     for look in [Look::Light, Look::Phone] {
@@ -47,7 +47,7 @@ async fn healed_partition_stays_on_the_time_line() {
     browser.click(".past a", "See the conflicts").await;
     browser.until(".card", "cart").await;
 
-    browser.open(&cluster.nodes[cut_off], "/").await;
-    browser.until(".past .bad strong", &format!("node{cut_off} was cut off from node{}", other.min(third))).await;
+    browser.open(&cluster.nodes[partitioned], "/").await;
+    browser.until(".past .bad strong", &format!("node{partitioned} was cut off from node{}", other.min(third))).await;
     browser.assert_no_errors().await;
 }

@@ -36,7 +36,7 @@ async fn console_explains_a_partition() {
     browser.open(&cluster.nodes[0], "/").await;
     browser.until(".statement.warn", "2 keys have conflicting values.").await;
     browser.until("[aria-labelledby=nodes-title] tr[data-key='1']", "now").await;
-    cluster.cut_off(1);
+    cluster.isolate(1);
     for number in 0..128 {
         cluster.api(0).set(&format!("order/{}", 5_000 + number), "paid, to be sent").await;
     }

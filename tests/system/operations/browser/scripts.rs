@@ -205,7 +205,7 @@ async fn pending_writes_are_shown_as_text() {
     let all = all();
     browser.open(node, "/#/feed").await;
     browser.until(".view", "Nothing yet.").await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     let mut dots = Vec::new();
     for Stored { key, values } in &all {
         dots.push(node.api.set(key, &values[0]).await.dot());

@@ -65,7 +65,7 @@ async fn a_write_is_followed_to_every_node() {
     let cluster = Cluster::linked().await;
     cluster.api(0).set("before", "the cut").await;
     cluster.until_equal(1).await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     let dot = cluster.api(0).set("parcel", "<b>fragile</b>").await.dot();
     cluster.api(1).until_reads("parcel", "<b>fragile</b>").await;
     browser.open(&cluster.nodes[1], "/#/keys?key=parcel").await;

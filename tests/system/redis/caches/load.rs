@@ -78,7 +78,7 @@ async fn check_cache(limit: usize) {
     let (mut requests, mut misses, mut usage) = (0, 0, Vec::new());
     for half in 1..=20 {
         match half {
-            7 => cluster.cut_off(2),
+            7 => cluster.isolate(2),
             8 => cluster.heal(),
             11 => {
                 cluster.nodes[0].crash();

@@ -101,7 +101,7 @@ async fn no_subscriber_hears_twice_or_before_it_can_read() {
     for phase in 0..PHASES {
         until_subscribed(ports).await;
         match phase % 3 {
-            0 => cluster.cut_off(phase / 3 % 3),
+            0 => cluster.isolate(phase / 3 % 3),
             // The messages of node 1 now reach node 2 sooner than the writes of node 0 that precede them.
             1 => cluster.links[&(0, 2)].cut(),
             _ => {}

@@ -76,7 +76,7 @@ async fn group_that_awaits_late_entries_is_named() {
     let redis = RealRedis::start(&[]).await;
     let [mut here, mut there] = [ports[1], ports[2]].map(Client::connect);
     here.call("XGROUP CREATE s behind 0 MKSTREAM; XGROUP CREATE s unread 0; WAIT 2 0");
-    cluster.cut_off(2);
+    cluster.isolate(2);
     there.call("XADD s * n late");
     until_newer(&mut here, &mut there).await;
     here.call("XADD s * n read; XREADGROUP GROUP behind c STREAMS s >; XADD s * n ahead");

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::network::http_port;
 use super::testbed::Testbed;
-use super::{EXACT, FIVE, ORDERED, THREE, WROTE_APART};
+use super::{EXACT, FIVE, ORDERED, THREE, WROTE_WITHOUT_QUORUM};
 
 const NEW_LIST: [u32; 3] = [0, 3, 4];
 
@@ -154,7 +154,7 @@ async fn node_whose_backlog_never_arrives_writes_by_itself() {
     nodes.cluster.heal();
     nodes.cluster.api(0).until_status(|status| status["ordered"]["group"]["standing"] == "led").await;
     assert_eq!(first_reply(&nodes, 0, "INCR id").await, 103);
-    assert_eq!(nodes.cluster.nodes[0].times_logged(WROTE_APART), 1);
+    assert_eq!(nodes.cluster.nodes[0].times_logged(WROTE_WITHOUT_QUORUM), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

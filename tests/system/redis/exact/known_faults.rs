@@ -94,24 +94,24 @@ async fn others_write_on_while_the_disk_of_the_primary_hangs() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root"]
-async fn waiting_workers_lose_no_job_when_the_primary_is_cut_off() {
+async fn waiting_workers_lose_no_job_when_the_primary_is_partitioned() {
     const JOBS: usize = 25;
     let Some(bed) = Testbed::start(&THREE, &EXACT).await else { return };
     let primary = bed.primary_among(&THREE).await;
     let others = without(&THREE, &[primary]);
     let with_majority = Workers::start(&bed, &others[..1], JOBS, "near").await;
-    let cut_off = Workers::start(&bed, &[primary], JOBS, "far").await;
+    let partitioned = Workers::start(&bed, &[primary], JOBS, "far").await;
 
     bed.cut(&[primary]).await;
     let (mut producer, jobs) = (bed.client(others[1]), (0..JOBS).join(" "));
     producer.call(&format!("LPUSH near {jobs}; LPUSH far {jobs}"));
     with_majority.until_done(JOBS).await;
     assert_eq!(with_majority.stop(&mut producer), (Vec::from_iter(0..JOBS), Vec::new()));
-    bed.until_cut_off(primary).await;
+    bed.until_partitioned(primary).await;
 
     bed.settle().await;
     // The node that was cut off may have refused its workers. Their jobs must then be in the queue.
-    let (mut jobs, _) = cut_off.stop(&mut producer);
+    let (mut jobs, _) = partitioned.stop(&mut producer);
     let left = strings(&producer.call("DEL nothing; LRANGE far 0 -1"));
     jobs.extend(left.iter().filter_map(|job| job.parse::<usize>().ok()));
     jobs.sort_unstable();
@@ -135,7 +135,7 @@ async fn growing_from_three_to_five_never_has_two_majorities() {
     // Each side is a majority of the list that its nodes have.
     bed.cut(&[2, 3, 4]).await;
     for id in [2, 3, 4] {
-        bed.until_cut_off(id).await;
+        bed.until_partitioned(id).await;
     }
     workload.until_progress(&[0, 1]).await;
     namespace::heal();
@@ -167,7 +167,7 @@ async fn two_nodes_of_five_refuse_and_recover() {
     let id_at_primary = bed.histories.client(redis_port(primary)).write(history, Command::TakeId);
     assert!(matches!(id_at_primary, None | Some(Reply::Refused)), "{id_at_primary:?}");
     for id in two {
-        bed.until_cut_off(id).await;
+        bed.until_partitioned(id).await;
         assert_eq!((role(id), &bed.client(id).call("ROLE")[0]), ("slave".into(), &"slave".into()));
     }
     bed.histories.client(redis_port(three[0])).take_ids(history, 10).await;

@@ -38,7 +38,7 @@ async fn journal_that_raft_refuses_stays_and_its_node_serves_the_rest() {
     assert!(fs::read(&path).unwrap() == refused, "the journal has changed");
     assert_eq!(bed.times_logged(ADVICE), 1);
     assert!(ask(http_port(0), &["status"]).out.contains(ADVICE));
-    bed.until_cut_off(0).await;
+    bed.until_partitioned(0).await;
     bed.api(0).set("by-http", "value").await;
     bed.client(0).expect("SELECT 1; INCR local", json!(["+OK", 1]));
     assert_eq!(bed.client(1).call("INCR id"), 2);

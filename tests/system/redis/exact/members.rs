@@ -11,7 +11,7 @@ use serde_json::json;
 use super::network::{http_port, redis_port};
 use super::testbed::Testbed;
 use super::workload::Workload;
-use super::{EXACT, ORDERED, THREE, WROTE_APART, without};
+use super::{EXACT, ORDERED, THREE, WROTE_WITHOUT_QUORUM, without};
 
 /// Starts clients at these nodes, and waits until the listed ones serve them.
 async fn under_load(bed: &Testbed, ids: &[u32]) -> Workload {
@@ -107,7 +107,7 @@ async fn two_lost_hosts_are_replaced_under_new_ids() {
     let survivor = (bed.primary_among(&THREE).await + 1) % 3;
     let lost = without(&THREE, &[survivor]);
     bed.wipe(&lost);
-    bed.until_cut_off(survivor).await;
+    bed.until_partitioned(survivor).await;
 
     lost.iter().for_each(|id| bed.remove(*id));
     bed.list.extend([3, 4]);
@@ -180,10 +180,10 @@ async fn one_node_needs_no_group_and_grows_to_three() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root"]
-async fn one_node_of_two_writes_apart_until_the_other_has_a_new_disk() {
+async fn one_node_of_two_writes_without_quorum_until_the_other_has_a_new_disk() {
     let Some(mut bed) = Testbed::start(&[0, 1], &[ORDERED]).await else { return };
     under_load(&bed, &[0, 1]).await.assert_exact(&bed).await;
-    assert_eq!(bed.times_logged(WROTE_APART), 0);
+    assert_eq!(bed.times_logged(WROTE_WITHOUT_QUORUM), 0);
 
     let (history, primary) = (bed.histories.begin(), bed.primary_among(&[0, 1]).await);
     bed.histories.client(redis_port(primary)).take_ids(history, 5).await;
@@ -191,7 +191,7 @@ async fn one_node_of_two_writes_apart_until_the_other_has_a_new_disk() {
     bed.until_converged().await;
     bed.wipe(&[primary]);
     bed.histories.client(redis_port(1 - primary)).take_ids(history, 5).await;
-    bed.node(1 - primary).until_logged(WROTE_APART).await;
+    bed.node(1 - primary).until_logged(WROTE_WITHOUT_QUORUM).await;
     bed.run(&[primary]).await;
     bed.until_all_vote().await;
     bed.settle().await;

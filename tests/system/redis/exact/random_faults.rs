@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use super::fault::{Fault, FaultKind, shuffled};
 use super::testbed::Testbed;
 use super::workload::Workload;
-use super::{EXACT, FIVE, ORDERED, THREE, WROTE_APART, without};
+use super::{EXACT, FIVE, ORDERED, THREE, WROTE_WITHOUT_QUORUM, without};
 
 const LONG_RUN_FAULTS: usize = 200;
 
@@ -46,13 +46,13 @@ async fn endurance_five_nodes_are_exact() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root"]
-async fn endurance_three_nodes_are_exact_unless_they_write_apart() {
+async fn endurance_three_nodes_are_exact_unless_they_write_without_quorum() {
     run(&THREE, &[ORDERED], scaled(LONG_RUN_FAULTS)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root"]
-async fn endurance_five_nodes_are_exact_unless_they_write_apart() {
+async fn endurance_five_nodes_are_exact_unless_they_write_without_quorum() {
     run(&FIVE, &[ORDERED], scaled(LONG_RUN_FAULTS)).await;
 }
 
@@ -86,7 +86,7 @@ struct ElementCounts {
     faults: BTreeMap<FaultKind, usize>,
     pairs: usize,
     checked_rounds: usize,
-    rounds_apart: usize,
+    rounds_without_quorum: usize,
     /// These three are about the clients of nodes that have stayed with the majority.
     longest_pause: Duration,
     refusals: usize,
@@ -102,7 +102,7 @@ impl FaultRun {
             self.element_counts.faults.values().sum::<usize>(),
             ids
         );
-        let apart_before = self.bed.times_logged(WROTE_APART);
+        let without_quorum_before = self.bed.times_logged(WROTE_WITHOUT_QUORUM);
         let workload = Workload::start(&self.bed, &ids, self.random.number());
         workload.until_progress_at_any(&ids).await;
 
@@ -128,7 +128,7 @@ impl FaultRun {
         }
         let side_effects = workload.stop(&self.bed).await;
         self.bed.until_all_vote().await;
-        self.judge(apart_before).await;
+        self.judge(without_quorum_before).await;
         self.element_counts.note(kinds, side_effects);
     }
 
@@ -163,16 +163,16 @@ impl FaultRun {
         (ids, faults)
     }
 
-    async fn judge(&mut self, apart_before: usize) {
+    async fn judge(&mut self, without_quorum_before: usize) {
         let bed = &self.bed;
         bed.until_converged().await;
-        if bed.times_logged(WROTE_APART) == apart_before {
+        if bed.times_logged(WROTE_WITHOUT_QUORUM) == without_quorum_before {
             bed.assert_linearizable().await;
             self.element_counts.checked_rounds += 1;
         } else {
             assert_ne!(bed.settings, EXACT, "a node has written apart");
             bed.histories.skip();
-            self.element_counts.rounds_apart += 1;
+            self.element_counts.rounds_without_quorum += 1;
         }
     }
 }

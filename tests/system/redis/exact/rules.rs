@@ -10,11 +10,11 @@ use serde_json::{Value, json};
 
 use super::network::{self, Damage};
 use super::testbed::Testbed;
-use super::{EXACT, FIVE, ORDERED, THREE, WROTE_APART, without};
+use super::{EXACT, FIVE, ORDERED, THREE, WROTE_WITHOUT_QUORUM, without};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root"]
-async fn cut_off_side_writes_apart_at_one_node_and_merges() {
+async fn partitioned_side_writes_without_quorum_at_one_node_and_merges() {
     let Some(bed) = Testbed::start(&FIVE, &[ORDERED]).await else { return };
     let primary = bed.primary_among(&FIVE).await;
     let two = [primary, (primary + 1) % 5];
@@ -28,14 +28,14 @@ async fn cut_off_side_writes_apart_at_one_node_and_merges() {
     assert_eq!(Vec::from_iter(three.iter().map(take_id)), [1, 2, 3]);
 
     let writer = bed.primary_among(&two).await;
-    bed.node(writer).until_logged(WROTE_APART).await;
+    bed.node(writer).until_logged(WROTE_WITHOUT_QUORUM).await;
     let log = bed.node(writer).log();
     assert!(!log.contains("order-id"), "{log}");
 
     bed.settle().await;
     bed.until_converged().await;
     assert_eq!(Vec::from_iter(FIVE.iter().map(take_id)), [8, 9, 10, 11, 12]);
-    assert_eq!(bed.times_logged(WROTE_APART), 1);
+    assert_eq!(bed.times_logged(WROTE_WITHOUT_QUORUM), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -51,7 +51,7 @@ async fn node_whose_packets_to_the_primary_are_lost_relays_its_writes() {
 
     bed.settle().await;
     assert_eq!(bed.client(lonely).call("INCR id"), 5);
-    assert_eq!(bed.times_logged(WROTE_APART), 0);
+    assert_eq!(bed.times_logged(WROTE_WITHOUT_QUORUM), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,7 +69,7 @@ async fn only_the_primary_removes_expired_keys_and_persist_survives() {
     cluster.api(follower).write(json!({"values": {"by-http": "v"}, "ttl": HOUR})).await;
     cluster.until_converged().await;
 
-    cluster.cut_off(unaware);
+    cluster.isolate(unaware);
     assert_eq!(client.call("PERSIST kept"), 1);
     assert!(Client::connect(ports[unaware]).call("TTL kept").as_i64() > Some(0));
     clocks.set_all(3 * HOUR);

@@ -245,7 +245,7 @@ impl Testbed {
     }
 
     /// Waits until the node refuses ordered writes.
-    pub(super) async fn until_cut_off(&self, id: u32) {
+    pub(super) async fn until_partitioned(&self, id: u32) {
         self.until_reply(id, "DEL nothing", |reply| reply.to_string().contains("-NOREPLICAS")).await;
     }
 

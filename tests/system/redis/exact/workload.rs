@@ -25,7 +25,7 @@ const LOCAL_THINK: Duration = Duration::from_millis(40);
 const MAX_LOCAL_WRITES: usize = 100_000;
 
 /// A node may refuse or close after five seconds without a primary. Its clients wait for nearly all of that time.
-const SHORTEST_CUT_OFF: Duration = Duration::from_secs(4);
+const SHORTEST_PARTITIONED: Duration = Duration::from_secs(4);
 
 /// So many ordered writes show that a node works.
 const PROGRESS: usize = 6;
@@ -115,7 +115,7 @@ impl Workload {
         eprintln!("the longest pause at an undisturbed node: {longest_pause:.2?}");
         let have_only_paused = refusals.is_empty() && closings.is_empty();
         assert!(
-            have_only_paused || longest_pause >= SHORTEST_CUT_OFF,
+            have_only_paused || longest_pause >= SHORTEST_PARTITIONED,
             "refused at {refusals:?}, closed at {closings:?}"
         );
     }

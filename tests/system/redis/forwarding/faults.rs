@@ -78,7 +78,7 @@ async fn command_in_doubt_closes_its_connection_and_is_not_repeated() {
     link.hold(GROUP_CALL);
     client.send(&encode("LLEN log; RPUSH log doubtful"));
     until(async || (link.held_requests() > 0).then_some(()), async || "the write is not sent".into()).await;
-    nodes.cluster.cut_off(node);
+    nodes.cluster.isolate(node);
     assert_eq!([client.next_reply(), client.next_reply()], [Some(json!(1)), None]);
     assert_eq!(nodes.batches(node, "in-doubt").await, 1);
     nodes.follower().expect("RPUSH log apart; LRANGE log 0 -1", json!([2, ["first", "apart"]]));
@@ -133,7 +133,7 @@ async fn minority_refuses_only_ordered_writes() {
     let mut nodes = OrderedNodes::linked(&settings).await;
     let lonely = nodes.primary;
     nodes.client(lonely).call("INCR id");
-    nodes.cluster.cut_off(lonely);
+    nodes.cluster.isolate(lonely);
     assert_error(&first_reply(&nodes, lonely, "SET lock mine NX").await, "-NOREPLICAS");
     nodes.client(lonely).expect("GET id; SELECT 1; INCR local", json!(["1", "+OK", 1]));
     nodes.cluster.api(lonely).set("by-http", "1").await;
@@ -146,12 +146,12 @@ async fn minority_refuses_only_ordered_writes() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "waits for new primaries"]
-async fn slow_script_at_a_cut_off_primary_holds_up_no_local_one() {
+async fn slow_script_at_a_partitioned_primary_holds_up_no_local_one() {
     const SLOW: &str = "for i = 1, 2000000 do end return redis.call('INCR', 'n')";
     let nodes = OrderedNodes::linked(&[("CAUSEWAY_REDIS_ORDERED", "0"), MAJORITY]).await;
     let lonely = nodes.primary;
     let [mut ordered, mut local] = [(); 2].map(|()| nodes.client(lonely));
-    nodes.cluster.cut_off(lonely);
+    nodes.cluster.isolate(lonely);
     ordered.send(format!("EVAL \"{SLOW}\" 0\r\n").as_bytes());
     nodes.cluster.nodes[lonely].until_logged("refuses writes to ordered databases").await;
     local.call("SELECT 1");

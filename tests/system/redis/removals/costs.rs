@@ -32,10 +32,10 @@ async fn flush(node: &Process, client: &mut Client) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
-async fn queue_is_cheap_after_a_large_removal_at_a_node_that_is_cut_off() {
+async fn queue_is_cheap_after_a_large_removal_at_a_node_that_is_partitioned() {
     let (cluster, ports) = cluster(&[SMALL_CACHE]).await;
     let mut client = Client::connect(ports[0]);
-    cluster.cut_off(0);
+    cluster.isolate(0);
     client.call_in_batches("RPUSH deleted", long_names());
     client.call_in_batches("RPUSH trimmed", long_names());
     flush(&cluster.nodes[0], &mut client).await;
@@ -59,7 +59,7 @@ async fn hgetall_reads_no_tombstones() {
     let [mut here, mut there, _] = ports.map(Client::connect);
     there.call("HINCRBY h left 1");
     increment_fields(&mut there, "h", long_names());
-    cluster.cut_off(0);
+    cluster.isolate(0);
     here.call_in_batches("HDEL h", long_names());
     flush(&cluster.nodes[0], &mut here).await;
     let rounds = async || {

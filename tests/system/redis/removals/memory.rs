@@ -134,7 +134,7 @@ async fn op_beside_large_concurrent_values_arrives_by_state_transfer() {
     for (fields, needs_state) in [(60, false), (70, true)] {
         let (mut cluster, ports) = cluster(&[]).await;
         cluster.nodes[2].crash();
-        cluster.cut_off(0);
+        cluster.isolate(0);
         let [mut here, mut there] = [ports[0], ports[1]].map(Client::connect);
         write_large_elements(&mut there, "HSET k", fields, 1 << 20, 0);
         until_newer(&mut here, &mut there).await;

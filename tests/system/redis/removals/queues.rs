@@ -16,7 +16,7 @@ const MAX_DISK_BYTES: usize = (68 << 20) + LOG_BYTES;
 #[derive(Clone, Copy, PartialEq)]
 enum Remover {
     Connected,
-    CutOff,
+    Partitioned,
 }
 
 /// Returns 192 bytes that compress badly.
@@ -70,8 +70,8 @@ async fn check_removal(removal: &str, kept: usize, remover: Remover) {
     print_cost("before", &cluster.nodes[0], ports[0]);
     eprintln!("disk before: {} MiB", disk_bytes(cluster.api(0)).await >> 20);
     cluster.until_equal(1).await;
-    if remover == Remover::CutOff {
-        cluster.cut_off(0);
+    if remover == Remover::Partitioned {
+        cluster.isolate(0);
     }
 
     let bystanders = start_bystanders(ports);
@@ -112,8 +112,8 @@ async fn long_del_is_exact_and_frees_the_disk() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
-async fn endurance_del_at_a_cut_off_node_is_exact_and_frees_the_disk() {
-    check_removal("DEL q", 0, Remover::CutOff).await;
+async fn endurance_del_at_a_partitioned_node_is_exact_and_frees_the_disk() {
+    check_removal("DEL q", 0, Remover::Partitioned).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -124,6 +124,6 @@ async fn endurance_trim_is_exact_and_frees_the_disk() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
-async fn endurance_trim_at_a_cut_off_node_is_exact_and_frees_the_disk() {
-    check_removal("LTRIM q 0 9", 10, Remover::CutOff).await;
+async fn endurance_trim_at_a_partitioned_node_is_exact_and_frees_the_disk() {
+    check_removal("LTRIM q 0 9", 10, Remover::Partitioned).await;
 }

@@ -31,7 +31,7 @@ async fn large_delete_is_exact_after_a_state_transfer() {
     let [mut sender, _, mut receiver] = ports.map(Client::connect);
     fill_all_types(&mut sender);
     cluster.until_equal(1).await;
-    cluster.cut_off(2);
+    cluster.isolate(2);
     // Each side deletes two collections, and writes to the other two.
     sender.call("HSET h e00007 2 new 3; LPUSH l first; RPUSH l last");
     receiver.call("SADD s e00007 new; ZADD z 3 e00007 2 new");

@@ -31,20 +31,20 @@ fn add(keys: &mut Keyspace<'_>, kind: CollectionType, numbers: impl Iterator<Ite
 
 /// Returns the node whose elements have expired, and the node that has begun the key anew without them.
 fn after_partition(expired: impl FnOnce(&mut Keyspace<'_>), anew: impl FnOnce(&mut Keyspace<'_>)) -> [StoredNode; 2] {
-    let [mut cut_off, mut other] = [0, 1].map(ranking_node);
-    cut_off.stage(expired);
-    cut_off.stage(|keys| keys.renew(KEY, TTL).unwrap());
+    let [mut partitioned, mut other] = [0, 1].map(ranking_node);
+    partitioned.stage(expired);
+    partitioned.stage(|keys| keys.renew(KEY, TTL).unwrap());
     other.now = Now { mono: MonoMs(1_000), wall: other.now.wall.plus(1_000) };
     other.stage(anew);
-    cut_off.push_to(&mut other);
-    [cut_off, other]
+    partitioned.push_to(&mut other);
+    [partitioned, other]
 }
 
 fn healed(kind: CollectionType, hidden: Range<u16>, shown: impl Iterator<Item = u16>) -> [StoredNode; 2] {
-    let [mut cut_off, mut other] = after_partition(|keys| add(keys, kind, hidden), |keys| add(keys, kind, shown));
-    other.push_to(&mut cut_off);
-    cut_off.settle();
-    [cut_off, other]
+    let [mut partitioned, mut other] = after_partition(|keys| add(keys, kind, hidden), |keys| add(keys, kind, shown));
+    other.push_to(&mut partitioned);
+    partitioned.settle();
+    [partitioned, other]
 }
 
 /// Returns the number of listed elements that a walk from this end finds.
@@ -52,10 +52,10 @@ fn walk(keys: &Keyspace<'_>, kind: CollectionType, from: End) -> usize {
     keys.elements(KEY, kind, &NameRange::listed(kind).read_from(from)).unwrap().map(Result::unwrap).count()
 }
 
-/// Renews the key at `cut_off`, by whose clock it has not expired, and pushes that to `other`, which then shows the hidden elements again.
-fn renew_late(cut_off: &mut StoredNode, other: &mut StoredNode) {
-    cut_off.stage(|keys| keys.renew(KEY, Ttl::Unlimited).unwrap());
-    cut_off.push_to(other);
+/// Renews the key at `partitioned`, by whose clock it has not expired, and pushes that to `other`, which then shows the hidden elements again.
+fn renew_late(partitioned: &mut StoredNode, other: &mut StoredNode) {
+    partitioned.stage(|keys| keys.renew(KEY, Ttl::Unlimited).unwrap());
+    partitioned.push_to(other);
     other.settle();
 }
 
@@ -163,7 +163,7 @@ fn late_renewal_of_other_types_shows_and_counts_what_was_skipped() {
 }
 
 fn check_late_renewal(kind: CollectionType) {
-    let [mut cut_off, mut node] =
+    let [mut partitioned, mut node] =
         after_partition(|keys| add(keys, kind, 0..HIDDEN), |keys| add(keys, kind, HIDDEN..2 * HIDDEN));
     for shown in [HIDDEN, 2 * HIDDEN] {
         node.settle();
@@ -173,7 +173,7 @@ fn check_late_renewal(kind: CollectionType) {
             node.finish_gc_passes();
         }
         assert!(has_cheap_ranks(&mut node, kind), "{kind:?}");
-        renew_late(&mut cut_off, &mut node);
+        renew_late(&mut partitioned, &mut node);
     }
 }
 
@@ -193,11 +193,11 @@ fn block_that_begins_with_many_hidden_members_is_split() {
 fn bulk_trim_takes_only_the_hidden_elements_beyond_a_removed_one() {
     // The hidden entries have the odd ids. The trim removes the shown ones up to 20, and keeps 30 and 40.
     let shown = (2..=20).step_by(2).chain([30, 40]);
-    let [mut cut_off, mut node] =
+    let [mut partitioned, mut node] =
         after_partition(|keys| add(keys, Stream, (1..50).step_by(2)), |keys| add(keys, Stream, shown));
     node.stage(|keys| assert_eq!(keys.trim_in_bulk(KEY, Stream, 10..keys.len(KEY, Stream).unwrap()), Ok(true)));
     node.stage(|keys| assert_eq!((keys.stream_length(KEY), walk(keys, Stream, End::First)), (Ok(2), 2)));
-    renew_late(&mut cut_off, &mut node);
+    renew_late(&mut partitioned, &mut node);
     node.stage(|keys| {
         assert_eq!((keys.stream_length(KEY), walk(keys, Stream, End::First)), (Ok(17), 17));
         assert_eq!(keys.outermost_id(KEY, End::First).unwrap().unwrap().ms, 21);
@@ -207,9 +207,10 @@ fn bulk_trim_takes_only_the_hidden_elements_beyond_a_removed_one() {
 #[test]
 fn bulk_trim_of_a_list_spares_the_hidden_elements_at_the_end_that_it_keeps() {
     for (kept, left) in [(0..2, 32), (18..20, 2)] {
-        let [mut cut_off, mut node] = after_partition(|keys| add(keys, List, 0..30), |keys| add(keys, List, 30..50));
+        let [mut partitioned, mut node] =
+            after_partition(|keys| add(keys, List, 0..30), |keys| add(keys, List, 30..50));
         node.stage(|keys| assert_eq!(keys.trim_in_bulk(KEY, List, kept), Ok(true)));
-        renew_late(&mut cut_off, &mut node);
+        renew_late(&mut partitioned, &mut node);
         node.stage(|keys| assert_eq!((keys.len(KEY, List), walk(keys, List, End::First)), (Ok(left), left as usize)));
     }
 }

@@ -21,7 +21,7 @@ pub struct OpArrival {
     pub own: OpMask,
     pub arrived: OpMask,
     /// By how much its count of double pops has grown.
-    pub double_pops: u64,
+    pub duplicate_deliveries: u64,
 }
 
 impl OpArrival {
@@ -42,10 +42,10 @@ impl OpArrival {
                 most += if oracle.events.iter().any(|it| it.is_in(unseen)) { pops.count } else { 0 };
             }
         }
-        if (least..=most).contains(&self.double_pops) {
+        if (least..=most).contains(&self.duplicate_deliveries) {
             return Ok(least);
         }
-        let message = format!("found {} double pops, expected {least} to {most}", self.double_pops);
+        let message = format!("found {} double pops, expected {least} to {most}", self.duplicate_deliveries);
         Err(super::violation(("double-pops", message)))
     }
 }

@@ -105,7 +105,7 @@ pub async fn until_primary_among(cluster: &Cluster, nodes: &[usize]) -> usize {
 
 /// Cuts node 2 off, and waits until each side has a primary. Returns that of the other side.
 pub async fn split(cluster: &Cluster) -> usize {
-    cluster.cut_off(2);
+    cluster.isolate(2);
     until_primary_among(cluster, &[2]).await;
     until_primary_among(cluster, &[0, 1]).await
 }

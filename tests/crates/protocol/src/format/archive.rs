@@ -52,7 +52,7 @@ pub(super) fn fetched_ops() -> FetchedOps {
         ops,
         horizon: WallMs(8),
         horizon_of_all: WallMs(7),
-        away: vec!["node2:7000".into()],
+        unreachable: vec!["node2:7000".into()],
         cache_databases: vec![1],
         ordered_databases: vec![2],
     }

@@ -16,8 +16,8 @@ use causeway_protocol::format::role::OrderedSettings;
 use causeway_protocol::format::siblings::{KeyRecord, ValuePointer};
 use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use causeway_protocol::replica::{
-    CacheCapacity, CacheSettings, Checkpoint, DatabaseSet, Echo, Op, Protocol, Push, PushAnswer, Rejection,
-    RequestRecord, Statement, Suspects, Totals, TraceContext,
+    CacheCapacity, CacheSettings, Checkpoint, DatabaseSet, Echo, Op, PeerState, Protocol, Push, PushAnswer, Rejection,
+    RequestRecord, Suspects, Totals, TraceContext,
 };
 use causeway_protocol::types::{Address, Entry, Expiry, LegacyValue, Map, Sibling, Siblings, StringDigest, Ttl, Value};
 
@@ -137,13 +137,13 @@ pub(super) fn new_identity() -> StoredIdentity {
     StoredIdentity { is_new: true, ..identity() }
 }
 
-fn statement(node: u32) -> Statement {
+fn peer_state(node: u32) -> PeerState {
     let protocol = Protocol { oldest: 7, newest: 8 };
-    Statement { protocol, ..Statement::new(NodeId(node), 0xb007_b007_b007_b007, 300, vector()) }
+    PeerState { protocol, ..PeerState::new(NodeId(node), 0xb007_b007_b007_b007, 300, vector()) }
 }
 
 pub(super) fn push() -> Push {
-    Push { cluster: "causeway".into(), to: Some(NodeId(1)), sender: statement(0), ops: vec![], echo: None }
+    Push { cluster: "causeway".into(), to: Some(NodeId(1)), sender: peer_state(0), ops: vec![], echo: None }
 }
 
 /// [`push`] with ops, as decoded.
@@ -158,7 +158,7 @@ pub(super) fn push_with_echo() -> Push {
 
 pub(super) fn answer() -> PushAnswer {
     PushAnswer {
-        receiver: statement(1),
+        receiver: peer_state(1),
         implied: vec![dot(0, 0xaaaa_0000_0000_0001, 12)],
         missing: vec![dot(2, 0x5555_6666_7777_8888, 1)],
         redundant: 3,
@@ -235,7 +235,7 @@ pub(super) fn node_report() -> NodeReport {
     let link = LinkReport {
         to: Some(2),
         address: "http://node2.replication:7000".to_owned(),
-        away_since_ms: Some(1_795_000_000_000),
+        unreachable_since_ms: Some(1_795_000_000_000),
         why: Some("no progress for 2000 ms".to_owned()),
         heard_ms: Some(1_794_999_999_000),
         up_to_date: Some(false),
@@ -362,14 +362,14 @@ pub(super) fn identity_with_versions() -> StoredIdentity {
 }
 
 pub(super) fn answer_with_clock() -> PushAnswer {
-    PushAnswer { receiver: Statement { clock: Some(WallMs(1_000)), ..answer().receiver }, ..answer() }
+    PushAnswer { receiver: PeerState { clock: Some(WallMs(1_000)), ..answer().receiver }, ..answer() }
 }
 
 pub(super) fn answer_with_caches() -> PushAnswer {
     let synced = Some([dot(1, 2, 3)].into_iter().collect());
     let caches = CacheSettings { databases: DatabaseSet(6), max_bytes: 0 };
     let receiver =
-        Statement { synced, caches, cache_capacity: CacheCapacity::Awaited, wants_sync: true, ..answer().receiver };
+        PeerState { synced, caches, cache_capacity: CacheCapacity::Awaited, wants_sync: true, ..answer().receiver };
     PushAnswer { receiver, ..answer() }
 }
 

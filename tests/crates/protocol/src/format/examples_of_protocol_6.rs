@@ -8,7 +8,9 @@ use causeway_protocol::format::group::calls::{
     AppendCall, GroupAnswer, GroupCall, GroupRequest, HandOverCall, Padding, ProposalBundle, VoteCall,
 };
 use causeway_protocol::format::group::journal::JournalRecord;
-use causeway_protocol::format::group::reports::{ApartWrites, GroupPosition, GroupStatus, Standing, VoterReport};
+use causeway_protocol::format::group::reports::{
+    GroupPosition, GroupState, GroupStatus, VoterReport, WritesWithoutQuorum,
+};
 use causeway_protocol::format::group::{
     Ballot, BatchId, EntryWrites, GroupEntry, GroupEntryId, GroupMembers, GroupPayload, GroupSnapshot, LoggedOutcome,
     SharedWrites, VoterId,
@@ -111,7 +113,7 @@ pub(super) fn group_requests() -> Vec<GroupRequest> {
         GroupCall::FetchReplies(BATCH),
         GroupCall::DropReplies(BATCH),
         GroupCall::Ping,
-        GroupCall::RunApart(vector(), batches[0].clone().into()),
+        GroupCall::RunWithoutQuorum(vector(), batches[0].clone().into()),
         GroupCall::Propose(ProposalBundle { term: 3, first: BATCH, settled_before: 4, vector: vector(), batches }),
     ];
     calls.map(|call| GroupRequest { from: voter(1), to: voter(0), group: Some(42), call }).into()
@@ -136,12 +138,12 @@ pub(super) fn journal_record() -> JournalRecord {
 
 /// Returns a role report for each standing of a voter.
 pub(super) fn role_reports_with_voter() -> Vec<RoleReport> {
-    let voter = |standing| VoterReport {
+    let voter = |group_state| VoterReport {
         voter: voter(1),
         address: "http://node1:8000".to_owned(),
         list: Some(vec![NodeId(0), NodeId(1)]),
         reached: vec![NodeId(0)],
-        standing,
+        group_state,
         is_fit: true,
         is_current: false,
         group: Some(GroupPosition { id: 42, last: Some(id(9)), is_doomed: true }),
@@ -150,13 +152,13 @@ pub(super) fn role_reports_with_voter() -> Vec<RoleReport> {
         largest_write: 100 << 20,
         ..VoterReport::default()
     };
-    Standing::ALL.map(|it| RoleReport { voter: Some(voter(it)), ..role_report_with_peers() }).into()
+    GroupState::ALL.map(|it| RoleReport { voter: Some(voter(it)), ..role_report_with_peers() }).into()
 }
 
 pub(super) fn report_with_group() -> NodeReport {
     let [voters, learners, lagging] = [0, 1, 2].map(|node| vec![NodeId(node)]);
     let group = GroupStatus {
-        standing: Standing::Led,
+        group_state: GroupState::Led,
         primary: Some(NodeId(0)),
         term: 3,
         voters,
@@ -164,8 +166,8 @@ pub(super) fn report_with_group() -> NodeReport {
         lagging,
         ..GroupStatus::default()
     };
-    let apart = ApartWrites { writes: 2, first_written_ms: 1_000, last_written_ms: 2_000 };
-    NodeReport { group: Some(group), apart: Some(apart), ..NodeReport::default() }
+    let without_quorum = WritesWithoutQuorum { writes: 2, first_written_ms: 1_000, last_written_ms: 2_000 };
+    NodeReport { group: Some(group), without_quorum: Some(without_quorum), ..NodeReport::default() }
 }
 
 pub(super) fn report_with_usage() -> NodeReport {

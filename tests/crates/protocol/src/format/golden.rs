@@ -196,7 +196,7 @@ fn stored_packed_shards_unpack() {
 }
 
 #[test]
-fn statement_of_an_old_release_is_refused() {
+fn peer_state_of_an_old_release_is_refused() {
     let error = decode_answer(&unhex(fixture!("protocol7/answer.hex").trim())).unwrap_err();
     assert!(matches!(error, FormatError::Protocol { found: Protocol { oldest: 6, newest: 7 }, .. }), "{error}");
 }

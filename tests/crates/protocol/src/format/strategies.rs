@@ -9,8 +9,8 @@ use causeway_protocol::format::backup::BackupHead;
 use causeway_protocol::format::base::Base;
 use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use causeway_protocol::replica::{
-    CacheCapacity, CacheSettings, Checkpoint, DatabaseSet, Echo, Op, Protocol, Publication, Push, PushAnswer,
-    Rejection, RequestRecord, Statement, Suspects, Totals, TraceContext,
+    CacheCapacity, CacheSettings, Checkpoint, DatabaseSet, Echo, Op, PeerState, Protocol, Publication, Push,
+    PushAnswer, Rejection, RequestRecord, Suspects, Totals, TraceContext,
 };
 use causeway_protocol::types::{
     Address, BulkRemoval, Cause, CollectionType, CounterShard, CreationDotChange, CreationDots, DataType, Decimal,
@@ -268,18 +268,20 @@ pub(super) fn any_base() -> impl Strategy<Value = Base> {
     )
 }
 
-fn any_statement() -> impl Strategy<Value = Statement> {
+fn any_peer_state() -> impl Strategy<Value = PeerState> {
     let fields = (any_node(), any::<(u64, u64, bool, bool)>(), any_vector(), any_protocol(), option::of(any_time()));
     let of_caches = (option::of(any_vector()), any::<(u16, u64, usize, bool)>());
-    let statements = fields.prop_map(|(node, (boot, number, wants_state, is_full), vector, protocol, clock)| {
-        Statement { protocol, wants_state, is_full, clock, ..Statement::new(node, boot, number, vector) }
+    let peer_states = fields.prop_map(|(node, (boot, number, wants_state, is_full), vector, protocol, clock)| {
+        PeerState { protocol, wants_state, is_full, clock, ..PeerState::new(node, boot, number, vector) }
     });
-    (statements, of_caches).prop_map(|(statement, (synced, (databases, max_bytes, capacity, wants_sync)))| Statement {
-        synced,
-        caches: CacheSettings { databases: DatabaseSet(databases), max_bytes },
-        cache_capacity: [CacheCapacity::Free, CacheCapacity::Awaited, CacheCapacity::Exhausted][capacity % 3],
-        wants_sync,
-        ..statement
+    (peer_states, of_caches).prop_map(|(peer_state, (synced, (databases, max_bytes, capacity, wants_sync)))| {
+        PeerState {
+            synced,
+            caches: CacheSettings { databases: DatabaseSet(databases), max_bytes },
+            cache_capacity: [CacheCapacity::Free, CacheCapacity::Awaited, CacheCapacity::Exhausted][capacity % 3],
+            wants_sync,
+            ..peer_state
+        }
     })
 }
 
@@ -292,12 +294,12 @@ fn any_protocol() -> impl Strategy<Value = Protocol> {
 /// Generates pushes without ops.
 pub(super) fn any_push() -> impl Strategy<Value = Push> {
     let echo = any::<(u64, u64)>().prop_map(|(boot, number)| Echo { boot, number });
-    (any_text(), option::of(any_node()), any_statement(), option::of(echo))
+    (any_text(), option::of(any_node()), any_peer_state(), option::of(echo))
         .prop_map(|(cluster, to, sender, echo)| Push { cluster, to, sender, ops: vec![], echo })
 }
 
 pub(super) fn any_answer() -> impl Strategy<Value = PushAnswer> {
-    let fields = (any_statement(), any_dots(), vec(any_dot(), 0..4), any::<u64>(), option::of(any::<u64>()));
+    let fields = (any_peer_state(), any_dots(), vec(any_dot(), 0..4), any::<u64>(), option::of(any::<u64>()));
     fields.prop_map(|(receiver, implied, missing, redundant, duplicate_ms)| PushAnswer {
         receiver,
         implied,

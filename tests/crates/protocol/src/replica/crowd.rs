@@ -3,7 +3,7 @@
 use causeway_protocol::causality::{Dot, NodeId};
 use causeway_protocol::replica::*;
 
-use crate::builders::{answer, op, options, origin, statement};
+use crate::builders::{answer, op, options, origin, peer_state};
 use crate::node::TestNode;
 
 /// A node of a large cluster. Its peers answer at once.
@@ -16,7 +16,7 @@ struct Crowd {
 struct Peer {
     answers: bool,
     holds: Vec<Dot>,
-    statements: u64,
+    peer_state_count: u64,
     asked: u64,
     /// How many pushes were meant to carry ops.
     offered: u64,
@@ -25,7 +25,7 @@ struct Peer {
 impl Crowd {
     fn of(peers: usize) -> Self {
         let single = TestNode::started(options(0, peers as u32 + 1));
-        let peer = Peer { answers: true, holds: Vec::new(), statements: 0, asked: 0, offered: 0 };
+        let peer = Peer { answers: true, holds: Vec::new(), peer_state_count: 0, asked: 0, offered: 0 };
         let mut crowd = Self { single, peers: vec![peer; peers] };
         (0..peers).for_each(|link| drop(crowd.answer(LinkId(link))));
         crowd
@@ -34,8 +34,8 @@ impl Crowd {
     fn answer(&mut self, link: LinkId) -> Vec<Effect> {
         let peer = &mut self.peers[link.0];
         peer.asked += 1;
-        peer.statements += 1;
-        let answer = answer(statement(NodeId(link.0 as u32 + 1), 7, peer.statements, &peer.holds));
+        peer.peer_state_count += 1;
+        let answer = answer(peer_state(NodeId(link.0 as u32 + 1), 7, peer.peer_state_count, &peer.holds));
         self.single.feed(match peer.answers {
             true => Input::Answered { link, carried: Vec::new(), answer },
             false => Input::SendFailed { link, rejection: None },

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use super::single::{LINK, PEER, pushed, sent};
 use super::world::World;
-use crate::builders::{answer, at, options, push, statement};
+use crate::builders::{answer, at, options, peer_state, push};
 use crate::node::TestNode;
 
 /// Returns the duplicate node ids that a node knows.
@@ -88,7 +88,7 @@ fn own_id_at_a_peer_address_alerts_both_processes() {
 
 #[test]
 fn late_report_does_not_restart_an_ended_warning() {
-    let report = |number, age_ms| PushAnswer { duplicate_ms: Some(age_ms), ..answer(statement(PEER, 7, number, &[])) };
+    let report = |number, age_ms| PushAnswer { duplicate_ms: Some(age_ms), ..answer(peer_state(PEER, 7, number, &[])) };
     for (age_ms, restarts) in [(PROOF_MS - 10, false), (PROOF_MS / 2, false), (PROOF_MS / 2 - 1, true)] {
         let mut node = TestNode::with_peer(None);
         node.answered_with(&[], report(1, 0));
@@ -181,7 +181,7 @@ impl Restarts {
         match *step {
             Step::Push => {
                 self.numbers += 1;
-                let sender = statement(NodeId(0), self.boot, self.numbers, &[]);
+                let sender = peer_state(NodeId(0), self.boot, self.numbers, &[]);
                 self.under_way.push(Push { to: Some(PEER), echo: self.echo, ..push(sender, Vec::new()) });
             }
             Step::Arrive { pick, answered } if !self.under_way.is_empty() => {

@@ -2,11 +2,11 @@
 
 use causeway_protocol::causality::{Dot, NodeId, WallMs};
 use causeway_protocol::replica::{
-    DiskShortage, Echo, Effect, Input, LinkId, PeerFlow, Push, ReplicaOptions, SILENCE_MS, Statement,
+    DiskShortage, Echo, Effect, Input, LinkId, PeerFlow, PeerState, Push, ReplicaOptions, SILENCE_MS,
 };
 
 use super::single::pushed;
-use crate::builders::{answer, op, options, origin, push, statement};
+use crate::builders::{answer, op, options, origin, peer_state, push};
 use crate::node::TestNode;
 
 const WAIT_MS: u64 = 20_000;
@@ -26,7 +26,7 @@ enum ThirdNode {
 /// Node 0 of three.
 struct WaitingNode {
     node: TestNode,
-    statements: u64,
+    peer_state_count: u64,
     disk: DiskShortage,
 }
 
@@ -38,14 +38,14 @@ impl WaitingNode {
     fn start() -> Self {
         Self {
             node: TestNode::started(ReplicaOptions { expiry_wait_ms: WAIT_MS, ..options(0, 3) }),
-            statements: 0,
+            peer_state_count: 0,
             disk: DiskShortage::Nothing,
         }
     }
 
-    fn statement(&mut self, peer: u32, ops: &[Dot]) -> Statement {
-        self.statements += 1;
-        Statement { clock: Some(self.node.now.wall), ..statement(NodeId(peer), 7, self.statements, ops) }
+    fn peer_state(&mut self, peer: u32, ops: &[Dot]) -> PeerState {
+        self.peer_state_count += 1;
+        PeerState { clock: Some(self.node.now.wall), ..peer_state(NodeId(peer), 7, self.peer_state_count, ops) }
     }
 
     /// Lets both peers react to the digests under way, and to the next ones, which are sent at once.
@@ -63,7 +63,7 @@ impl WaitingNode {
                     Input::SendFailed { link, rejection: None }
                 } else {
                     let is_full = peer == 2 && third == ThirdNode::Full;
-                    let answer = answer(Statement { is_full, ..self.statement(peer, &ops) });
+                    let answer = answer(PeerState { is_full, ..self.peer_state(peer, &ops) });
                     Input::Answered { link, carried: Vec::new(), answer }
                 };
                 if self.is_awaited(link) {
@@ -101,7 +101,7 @@ impl WaitingNode {
     }
 
     fn hear_third(&mut self, echo: Option<Echo>, ops: &[Dot]) -> Vec<Effect> {
-        let sender = self.statement(2, ops);
+        let sender = self.peer_state(2, ops);
         self.node.hear(Push { echo, ..push(sender, Vec::new()) })
     }
 }
@@ -185,7 +185,7 @@ fn node_is_behind_only_while_a_peer_may_send() {
     let mut waiting = WaitingNode::start();
     assert_eq!(waiting.flow(), PeerFlow::Unknown);
     waiting.run(0, ThirdNode::Silent);
-    assert_eq!(waiting.flow(), PeerFlow::Away);
+    assert_eq!(waiting.flow(), PeerFlow::Unreachable);
     waiting.node.after(1_000);
     waiting.run(SILENCE_MS - 1_000, ThirdNode::Stalled);
     assert_eq!(waiting.flow(), PeerFlow::Sending);
@@ -201,7 +201,7 @@ fn node_is_behind_only_while_a_peer_may_send() {
 fn push_advances_the_horizon_only_to_the_answer_that_it_echoes() {
     let mut waiting = WaitingNode::start();
     waiting.run(0, ThirdNode::Silent);
-    let Statement { boot, number, .. } = pushed(&waiting.hear_third(None, &[])).unwrap().unwrap().receiver;
+    let PeerState { boot, number, .. } = pushed(&waiting.hear_third(None, &[])).unwrap().unwrap().receiver;
     let answered = waiting.node.now.wall;
     waiting.node.after(1_000);
     waiting.run(0, ThirdNode::Silent);

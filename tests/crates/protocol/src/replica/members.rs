@@ -6,7 +6,7 @@ use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::replica::*;
 
 use super::single::{PEER, pushed};
-use crate::builders::{at, op, options, origin, statement};
+use crate::builders::{at, op, options, origin, peer_state};
 use crate::node::TestNode;
 
 /// Returns node 0, with one configured peer. It names node 9 as removed.
@@ -17,7 +17,7 @@ fn node(peer: Option<NodeId>) -> TestNode {
 /// Pushes as `sender` at a time, with an op of `writer` or none.
 fn push(node: &mut TestNode, ms: u64, sender: u32, writer: Option<u32>) -> Vec<Effect> {
     node.now = at(ms);
-    node.heard(statement(NodeId(sender), 7, ms, &[]), writer.map(|writer| op(origin(writer, 1).dot(1), &[])))
+    node.heard(peer_state(NodeId(sender), 7, ms, &[]), writer.map(|writer| op(origin(writer, 1).dot(1), &[])))
 }
 
 fn rejection(effects: &[Effect]) -> Option<Rejection> {
@@ -66,7 +66,7 @@ fn unknown_node_is_accepted_and_reported_once() {
 fn unidentified_address_defers_unknown_node_reports() {
     let mut node = node(None);
     assert_eq!(unknown(&push(&mut node, 1, 1, None)), []);
-    node.after(1).answered(statement(PEER, 7, 9, &[]));
+    node.after(1).answered(peer_state(PEER, 7, 9, &[]));
     assert_eq!(unknown(&push(&mut node, 3, 2, None)), [NodeId(2)], "that address is node 1's");
 }
 
@@ -79,7 +79,7 @@ fn removal_is_agreed_by_a_majority_of_at_least_two() {
         let mut node = TestNode::new(ReplicaOptions { removed: removed.clone(), ..options(0, members) }, 1);
         // A node that is not in the list does not count.
         for peer in (1..naming).chain([8]) {
-            node.heard(Statement { removed: removed.clone(), ..statement(NodeId(peer), 7, 1, &[]) }, None);
+            node.heard(PeerState { removed: removed.clone(), ..peer_state(NodeId(peer), 7, 1, &[]) }, None);
         }
         let expected = Rejection::Removed { by: NodeId(0), is_agreed };
         assert_eq!(rejection(&push(&mut node, 1, 9, None)), Some(expected), "{naming} of {members}");

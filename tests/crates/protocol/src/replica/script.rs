@@ -135,19 +135,19 @@ impl Names {
             Effect::DuplicateId { node, seen: true } => format!("two processes are n{node}"),
             Effect::DuplicateId { node, seen: false } => format!("one process is n{node}"),
             Effect::Sync => "sync".to_owned(),
-            Effect::DoublePop { key } => format!("{key} was popped twice"),
+            Effect::DuplicateDelivery { key } => format!("{key} was popped twice"),
             Effect::LostUpdate { key } => format!("{key} has lost an update"),
             Effect::ResetsLeftOut { key } => format!("{key} lacks resets"),
             Effect::UnknownMember { node } => format!("n{node} is not in the list"),
-            Effect::Peer { link, change: PeerChange::Away, .. } => format!("link {} is away", link.0),
-            Effect::Peer { link, change: PeerChange::Back { away_ms, lacks }, .. } => {
-                format!("link {} is back after {away_ms} ms, lacks {lacks}", link.0)
+            Effect::Peer { link, change: PeerChange::Unreachable, .. } => format!("link {} is away", link.0),
+            Effect::Peer { link, change: PeerChange::Back { unreachable_ms, lacks }, .. } => {
+                format!("link {} is back after {unreachable_ms} ms, lacks {lacks}", link.0)
             }
         }
     }
 
-    fn holds(&mut self, statement: &Statement) -> String {
-        format!("holds {}", self.dots(statement.vector.entries()))
+    fn holds(&mut self, peer_state: &PeerState) -> String {
+        format!("holds {}", self.dots(peer_state.vector.entries()))
     }
 
     fn answer(&mut self, answer: &PushAnswer) -> String {

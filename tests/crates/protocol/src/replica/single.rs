@@ -5,7 +5,7 @@ use std::sync::Arc;
 use causeway_protocol::causality::{Dot, NodeId};
 use causeway_protocol::replica::*;
 
-use crate::builders::{answer, options, push, statement};
+use crate::builders::{answer, options, peer_state, push};
 use crate::node::TestNode;
 
 pub(super) const PEER: NodeId = NodeId(1);
@@ -29,7 +29,7 @@ impl TestNode {
     }
 
     /// The first peer answers a push without ops.
-    pub(super) fn answered(&mut self, receiver: Statement) -> Vec<Effect> {
+    pub(super) fn answered(&mut self, receiver: PeerState) -> Vec<Effect> {
         self.answered_with(&[], answer(receiver))
     }
 
@@ -37,13 +37,13 @@ impl TestNode {
         self.feed(Input::Answered { link: LINK, carried: carried.to_vec(), answer })
     }
 
-    pub(super) fn heard(&mut self, sender: Statement, ops: impl IntoIterator<Item = Op>) -> Vec<Effect> {
+    pub(super) fn heard(&mut self, sender: PeerState, ops: impl IntoIterator<Item = Op>) -> Vec<Effect> {
         self.hear(push(sender, ops.into_iter().map(Arc::new).collect()))
     }
 
     /// Takes another node's op from that node and makes it durable.
     pub(super) fn takes(&mut self, op: Op) {
-        self.heard(statement(op.dot.origin.node, 3, op.dot.counter, &[op.dot]), [op]);
+        self.heard(peer_state(op.dot.origin.node, 3, op.dot.counter, &[op.dot]), [op]);
         self.persist();
     }
 

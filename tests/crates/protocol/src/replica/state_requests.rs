@@ -1,13 +1,13 @@
 //! Nodes that want the state of a peer: their stored keys are damaged, or their disk has no room for its ops.
 
-use causeway_protocol::replica::{Effect, Input, RequestId, Statement, TICK_MS, Write};
+use causeway_protocol::replica::{Effect, Input, PeerState, RequestId, TICK_MS, Write};
 
 use super::single::{LINK, PEER, sent};
-use crate::builders::{answer, statement};
+use crate::builders::{answer, peer_state};
 use crate::node::TestNode;
 
-fn wants(number: u64) -> Statement {
-    Statement { wants_state: true, ..statement(PEER, 7, number, &[]) }
+fn wants(number: u64) -> PeerState {
+    PeerState { wants_state: true, ..peer_state(PEER, 7, number, &[]) }
 }
 
 fn sends_chunk(effects: &[Effect]) -> bool {
@@ -20,7 +20,7 @@ fn peer_gets_state_while_requesting_it() {
     let effects = single.answered(wants(1));
     assert!(sent(&effects).is_some_and(|send| send.state && !send.probe), "{effects:?}");
     let answered = |number, accepted, wants_state| {
-        let answer = answer(Statement { wants_state, ..wants(number) });
+        let answer = answer(PeerState { wants_state, ..wants(number) });
         Input::ChunkAnswered { link: LINK, answer, accepted }
     };
     let effects = single.feed(answered(2, true, true));
@@ -33,7 +33,7 @@ fn peer_gets_state_while_requesting_it() {
     let send = sent(&effects).expect("there is an op to send");
     assert!(!send.state && send.ops.len() == 1, "{send:?}");
     let had = send.ops[0].origin.dot(1);
-    let has = |number| Statement { wants_state: true, ..statement(PEER, 7, number, &[had]) };
+    let has = |number| PeerState { wants_state: true, ..peer_state(PEER, 7, number, &[had]) };
     assert!(sent(&single.answered_with(&[had], answer(has(4)))).is_none(), "it is left in peace");
     let effects = single.after(1_000 + TICK_MS).feed(Input::Tick);
     assert!(sends_chunk(&effects), "{effects:?}");
@@ -71,9 +71,9 @@ fn failed_state_transfer_is_retried_after_a_pause() {
 #[test]
 fn refused_ops_do_not_slow_down_a_state_transfer() {
     let mut single = TestNode::with_peer(Some(PEER));
-    single.answered(statement(PEER, 7, 1, &[]));
+    single.answered(peer_state(PEER, 7, 1, &[]));
     single.write_value();
-    let has_nothing = |number, wants_state| Statement { wants_state, ..statement(PEER, 7, number, &[]) };
+    let has_nothing = |number, wants_state| PeerState { wants_state, ..peer_state(PEER, 7, number, &[]) };
     let mut effects = Vec::new();
     for number in 2..=5 {
         single.answered(has_nothing(number, number == 5));

@@ -6,7 +6,7 @@ use causeway_protocol::causality::WallMs;
 use causeway_protocol::replica::*;
 
 use super::single::{LINK, PEER, value_write};
-use crate::builders::{answer, statement};
+use crate::builders::{answer, peer_state};
 use crate::node::TestNode;
 
 struct DelayedLink {
@@ -21,7 +21,7 @@ struct DelayedLink {
     /// The ops that have reached the peer, and up to which it has delivered them.
     arrived: BTreeSet<u64>,
     delivered: u64,
-    statements: u64,
+    peer_state_count: u64,
 }
 
 impl DelayedLink {
@@ -29,7 +29,7 @@ impl DelayedLink {
     fn new(round_trip_ms: u64) -> Self {
         let mut single = TestNode::with_peer(Some(PEER));
         single.after(round_trip_ms).feed(Input::RoundTrip { link: LINK, took_ms: round_trip_ms });
-        single.answered(statement(PEER, 7, 1, &[]));
+        single.answered(peer_state(PEER, 7, 1, &[]));
         let (open, durable_ms, arrived) = Default::default();
         Self {
             single,
@@ -40,7 +40,7 @@ impl DelayedLink {
             sent_ops: 0,
             arrived,
             delivered: 0,
-            statements: 1,
+            peer_state_count: 1,
         }
     }
 
@@ -91,10 +91,10 @@ impl DelayedLink {
         while self.arrived.contains(&(self.delivered + 1)) {
             self.delivered += 1;
         }
-        self.statements += 1;
+        self.peer_state_count += 1;
         let last = self.delivered.checked_sub(1).map(|index| self.single.log[index as usize].dot);
         let clock = Some(self.single.now.wall);
-        let answer = answer(Statement { clock, ..statement(PEER, 7, self.statements, last.as_slice()) });
+        let answer = answer(PeerState { clock, ..peer_state(PEER, 7, self.peer_state_count, last.as_slice()) });
         self.feed(Input::Answered { link: LINK, carried, answer });
     }
 
@@ -175,7 +175,7 @@ fn full_window_fails_as_one_push() {
     (0..100).for_each(|_| link.commit_later(1));
     assert_eq!(link.open.len(), MAX_IN_FLIGHT);
     (0..MAX_IN_FLIGHT).for_each(|_| link.fail());
-    assert_eq!(link.single.replica.view().links[0].away_since, None);
+    assert_eq!(link.single.replica.view().links[0].unreachable_since, None);
     assert!(link.open.len() == 1 && link.open[0].1.probe);
     link.single.after(40);
     link.feed(Input::RoundTrip { link: LINK, took_ms: 40 });
@@ -234,9 +234,9 @@ fn op_stays_stable_until_a_later_process_lacks_it() {
         link.single.answered(answer);
         link.single.replica.view().stable_ops.unwrap().has(second)
     };
-    assert!(is_stable_after(statement(PEER, 7, 3, &[second])));
-    assert!(is_stable_after(statement(PEER, 7, 2, &[])));
-    assert!(!is_stable_after(statement(PEER, 8, 1, &[])));
+    assert!(is_stable_after(peer_state(PEER, 7, 3, &[second])));
+    assert!(is_stable_after(peer_state(PEER, 7, 2, &[])));
+    assert!(!is_stable_after(peer_state(PEER, 8, 1, &[])));
 }
 
 #[test]
@@ -302,8 +302,8 @@ fn waiting_client_soon_learns_that_a_buffered_op_was_delivered() {
         if is_awaited {
             link.feed(Input::Hurry);
         }
-        link.statements += 1;
-        link.single.answered_with(&[dot], answer(statement(PEER, 7, link.statements, &[])));
+        link.peer_state_count += 1;
+        link.single.answered_with(&[dot], answer(peer_state(PEER, 7, link.peer_state_count, &[])));
         link.arrived.insert(1);
         link.run(2 * TICK_MS, 1, 0, |_| false);
         assert_eq!(link.single.lacks().is_empty(), is_awaited);

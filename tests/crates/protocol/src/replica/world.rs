@@ -36,7 +36,7 @@ pub(super) enum Content {
 #[derive(Clone, Debug)]
 pub(super) struct State {
     keys: BTreeMap<Key, Siblings>,
-    peer: PeerState,
+    peer: TransferredState,
 }
 
 impl Message {
@@ -270,7 +270,8 @@ impl World {
         let to = if send.link.0 < own { send.link.0 } else { send.link.0 + 1 };
         if send.state && !send.probe {
             let TestNode { records, recovered, .. } = &self.nodes[from];
-            let peer = PeerState { vector: recovered.checkpoint.vector.clone(), ancestry: recovered.ancestry.clone() };
+            let peer =
+                TransferredState { vector: recovered.checkpoint.vector.clone(), ancestry: recovered.ancestry.clone() };
             let content = Content::State(send.push, Box::new(State { keys: records.keys.clone(), peer }));
             self.messages.push_back(Message { from, to, link: send.link, content });
             return;

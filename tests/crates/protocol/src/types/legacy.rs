@@ -10,7 +10,7 @@ use causeway_protocol::types::{
 };
 
 use super::node::{KEY, TestNode, exchange, pair};
-use crate::builders::{push, statement};
+use crate::builders::{peer_state, push};
 
 /// Returns a counter of release 0.2.0.
 pub(super) fn old_shard(total: i128) -> Value {
@@ -45,7 +45,7 @@ impl TestNode {
         self.restart();
         self.process(Input::Push {
             request: RequestId(0),
-            push: push(statement(NodeId(1), 1, 1, &[]), vec![op.into()]),
+            push: push(peer_state(NodeId(1), 1, 1, &[]), vec![op.into()]),
         });
     }
 

@@ -5,7 +5,7 @@ use causeway_protocol::causality::NodeId;
 use causeway_protocol::format;
 use causeway_protocol::format::state_transfer::StateHead;
 use causeway_protocol::replica::{
-    DiskShortage, Effect, Input, PeerState, Push, Replaces, RequestId, SendOrder, Statement,
+    DiskShortage, Effect, Input, PeerState, Push, Replaces, RequestId, SendOrder, TransferredState,
 };
 use causeway_protocol::types::Change;
 
@@ -42,7 +42,7 @@ impl SmallCluster {
         let (SendOrder { push: digest, .. }, _) =
             sender.pushes[sender.link_to(to).0].clone().expect("a replica sends digests at its start");
         let carried = bits(ops).map(|number| self.ops[number].0.clone()).collect();
-        let push = Push { ops: carried, sender: Statement { clock: None, ..digest.sender }, echo: None, ..digest };
+        let push = Push { ops: carried, sender: PeerState { clock: None, ..digest.sender }, echo: None, ..digest };
         let has_own_op = push.ops.iter().any(|op| op.dot.origin.node == NodeId(to as u32));
         self.record.coverage.count_if(has_own_op, "own op came back");
         let known = self.ops.len();
@@ -71,7 +71,7 @@ impl SmallCluster {
     pub(super) fn receive(&mut self, node: usize, input: Input) -> Judgement {
         let receiver = &mut self.nodes[node];
         let held = receiver.held;
-        let before = receiver.replica.view().double_pops;
+        let before = receiver.replica.view().duplicate_deliveries;
         let staged = receiver.staged.len();
         receiver.feed(input, self.time);
         let mut ops: OpMask = 0;
@@ -88,8 +88,8 @@ impl SmallCluster {
             }
         }
         receiver.held |= ops;
-        let double_pops = receiver.replica.view().double_pops - before;
-        let certain = OpArrival { held, own: receiver.own, arrived: ops, double_pops }.judge(&self.oracles)?;
+        let duplicate_deliveries = receiver.replica.view().duplicate_deliveries - before;
+        let certain = OpArrival { held, own: receiver.own, arrived: ops, duplicate_deliveries }.judge(&self.oracles)?;
         self.record.coverage.count_if(certain > 0, "double pop");
         let pushes = |ops| bits(ops).filter(|number| rare_paths::has_push(&self.ops[*number].0));
         let is_concurrent = pushes(ops).any(|number| pushes(held & !self.ops[number].1).next().is_some());
@@ -147,19 +147,19 @@ impl SmallCluster {
         self.remove_due(other, None)
     }
 
-    pub(super) fn hear_and_remove(&mut self, node: usize, away: Option<usize>, gets_ops: bool) -> Judgement {
-        self.hear_peers(node, away, gets_ops)?;
-        self.remove_due(node, away)
+    pub(super) fn hear_and_remove(&mut self, node: usize, unreachable: Option<usize>, gets_ops: bool) -> Judgement {
+        self.hear_peers(node, unreachable, gets_ops)?;
+        self.remove_due(node, unreachable)
     }
 
-    pub(super) fn hear_peers(&mut self, node: usize, away: Option<usize>, gets_ops: bool) -> Judgement {
-        for peer in (0..self.nodes.len()).filter(|peer| *peer != node && Some(*peer) != away) {
+    pub(super) fn hear_peers(&mut self, node: usize, unreachable: Option<usize>, gets_ops: bool) -> Judgement {
+        for peer in (0..self.nodes.len()).filter(|peer| *peer != node && Some(*peer) != unreachable) {
             self.commit(peer)?;
             if gets_ops {
                 self.deliver(peer, node, None)?;
             }
             // Without a low disk, a removal also waits until the peers have the node's own ops.
-            if gets_ops && away.is_none() {
+            if gets_ops && unreachable.is_none() {
                 self.commit(node)?;
                 self.deliver(node, peer, None)?;
             }
@@ -168,11 +168,13 @@ impl SmallCluster {
         Ok(())
     }
 
-    pub(super) fn remove_due(&mut self, node: usize, away: Option<usize>) -> Judgement {
-        let is_low = away.is_some() && self.layout.has_low_disks;
+    pub(super) fn remove_due(&mut self, node: usize, unreachable: Option<usize>) -> Judgement {
+        let is_low = unreachable.is_some() && self.layout.has_low_disks;
         let before = self.ops.len();
         self.remove_with_disk(node, if is_low { DiskShortage::Low } else { DiskShortage::Nothing })?;
-        self.record.coverage.count_if(self.ops.len() > before && away.is_some(), "removal while a member is away");
+        self.record
+            .coverage
+            .count_if(self.ops.len() > before && unreachable.is_some(), "removal while a member is away");
         Ok(())
     }
 
@@ -205,7 +207,7 @@ impl SmallCluster {
     pub(super) fn begin_transfer(&mut self, from: usize, to: usize) {
         let (sender, limit) = (&self.nodes[from], self.rng.usize(1..6));
         let StateHead { vector, ancestry, .. } = sender.volume.head();
-        let mut builder = StateBuilder::begin(&self.nodes[to].volume, PeerState { vector, ancestry });
+        let mut builder = StateBuilder::begin(&self.nodes[to].volume, TransferredState { vector, ancestry });
         let (encoded, _) = sender.volume.chunk(None, usize::MAX);
         for chunk in encoded.chunks(limit) {
             let decode = |bytes| format::siblings::decode(bytes).expect("as it was encoded");

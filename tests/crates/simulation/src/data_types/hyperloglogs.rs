@@ -65,8 +65,8 @@ impl HllRun {
                     self.cluster.commit(node)?;
                 }
             }
-            Move::Remove { node, away, gets_ops } => {
-                self.cluster.hear_peers(node, away, gets_ops)?;
+            Move::Remove { node, unreachable, gets_ops } => {
+                self.cluster.hear_peers(node, unreachable, gets_ops)?;
                 self.request(node, &[])?;
             }
             _ => self.cluster.make(next)?,

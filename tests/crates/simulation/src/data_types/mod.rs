@@ -131,7 +131,7 @@ impl SmallCluster {
             Move::Deliver { from, to, choice } => self.deliver(from, to, choice)?,
             Move::BeginDelivery { from, to } => self.begin_delivery(from, to)?,
             Move::DeliverEverywhere => self.deliver_everywhere()?,
-            Move::Remove { node, away, gets_ops } => self.hear_and_remove(node, away, gets_ops)?,
+            Move::Remove { node, unreachable, gets_ops } => self.hear_and_remove(node, unreachable, gets_ops)?,
             Move::BeginTransfer { from, to } => self.begin_transfer(from, to),
             Move::Install(node) => self.install(node)?,
             Move::Restart(node) => self.restart(node)?,

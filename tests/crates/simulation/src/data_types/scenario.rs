@@ -299,7 +299,9 @@ impl ScenarioGenerator {
         }
         match self.rng.u8(0..32) {
             0..2 => Move::DeliverEverywhere,
-            2..7 => Move::Remove { node, away: self.rng.bool().then_some(other), gets_ops: self.rng.u8(0..4) > 0 },
+            2..7 => {
+                Move::Remove { node, unreachable: self.rng.bool().then_some(other), gets_ops: self.rng.u8(0..4) > 0 }
+            }
             7 => Move::Restart(node),
             8..10 if self.has_transfers => Move::BeginTransfer { from: other, to: node },
             10..13 if self.has_transfers => Move::Install(node),

@@ -87,22 +87,26 @@ const STATE_KINDS: usize = 6;
 /// Returns the steps of a fault after which a node lacks ops that the other nodes have trimmed.
 fn fault_of_kind(kind: usize, rng: &mut Rng, nodes: usize, from: Micros, to: Micros) -> Vec<(Micros, Fault)> {
     let node = rng.usize(0..nodes);
-    let cut_off = Fault::Split(vec![node]);
+    let partitioned = Fault::Split(vec![node]);
     match kind {
-        0 => vec![(from, cut_off), (to, Fault::HealAll)],
-        1 => vec![(from, cut_off), (to, Fault::HealAll), (to + SECOND / 5, Fault::Wipe(other_than(node, rng, nodes)))],
+        0 => vec![(from, partitioned), (to, Fault::HealAll)],
+        1 => vec![
+            (from, partitioned),
+            (to, Fault::HealAll),
+            (to + SECOND / 5, Fault::Wipe(other_than(node, rng, nodes))),
+        ],
         2 => vec![(from, Fault::Wipe(node))],
         3 => vec![(from, Fault::Copy(node)), (to, Fault::Restore(node))],
         // The node is restored while it is cut off.
         4 => {
             let (cut, healed) = (to - SECOND / 2, to + SECOND);
-            vec![(from, Fault::Copy(node)), (cut, cut_off), (to, Fault::Restore(node)), (healed, Fault::HealAll)]
+            vec![(from, Fault::Copy(node)), (cut, partitioned), (to, Fault::Restore(node)), (healed, Fault::HealAll)]
         }
         _ => vec![
             (from, Fault::StartDuplicate(node)),
             (to, Fault::RouteToDuplicate(node)),
             (to + SECOND, Fault::RestoreAddresses),
-            (from + SECOND / 2, cut_off),
+            (from + SECOND / 2, partitioned),
             (to, Fault::HealAll),
         ],
     }

@@ -168,9 +168,9 @@ impl World {
         let Some((taken, volume)) = self.machines[machine].backup.clone() else { return };
         self.record.coverage.count("older copy restored");
         self.replace_volume(machine, volume, VolumeOf::Copy { taken });
-        let is_cut_off = self.network.is_cut_off(machine);
+        let is_partitioned = self.network.is_partitioned(machine);
         let what =
-            if is_cut_off { "cut-off older copy got a state transfer" } else { "older copy got a state transfer" };
+            if is_partitioned { "cut-off older copy got a state transfer" } else { "older copy got a state transfer" };
         self.machines[machine].replaced = Some(what);
     }
 

@@ -351,7 +351,7 @@ impl World {
                 format!("node{machine} makes {} of {from} visible", short_dot(visible.op.dot))
             }),
             Effect::Acknowledged { .. } | Effect::UnknownMember { .. } => {}
-            Effect::DoublePop { .. } | Effect::LostUpdate { .. } | Effect::ResetsLeftOut { .. } => {}
+            Effect::DuplicateDelivery { .. } | Effect::LostUpdate { .. } | Effect::ResetsLeftOut { .. } => {}
             Effect::Peer { link, change, .. } => {
                 self.record.say(self.now, || format!("node{machine} finds its peer {}: {change:?}", link.0));
             }

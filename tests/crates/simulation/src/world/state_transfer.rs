@@ -6,7 +6,9 @@ use causeway_checker::values::journal::Fact;
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::message;
 use causeway_protocol::format::state_transfer::{self, ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
-use causeway_protocol::replica::{Input, InstalledState, LinkId, PeerState, Push, PushAnswer, Rejection, SendOrder};
+use causeway_protocol::replica::{
+    Input, InstalledState, LinkId, Push, PushAnswer, Rejection, SendOrder, TransferredState,
+};
 use causeway_protocol::types::Address;
 
 use super::{ProcessEvent, World, WorldEvent};
@@ -210,7 +212,8 @@ impl World {
             return Some(ChunkOutcome::All);
         }
         self.record.coverage.count("state began to come");
-        let builder = StateBuilder::begin(volume, PeerState { vector: vector.clone(), ancestry: ancestry.clone() });
+        let builder =
+            StateBuilder::begin(volume, TransferredState { vector: vector.clone(), ancestry: ancestry.clone() });
         let began_at = builder.position();
         let (transfer, from) = (chunk.transfer, packet.sender.0);
         let first = (packet.clone(), chunk.clone());

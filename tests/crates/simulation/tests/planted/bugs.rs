@@ -155,15 +155,15 @@ pub(crate) const BUGS: &[Bug] = &[
             .map_or_else(|| volume.vector(), |process| process.replica.checkpoint().vector)",
     ),
     // Anti-entropy.
-    bug("statements-merged", LINK).replace("take_if(|old| «old.statement.boot == statement.boot»)", "false"),
+    bug("statements-merged", LINK).replace("take_if(|old| «old.peer_state.boot == peer_state.boot»)", "false"),
     bug("statements-merged", LINK).replace(
-        "replace(«PeerProgress::new(statement, implied, answered)»)",
+        "replace(«PeerProgress::new(peer_state, implied, answered)»)",
         "{
-            let mut statement = statement;
-            for dot in self.progress.iter().flat_map(|old| old.statement.vector.entries()) {
-                statement.vector.raise(dot);
+            let mut peer_state = peer_state;
+            for dot in self.progress.iter().flat_map(|old| old.peer_state.vector.entries()) {
+                peer_state.vector.raise(dot);
             }
-            PeerProgress::new(statement, implied, answered)
+            PeerProgress::new(peer_state, implied, answered)
         }",
     ),
     bug("parents-never-offered", PEER_PROGRESS).replace("«open.extend(ancestry.parents(last.origin))»;", "()"),

@@ -17,7 +17,7 @@ pub(crate) const CACHE_BUGS: &[Bug] = &[
     bug("http-write-skips-its-sync", WRITE).replace("if «!may_skip_sync» {", "false"),
     bug("any-key-skips-its-sync", CACHES).replace("all(|entry| «self.has_key(&entry.key)»)", "true"),
     bug("one-node-makes-a-cache", DATABASES).replace("«self.0 & other.0»", "self.0 | other.0"),
-    bug("unsynced-ops-of-a-peer-count", LINK).replace("«statement.synced.as_ref()».unwrap_or", "None"),
+    bug("unsynced-ops-of-a-peer-count", LINK).replace("«peer_state.synced.as_ref()».unwrap_or", "None"),
     bug("sync-covers-later-commits", LOG).replace("«synced.position < self.applied.position»", "false"),
 ];
 

@@ -22,7 +22,7 @@ const REMOVALS: &str = "src/protocol/replica/members.rs";
 const REPORTS: &str = "src/consensus/reports.rs";
 const RIVALRY: &str = "src/consensus/rules/rivalry.rs";
 const SIDE: &str = "src/consensus/rules/side.rs";
-const STANDING: &str = "src/consensus/rules/standing.rs";
+const GROUP_STATE: &str = "src/consensus/rules/group_state.rs";
 const SUBMISSION: &str = "src/consensus/submission.rs";
 const TERM: &str = "src/consensus/term.rs";
 const WATCHDOG: &str = "src/consensus/watchdog.rs";
@@ -82,7 +82,7 @@ const FAULTS_BUGS: &[Bug] = &[
     bug("group-founded-without-all-nodes", FORMING).replace("«!reports.is_complete()»", "false"),
     bug("group-founded-without-all-nodes", LIFECYCLE).replace("«reports.is_complete()»", "true"),
     bug("rest-of-a-doomed-log-dropped", LIFECYCLE).replace("if «applies_rest» {", "false"),
-    bug("majority-setting-ignored", STANDING).replace("if «reports.options.needs_majority» ||", "false"),
+    bug("majority-setting-ignored", GROUP_STATE).replace("if «reports.options.needs_majority» ||", "false"),
     // Removed nodes.
     bug("removed-node-stays-in-its-group", DRIVER).replace("«durable.agreed_removals.has_this_node()»", "false"),
     bug("removal-agreed-by-one-node", REMOVALS).replace("«naming.len() >= needed»", "true"),

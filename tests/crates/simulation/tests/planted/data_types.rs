@@ -10,7 +10,7 @@ const COLLECTION: &str = "src/protocol/types/view/collection.rs";
 const COLLECTION_WRITE: &str = "src/protocol/types/write/collection.rs";
 const COUNTER: &str = "src/protocol/types/view/counter.rs";
 const DEFERRED: &str = "src/protocol/replica/deferred.rs";
-const DOUBLE_POPS: &str = "src/protocol/replica/double_pops.rs";
+const DUPLICATE_DELIVERIES: &str = "src/protocol/replica/duplicate_deliveries.rs";
 const HYPERLOGLOG: &str = "src/protocol/types/view/hyperloglog.rs";
 const DRAFT: &str = "src/protocol/types/transaction/collection_draft.rs";
 const GARBAGE: &str = "src/protocol/types/view/garbage.rs";
@@ -111,8 +111,8 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
         .replace("«!self.changes.elements.contains_key(&element.address)»", "true"),
     bug("draft-skips-to-the-other-end", DRAFT).replace("usize::from(«range.is_reverse»)", "!range.is_reverse"),
     bug("overlay-keeps-an-old-end", OVERLAY).replace("«!self.range.is_before(&self.through, name)»", "false"),
-    bug("double-pop-not-counted", DOUBLE_POPS).replace("self.count += «doubles as u64»", "0"),
-    bug("every-pop-of-a-peer-is-double", DOUBLE_POPS).replace("«record.get(*dot).is_none()»", "true"),
+    bug("double-pop-not-counted", DUPLICATE_DELIVERIES).replace("self.count += «duplicates as u64»", "0"),
+    bug("every-pop-of-a-peer-is-double", DUPLICATE_DELIVERIES).replace("«record.get(*dot).is_none()»", "true"),
     bug("pop-of-a-peer-counts-as-own", STATISTICS).replace(
         "«self.pops.note(entry, &key.elements, is_own)»",
         "self.pops.note(entry, &key.elements, true).or_else(|| self.pops.note(entry, &key.elements, false).and(None))",

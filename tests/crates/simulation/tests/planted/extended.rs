@@ -23,8 +23,8 @@ pub(crate) const EXTENDED_BUGS: &[Bug] = &[
     bug("removal-by-a-node-that-is-cut-off", REMOVAL)
         .replace("«time.of_past(peer.shared()?)»", "peer.shared().map(|_| self.cluster_time())"),
     bug("removal-by-a-restored-node", HORIZON)
-        .replace("if «has_all(log, statement)» {", "self.reached.is_none() || has_all(log, statement)"),
-    bug("removal-before-awaited-ops-came", HORIZON).replace("«has_all(log, &awaited.statement)»", "true"),
+        .replace("if «has_all(log, peer_state)» {", "self.reached.is_none() || has_all(log, peer_state)"),
+    bug("removal-before-awaited-ops-came", HORIZON).replace("«has_all(log, &awaited.peer_state)»", "true"),
     bug("values-of-one-writer-only-removed", REMOVAL).replace("«writers.dedup()»", "writers.truncate(1)"),
     // Renewals.
     bug("renewal-writes-the-value-again", KEY_WRITE).replace(

@@ -8,7 +8,7 @@ const CLUSTER_ID: &str = "src/protocol/replica/cluster_id.rs";
 pub(crate) const MEMBERSHIP_BUGS: &[Bug] = &[
     bug("loading-peer-ends-the-loading", LOADING).replace("is_some_and(|peer| «!peer.is_loading»)", "peer.number > 0"),
     bug("first-start-without-all-peers", LOADING)
-        .replace("= «has_all_peers» &&", "self.links.statements().next().is_some()"),
+        .replace("= «has_all_peers» &&", "self.links.peer_states().next().is_some()"),
     bug("cluster-ids-are-ignored", CLUSTER_ID).replace("return «own == theirs»", "true"),
     bug("histories-are-ignored", CLUSTER_ID).replace("«!has_history» ||", "true"),
     bug("restored-node-adopts-from-a-push", CLUSTER_ID).replace("if «!self.options.is_restored» {", "true"),

@@ -335,7 +335,7 @@ mod tests {
     fn search_during_the_commit_of_a_flush_spares_a_later_hash() {
         let moves = [
             request(1, &[CacheCommand::Extend(HASH)]),
-            MixedMove::Cluster(Move::Remove { node: 0, away: None, gets_ops: false }),
+            MixedMove::Cluster(Move::Remove { node: 0, unreachable: None, gets_ops: false }),
             MixedMove::Cluster(Move::Install(0)),
             request(1, &[CacheCommand::Flush(None)]),
             MixedMove::Cluster(Move::BeginDelivery { from: 1, to: 0 }),

@@ -171,12 +171,12 @@ impl Mixer {
         MixedMove::CacheRequest { node, commands: any_commands(&mut self.rng, self.hot_key), commits }
     }
 
-    /// One node goes `away`, perhaps with the last writes of a `replaced` disk. The new disk gets its data from a `third` node.
+    /// One node goes `unreachable`, perhaps with the last writes of a `replaced` disk. The new disk gets its data from a `third` node.
     fn replace_a_disk(&mut self, nodes: usize) -> Vec<MixedMove> {
         let mut order = Vec::from_iter(0..nodes);
         self.rng.shuffle(&mut order);
-        let [replaced, away, third] = [order[0], order[1], order[2]];
-        let mut moves = vec![MixedMove::Meet(third, away), MixedMove::Meet(replaced, away)];
+        let [replaced, unreachable, third] = [order[0], order[1], order[2]];
+        let mut moves = vec![MixedMove::Meet(third, unreachable), MixedMove::Meet(replaced, unreachable)];
         moves.retain(|_| self.rng.u8(0..4) > 0);
         moves.push(if self.rng.bool() {
             MixedMove::Wipe(replaced)
@@ -189,7 +189,7 @@ impl Mixer {
         }
         moves.push(MixedMove::Meet(replaced, third));
         if self.features.cache_requests > 0 {
-            moves.extend([away, replaced].map(|node| self.cache_request(node, true)));
+            moves.extend([unreachable, replaced].map(|node| self.cache_request(node, true)));
         }
         moves.push(MixedMove::Search(replaced));
         moves

@@ -27,10 +27,10 @@ pub enum Move {
         to: usize,
     },
     DeliverEverywhere,
-    /// The node asks its peers, but for the one that is `away`, for their clocks and ops. Then it removes what is due.
+    /// The node asks its peers, but for the one that is `unreachable`, for their clocks and ops. Then it removes what is due.
     Remove {
         node: usize,
-        away: Option<usize>,
+        unreachable: Option<usize>,
         gets_ops: bool,
     },
     BeginTransfer {

@@ -106,7 +106,9 @@ impl StreamGenerator {
             0 => Move::DeliverEverywhere,
             1 => Move::BeginDelivery { from: other, to: node },
             2 => Move::NextCommit(node),
-            3..7 if self.has_ends => Move::Remove { node, away: self.rng.bool().then_some(other), gets_ops: true },
+            3..7 if self.has_ends => {
+                Move::Remove { node, unreachable: self.rng.bool().then_some(other), gets_ops: true }
+            }
             3 => Move::Clock(node, *pick(&mut self.rng, &[-90_000, -3, 3, 90_000])),
             7..11 if self.has_restarts => Move::Restart(node),
             11 if self.has_restarts => Move::Copy(node),

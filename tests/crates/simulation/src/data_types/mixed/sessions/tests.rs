@@ -40,10 +40,10 @@ impl Sites {
         self.0.judge_sessions().unwrap();
     }
 
-    /// Lets time pass. Then a node hears all peers that are not `away`, and removes what is due. Returns its record.
-    fn remove_after(&mut self, ms: u64, node: usize, away: Option<usize>) -> Siblings {
+    /// Lets time pass. Then a node hears all peers that are not `unreachable`, and removes what is due. Returns its record.
+    fn remove_after(&mut self, ms: u64, node: usize, unreachable: Option<usize>) -> Siblings {
         self.0.cluster.time += ms;
-        self.make(Move::Remove { node, away, gets_ops: true });
+        self.make(Move::Remove { node, unreachable, gets_ops: true });
         self.record(node)
     }
 
@@ -93,7 +93,7 @@ fn node_without_the_setting_names_no_creation_dots_but_ends_those_that_are_left(
 }
 
 #[test]
-fn wiped_node_names_creation_dots_while_a_member_is_away_but_makes_none() {
+fn wiped_node_names_creation_dots_while_a_member_is_unreachable_but_makes_none() {
     let mut sites = Sites::logged_in();
     sites.0.make(&MixedMove::Wipe(1)).unwrap();
     sites.0.make(&MixedMove::Meet(1, 0)).unwrap();

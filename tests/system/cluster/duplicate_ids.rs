@@ -8,15 +8,18 @@ const OWN: &str = "another running process has the id of this node, 0";
 const OTHERS: &str = "two running processes have the id 0";
 const OVER: &str = "no two processes have the id 0 any more";
 
-async fn twins(api: &Api) -> Vec<u64> {
+async fn duplicate_ids(api: &Api) -> Vec<u64> {
     let status = api.status().await;
-    let twins = status["twins"].as_array().unwrap();
-    assert!(twins.iter().all(|twin| twin["since"].as_str().is_some_and(|since| since.ends_with('Z'))), "{status}");
-    twins.iter().map(|twin| twin["node"].as_u64().unwrap()).collect()
+    let duplicate_ids = status["twins"].as_array().unwrap();
+    assert!(
+        duplicate_ids.iter().all(|duplicate| duplicate["since"].as_str().is_some_and(|since| since.ends_with('Z'))),
+        "{status}"
+    );
+    duplicate_ids.iter().map(|duplicate| duplicate["node"].as_u64().unwrap()).collect()
 }
 
-async fn until_twins_are(node: &Process, expected: &[u64]) {
-    let told = async || (twins(&node.api).await == expected).then_some(());
+async fn until_duplicate_ids_are(node: &Process, expected: &[u64]) {
+    let told = async || (duplicate_ids(&node.api).await == expected).then_some(());
     // Nodes report a duplicate node id for `PROOF_MS` after its end. Wait longer than that.
     until_within(2 * HANG_TIMEOUT, told, async || format!("not {expected:?}: {}", node.api.status().await)).await;
 }
@@ -45,31 +48,31 @@ async fn copied_volume_is_detected_and_loses_no_writes() {
     node0.api.set("alone", "value").await;
     node2.api.until_reads("alone", "value").await;
     assert_eq!(node1.times_logged(OTHERS) + node2.times_logged(OTHERS), 0);
-    let twin = copied.start_ready().await;
-    let nodes = [&node0, &twin, &node1, &node2];
+    let duplicate = copied.start_ready().await;
+    let nodes = [&node0, &duplicate, &node1, &node2];
     for node in nodes {
-        until_twins_are(node, &[0]).await;
+        until_duplicate_ids_are(node, &[0]).await;
         node.api.until_finding_at("duplicate-id", &[0]).await;
     }
-    assert_eq!([node0.times_logged(OWN), twin.times_logged(OWN)], [1, 1]);
+    assert_eq!([node0.times_logged(OWN), duplicate.times_logged(OWN)], [1, 1]);
     assert_eq!([node1.times_logged(OTHERS), node2.times_logged(OTHERS)], [1, 1]);
-    assert_eq!(twin.api.metric("causeway_twins{of=\"self\"}").await, Some(1.0));
+    assert_eq!(duplicate.api.metric("causeway_twins{of=\"self\"}").await, Some(1.0));
     assert_eq!(node1.api.metric("causeway_twins{of=\"others\"}").await, Some(1.0));
     let cluster = node1.api.get("/cluster").await.json();
     let own = cluster["nodes"].as_array().unwrap().iter().find(|node| node["self"] == true).unwrap();
     assert_eq!(own["facts"]["twins"], json!([0]));
 
     node0.api.set("original", "value").await;
-    twin.api.set("copy", "value").await;
+    duplicate.api.set("copy", "value").await;
     for node in nodes {
         node.api.until_reads("original", "value").await;
         node.api.until_reads("copy", "value").await;
         node.api.until_reads("before", "value").await;
     }
 
-    assert_eq!(twin.terminate().await.code(), Some(0));
+    assert_eq!(duplicate.terminate().await.code(), Some(0));
     for node in [&node0, &node1, &node2] {
-        until_twins_are(node, &[]).await;
+        until_duplicate_ids_are(node, &[]).await;
         node.api.until_no_finding("duplicate-id").await;
         assert_eq!(node.times_logged(OVER), 1, "{}", node.log());
     }

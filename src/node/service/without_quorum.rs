@@ -17,7 +17,7 @@ use std::hash::BuildHasher;
 
 use causeway_protocol::causality::{Ancestry, Dot, NodeId, Origin, VersionVector, WallMs};
 use causeway_protocol::format;
-use causeway_protocol::format::group::reports::ApartWrites;
+use causeway_protocol::format::group::reports::WritesWithoutQuorum;
 use causeway_protocol::replica::{Op, OpRange, View};
 use causeway_protocol::types::Key;
 use causeway_storage::{BatchLimit, DiskStorage};
@@ -30,9 +30,9 @@ const MAX_KEYS: usize = 100_000;
 const RECOVERY_LIMIT: BatchLimit = BatchLimit { ops: 4_096, bytes: 8 << 20 };
 
 #[derive(Default)]
-pub(crate) struct ApartHistory {
+pub(crate) struct WithoutQuorumTracker {
     /// `None` if the node has not written apart since its start.
-    pub(crate) counts: Option<ApartWrites>,
+    pub(crate) counts: Option<WritesWithoutQuorum>,
     /// The last write apart of each key, by the key's hash.
     keys: HashMap<u64, Dot>,
     /// The own ops that may have run apart, and whose keys are unknown.
@@ -56,7 +56,7 @@ pub(crate) enum Overlap<'a> {
     Unknown,
 }
 
-impl ApartHistory {
+impl WithoutQuorumTracker {
     /// Reads the last ops of the node's previous process from the log, because a node can restart during a partition.
     pub(crate) fn recover(own: NodeId, view: &View, disk: &DiskStorage) -> Self {
         let mut history = Self::default();
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn only_concurrent_writes_of_one_key_overlap() {
-        let mut history = ApartHistory::default();
+        let mut history = WithoutQuorumTracker::default();
         let ancestry = Ancestry::new();
         let first = op(NodeId(2), 1, &[], [1]);
         let second = op(NodeId(2), 2, &[], [2]);
@@ -193,7 +193,7 @@ mod tests {
     fn overlap_is_unknown_beyond_the_limit_of_keys() {
         let other = op(NodeId::GROUP, 1, &[], [0]);
         for (keys, overlap) in [(MAX_KEYS, Overlap::None), (MAX_KEYS + 1, Overlap::Unknown)] {
-            let mut history = ApartHistory::default();
+            let mut history = WithoutQuorumTracker::default();
             history.record(&op(NodeId(2), 1, &[], 1..=keys), WallMs(1));
             assert_eq!(history.compare(&other, &Ancestry::new()), overlap);
         }

@@ -1,4 +1,4 @@
-//! Makes this node's [`Statement`]s, and tracks the faults that they report: damaged keys and a full disk.
+//! Makes this node's [`PeerState`]s, and tracks the faults that they report: damaged keys and a full disk.
 
 use std::collections::BTreeSet;
 
@@ -9,14 +9,14 @@ use super::cluster_id::{ClusterId, WithoutClusterId};
 use super::deferred::DeferredWork;
 use super::effect::Now;
 use super::log::LogState;
-use super::message::{Echo, Statement};
+use super::message::{Echo, PeerState};
 use super::own_ops::OwnOps;
 use super::removal::DiskShortage;
 use crate::causality::NodeId;
 use crate::types::DatabaseSet;
 
 #[derive(Debug)]
-pub(super) struct OwnStatements {
+pub(super) struct OwnState {
     node: NodeId,
     boot: u64,
     pub(super) count: u64,
@@ -33,7 +33,7 @@ pub(super) struct OwnStatements {
     pub(super) without_cluster_id: WithoutClusterId,
 }
 
-impl OwnStatements {
+impl OwnState {
     pub(super) fn new(options: &ReplicaOptions, boot: u64, log: &LogState) -> Self {
         let members = options.peers.iter().flatten().copied().chain([options.node]).collect();
         let first_ops = || log.ancestry().first_ops(&log.applied().vector);
@@ -67,10 +67,10 @@ impl OwnStatements {
         log: &LogState,
         own: &OwnOps,
         deferred: &DeferredWork,
-    ) -> Statement {
+    ) -> PeerState {
         self.count += 1;
         let is_full = self.disk_shortage == DiskShortage::PeerOps;
-        Statement {
+        PeerState {
             wants_state: self.is_damaged || deferred.has_oversized_op() || is_full,
             is_full,
             incarnation: own.origin().map(|origin| origin.incarnation),
@@ -85,7 +85,7 @@ impl OwnStatements {
             is_receiving_state: self.is_receiving_state,
             cluster_id: self.cluster_id,
             without_cluster_id: self.cluster_id.is_none().then(|| self.without_cluster_id.clone()),
-            ..Statement::new(self.node, self.boot, self.count, log.applied().vector.clone())
+            ..PeerState::new(self.node, self.boot, self.count, log.applied().vector.clone())
         }
     }
 }

@@ -1,19 +1,19 @@
 //! What becomes of a node's ordered writes. The first row that applies counts:
 //!
-//! | the node | its [`Standing`] | its writes |
+//! | the node | its [`GroupState`] | its writes |
 //! |---|---|---|
-//! | is removed | `CutOff` | are refused |
+//! | is removed | `Partitioned` | are refused |
 //! | is in no group, and no peer has a Redis port | `Alone` | are local |
 //! | has a primary, directly or through a [relay](crate::paths) | `Led` | go to the primary, once the node has caught up |
 //! | knows of no group, and a peer is an outsider | `Unordered` | are local |
 //! | has been without a primary for less than five seconds | `Searching` | wait |
-//! | needs a majority | `CutOff` | are refused |
-//! | reaches a node that has a primary, and has no room for ops | `CutOff` | are refused |
+//! | needs a majority | `Partitioned` | are refused |
+//! | reaches a node that has a primary, and has no room for ops | `Partitioned` | are refused |
 //! | reaches a node that has a primary, and is not overdue | `Searching` | wait |
-//! | has never caught up | `CutOff` | are refused |
-//! | has a writer on its [side](super::side) | `Apart` | run at that writer |
-//! | is overdue | `Apart` | run at the node itself |
-//! | otherwise | `Apart` | wait |
+//! | has never caught up | `Partitioned` | are refused |
+//! | has a writer on its [side](super::side) | `WithoutQuorum` | run at that writer |
+//! | is overdue | `WithoutQuorum` | run at the node itself |
+//! | otherwise | `WithoutQuorum` | wait |
 //!
 //! A node is *overdue* if for ten seconds it has neither had a node to run its writes, nor received its side's backlog. So without the
 //! majority setting, no state of the network makes a node that has its data refuse a write, or hold it back for ever.
@@ -24,15 +24,15 @@
 use std::time::Duration;
 
 use causeway_protocol::format::group::VoterId;
-use causeway_protocol::format::group::reports::Standing;
+use causeway_protocol::format::group::reports::GroupState;
 
 use super::side::SideState;
 use crate::reports::VoterReports;
 use crate::view::{LeaderId, WriteRoute};
 
-const CUT_OFF_AFTER: Duration = Duration::from_secs(5);
+const PARTITIONED_AFTER: Duration = Duration::from_secs(5);
 /// A peer may begin its own search for a primary when this node's has ended, and the side then chooses no writer.
-const OVERDUE_AFTER: Duration = CUT_OFF_AFTER.saturating_mul(2);
+const OVERDUE_AFTER: Duration = PARTITIONED_AFTER.saturating_mul(2);
 
 /// What the reports don't say about this node.
 #[derive(Clone, Copy, Default)]
@@ -48,19 +48,24 @@ pub(crate) struct OwnCondition {
 }
 
 #[derive(Default)]
-pub(crate) struct StandingRule {
-    standing: Standing,
+pub(crate) struct GroupStateRule {
+    group_state: GroupState,
     without_primary: Duration,
     /// For how long the node has had no route for its writes, and no backlog.
     without_route: Duration,
     behind: Duration,
 }
 
-impl StandingRule {
+impl GroupStateRule {
     /// `awake` is how long the node has run since the last call.
-    pub(crate) fn update(&mut self, awake: Duration, condition: OwnCondition, reports: &VoterReports<'_>) -> Standing {
+    pub(crate) fn update(
+        &mut self,
+        awake: Duration,
+        condition: OwnCondition,
+        reports: &VoterReports<'_>,
+    ) -> GroupState {
         let knows_group = reports.all().any(|report| report.was_member);
-        let reaches_order = reports.peers().any(|peer| matches!(peer.standing, Standing::Led | Standing::Alone));
+        let reaches_order = reports.peers().any(|peer| matches!(peer.group_state, GroupState::Led | GroupState::Alone));
         // Such a node lacks its primary through no fault of the network. A pop would fit on its disk, and hand out a job twice.
         let is_full_follower = condition.refuses_ops && reaches_order;
         self.without_primary += awake;
@@ -71,37 +76,37 @@ impl StandingRule {
             SideState::Writer(_) if !reaches_order => Duration::ZERO,
             SideState::Writer(_) | SideState::NoWriter => self.without_route + awake,
         };
-        self.standing = if condition.is_removed {
-            Standing::CutOff
+        self.group_state = if condition.is_removed {
+            GroupState::Partitioned
         } else if reports.own.group.is_none() && reports.is_alone() {
-            Standing::Alone
+            GroupState::Alone
         } else if condition.has_primary {
-            Standing::Led
+            GroupState::Led
         } else if !knows_group && !reports.outsiders.is_empty() {
-            Standing::Unordered
-        } else if self.without_primary < CUT_OFF_AFTER {
-            Standing::Searching
+            GroupState::Unordered
+        } else if self.without_primary < PARTITIONED_AFTER {
+            GroupState::Searching
         } else if reports.options.needs_majority || is_full_follower {
-            Standing::CutOff
+            GroupState::Partitioned
         } else if reaches_order && !self.is_overdue() {
-            Standing::Searching
+            GroupState::Searching
         } else if condition.is_joining {
-            Standing::CutOff
+            GroupState::Partitioned
         } else {
-            Standing::Apart
+            GroupState::WithoutQuorum
         };
-        if !matches!(self.standing, Standing::Searching | Standing::CutOff | Standing::Apart) {
+        if !matches!(self.group_state, GroupState::Searching | GroupState::Partitioned | GroupState::WithoutQuorum) {
             self.without_primary = Duration::ZERO;
             self.without_route = Duration::ZERO;
         }
-        let lags_primary = self.standing == Standing::Led && !reports.own.is_current;
+        let lags_primary = self.group_state == GroupState::Led && !reports.own.is_current;
         let is_behind = lags_primary || condition.side == SideState::Backlog;
         self.behind = if is_behind { self.behind + awake } else { Duration::ZERO };
-        self.standing
+        self.group_state
     }
 
     pub(crate) fn is_far_behind(&self) -> bool {
-        self.behind >= CUT_OFF_AFTER
+        self.behind >= PARTITIONED_AFTER
     }
 
     fn is_overdue(&self) -> bool {
@@ -110,20 +115,20 @@ impl StandingRule {
 
     /// `followed` is the primary with which this node keeps up.
     pub(crate) fn route(&self, own: VoterId, followed: Option<LeaderId>, side: SideState) -> WriteRoute {
-        match (self.standing, side) {
-            (Standing::Led, _) => followed.map_or(WriteRoute::Wait, WriteRoute::Primary),
-            (Standing::CutOff, _) => WriteRoute::Refuse,
-            (Standing::Apart, SideState::Writer(writer)) => WriteRoute::Apart(writer),
-            (Standing::Apart, SideState::NoWriter) if self.is_overdue() => WriteRoute::Apart(own),
-            (Standing::Unordered | Standing::Alone, _) => WriteRoute::Local,
-            (Standing::Apart | Standing::Searching, _) => WriteRoute::Wait,
+        match (self.group_state, side) {
+            (GroupState::Led, _) => followed.map_or(WriteRoute::Wait, WriteRoute::Primary),
+            (GroupState::Partitioned, _) => WriteRoute::Refuse,
+            (GroupState::WithoutQuorum, SideState::Writer(writer)) => WriteRoute::WithoutQuorum(writer),
+            (GroupState::WithoutQuorum, SideState::NoWriter) if self.is_overdue() => WriteRoute::WithoutQuorum(own),
+            (GroupState::Unordered | GroupState::Alone, _) => WriteRoute::Local,
+            (GroupState::WithoutQuorum | GroupState::Searching, _) => WriteRoute::Wait,
         }
     }
 }
 
 /// Whether this node reaches peers that have a primary, and all of them list it. The group could then admit it.
 pub(crate) fn is_expected(reports: &VoterReports<'_>) -> bool {
-    let mut led = reports.peers().filter(|peer| peer.standing == Standing::Led).peekable();
+    let mut led = reports.peers().filter(|peer| peer.group_state == GroupState::Led).peekable();
     led.peek().is_some()
         && led.all(|peer| peer.list.as_ref().is_some_and(|list| list.contains(&reports.own.voter.node)))
 }

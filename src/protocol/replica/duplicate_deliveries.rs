@@ -20,14 +20,14 @@ use crate::types::{Entry, Siblings};
 const REMEMBERED_KEYS: usize = 16_384;
 
 #[derive(Debug, Default)]
-pub(super) struct DoublePops {
+pub(super) struct DuplicateDeliveries {
     /// The hashes of the keys that this node has popped from. The newer set comes first.
     keys: [BTreeSet<u64>; 2],
     pub(super) count: u64,
     pub(super) deliveries: u64,
 }
 
-impl DoublePops {
+impl DuplicateDeliveries {
     /// Notes an entry; `before` has the records of its elements. Returns an effect if the entry has a double pop.
     pub(super) fn note(&mut self, entry: &Entry, before: &[Siblings], is_own: bool) -> Option<Effect> {
         let mut pops = entry.elements.iter().zip(before).filter(|(element, _)| element.is_pop()).peekable();
@@ -47,10 +47,10 @@ impl DoublePops {
             return None;
         }
         let lacks_some = |record: &Siblings, dots: &[Dot]| dots.iter().any(|dot| record.get(*dot).is_none());
-        let doubles = pops.filter(|(pop, record)| lacks_some(&record.unpacked(), &pop.replaces)).count();
-        self.count += doubles as u64;
+        let duplicates = pops.filter(|(pop, record)| lacks_some(&record.unpacked(), &pop.replaces)).count();
+        self.count += duplicates as u64;
         let deliveries = entry.repeated_deliveries(before);
         self.deliveries += deliveries;
-        (doubles > 0 || deliveries > 0).then(|| Effect::DoublePop { key: entry.key.clone() })
+        (duplicates > 0 || deliveries > 0).then(|| Effect::DuplicateDelivery { key: entry.key.clone() })
     }
 }
