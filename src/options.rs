@@ -7,7 +7,7 @@ use causeway_cli::config::Config;
 use causeway_net::listen::ExpressThread;
 use causeway_node::{AdmissionLimit, NodeOptions};
 use causeway_protocol::replica::{COMMON_OP_BYTES, CacheSettings, ReplicaOptions, Seed};
-use causeway_protocol::types::RemovalBudgets;
+use causeway_protocol::types::DeleteBudgets;
 use causeway_replication::SenderOptions;
 use causeway_status::StatusOptions;
 use causeway_util::budget::MemoryPool;
@@ -67,5 +67,5 @@ pub(super) fn sender_options(config: &Config, roles: Option<&ExpressThread>) -> 
 /// Returns the size limit of an op. Besides what its commands write, an op has *resets*, which cancel the increments of the
 /// elements that it removes.
 pub(super) fn max_op_bytes(config: &Config) -> usize {
-    (config.max_result_bytes + RemovalBudgets::default().resets.bytes).max(COMMON_OP_BYTES)
+    (config.max_result_bytes + DeleteBudgets::default().resets.bytes).max(COMMON_OP_BYTES)
 }

@@ -174,7 +174,7 @@ impl Inspector {
 
     /// What this node knows about the arrival of a write.
     fn receipt(&self, view: &View, dot: Dot) -> Result<WriteReceipt, StorageError> {
-        let visible = self.logged(dot)?.and_then(|stored| self.state.recorder.history.visible_at(stored.position));
+        let visible = self.logged(dot)?.and_then(|stored| self.state.recorder.timings.visible_at(stored.position));
         let is_visible = view.is_visible(dot);
         let has = is_visible && (view.has_synced(dot) || self.node.disk().sync_log().is_ok());
         let waits_for = if has { Vec::new() } else { view.waiting_for.iter().copied().collect() };
@@ -205,7 +205,7 @@ impl Inspector {
             ops_to_ship: lacks.iter().map(OpRange::count).sum(),
             bytes_to_ship: self.op_bytes(&lacks)?.unwrap_or(0),
             oldest_waiting_ms: self.oldest(&lacks)?.map(|at| at.0),
-            latency: link.node.and_then(|node| self.state.recorder.history.recent_latency(node, wall_now())),
+            latency: link.node.and_then(|node| self.state.recorder.timings.recent_latency(node, wall_now())),
             state_transfer: status.sending.get(index).copied().flatten().map(transfer_report),
         })
     }
@@ -233,6 +233,6 @@ impl Inspector {
     /// How long this node's own writes took to reach a peer, in intervals of [`STEP_MS`](super::STEP_MS), each with its start
     /// time. Intervals without writes are left out.
     pub fn latencies(&self, link: &LinkView) -> Vec<(WallMs, LatencyReport)> {
-        link.node.map_or_else(Vec::new, |node| self.state.recorder.history.latencies(node, wall_now()))
+        link.node.map_or_else(Vec::new, |node| self.state.recorder.timings.latencies(node, wall_now()))
     }
 }

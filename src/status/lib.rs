@@ -6,13 +6,13 @@
 //! Promise: no read or write of a key depends on this crate. It must not know HTTP, sockets or telemetry.
 
 mod findings;
-mod history;
 mod inspector;
 mod peer_reports;
 mod recorder;
+mod timings;
 
 pub use findings::{ConflictWalk, EndedFinding, Finding, FindingKind, Incidents, PastEvents, PrimaryChange, Severity};
-pub use history::STEP_MS;
 pub use inspector::{Inspector, NodeStatus, ProcessUsage};
 pub use peer_reports::{PeerReport, PendingReport, REPORT_TIMEOUT};
 pub use recorder::{Recorder, StatusOptions};
+pub use timings::STEP_MS;

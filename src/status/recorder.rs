@@ -9,7 +9,7 @@ use causeway_protocol::causality::NodeId;
 use causeway_protocol::replica::{LinkId, OpRange};
 
 use crate::findings::{CatchUpRates, FindingKind, Incidents};
-use crate::history::History;
+use crate::timings::WriteTimings;
 
 #[derive(Clone, Debug)]
 pub struct StatusOptions {
@@ -30,7 +30,7 @@ impl Default for StatusOptions {
 /// Start the node with this among its observers, and then pass it to [`Inspector::new`](crate::Inspector::new).
 pub struct Recorder {
     pub(crate) options: StatusOptions,
-    pub(crate) history: History,
+    pub(crate) timings: WriteTimings,
     pub(crate) incidents: Incidents,
     pub(crate) catch_up_rates: CatchUpRates,
 }
@@ -38,18 +38,18 @@ pub struct Recorder {
 impl Recorder {
     pub fn new(options: StatusOptions) -> Arc<Self> {
         let incidents = Incidents::new(options.incident_lifetime);
-        Arc::new(Self { options, history: History::default(), incidents, catch_up_rates: CatchUpRates::default() })
+        Arc::new(Self { options, timings: WriteTimings::default(), incidents, catch_up_rates: CatchUpRates::default() })
     }
 }
 
 impl Observer for Recorder {
     fn advancing(&self, after: u64, through: u64) {
-        self.history.visible(after, through, wall_now());
+        self.timings.visible(after, through, wall_now());
     }
 
     fn acknowledged(&self, peer: NodeId, _ops: &[OpRange], _by_state: bool, latencies: &[(u64, Duration)]) {
         if !latencies.is_empty() {
-            self.history.acknowledged(peer, latencies, wall_now());
+            self.timings.acknowledged(peer, latencies, wall_now());
         }
     }
 

@@ -29,7 +29,7 @@ use causeway_protocol::causality::{Dot, Hlc, NodeId, VersionVector};
 use causeway_protocol::format;
 pub use causeway_protocol::replica::TransferredState;
 use causeway_protocol::replica::{Append, Checkpoint, KeyStates};
-use causeway_protocol::types::{Address, Key, Removal, Siblings};
+use causeway_protocol::types::{Address, Key, ReapTime, Siblings};
 pub use damage::Damage;
 pub use disk::{
     CountedKeys, DiskOptions, DiskStorage, JournalFile, ReplayedOps, StateBuilder, StoredVersions, reset_cluster_id,
@@ -173,9 +173,9 @@ pub trait Snapshot: Send + Sync {
     /// Returns at most `limit` keys that `is_wanted` accepts and whose [removal](causeway_protocol::types::KeySummary) is due,
     /// the earliest first. A removal is due if it has the same writer and kind as `through`, and is not later. Keys that are
     /// not due cost no time.
-    fn removals(
+    fn keys_to_reap(
         &self,
-        through: Removal,
+        through: ReapTime,
         limit: usize,
         is_wanted: &dyn Fn(&str) -> bool,
     ) -> Result<Vec<Key>, StorageError>;

@@ -2,11 +2,11 @@
 
 mod archive;
 mod backup;
+mod backup_age;
 mod commands;
 mod exports;
 mod findings;
 mod first_steps;
-mod follower_age;
 mod metrics;
 mod processes;
 mod undo;

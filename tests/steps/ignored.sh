@@ -9,7 +9,7 @@ declare -A tests_of=(
   [upgrade]='test(/^deploy::upgrade::/)'
 )
 own_steps=$(IFS='|' && echo "${tests_of[*]}")
-long_removals='test(/^redis::removals::.*::long_/)'
+long_deletes='test(/^redis::deletes::.*::long_/)'
 long_caches='test(/^redis::caches::.*::long_/)'
 long_cliffs='test(/^redis::cliffs::.*long_/)'
 long_moves='test(/^redis::copy::.*::long_/)'

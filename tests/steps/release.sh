@@ -9,7 +9,7 @@
 # `pods` and `redis` come first, while the other series mostly compiles: their programs have timeouts that a crowded machine exceeds,
 # and they don't need the tests' build. `install` has a low priority, so it takes the time that the other steps leave.
 release_steps=(
-  tools 'build docs client planted small_models benches upgrade openapi moves static cliffs removals caches&'
+  tools 'build docs client planted small_models benches upgrade openapi moves static cliffs deletes caches&'
   binary 'install&' pods redis licences kubernetes images artefacts metrics generated console readme compose swarm dockerfile
 )
 
@@ -94,7 +94,7 @@ install_and_check() { # install_and_check OPTION...: options of `cargo install`
 
 # All tests without a step of their own, also the ignored ones: kills, floods, disk faults, wrong clocks, Redis.
 step_static() {
-  local others="$own_steps | $long_removals | $long_caches | $long_cliffs | $long_moves | $endurance | $checker_speed"
+  local others="$own_steps | $long_deletes | $long_caches | $long_cliffs | $long_moves | $endurance | $checker_speed"
   need_static_binary
   need_nextest
   need_build
@@ -215,9 +215,9 @@ step_console() {
   run_ignored "${tests_of[console]}" --test-threads 1
 }
 
-step_removals() {
+step_deletes() {
   need_static_binary
-  run_ignored "$long_removals" --test-threads 1 --success-output final
+  run_ignored "$long_deletes" --test-threads 1 --success-output final
 }
 
 step_caches() {

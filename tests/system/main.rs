@@ -82,9 +82,9 @@ mod redis {
         mod many_writes;
         mod starvation;
     }
+    mod deletes;
     mod histories;
     mod ranks;
-    mod removals;
     mod sharding;
     mod sizes;
     mod usage;

@@ -30,24 +30,24 @@ fn command(bench: &Bench, name: &str, archive: &Path, options: &[&str]) -> Comma
 }
 
 fn follow(bench: &Bench, node: &RedisNode, archive: &Path) -> RunningCommand {
-    let follower = RunningCommand::of(&mut command(
+    let agent = RunningCommand::of(&mut command(
         bench,
         "backup",
         archive,
         &["--follow", "--node", &node.launch.port.to_string()],
     ));
-    block_on(follower.until_noted("took a backup"));
-    follower
+    block_on(agent.until_noted("took a backup"));
+    agent
 }
 
 /// Waits until the archive has all writes, and checks that it has no gap.
-fn until_archived(bench: &Bench, follower: &RunningCommand, archive: &Path) {
+fn until_archived(bench: &Bench, agent: &RunningCommand, archive: &Path) {
     let began = Instant::now();
     let check = || {
         Run::of(command(bench, "backup", archive, &["--max-age", &format!("{}ms", began.elapsed().as_millis())]), b"")
     };
-    until(async || (check().code == Some(0)).then_some(()), || follower.notes());
-    assert!(!follower.notes().contains("gap"), "{}", follower.notes());
+    until(async || (check().code == Some(0)).then_some(()), || agent.notes());
+    assert!(!agent.notes().contains("gap"), "{}", agent.notes());
 }
 
 fn costs(bench: &Bench) {
@@ -56,9 +56,9 @@ fn costs(bench: &Bench) {
     let [followed, alone] = [Launch::temporary(), Launch::temporary()].map(start);
     let [with_peer, peer] = Launch::pair().map(start);
     let archive = TempDir::new().unwrap();
-    let follower = follow(bench, &followed, archive.path());
+    let agent = follow(bench, &followed, archive.path());
     let systems = [
-        ("with a follower", &followed, Some(follower.id())),
+        ("with a follower", &followed, Some(agent.id())),
         ("with a peer", &with_peer, Some(peer.process.id())),
         ("alone", &alone, None),
     ];
@@ -81,7 +81,7 @@ fn costs(bench: &Bench) {
             }
         });
     }
-    until_archived(bench, &follower, archive.path());
+    until_archived(bench, &agent, archive.path());
 }
 
 fn restores(bench: &Bench) {
@@ -89,11 +89,11 @@ fn restores(bench: &Bench) {
     let archives = [("ten times the writes", 10 * least), ("these writes", least)].map(|(name, writes)| {
         let node = block_on(RedisNode::launched(bench.build().launch()));
         let archive = TempDir::new().unwrap();
-        let follower = follow(bench, &node, archive.path());
+        let agent = follow(bench, &node, archive.path());
         let commands = format!("SET k{KEY} v; INCR total; LPUSH latest v; LTRIM latest 0 99");
         redis_target(name, &node).fill(&commands, writes).unwrap();
-        until_archived(bench, &follower, archive.path());
-        (name, (archive, usage::memory(follower.id()).unwrap().peak))
+        until_archived(bench, &agent, archive.path());
+        (name, (archive, usage::memory(agent.id()).unwrap().peak))
     });
     bench.compare(&format!("restore after {least} writes"), archives, |(archive, peak), row| {
         restore_all_ops(bench, archive.path(), row);

@@ -23,7 +23,7 @@ pub(crate) async fn fetch_ops(
 
 /// Like [`fetch_ops`], for the ops after the end of an archive. The request also reports the archive's horizon to the node, if the
 /// archive has a horizon and a whole backup. That horizon is durable, because the writer's end covers only what is on the disk.
-pub(super) async fn fetch_ops_as_follower(
+pub(super) async fn fetch_ops_as_agent(
     client: &NodeClient,
     archive: &ArchiveWriter,
 ) -> Result<(FetchedOps, String), CliError> {

@@ -1,12 +1,12 @@
-//! `causeway backup`: saves the state of a node in a file, and checks, copies and lists such files. [`follower`] has continuous
+//! `causeway backup`: saves the state of a node in a file, and checks, copies and lists such files. [`agent`] has continuous
 //! backups, and [`restore`] makes a data directory from either kind.
 
+mod agent;
 mod chains;
 pub(super) mod fetch;
-mod follower;
 mod listing;
-pub(super) mod namesakes;
 pub(super) mod restore;
+pub(super) mod same_name;
 mod times;
 
 use std::fs;
@@ -72,7 +72,7 @@ pub struct BackupArgs {
 pub(super) async fn run(backup: &BackupArgs) -> Result<(), CliError> {
     let BackupArgs { file, check, list, deleted, max_age, json, .. } = backup;
     if backup.follow {
-        return follower::run(backup).await;
+        return agent::run(backup).await;
     }
     if let Some(max_age) = max_age {
         return listing::check_age(file, *max_age);
@@ -152,7 +152,7 @@ fn delete_older(file: &Path, keep: Duration) -> Result<(), CliError> {
             && path != file
         {
             let name = output::escaped(&path.to_string_lossy());
-            if namesakes::continues(&newest, &head) {
+            if same_name::continues(&newest, &head) {
                 fs::remove_file(&path).map_err(CliError::file(&path))?;
                 output::note(format_args!("deleted {name}"));
             } else {

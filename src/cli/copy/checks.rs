@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
-use super::history::Continuity;
 use super::info::ServerInfo;
+use super::replication_id::Continuity;
 use super::source::staleness;
 use super::transfer::Transfer;
 use crate::clock;

@@ -8,9 +8,9 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 use tokio::time::timeout;
 
 use super::address::ServerAddress;
-use super::history::HistoryWatch;
 use super::info::ServerInfo;
 use super::nested::NestedReply;
+use super::replication_id::ReplicationIdWatch;
 use crate::failure::CliError;
 use crate::output::shown_bytes;
 
@@ -96,7 +96,7 @@ pub(super) struct RedisClient {
     /// The likely cause if the first command gets no answer.
     first_hint: &'static str,
     /// If set, a pipeline fails unless the watch accepts the server's `INFO` after it.
-    pub(super) watch: Option<HistoryWatch>,
+    pub(super) watch: Option<ReplicationIdWatch>,
 }
 
 impl RedisClient {
@@ -170,7 +170,7 @@ impl RedisClient {
         let count = commands.count;
         let watch = watch.as_ref().filter(|_| count > 0);
         // Before Redis 7.0, `INFO` takes only one section.
-        for section in watch.into_iter().flat_map(HistoryWatch::sections) {
+        for section in watch.into_iter().flat_map(ReplicationIdWatch::sections) {
             commands.push(&[b"INFO", section]);
         }
         // A server may stop reading until its replies are read, so the client sends and receives concurrently.

@@ -47,8 +47,8 @@ impl ServerInfo {
         self.get("run_id")
     }
 
-    /// Returns the id of the [history](super::history) of the server's data.
-    pub(super) fn history(&self) -> Option<&str> {
+    /// Returns the id of the [history](super::replication_id) of the server's data.
+    pub(super) fn replication_id(&self) -> Option<&str> {
         self.get("master_replid")
     }
 

@@ -8,13 +8,13 @@ mod checks;
 mod clocks;
 mod connection;
 mod follow;
-mod history;
 mod info;
 mod login;
 mod nested;
 mod pages;
 mod pairs;
 mod progress;
+mod replication_id;
 mod selection;
 mod separation;
 mod side;
@@ -32,10 +32,10 @@ use causeway_net::security::tls::CertifiedIdentity;
 use clap::Args;
 
 use self::address::ServerAddress;
-use self::history::HistoryWatch;
 use self::info::ServerInfo;
 use self::login::SharedTls;
 use self::progress::Progress;
+use self::replication_id::ReplicationIdWatch;
 use self::selection::KeySelection;
 use self::separation::ServerRelation;
 use self::side::CopySide;
@@ -176,7 +176,7 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
     let CopyServers { mut source, mut target, source_info, target_info, source_map, slots, relation, .. } =
         job.connect().await?;
     slots.require_common(job.expected_slots.as_ref())?;
-    source.watch = HistoryWatch::new(&source_info);
+    source.watch = ReplicationIdWatch::new(&source_info);
     let key_pattern = job.key_pattern();
     if target_info.is_node() && !source_info.is_node() {
         source::warn_of_differences(&mut source, &source_info, &mut target).await?;

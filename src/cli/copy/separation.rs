@@ -49,7 +49,10 @@ pub(super) enum ServerRelation {
 
 impl ServerRelation {
     pub(super) fn of(source: &ServerInfo, target: &ServerInfo) -> Self {
-        if source.is_replica() && source.history().is_some() && source.history() == target.history() {
+        if source.is_replica()
+            && source.replication_id().is_some()
+            && source.replication_id() == target.replication_id()
+        {
             return Self::ReplicaOfTarget;
         }
         match (NodeIdentity::of(source), NodeIdentity::of(target)) {

@@ -8,7 +8,7 @@ use super::folder::{CA, CONFIG, HostFolder, SECRET, SharedFiles, TOKENS};
 use super::host::SiteHost;
 use super::plan::FilePlan;
 use super::{
-    CA_KEY, CLIENT_ENV, InitArgs, MIN_MAJORITY_HOSTS, client_env, follower, own_settings, read_secret, read_text,
+    CA_KEY, CLIENT_ENV, InitArgs, MIN_MAJORITY_HOSTS, backup_agent, client_env, own_settings, read_secret, read_text,
     shell_word,
 };
 use crate::failure::CliError;
@@ -60,12 +60,12 @@ pub(super) fn change(init: &InitArgs, leaving: &[SiteHost], joining: &[SiteHost]
             "This cluster is a shard: change its servers in each site's HAProxy file, and reload HAProxy.".into(),
         );
     }
-    let variables = follower::file(follower::VARIABLES);
+    let variables = backup_agent::file(backup_agent::VARIABLES);
     if dir.join(&variables).exists() {
         plan.replace(&variables, client_env::changed(&read_text(&dir.join(&variables))?, leaving, &staying, &new));
         steps.push(format!(
             "If the continuous backup runs, copy the folder {} again, and restart it.",
-            follower::FOLDER
+            backup_agent::FOLDER
         ));
     }
     plan.write()?;

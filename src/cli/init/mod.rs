@@ -4,9 +4,9 @@
 //! files ([`FilePlan`]), so wrong input changes nothing. docs/operating/sites.md lists the files.
 
 mod authority;
+mod backup_agent;
 mod client_env;
 mod folder;
-mod follower;
 mod host;
 mod membership;
 mod new_cluster;
@@ -139,7 +139,7 @@ pub(super) fn run(init: &InitArgs) -> Result<(), CliError> {
     if init.renew {
         renew(init, &hosts)
     } else if init.add_backup {
-        follower::add(&init.dir)
+        backup_agent::add(&init.dir)
     } else if !init.shards.is_empty() {
         shard_set::create(init)
     } else if hosts.is_empty() {
@@ -187,8 +187,8 @@ fn install(folder: &Path, volume: &Path) -> Result<(), CliError> {
     if [CLIENT_ENV, COMPOSE].iter().any(|name| volume.join(name).exists()) {
         return Err(CliError::Usage(format!("{} has original files: --dir must name a volume", volume.display())));
     }
-    let (service, names) = if folder.join(follower::UNIT).exists() {
-        ("follower", &follower::FILES[..])
+    let (service, names) = if folder.join(backup_agent::UNIT).exists() {
+        ("follower", &backup_agent::FILES[..])
     } else {
         ("node", &NODE_FILES[..])
     };

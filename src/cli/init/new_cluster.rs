@@ -12,7 +12,7 @@ use super::host::SiteHost;
 use super::own_settings::{self, NodePorts};
 use super::plan::FilePlan;
 use super::{
-    ADMIN_TOKEN, APP_TOKEN, CA_KEY, CLIENT_ENV, InitArgs, MIN_MAJORITY_HOSTS, client_env, follower, shell_word,
+    ADMIN_TOKEN, APP_TOKEN, CA_KEY, CLIENT_ENV, InitArgs, MIN_MAJORITY_HOSTS, backup_agent, client_env, shell_word,
 };
 use crate::failure::CliError;
 use crate::{credentials, output};
@@ -57,7 +57,7 @@ impl Credentials {
             ca,
             admin,
             app: NewToken::issue("app", &["read", "write"])?,
-            backup: follower::new_token()?,
+            backup: backup_agent::new_token()?,
         })
     }
 
@@ -81,7 +81,7 @@ pub(super) fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError
         shell_word(&dir.join(CLIENT_ENV))?,
         console_advice(init, dir, &hosts[0]),
         redis_urls(init, &hosts[0]),
-        follower::HOW_TO_START,
+        backup_agent::HOW_TO_START,
         dir.display(),
         init.days,
         majority_advice(init, hosts.len())
@@ -123,7 +123,7 @@ pub(super) fn plan_cluster(
     plan.create(CA_KEY, authority.key_pem());
     plan.create(ADMIN_TOKEN, &admin.file);
     plan.create(CLIENT_ENV, client_env::new(dir, &folders)?);
-    follower::create(&mut plan, ca, &folders, backup)?;
+    backup_agent::create(&mut plan, ca, &folders, backup)?;
     let shared =
         SharedFiles { ca: ca.clone(), secret, tokens: [admin, app, backup].map(|token| &*token.line).concat() };
     for folder in &folders {

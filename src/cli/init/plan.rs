@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use causeway_net::security::secrets::write_atomically;
 
+use super::backup_agent;
 use super::folder::{CA, CERTIFICATE, COMPOSE, CONFIG, UNIT};
-use super::follower;
 use crate::failure::CliError;
 use crate::output;
 
@@ -16,7 +16,7 @@ use crate::output;
 const REPLACED: &str = ".replaced";
 
 /// The files that everybody may read. All other files are readable only by their owner.
-const PUBLIC: [&str; 6] = [CA, CERTIFICATE, COMPOSE, CONFIG, UNIT, follower::UNIT];
+const PUBLIC: [&str; 6] = [CA, CERTIFICATE, COMPOSE, CONFIG, UNIT, backup_agent::UNIT];
 
 /// The files that an action will write, and the folders that it will remove. Paths are relative to the cluster's directory.
 pub(super) struct FilePlan {

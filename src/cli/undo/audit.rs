@@ -7,8 +7,8 @@ use causeway_protocol::causality::WallMs;
 use causeway_protocol::types::{Key, KeyPresence, KeyStates, Keyspace, KeyspaceLimits};
 use serde::Deserialize;
 
-use super::fates::KeyFate;
-use super::history::UndoHistory;
+use super::mistaken_keys::LaterOutcome;
+use super::reader::UndoReader;
 use super::report::UndoReport;
 use super::unreadable;
 use crate::client::parse;
@@ -27,40 +27,41 @@ struct LookupAnswer {
 
 /// Marks the keys that are missing, and notes the counters that are below their old values. `before` has the saved values.
 pub(super) async fn check(
-    history: &mut UndoHistory,
+    reader: &mut UndoReader,
     before: &dyn KeyStates,
     report: &mut UndoReport,
 ) -> Result<(), CliError> {
     let mut next = 0;
-    while next < history.fates.keys.len() {
+    while next < reader.mistaken_keys.keys.len() {
         let mut batch = Vec::new();
         let mut bytes = 0;
-        while let Some((key, _)) = history.fates.keys.get_index(next).filter(|_| bytes < BATCH_BYTES) {
+        while let Some((key, _)) = reader.mistaken_keys.keys.get_index(next).filter(|_| bytes < BATCH_BYTES) {
             batch.push(&**key);
             bytes += key.len() + 1;
             next += 1;
         }
-        let answer = history.node.client.ask(&RawRequest::json("POST", "/backup/lookup", &batch.into())).await?;
-        note(parse(&answer)?, history, before, report)?;
+        let answer = reader.node.client.ask(&RawRequest::json("POST", "/backup/lookup", &batch.into())).await?;
+        note(parse(&answer)?, reader, before, report)?;
         // A client may just have deleted a missing key. Read the newest ops now, before the node drops them from its log.
-        history.read_node().await?;
+        reader.read_node().await?;
     }
     Ok(())
 }
 
 fn note(
     LookupAnswer { time, missing, counters }: LookupAnswer,
-    history: &mut UndoHistory,
+    reader: &mut UndoReader,
     before: &dyn KeyStates,
     report: &mut UndoReport,
 ) -> Result<(), CliError> {
     let saved = Keyspace::new(before, KeyspaceLimits::NONE, WallMs(time));
     for name in missing {
         let has_expired = saved.presence(&name).map_err(unreadable)? == KeyPresence::Missing;
-        history.fates.keys.entry(name).and_modify(|key| key.is_missing = !has_expired);
+        reader.mistaken_keys.keys.entry(name).and_modify(|key| key.is_missing = !has_expired);
     }
     for (name, sum) in counters {
-        let is_kept = history.fates.keys.get(&name).is_some_and(|key| key.fate == KeyFate::Written);
+        let is_kept =
+            reader.mistaken_keys.keys.get(&name).is_some_and(|key| key.later_outcome == LaterOutcome::Written);
         if is_kept
             && let KeyPresence::Counter(old) = saved.presence(&name).map_err(unreadable)?
             && let Some(new) = sum.parse().ok().filter(|new| *new < old)

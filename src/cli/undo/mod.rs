@@ -1,6 +1,6 @@
 //! `causeway undo`: brings the keys that a mistake has deleted back into the running cluster.
 //!
-//! 1. It reads the archive from the mistake on, and so learns the [`fates`] of the deleted keys.
+//! 1. It reads the archive from the mistake on, and so learns the [`mistaken_keys`] of the deleted keys.
 //! 2. It restores the keys into a temporary store, each as it was before its delete ([`saved`]).
 //! 3. The [`sender`] gives those that are still lost to one node, with the version vector of the ops that it has read. The node looks at
 //!    its later ops in the transaction that writes the keys. So no change at that node is overwritten or undone.
@@ -10,8 +10,8 @@
 //! collection.
 
 mod audit;
-mod fates;
-mod history;
+mod mistaken_keys;
+mod reader;
 mod report;
 mod saved;
 mod sender;
@@ -27,8 +27,8 @@ use causeway_storage::Snapshot;
 use causeway_storage::backup::archive::Archive;
 use clap::Args;
 
-use self::fates::{KeyFate, KeyFates};
-use self::history::{UndoHistory, UndoNode, wait_for_archive};
+use self::mistaken_keys::{LaterOutcome, MistakenKeys};
+use self::reader::{UndoNode, UndoReader, wait_for_archive};
 use self::report::UndoReport;
 use self::sender::KeySender;
 use super::client::NodeClient;
@@ -86,27 +86,30 @@ pub(super) async fn run(undo: &UndoArgs) -> Result<(), CliError> {
     let chain = chains.iter().min_by_key(|chain| (chain.cut.place, chain.number)).expect("there is a dot");
     let left_out = (0..DATABASES.len()).filter(|database| undo.exclusion(*database, &cluster).is_some());
     let max_bytes = undo.max_memory.map(|size| size.0).or_else(config::usable_bytes).unwrap_or(u64::MAX);
-    let mut history = UndoHistory::new(node, KeyFates::new(&undo.dots, left_out), chain.cut.place, max_bytes);
-    history.read_archive(&undo.archive, undo.allow_gaps)?;
-    if let Some(dot) = history.fates.harmless.first() {
+    let mut reader = UndoReader::new(node, MistakenKeys::new(&undo.dots, left_out), chain.cut.place, max_bytes);
+    reader.read_archive(&undo.archive, undo.allow_gaps)?;
+    if let Some(dot) = reader.mistaken_keys.harmless.first() {
         return Err(CliError::Usage(format!(
             "the write {dot} has deleted no key; 'causeway restore --before' shows the state before it"
         )));
     }
 
-    let deletes = history.fates.deletes.clone();
-    history.fates.keys.sort_unstable_keys();
-    output::progress(format_args!("reading {} from the archive", counted(history.fates.keys.len() as u64, "key")));
-    let before = saved::restore(&undo.archive, chain, &mut history.fates)?;
-    history.read_archive(&undo.archive, undo.allow_gaps)?;
+    let deletes = reader.mistaken_keys.deletes.clone();
+    reader.mistaken_keys.keys.sort_unstable_keys();
+    output::progress(format_args!(
+        "reading {} from the archive",
+        counted(reader.mistaken_keys.keys.len() as u64, "key")
+    ));
+    let before = saved::restore(&undo.archive, chain, &mut reader.mistaken_keys)?;
+    reader.read_archive(&undo.archive, undo.allow_gaps)?;
 
     let mut report = UndoReport { is_dry_run: undo.dry_run, ..UndoReport::default() };
     let snapshot = before.snapshot().map_err(unreadable)?;
-    let sent = bring_back(&*snapshot, cluster.time, &mut history, &mut report).await;
+    let sent = bring_back(&*snapshot, cluster.time, &mut reader, &mut report).await;
     sent.map_err(|error| CliError::Failed(format!("{error}. The undo is not complete: run the command again")))?;
-    report.rivals = saved::first_dots(&undo.archive, &history.fates.rivals)?;
-    report.print(&history.fates, |database| undo.exclusion(database, &cluster))?;
-    if history.fates.deletes != deletes {
+    report.rivals = saved::first_dots(&undo.archive, &reader.mistaken_keys.rivals)?;
+    report.print(&reader.mistaken_keys, |database| undo.exclusion(database, &cluster))?;
+    if reader.mistaken_keys.deletes != deletes {
         return Err(CliError::Negative(
             "the flush was still running: run the command again for its other keys".to_owned(),
         ));
@@ -117,28 +120,28 @@ pub(super) async fn run(undo: &UndoArgs) -> Result<(), CliError> {
 async fn bring_back(
     before: &dyn Snapshot,
     now: WallMs,
-    history: &mut UndoHistory,
+    reader: &mut UndoReader,
     report: &mut UndoReport,
 ) -> Result<(), CliError> {
     let values = Keyspace::new(before.records(), KeyspaceLimits::NONE, now);
-    let has_rivals = !history.fates.rivals.is_empty();
-    let mut sender = KeySender::new(history);
-    for index in 0..sender.history.fates.keys.len() {
-        let (name, key) = sender.history.fates.keys.get_index_mut(index).expect("no key is removed");
+    let has_rivals = !reader.mistaken_keys.rivals.is_empty();
+    let mut sender = KeySender::new(reader);
+    for index in 0..sender.reader.mistaken_keys.keys.len() {
+        let (name, key) = sender.reader.mistaken_keys.keys.get_index_mut(index).expect("no key is removed");
         let name = name.clone();
         let siblings = before.siblings(&name).map_err(unreadable)?;
-        let mut progress = match &key.fate {
-            KeyFate::Lost if !saved::has_value(before.records(), &name)? => {
-                key.fate = if has_rivals { KeyFate::FlushedTwice } else { KeyFate::Deleted };
+        let mut progress = match &key.later_outcome {
+            LaterOutcome::Lost if !saved::has_value(before.records(), &name)? => {
+                key.later_outcome = if has_rivals { LaterOutcome::FlushedTwice } else { LaterOutcome::Deleted };
                 continue;
             }
-            KeyFate::Lost => None,
-            KeyFate::Returned(returned) if !returned.is_closed => Some(returned.progress()),
+            LaterOutcome::Lost => None,
+            LaterOutcome::Returned(returned) if !returned.is_closed => Some(returned.progress()),
             _ => continue,
         };
         key.had_siblings = siblings.value_count() > 1;
         while let Some((saved, rest)) = values.save(&name, progress.as_ref()).map_err(unreadable)? {
-            sender.history.fates.keys[index].is_saved = true;
+            sender.reader.mistaken_keys.keys[index].is_saved = true;
             if report.is_dry_run {
                 break;
             }
@@ -153,9 +156,9 @@ async fn bring_back(
     report.refused = sender.refused.into_iter().collect();
     // All peers have the restored keys, so their future writes can't be concurrent with the undo. Read their writes up to now,
     // so that the report shows each conflict.
-    history.node.wait_for_peers().await?;
-    history.read_node().await?;
-    audit::check(history, before.records(), report).await
+    reader.node.wait_for_peers().await?;
+    reader.read_node().await?;
+    audit::check(reader, before.records(), report).await
 }
 
 fn unreadable(error: impl std::fmt::Debug) -> CliError {

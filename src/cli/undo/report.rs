@@ -7,7 +7,7 @@ use causeway_protocol::types::Key;
 use causeway_protocol::types::key_name::{database_of, name_of};
 use itertools::Itertools;
 
-use super::fates::{KeyFate, KeyFates, MistakenKey};
+use super::mistaken_keys::{LaterOutcome, MistakenKey, MistakenKeys};
 use crate::failure::CliError;
 use crate::output::{self, counted, escaped_bytes};
 
@@ -41,23 +41,27 @@ pub(super) struct UndoReport {
 
 impl UndoReport {
     /// `exclusion` says why a database is left out.
-    pub(super) fn print(&self, fates: &KeyFates, exclusion: impl Fn(usize) -> Option<String>) -> Result<(), CliError> {
+    pub(super) fn print(
+        &self,
+        mistaken_keys: &MistakenKeys,
+        exclusion: impl Fn(usize) -> Option<String>,
+    ) -> Result<(), CliError> {
         let mut counts = BTreeMap::new();
-        for (name, key) in &fates.keys {
+        for (name, key) in &mistaken_keys.keys {
             let outcome = self.outcome(name, key);
             *counts.entry(outcome).or_insert(0) += 1;
-            if let Some((verb, why)) = self.remark(name, key, outcome, fates) {
+            if let Some((verb, why)) = self.remark(name, key, outcome, mistaken_keys) {
                 line(&format!("{verb} '{}' in database {}: {why}", escaped_bytes(&name_of(name)), database_of(name)))?;
             }
         }
-        for (database, keys) in fates.left_out.iter().filter(|(_, keys)| **keys > 0) {
+        for (database, keys) in mistaken_keys.left_out.iter().filter(|(_, keys)| **keys > 0) {
             line(&format!(
                 "left out database {database} with {}: {}",
                 counted(*keys, "key"),
                 exclusion(*database).unwrap_or_default()
             ))?;
         }
-        if let Some(dot) = fates.later_flush.filter(|dot| !self.rivals.contains(dot)) {
+        if let Some(dot) = mistaken_keys.later_flush.filter(|dot| !self.rivals.contains(dot)) {
             line(&format!("left out the later flush {dot}: if that was a mistake, too, undo it"))?;
         }
         let count = |outcome| counts.get(&outcome).copied().unwrap_or(0);
@@ -66,7 +70,7 @@ impl UndoReport {
                 line(&format!("left out the concurrent flush {dot}: the keys lack what only that flush has deleted"))?;
             }
         }
-        if fates.keys.values().any(|key| key.fate == KeyFate::Deleted) {
+        if mistaken_keys.keys.values().any(|key| key.later_outcome == LaterOutcome::Deleted) {
             line(
                 "to get a deleted key back, find its deletes with 'causeway backup --list DIR --deleted KEY'. Undo all \
                  mistaken ones in one command, or restore the archive with --before the first",
@@ -81,43 +85,49 @@ impl UndoReport {
 
     fn outcome(&self, name: &Key, key: &MistakenKey) -> KeyOutcome {
         let is_gone = key.is_missing && !key.may_expire;
-        match &key.fate {
+        match &key.later_outcome {
             _ if self.refused.contains_key(name) => KeyOutcome::Refused,
-            KeyFate::DeletedBeside => KeyOutcome::LeftOut,
-            KeyFate::FlushedTwice => KeyOutcome::FlushedTwice,
-            KeyFate::Written if is_gone => KeyOutcome::Lost,
-            KeyFate::Written | KeyFate::Deleted => KeyOutcome::Changed,
-            KeyFate::Returned(returned) if is_gone && !returned.has_changed => KeyOutcome::Lost,
-            KeyFate::Returned(_) if key.is_saved => KeyOutcome::Returned,
-            KeyFate::Returned(returned) if returned.is_closed => KeyOutcome::Changed,
-            KeyFate::Returned(_) => KeyOutcome::ReturnedEarlier,
-            KeyFate::Lost if self.is_dry_run && key.is_saved => KeyOutcome::Returned,
-            KeyFate::Lost if key.is_missing => KeyOutcome::Lost,
-            KeyFate::Lost => KeyOutcome::Expired,
+            LaterOutcome::DeletedBeside => KeyOutcome::LeftOut,
+            LaterOutcome::FlushedTwice => KeyOutcome::FlushedTwice,
+            LaterOutcome::Written if is_gone => KeyOutcome::Lost,
+            LaterOutcome::Written | LaterOutcome::Deleted => KeyOutcome::Changed,
+            LaterOutcome::Returned(returned) if is_gone && !returned.has_changed => KeyOutcome::Lost,
+            LaterOutcome::Returned(_) if key.is_saved => KeyOutcome::Returned,
+            LaterOutcome::Returned(returned) if returned.is_closed => KeyOutcome::Changed,
+            LaterOutcome::Returned(_) => KeyOutcome::ReturnedEarlier,
+            LaterOutcome::Lost if self.is_dry_run && key.is_saved => KeyOutcome::Returned,
+            LaterOutcome::Lost if key.is_missing => KeyOutcome::Lost,
+            LaterOutcome::Lost => KeyOutcome::Expired,
         }
     }
 
-    fn remark(&self, name: &Key, key: &MistakenKey, outcome: KeyOutcome, fates: &KeyFates) -> Option<(&str, String)> {
-        let first_delete = fates.rewritten.get(name);
+    fn remark(
+        &self,
+        name: &Key,
+        key: &MistakenKey,
+        outcome: KeyOutcome,
+        mistaken_keys: &MistakenKeys,
+    ) -> Option<(&str, String)> {
+        let first_delete = mistaken_keys.rewritten.get(name);
         let copy = || {
             let dot = first_delete.unwrap_or(&key.lost_by);
             format!("restore the archive with --before {dot}, and copy the key from there")
         };
-        Some(match (outcome, &key.fate) {
+        Some(match (outcome, &key.later_outcome) {
             (KeyOutcome::Refused, _) => ("left out", self.refused[name].clone()),
             (KeyOutcome::LeftOut, _) => {
                 let why = "another command of the flush's write has changed it, and may have been a log-out";
                 ("left out", format!("{why}. To get it back, {}", copy()))
             }
             (KeyOutcome::Lost, _) => ("lost", format!("it has no value. To get it back, {}", copy())),
-            (_, KeyFate::Written) => match self.low_counters.get(name) {
+            (_, LaterOutcome::Written) => match self.low_counters.get(name) {
                 Some([new, old]) => {
                     ("kept", format!("a client has written it since. It is {new}, and was {old}, so it may repeat ids"))
                 }
                 None => ("kept", "a client has written it since".to_owned()),
             },
-            (_, KeyFate::Deleted) => ("kept", "another write has deleted it, too".to_owned()),
-            (_, KeyFate::Returned(_)) if key.is_mixed => (
+            (_, LaterOutcome::Deleted) => ("kept", "another write has deleted it, too".to_owned()),
+            (_, LaterOutcome::Returned(_)) if key.is_mixed => (
                 "check",
                 "a client has changed it while it came back, so it may have siblings or the old value".to_owned(),
             ),

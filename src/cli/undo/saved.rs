@@ -12,33 +12,38 @@ use causeway_protocol::types::{Entry, Key, KeyPresence, KeyStates, Keyspace, Key
 use causeway_storage::backup::TemporaryState;
 use causeway_storage::backup::archive::{Archive, ArchiveChain, SurveyDepth};
 
-use super::fates::KeyFates;
+use super::mistaken_keys::MistakenKeys;
 use super::unreadable;
 use crate::failure::CliError;
 
 /// How many keys of each earlier flush are compared with the mistake.
 const SAMPLED_KEYS: usize = 64;
 
-/// Returns the temporary store. Adds the rivals that precede the mistake in the archive to `fates`.
+/// Returns the temporary store. Adds the rivals that precede the mistake in the archive to `mistaken_keys`.
 pub(super) fn restore(
     directory: &Path,
     chain: &ArchiveChain,
-    fates: &mut KeyFates,
+    mistaken_keys: &mut MistakenKeys,
 ) -> Result<TemporaryState, CliError> {
-    fates.is_sealed = true;
-    let pending = fates.deletes.clone();
-    let mut filter =
-        EntryFilter { fates, pending, samples: HashMap::new(), last_flushes: HashMap::new(), rivals: BTreeSet::new() };
-    let needed = fates.deletes.iter().chain(fates.amendments.keys()).copied().collect();
-    let has_key = |key: &str| fates.keys.contains_key(key);
-    let state =
-        Archive::open(directory)?.temporary_state(chain, has_key, &fates.deletes, needed, |op| filter.apply(op))?;
+    mistaken_keys.is_sealed = true;
+    let pending = mistaken_keys.deletes.clone();
+    let mut filter = EntryFilter {
+        mistaken_keys,
+        pending,
+        samples: HashMap::new(),
+        last_flushes: HashMap::new(),
+        rivals: BTreeSet::new(),
+    };
+    let needed = mistaken_keys.deletes.iter().chain(mistaken_keys.amendments.keys()).copied().collect();
+    let has_key = |key: &str| mistaken_keys.keys.contains_key(key);
+    let state = Archive::open(directory)?
+        .temporary_state(chain, has_key, &mistaken_keys.deletes, needed, |op| filter.apply(op))?;
     let EntryFilter { last_flushes, rivals, .. } = filter;
-    fates.rivals.extend(rivals);
+    mistaken_keys.rivals.extend(rivals);
     let snapshot = state.snapshot().map_err(unreadable)?;
     for (key, flush) in last_flushes {
         if !has_value(snapshot.records(), &key)? {
-            fates.rivals.insert(flush);
+            mistaken_keys.rivals.insert(flush);
         }
     }
     Ok(state)
@@ -51,7 +56,7 @@ pub(super) fn has_value(saved: &dyn KeyStates, key: &str) -> Result<bool, CliErr
 }
 
 struct EntryFilter<'a> {
-    fates: &'a KeyFates,
+    mistaken_keys: &'a MistakenKeys,
     /// The ops of the mistake that the replay has not reached yet.
     pending: BTreeSet<Dot>,
     /// A sample of the keys that earlier flushes have deleted. For each key: the dot of each flush, and the dots of the values
@@ -65,22 +70,25 @@ struct EntryFilter<'a> {
 
 impl EntryFilter<'_> {
     /// Removes the entries that the temporary store must not get. An entry stays if it precedes the mistaken delete of its key, or
-    /// if it is an [amendment](KeyFates::amendments).
+    /// if it is an [amendment](MistakenKeys::amendments).
     fn apply(&mut self, op: &mut Op) {
         if self.pending.remove(&op.dot) {
             self.find_rivals(op);
         } else {
             op.entries.iter().for_each(|entry| self.follow_sample(op.dot, entry));
-            let flushed =
-                op.entries.iter().filter(|entry| entry.is_of_flush() && self.fates.keys.contains_key(&entry.key));
+            let flushed = op
+                .entries
+                .iter()
+                .filter(|entry| entry.is_of_flush() && self.mistaken_keys.keys.contains_key(&entry.key));
             for entry in flushed.take(SAMPLED_KEYS) {
                 self.samples.entry(entry.key.clone()).or_default().push((op.dot, entry.replaces.clone()));
                 self.last_flushes.insert(entry.key.clone(), op.dot);
             }
         }
-        let amended = self.fates.amendments.get(&op.dot);
+        let amended = self.mistaken_keys.amendments.get(&op.dot);
         op.entries.retain(|entry| {
-            let is_early = self.fates.keys.get(&entry.key).is_some_and(|key| self.pending.contains(&key.lost_by));
+            let is_early =
+                self.mistaken_keys.keys.get(&entry.key).is_some_and(|key| self.pending.contains(&key.lost_by));
             is_early || amended.is_some_and(|keys| keys.contains(&entry.key))
         });
     }

@@ -10,8 +10,8 @@ use causeway_protocol::types::{Key, SavedKey};
 use serde::Deserialize;
 use tokio::time::sleep;
 
-use super::fates::KeyFate;
-use super::history::UndoHistory;
+use super::mistaken_keys::LaterOutcome;
+use super::reader::UndoReader;
 use crate::backup::fetch::FETCH_PAUSE;
 use crate::client::{check_status, parse};
 use crate::failure::CliError;
@@ -28,7 +28,7 @@ struct UndoAnswer {
 }
 
 pub(super) struct KeySender<'a> {
-    pub(super) history: &'a mut UndoHistory,
+    pub(super) reader: &'a mut UndoReader,
     batch: Vec<SavedKey>,
     weight: usize,
     /// The keys that are too large for the node, each with its refusal.
@@ -36,8 +36,8 @@ pub(super) struct KeySender<'a> {
 }
 
 impl<'a> KeySender<'a> {
-    pub(super) fn new(history: &'a mut UndoHistory) -> Self {
-        Self { history, batch: Vec::new(), weight: 0, refused: Vec::new() }
+    pub(super) fn new(reader: &'a mut UndoReader) -> Self {
+        Self { reader, batch: Vec::new(), weight: 0, refused: Vec::new() }
     }
 
     /// Adds a page of a key to the batch, and first sends the batch if the page does not fit. A full page fills a batch by
@@ -55,7 +55,7 @@ impl<'a> KeySender<'a> {
         self.weight = 0;
         let mut keys = std::mem::take(&mut self.batch);
         for _ in 0..MAX_ATTEMPTS {
-            self.history.read_node().await?;
+            self.reader.read_node().await?;
             keys.retain(|saved| self.is_wanted(saved));
             if !keys.is_empty() {
                 keys = self.attempt(keys).await?;
@@ -68,20 +68,23 @@ impl<'a> KeySender<'a> {
     }
 
     fn is_wanted(&self, saved: &SavedKey) -> bool {
-        match &self.history.fates.keys[&saved.key].fate {
+        match &self.reader.mistaken_keys.keys[&saved.key].later_outcome {
             _ if self.refused.last().is_some_and(|(key, _)| *key == saved.key) => false,
-            KeyFate::Lost => saved.begins_key(),
-            KeyFate::Returned(returned) => !saved.begins_key() && !returned.is_closed,
-            KeyFate::Written | KeyFate::Deleted | KeyFate::FlushedTwice | KeyFate::DeletedBeside => false,
+            LaterOutcome::Lost => saved.begins_key(),
+            LaterOutcome::Returned(returned) => !saved.begins_key() && !returned.is_closed,
+            LaterOutcome::Written
+            | LaterOutcome::Deleted
+            | LaterOutcome::FlushedTwice
+            | LaterOutcome::DeletedBeside => false,
         }
     }
 
     /// Returns the keys that need another attempt.
     async fn attempt(&mut self, keys: Vec<SavedKey>) -> Result<Vec<SavedKey>, CliError> {
-        let body = UndoRequest { checked: self.history.checked.clone(), keys };
+        let body = UndoRequest { checked: self.reader.checked.clone(), keys };
         let request = RawRequest::bytes("POST", "/backup/keys", body.encode()).timeout(ANSWER_TIMEOUT);
         let mut keys = body.keys;
-        let answer = self.history.node.client.send(&request).await?;
+        let answer = self.reader.node.client.send(&request).await?;
         match answer.problem() {
             Some(problem) if problem.status == 413 => {
                 self.refused.extend(keys.drain(..).map(|saved| (saved.key, problem.detail.clone())))
@@ -96,8 +99,8 @@ impl<'a> KeySender<'a> {
                 // The `present` keys exist at the node although no known op has written them since the mistake: a concurrent
                 // write has survived the mistake, or the write is in a gap of the archive.
                 for name in present {
-                    let key = &mut self.history.fates.keys[&name];
-                    key.fate = KeyFate::Written;
+                    let key = &mut self.reader.mistaken_keys.keys[&name];
+                    key.later_outcome = LaterOutcome::Written;
                     key.may_expire = true;
                 }
                 keys.retain(|saved| unchecked.contains(&saved.key));

@@ -159,7 +159,7 @@ impl CacheSize {
             let last = updates[updates.len() - 1];
             let old_bytes = own_bytes(key, &old, before)?;
             growth.endings.count(&old, old_bytes, -1);
-            let is_estimated = updates.iter().any(|update| !update.removals.is_empty());
+            let is_estimated = updates.iter().any(|update| !update.bulk_deletes.is_empty());
             let known_growth = if is_estimated {
                 if old.element_counts.records().max(last.siblings.element_counts.records()) > SAMPLED_ELEMENTS as u64 {
                     self.doubt();

@@ -262,7 +262,7 @@ impl NodeHandle {
     }
 
     /// Names the peers for which the removal of expired values has waited as long as it would on a low disk.
-    pub fn peers_that_delay_removals(&self, view: &View) -> Vec<String> {
+    pub fn peers_that_delay_reaping(&self, view: &View) -> Vec<String> {
         let now = self.views().mono_time();
         let is_overdue = |link: &LinkView| now.since(link.contact.shared.unwrap_or_default()) >= view.expiry_wait_ms;
         let peers = view.links.iter().zip(self.members().addresses.iter()).filter(|(link, _)| is_overdue(link));

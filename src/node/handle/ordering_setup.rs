@@ -38,8 +38,8 @@ impl NodeHandle {
             journal.set_needs_majority(settings.needs_majority)?;
         }
         if !settings.needs_majority && members.count > 1 {
-            let history = WithoutQuorumTracker::recover(members.own, &self.view(), self.disk());
-            *self.ordering().without_quorum.lock() = history;
+            let tracker = WithoutQuorumTracker::recover(members.own, &self.view(), self.disk());
+            *self.ordering().without_quorum.lock() = tracker;
         }
         let stored = journal.read()?;
         let host = NodeHost::new(self.ordering(), self.shared.inbox.clone(), self.shared.storage.clone(), journal);
@@ -65,7 +65,7 @@ impl NodeHandle {
         let lacks_setting = !has_setting && journal.may_have_needed_majority()?;
         self.ordering().lacks_setting.store(lacks_setting, Ordering::Relaxed);
         if !lacks_setting {
-            journal.forget_removal()?;
+            journal.clear_deleted_mark()?;
         }
         Ok(lacks_setting)
     }

@@ -84,7 +84,7 @@ pub enum Growth {
     #[default]
     None,
     /// A script adds after it has removed.
-    AfterRemoval,
+    AfterDelete,
     Any,
 }
 
@@ -109,7 +109,7 @@ impl SpaceDemand {
         let exempt_growth = match growth {
             _ if only_touches => None,
             Growth::None => Some(0),
-            Growth::AfterRemoval => Some(adding.map(|(key, change)| RECORD_BYTES + key.len() + change.size()).sum()),
+            Growth::AfterDelete => Some(adding.map(|(key, change)| RECORD_BYTES + key.len() + change.size()).sum()),
             Growth::Any => None,
         };
         Self { bytes, spender: Spender::of_write(write), exempt_growth }

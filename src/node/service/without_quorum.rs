@@ -59,25 +59,25 @@ pub(crate) enum Overlap<'a> {
 impl WithoutQuorumTracker {
     /// Reads the last ops of the node's previous process from the log, because a node can restart during a partition.
     pub(crate) fn recover(own: NodeId, view: &View, disk: &DiskStorage) -> Self {
-        let mut history = Self::default();
+        let mut tracker = Self::default();
         let mut ops = Vec::new();
         for last in view.vector.entries_of(own) {
             let read = last_ops(last, RECOVERY_LIMIT.ops as u64, view, disk);
             match last.counter - read.len() as u64 {
-                0 => view.ancestry.parents(last.origin).iter().for_each(|parent| history.forgotten.raise(*parent)),
-                unread => history.forgotten.raise(last.origin.dot(unread)),
+                0 => view.ancestry.parents(last.origin).iter().for_each(|parent| tracker.forgotten.raise(*parent)),
+                unread => tracker.forgotten.raise(last.origin.dot(unread)),
             }
             ops.extend(read.into_iter().filter(|op| op.is_ordered));
         }
-        history.all = history.forgotten.clone();
-        ops.iter().for_each(|op| history.remember(op));
+        tracker.all = tracker.forgotten.clone();
+        ops.iter().for_each(|op| tracker.remember(op));
         if !ops.is_empty() {
             // Only learns whether the writes have merged. The previous process has reported their overlap.
             for op in view.vector.entries_of(NodeId::GROUP).flat_map(|last| last_ops(last, 1, view, disk)) {
-                history.compare(&op, &view.ancestry);
+                tracker.compare(&op, &view.ancestry);
             }
         }
-        history
+        tracker
     }
 
     /// Records a write apart. Returns whether it is the first of a partition, as far as the node knows.
@@ -172,30 +172,30 @@ mod tests {
 
     #[test]
     fn only_concurrent_writes_of_one_key_overlap() {
-        let mut history = WithoutQuorumTracker::default();
+        let mut tracker = WithoutQuorumTracker::default();
         let ancestry = Ancestry::new();
         let first = op(NodeId(2), 1, &[], [1]);
         let second = op(NodeId(2), 2, &[], [2]);
-        assert!(history.record(&first, WallMs(1)));
-        assert!(!history.record(&second, WallMs(2)));
+        assert!(tracker.record(&first, WallMs(1)));
+        assert!(!tracker.record(&second, WallMs(2)));
 
-        assert_eq!(history.compare(&op(NodeId::GROUP, 1, &[], [3]), &ancestry), Overlap::None);
+        assert_eq!(tracker.compare(&op(NodeId::GROUP, 1, &[], [3]), &ancestry), Overlap::None);
         let both = op(NodeId::GROUP, 2, &[&first], [1, 2]);
-        assert_eq!(history.compare(&both, &ancestry), Overlap::Keys(vec![&"2".into()]));
-        assert_eq!(history.compare(&op(NodeId::GROUP, 3, &[&second], [2]), &ancestry), Overlap::Merged(2));
+        assert_eq!(tracker.compare(&both, &ancestry), Overlap::Keys(vec![&"2".into()]));
+        assert_eq!(tracker.compare(&op(NodeId::GROUP, 3, &[&second], [2]), &ancestry), Overlap::Merged(2));
 
-        assert!(history.record(&op(NodeId(2), 3, &[], [4]), WallMs(3)));
-        assert_eq!(history.compare(&op(NodeId::GROUP, 4, &[&second], [2]), &ancestry), Overlap::None);
-        assert_eq!(history.compare(&op(NodeId(1), 1, &[], [2]), &ancestry), Overlap::Unknown);
+        assert!(tracker.record(&op(NodeId(2), 3, &[], [4]), WallMs(3)));
+        assert_eq!(tracker.compare(&op(NodeId::GROUP, 4, &[&second], [2]), &ancestry), Overlap::None);
+        assert_eq!(tracker.compare(&op(NodeId(1), 1, &[], [2]), &ancestry), Overlap::Unknown);
     }
 
     #[test]
     fn overlap_is_unknown_beyond_the_limit_of_keys() {
         let other = op(NodeId::GROUP, 1, &[], [0]);
         for (keys, overlap) in [(MAX_KEYS, Overlap::None), (MAX_KEYS + 1, Overlap::Unknown)] {
-            let mut history = WithoutQuorumTracker::default();
-            history.record(&op(NodeId(2), 1, &[], 1..=keys), WallMs(1));
-            assert_eq!(history.compare(&other, &Ancestry::new()), overlap);
+            let mut tracker = WithoutQuorumTracker::default();
+            tracker.record(&op(NodeId(2), 1, &[], 1..=keys), WallMs(1));
+            assert_eq!(tracker.compare(&other, &Ancestry::new()), overlap);
         }
     }
 }

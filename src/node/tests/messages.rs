@@ -120,9 +120,9 @@ async fn events_of_a_commit_keep_their_place_among_its_messages() {
 }
 
 #[tokio::test]
-async fn removals_are_silent() {
+async fn reaping_is_silent() {
     let (node, sink) = start_with_sink("EA");
-    let members = ReplicaOptions::new("test", NodeId(0), Vec::new()).removal_budgets.small.elements + 1;
+    let members = ReplicaOptions::new("test", NodeId(0), Vec::new()).delete_budgets.small.elements + 1;
     let add = |keys: &mut Keyspace, member: u64| keys.put_element("s", CollectionType::Set, &member.to_be_bytes(), b"");
     run(&node, |keys| (0..members).try_for_each(|member| add(keys, member).map(drop))).await;
     run(&node, |keys| keys.delete("s").map(drop)).await;

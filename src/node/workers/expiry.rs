@@ -12,7 +12,7 @@ use std::time::Duration;
 use causeway_consensus::{ConsensusGroup, Proposal};
 use causeway_protocol::replica::{Write, WriteError};
 use causeway_protocol::types::{
-    Change, DatabaseSet, DueGarbage, Key, KeyStates, Name, NameRange, RemovalHorizon, Unreadable,
+    Change, DatabaseSet, DueGarbage, Key, KeyStates, Name, NameRange, ReapHorizon, Unreadable,
 };
 use causeway_util::background::{Worker, WorkerState};
 use tokio::task::spawn_blocking;
@@ -39,7 +39,7 @@ const FORCED_PERCENT: u64 = 2;
 /// meanwhile, and writes would wait while the store deletes them all at the end.
 struct GarbageSearch {
     node: NodeHandle,
-    horizon: RemovalHorizon,
+    horizon: ReapHorizon,
     keys: VecDeque<Key>,
     /// Whether more keys may be due.
     is_full: bool,
@@ -96,8 +96,8 @@ impl Worker for ExpiryWorker {
     async fn work(&mut self) -> WorkerState {
         let node = &self.node;
         let mut has_more = false;
-        if node.view().removal_horizon.is_some_and(|horizon| horizon.is_forced) {
-            force_removals(node, &*self.observer).await;
+        if node.view().reap_horizon.is_some_and(|horizon| horizon.is_forced) {
+            force_reaping(node, &*self.observer).await;
         } else {
             has_more |= remove_expired(node, Databases::Unordered).await;
             if let Some(proposal) = node.ordering().group().and_then(ConsensusGroup::proposal) {
@@ -107,7 +107,7 @@ impl Worker for ExpiryWorker {
         if has_more {
             return WorkerState::Busy;
         }
-        if !node.peers_that_delay_removals(&node.view()).is_empty() {
+        if !node.peers_that_delay_reaping(&node.view()).is_empty() {
             // The finding needs the number of live keys, which a node without a Redis port does not count otherwise.
             let _ = node.key_counter().until_counted().await;
         }
@@ -115,7 +115,7 @@ impl Worker for ExpiryWorker {
     }
 }
 
-async fn force_removals(node: &NodeHandle, observer: &dyn Observer) {
+async fn force_reaping(node: &NodeHandle, observer: &dyn Observer) {
     let before = node.view();
     for _ in 0..=before.totals.keys * FORCED_PERCENT / 100 / MAX_KEYS as u64 {
         if !remove_expired(node, Databases::All).await {
@@ -154,7 +154,7 @@ async fn remove_expired(node: &NodeHandle, databases: Databases<'_>) -> bool {
     let is_full = search.is_full;
     let mut has_removed = false;
     while !search.keys.is_empty() {
-        if node.disk_reads().load_for_removal(search.keys.iter().take(MAX_KEYS).cloned().collect()).await.is_err() {
+        if node.disk_reads().load_for_delete(search.keys.iter().take(MAX_KEYS).cloned().collect()).await.is_err() {
             return false;
         }
         let found = spawn_blocking(move || search.next_changes().map(|changes| (search, changes))).await;
@@ -182,21 +182,21 @@ async fn remove(node: &NodeHandle, proposal: Option<&Proposal>, write: Write) ->
 
 fn begin_search(node: &NodeHandle, wanted: DatabaseSet, is_ordered: bool) -> Result<Option<GarbageSearch>, Unreadable> {
     let view = node.view();
-    let Some(horizon) = view.removal_horizon else {
+    let Some(horizon) = view.reap_horizon else {
         return Ok(None);
     };
     let snapshot = node.snapshot()?;
     let mut keys = Vec::new();
     let mut is_full = false;
     // Each range of the index has its own limit, so that ended sessions, which can't go yet, hold back no other keys.
-    for through in if is_ordered { view.all_due_removals() } else { view.due_removals(node.members().own) } {
-        let due = snapshot.removals(through, MAX_KEYS, &|key| wanted.has_key(key))?;
+    for through in if is_ordered { view.all_due_reap_times() } else { view.due_reap_times(node.members().own) } {
+        let due = snapshot.keys_to_reap(through, MAX_KEYS, &|key| wanted.has_key(key))?;
         is_full |= due.len() == MAX_KEYS;
         keys.extend(due);
     }
     if horizon.is_forced {
         let with_time =
-            |key: Key| Ok((snapshot.records().siblings_in_line(&key)?.summary().removal.map(|due| due.at), key));
+            |key: Key| Ok((snapshot.records().siblings_in_line(&key)?.summary().reap_time.map(|due| due.at), key));
         let mut timed = keys.into_iter().map(with_time).collect::<Result<Vec<_>, Unreadable>>()?;
         timed.sort_unstable();
         is_full |= timed.len() > MAX_KEYS;

@@ -17,7 +17,7 @@ use crate::causality::{Dot, Hlc, WallMs};
 use crate::replica::{MAX_IDEMPOTENCY_KEY_BYTES, Op, Publication, RequestRecord, TraceContext};
 pub use crate::types::MAX_KEY_BYTES;
 use crate::types::{
-    BulkRemoval, Cause, CreationDotChange, ElementEntry, End, Entry, Expiry, Invalidation, KeyCause, Message, Meta,
+    BulkDelete, Cause, CreationDotChange, ElementEntry, End, Entry, Expiry, Invalidation, KeyCause, Message, Meta,
     MinProtocol, Name, Value,
 };
 
@@ -84,7 +84,7 @@ struct EntryDto<'a> {
     #[b(6)]
     elements: Option<List<'a, ElementEntry>>,
     #[b(7)]
-    removals: Option<List<'a, BulkRemoval>>,
+    bulk_deletes: Option<List<'a, BulkDelete>>,
     #[n(8)]
     cause: Option<u8>,
     #[n(9)]
@@ -129,7 +129,7 @@ impl<C> Encode<C> for Entry {
             touches,
             meta,
             elements,
-            removals,
+            bulk_deletes,
             cause,
             invalidation,
             creation_dots,
@@ -140,15 +140,27 @@ impl<C> Encode<C> for Entry {
         let cause = cause.map(|cause| cause as u8);
         if let Some(creation_dots) = creation_dots {
             let scope = invalidation.map(|scope| scope as u8);
-            (key, value, replaces, expiry, touches, meta.as_deref(), elements, removals, cause, scope, &**creation_dots)
+            (
+                key,
+                value,
+                replaces,
+                expiry,
+                touches,
+                meta.as_deref(),
+                elements,
+                bulk_deletes,
+                cause,
+                scope,
+                &**creation_dots,
+            )
                 .encode(to, context)
         } else if let Some(scope) = invalidation {
-            (key, value, replaces, expiry, touches, meta.as_deref(), elements, removals, cause, *scope as u8)
+            (key, value, replaces, expiry, touches, meta.as_deref(), elements, bulk_deletes, cause, *scope as u8)
                 .encode(to, context)
         } else if cause.is_some() {
-            (key, value, replaces, expiry, touches, meta.as_deref(), elements, removals, cause).encode(to, context)
-        } else if !removals.is_empty() {
-            (key, value, replaces, expiry, touches, meta.as_deref(), elements, removals).encode(to, context)
+            (key, value, replaces, expiry, touches, meta.as_deref(), elements, bulk_deletes, cause).encode(to, context)
+        } else if !bulk_deletes.is_empty() {
+            (key, value, replaces, expiry, touches, meta.as_deref(), elements, bulk_deletes).encode(to, context)
         } else if meta.is_some() || !elements.is_empty() {
             (key, value, replaces, expiry, touches, meta.as_deref(), elements).encode(to, context)
         } else if expiry.is_some() {
@@ -169,7 +181,7 @@ impl<'b, C> Decode<'b, C> for Entry {
             touches,
             meta,
             elements,
-            removals,
+            bulk_deletes,
             cause,
             invalidation,
             creation_dots,
@@ -182,7 +194,7 @@ impl<'b, C> Decode<'b, C> for Entry {
         for element in elements.iter_mut().filter(|element| element.meta == meta) {
             element.meta.clone_from(&meta);
         }
-        let removals = removals.map(List::into_vec).unwrap_or_default();
+        let bulk_deletes = bulk_deletes.map(List::into_vec).unwrap_or_default();
         let known = |number| KeyCause::of_number(number).ok_or(decode::Error::message("a cause is unknown"));
         let cause = cause.map(known).transpose()?;
         let known = |number| Invalidation::of_number(number).ok_or(decode::Error::message("a mark is unknown"));
@@ -190,7 +202,19 @@ impl<'b, C> Decode<'b, C> for Entry {
         let replaces = replaces.into_vec();
         let creation_dots = creation_dots.and_then(CreationDotChange::boxed);
         let key = key.into();
-        Ok(Self { key, value, replaces, expiry, touches, meta, elements, removals, cause, invalidation, creation_dots })
+        Ok(Self {
+            key,
+            value,
+            replaces,
+            expiry,
+            touches,
+            meta,
+            elements,
+            bulk_deletes,
+            cause,
+            invalidation,
+            creation_dots,
+        })
     }
 }
 

@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
+use super::delete_scan::DeleteScan;
 use super::effect::{KeyUpdate, WriteError};
 use super::op::Op;
-use super::removal_scan::RemovalScan;
 use crate::causality::Ancestry;
 use crate::types::{
     CollectionType, ElementEntry, Entry, Key, KeyStates, KeySummary, RecordChange, Siblings, Unreadable, Value,
@@ -61,7 +61,7 @@ impl KeptBytes {
     }
 
     /// Fails if the members that the scan has found so far, and that may get another score, would exceed the limit.
-    pub(super) fn check(mut self, scan: &RemovalScan) -> Result<(), ApplyError> {
+    pub(super) fn check(mut self, scan: &DeleteScan) -> Result<(), ApplyError> {
         self.take(&scan.key, scan.rescored.len() * RECORD_BYTES)
     }
 }
@@ -87,7 +87,7 @@ pub struct KeyBefore {
     /// The record of each element that the entry names.
     pub(super) elements: Vec<Siblings>,
     /// The finished scan of each of the entry's bulk removals.
-    scans: Vec<RemovalScan>,
+    scans: Vec<DeleteScan>,
     /// The changes that the bulk removals make to the score index, except for the records that they hide.
     rescored: Vec<RecordChange>,
     /// The minimum number of old parts that an increment [packs](Siblings::pack) into a new archive; `None` turns packing off.
@@ -107,8 +107,8 @@ impl KeyBefore {
         kept: &mut KeptBytes,
     ) -> Result<Self, ApplyError> {
         let mut key = Self::read_named(entry, records, kept)?;
-        for removal in &entry.removals {
-            let mut scan = RemovalScan::new(&entry.key, removal, &Arc::new(ancestry.clone()));
+        for delete in &entry.bulk_deletes {
+            let mut scan = DeleteScan::new(&entry.key, delete, &Arc::new(ancestry.clone()));
             scan.advance(records, &mut { usize::MAX })?;
             key.add_scan(scan, records, kept)?;
         }
@@ -131,7 +131,7 @@ impl KeyBefore {
     /// Adds the finished scan of one of the entry's bulk removals.
     pub(super) fn add_scan(
         &mut self,
-        scan: RemovalScan,
+        scan: DeleteScan,
         records: &dyn KeyStates,
         kept: &mut KeptBytes,
     ) -> Result<(), ApplyError> {
@@ -148,14 +148,14 @@ impl KeyBefore {
     /// Applies the entry of an op that has this position in the log: first its bulk removals, then the rest.
     pub fn apply(self, op: &Op, position: u64, entry: &Entry) -> KeyUpdate {
         let Self { summary, mut siblings, elements: stored, scans, rescored: mut changes, least_packed } = self;
-        debug_assert_eq!(scans.len(), entry.removals.len());
+        debug_assert_eq!(scans.len(), entry.bulk_deletes.len());
         let mut records = stored.clone();
-        let mut removals = Vec::new();
+        let mut bulk_deletes = Vec::new();
         for mut scan in scans {
             for (element, record) in entry.elements.iter().zip(&mut records) {
                 *record = scan.apply_to_named(&element.name, std::mem::take(record));
             }
-            removals.push(scan.finish(&mut siblings.element_counts));
+            bulk_deletes.push(scan.finish(&mut siblings.element_counts));
         }
         siblings.apply_entry(op.dot, op.hlc, position, entry, &mut records);
         if let Some(least) = least_packed {
@@ -168,7 +168,8 @@ impl KeyBefore {
                 continue;
             }
             if name.kind() == CollectionType::SortedSet {
-                let indexed = removals.iter().fold(before.clone(), |record, removal| removal.mask.apply(name, record));
+                let indexed =
+                    bulk_deletes.iter().fold(before.clone(), |record, delete| delete.mask.apply(name, record));
                 changes.extend(score_index_diff(name, &indexed, &after));
             }
             changes.push(RecordChange { name: name.clone(), before, after });
@@ -178,7 +179,7 @@ impl KeyBefore {
             before: summary,
             after: siblings.summary(),
             siblings,
-            removals,
+            bulk_deletes,
             elements: changes,
             sum: None,
             ending: None,

@@ -60,11 +60,11 @@ impl Replica {
         let Some(WithoutClusterId { restored_ops, .. }) = &peer.without_cluster_id else { return true };
         // A loading node may have only the writes of its own clients. The peer is then its best source, unless another one has the data.
         let is_source = |other: &PeerState| other.node != peer.node && !other.is_loading && other.cluster_id.is_some();
-        let has_history = match self.own_state.is_loading {
+        let has_ops = match self.own_state.is_loading {
             true => self.links.answering_peer_states().any(is_source),
             false => !self.log.staged().vector.is_empty(),
         };
-        !has_history || restored_ops.is_empty() || restored_ops.iter().any(|dot| self.log.has_staged(*dot))
+        !has_ops || restored_ops.is_empty() || restored_ops.iter().any(|dot| self.log.has_staged(*dot))
     }
 
     pub(super) fn check_cluster_of_push(&mut self, sender: &PeerState) -> Result<(), Rejection> {

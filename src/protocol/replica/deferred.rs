@@ -1,6 +1,6 @@
 //! Work that would hold up other writes, or take too much memory, if the replica did it at once.
 //!
-//! A peer's op, or a write with a context, waits here while its bulk removals are [scanned](super::removal_scan). Each
+//! A peer's op, or a write with a context, waits here while its bulk removals are [scanned](super::delete_scan). Each
 //! [`Input::Resume`](super::Input) reads one slice, or stages one slice of the ops that waited in the delivery buffer.
 //! An op also waits while the staged ones [keep](super::apply) too much in
 //! memory. If one op alone keeps too much, the node asks for a peer's state, which it merges record by record.
@@ -11,9 +11,9 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::apply::{ApplyError, KeptBytes, OpBefore};
+use super::delete_scan::DeleteScan;
 use super::delivery::ReceivedOp;
 use super::effect::{KeyUpdate, RequestId, Write};
-use super::removal_scan::RemovalScan;
 use super::{KeyStates, ReplicaOptions};
 use crate::causality::{Ancestry, Dot, NodeId};
 use crate::types::Entry;
@@ -25,7 +25,7 @@ pub(super) enum DeferredTask {
 }
 
 /// The scans of one op, in the order of its bulk removals.
-pub(super) type Scans = Vec<RemovalScan>;
+pub(super) type Scans = Vec<DeleteScan>;
 
 #[derive(Debug, Default)]
 pub(super) struct DeferredWork {
@@ -62,7 +62,7 @@ impl DeferredWork {
         self.oversized.contains(&dot) || self.tasks.iter().any(is_waiting)
     }
 
-    fn scans(&mut self) -> impl Iterator<Item = &mut RemovalScan> {
+    fn scans(&mut self) -> impl Iterator<Item = &mut DeleteScan> {
         self.tasks.iter_mut().flat_map(|(_, scans)| scans)
     }
 
@@ -75,7 +75,7 @@ impl DeferredWork {
     /// Forgets all findings, because the records were replaced.
     pub(super) fn restart(&mut self) {
         self.oversized.clear();
-        self.scans().for_each(RemovalScan::restart);
+        self.scans().for_each(DeleteScan::restart);
     }
 }
 
@@ -85,10 +85,10 @@ pub(super) fn scans_for(entries: &[Entry], mut earlier: Scans, ancestry: &Arc<An
     // Usually the next one is then the last.
     earlier.reverse();
     for entry in entries {
-        for removal in &entry.removals {
-            scans.push(match earlier.iter().rposition(|scan| scan.key == entry.key && scan.mask.removal == *removal) {
+        for delete in &entry.bulk_deletes {
+            scans.push(match earlier.iter().rposition(|scan| scan.key == entry.key && scan.mask.delete == *delete) {
                 Some(place) => earlier.remove(place),
-                None => RemovalScan::new(&entry.key, removal, ancestry),
+                None => DeleteScan::new(&entry.key, delete, ancestry),
             });
         }
     }
@@ -139,7 +139,7 @@ pub(super) fn add_scans(
 ) -> Result<(), ApplyError> {
     let mut scans = scans.into_iter();
     for (entry, key) in entries.iter().zip(&mut before.keys) {
-        for scan in scans.by_ref().take(entry.removals.len()) {
+        for scan in scans.by_ref().take(entry.bulk_deletes.len()) {
             key.add_scan(scan, records, &mut before.kept)?;
         }
     }

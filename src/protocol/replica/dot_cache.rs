@@ -20,7 +20,7 @@ const SHARD_BYTES: usize = 4_096 * (size_of::<CachedDot>() + 1);
 /// The summary of all cached keys.
 const PLAIN: KeySummary = KeySummary {
     values: 1,
-    removal: None,
+    reap_time: None,
     has_large_value: false,
     has_new_forms: false,
     shown_until: Some(Expiry::UNSET.at),

@@ -18,8 +18,8 @@ use super::sessions::KeyEnding;
 use super::two_primaries::TwoPrimaries;
 use crate::causality::{Ancestry, CausalContext, Dot, Hlc, NodeId, Origin, VersionVector, WallMs};
 use crate::types::{
-    Change, ChangeError, DatabaseSet, Entry, Key, KeySummary, Message, NameRange, Number, RecordChange, RemovalHorizon,
-    RemovalMask, Siblings, StableOps,
+    Change, ChangeError, DatabaseSet, DeleteMask, Entry, Key, KeySummary, Message, NameRange, Number, ReapHorizon,
+    RecordChange, Siblings, StableOps,
 };
 
 /// Milliseconds since the process started; never goes back. The code around the replica supplies it.
@@ -162,7 +162,7 @@ pub enum Effect {
     DuplicateDelivery { key: Key },
     /// A write of a peer has revealed a [lost update](super::statistics). Reported each time.
     LostUpdate { key: Key },
-    /// This node has removed more incremented elements of a key than one op can [give resets](crate::types::RemovalBudgets).
+    /// This node has removed more incremented elements of a key than one op can [give resets](crate::types::DeleteBudgets).
     ResetsLeftOut { key: Key },
 }
 
@@ -355,7 +355,7 @@ pub struct KeyUpdate {
     /// The siblings after the op. Empty: the key is deleted.
     pub siblings: Siblings,
     /// The entry's bulk removals. From now on, the store must apply their masks to the key's records.
-    pub removals: Vec<AppliedRemoval>,
+    pub bulk_deletes: Vec<AppliedDelete>,
     /// The changed records of elements and of the score index. Of two changes of a record, the later one counts.
     pub elements: Vec<RecordChange>,
     /// After an add, a delete or a reset, the sum that this node shows, if any. It depends on the order of arrival, so the log keeps
@@ -367,15 +367,15 @@ pub struct KeyUpdate {
 
 /// A bulk removal, with the ranges of this node's records that it affects.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AppliedRemoval {
-    pub mask: Arc<RemovalMask>,
+pub struct AppliedDelete {
+    pub mask: Arc<DeleteMask>,
     /// The mask changes no record outside of these ranges.
     pub extents: Vec<NameRange>,
     /// The gaps that the removal has left, in ascending order.
     pub gaps: Vec<Gap>,
 }
 
-impl AppliedRemoval {
+impl AppliedDelete {
     /// Returns the subranges of `range` that lie outside of the gaps, in ascending order.
     pub(super) fn outside_gaps(&self, range: NameRange) -> Vec<NameRange> {
         let mut subranges = vec![range];
@@ -566,8 +566,8 @@ pub struct View {
     pub time: ClusterTime,
     /// `None` if it is unknown.
     pub horizon: Option<Horizon>,
-    /// `None` if this node must not [remove](super::removal) anything.
-    pub removal_horizon: Option<RemovalHorizon>,
+    /// `None` if this node must not [remove](super::reaping) anything.
+    pub reap_horizon: Option<ReapHorizon>,
     /// See [`ReplicaOptions::expiry_wait_ms`](super::ReplicaOptions::expiry_wait_ms).
     pub expiry_wait_ms: u64,
     /// Whether the node is [loading](super::loading). The shell stores the end of that.

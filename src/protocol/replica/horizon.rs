@@ -15,7 +15,7 @@
 //!
 //! - What must be done in time, such as an eviction, waits only while the peer may still send ([`PeerFlow`], [`View::present`]).
 //!   If the backlog after a start breaks off, the node knows that its state is old, and waits some minutes more.
-//! - What can lose acknowledged writes waits for all members ([`removal`](super::removal)).
+//! - What can lose acknowledged writes waits for all members ([`reaping`](super::reaping)).
 
 use super::Replica;
 use super::effect::{MonoMs, OpRange, View};

@@ -31,7 +31,7 @@ fn takes_from(head: &Sibling, update: &KeyUpdate) -> bool {
         let is_taken = |value: &Sibling| value.meta().since == head.meta().since && after.get(value.dot).is_none();
         !name.is_by_score() && before.values().any(is_taken)
     };
-    update.elements.iter().any(takes) || update.removals.iter().any(|removal| !removal.extents.is_empty())
+    update.elements.iter().any(takes) || update.bulk_deletes.iter().any(|delete| !delete.extents.is_empty())
 }
 
 /// Whether the key has only the elements that the op has written, and concurrent ops have written the same values to all of them.

@@ -55,7 +55,7 @@
 //!
 //! An op carries the moment at which its values expire, in *cluster time* ([`cluster_clock`]). Applying an op never
 //! depends on a clock, so nodes with the same ops store the same siblings. Readers hide expired siblings, and a later
-//! delete removes them ([`removal`]), but not while the node may be behind ([`horizon`]). The module
+//! delete removes them ([`reaping`]), but not while the node may be behind ([`horizon`]). The module
 //! [`types`](crate::types) says what values mean.
 //!
 //! # Messages
@@ -109,6 +109,7 @@ mod caches;
 mod cluster_clock;
 mod cluster_id;
 mod deferred;
+mod delete_scan;
 mod delivery;
 mod dot_cache;
 mod duplicate_deliveries;
@@ -131,9 +132,8 @@ mod peer_progress;
 mod preload;
 mod preparation;
 mod protocol;
+mod reaping;
 mod receive;
-mod removal;
-mod removal_scan;
 mod sessions;
 mod staged_keys;
 mod staging;
@@ -157,9 +157,9 @@ use delivery::DeliveryBuffer;
 use duplicate_ids::DuplicateIds;
 pub use duplicate_ids::PROOF_MS;
 pub use effect::{
-    AcceptedWrite, Append, AppliedRemoval, Checkpoint, Effect, Gap, IdempotentRequest, Input, InstalledState,
-    KeyUpdate, LinkId, LinkView, MonoMs, Now, OpRange, PeerChange, Recovered, Replaces, RequestId, SendOrder, Totals,
-    View, Visible, Write, WriteError, WriteResults,
+    AcceptedWrite, Append, AppliedDelete, Checkpoint, Effect, Gap, IdempotentRequest, Input, InstalledState, KeyUpdate,
+    LinkId, LinkView, MonoMs, Now, OpRange, PeerChange, Recovered, Replaces, RequestId, SendOrder, Totals, View,
+    Visible, Write, WriteError, WriteResults,
 };
 pub use horizon::{Horizon, PeerContact, PeerFlow, SILENCE_MS};
 use idempotency::IdempotencyCache;
@@ -175,9 +175,9 @@ pub use overlay::{StagedRecords, StagedState};
 use own_ops::OwnOps;
 use own_state::OwnState;
 pub use protocol::{COMMON_OP_BYTES, Protocol};
+pub use reaping::DiskShortage;
+use reaping::ReapState;
 use receive::PendingAnswer;
-pub use removal::DiskShortage;
-use removal::RemovalState;
 pub use sessions::KeyEnding;
 use staged_keys::StagedKeys;
 pub use state_transfer::{IncomingState, InvalidState, LEAP, StateMerge, TransferredState};
@@ -188,7 +188,7 @@ pub use window::{BEAT_MS, HURRY_MS, MAX_IN_FLIGHT};
 
 use crate::causality::{Dot, Incarnation, MAX_INCARNATIONS, NodeId, WallMs};
 pub use crate::types::{DatabaseSet, KeyStates, RecordChange, Unreadable};
-use crate::types::{Key, PeerKnowledge, RemovalBudgets};
+use crate::types::{DeleteBudgets, Key, PeerKnowledge};
 
 /// [`Replica::due`] rounds most times up to a multiple of this, so that one tick serves everything that is due at about
 /// the same time.
@@ -210,12 +210,12 @@ pub struct ReplicaOptions {
     pub agreed_removals: AgreedRemovals,
     /// The most siblings of a key. A write with a context is refused if it would add one more.
     pub max_siblings: usize,
-    pub removal_budgets: RemovalBudgets,
+    pub delete_budgets: DeleteBudgets,
     /// The most elements that the op for a list's trim names one by one. A trim of more elements becomes a bulk removal.
     pub max_trimmed_elements: u64,
     /// The least number of parts in an [archive](crate::types::PackedShards); at least 2.
     pub min_packed_shards: usize,
-    /// How many records the [scan](removal_scan) of a bulk removal reads before other inputs get their turn.
+    /// How many records the [scan](delete_scan) of a bulk removal reads before other inputs get their turn.
     pub scan_slice_records: usize,
     /// The memory for the values that one op [keeps](apply). All staged ops together take at most twice as much.
     pub max_kept_bytes: usize,
@@ -247,7 +247,7 @@ pub struct ReplicaOptions {
     pub sessions: DatabaseSet,
     /// For each peer, its [`LinkView::sessions`] before this start. Items may be missing at the end.
     pub sessions_of_peers: Vec<DatabaseSet>,
-    /// How long expired values wait for a member on a low disk. See [`removal`].
+    /// How long expired values wait for a member on a low disk. See [`reaping`].
     pub expiry_wait_ms: u64,
     /// Whether the node was [`loading`] when it stopped, or has just created its store.
     pub is_loading: bool,
@@ -267,7 +267,7 @@ impl ReplicaOptions {
             removed: BTreeSet::new(),
             agreed_removals: AgreedRemovals::default(),
             max_siblings: 64,
-            removal_budgets: RemovalBudgets::default(),
+            delete_budgets: DeleteBudgets::default(),
             max_trimmed_elements: 1_024,
             min_packed_shards: 4,
             scan_slice_records: 1_024,
@@ -322,7 +322,7 @@ pub struct Replica {
     answers: VecDeque<PendingAnswer>,
     own_state: OwnState,
     links: Links,
-    removal: RemovalState,
+    reaping: ReapState,
     unknown_members: UnknownMembers,
     agreed_removals: AgreedRemovals,
     duplicate_ids: DuplicateIds,
@@ -351,7 +351,7 @@ impl Replica {
             stale_keys: BTreeSet::new(),
             answers: VecDeque::new(),
             links: Links::new(options.clone()),
-            removal: RemovalState::new(&options, position),
+            reaping: ReapState::new(&options, position),
             unknown_members: UnknownMembers::default(),
             agreed_removals: AgreedRemovals::at_start(&options),
             duplicate_ids: DuplicateIds::new(options.node, seed.boot),
@@ -449,7 +449,7 @@ impl Replica {
         let duplicate_ms = answer.duplicate_ms;
         let sent = self.links.answered(self.now, link, carried, answer, &self.log, effects);
         self.cluster_clock.read_answer(link, times, sent, self.now.mono);
-        self.advance_removals();
+        self.advance_reaping();
         self.agreed_removals.refusing_peers.remove(&link);
         self.agreed_removals.count_peers(&self.options, &self.links);
         if let Some(age_ms) = duplicate_ms {
@@ -523,7 +523,7 @@ impl Replica {
             agreed_removals: self.agreed_removals.clone(),
             time: self.cluster_clock.time(),
             horizon: self.horizon(),
-            removal_horizon: self.removal_horizon(),
+            reap_horizon: self.reap_horizon(),
             expiry_wait_ms: self.options.expiry_wait_ms,
             is_loading: self.own_state.is_loading,
             cluster_id: self.own_state.cluster_id,

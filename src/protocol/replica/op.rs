@@ -99,7 +99,7 @@ impl Op {
         let removes_elements = |entry: &Entry| {
             matches!(entry.value, Some(Value::Head(_)))
                 && entry.changes_elements()
-                && entry.elements.iter().all(ElementEntry::is_removal)
+                && entry.elements.iter().all(ElementEntry::is_delete)
         };
         let touches = |entry: &Entry| entry.value.as_ref().is_none_or(Value::is_renewal);
         self.entries.iter().filter(move |entry| !(entry.is_delete() || touches(entry) || removes_elements(entry)))
@@ -112,7 +112,7 @@ impl Op {
 
     /// Whether the op deletes a key or an element, whatever else it does.
     pub fn removes(&self) -> bool {
-        let removes = |entry: &Entry| entry.is_delete() || entry.elements.iter().any(ElementEntry::is_removal);
+        let removes = |entry: &Entry| entry.is_delete() || entry.elements.iter().any(ElementEntry::is_delete);
         self.entries.iter().any(removes)
     }
 

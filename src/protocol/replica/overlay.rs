@@ -10,7 +10,7 @@ use std::sync::Arc;
 use indexmap::IndexMap;
 use siphasher::sip::SipHasher13;
 
-use super::effect::{AppliedRemoval, KeyUpdate};
+use super::effect::{AppliedDelete, KeyUpdate};
 use crate::causality::{Dot, NodeId, WallMs};
 use crate::types::{
     BlockCounts, CollectionType, DatabaseSet, ElementRecords, Key, KeyStates, Name, NameRange, OpSettings,
@@ -31,7 +31,7 @@ struct StagedKey {
     /// The counts of the stored and staged elements, if they were read since the last commit.
     counts: RefCell<Option<Arc<BlockCounts>>>,
     /// The staged bulk removals, with their log positions. The other fields reflect them already, but the store may not.
-    removals: Vec<(u64, AppliedRemoval)>,
+    bulk_deletes: Vec<(u64, AppliedDelete)>,
 }
 
 impl StagedKey {
@@ -41,7 +41,7 @@ impl StagedKey {
 
     /// Returns what the staged removals leave of a stored record.
     fn masked(&self, name: &Name, stored: Siblings) -> Siblings {
-        self.removals.iter().fold(stored, |record, (_, removal)| removal.mask.apply(name, record))
+        self.bulk_deletes.iter().fold(stored, |record, (_, delete)| delete.mask.apply(name, record))
     }
 
     fn all_masked<'a>(&'a self, stored: ElementRecords<'a>) -> ElementRecords<'a> {
@@ -54,12 +54,12 @@ impl StagedKey {
 
     /// Reads a range of the store. Skips the gaps of the staged removals, so that no walk passes over the removed records.
     fn read<'a>(&'a self, stored: &'a dyn KeyStates, key: &str, range: &NameRange) -> ElementRecords<'a> {
-        if self.removals.is_empty() {
+        if self.bulk_deletes.is_empty() {
             return stored.elements(key, range);
         }
         let mut subranges = vec![range.clone()];
-        for (_, removal) in self.removals.iter().filter(|_| !range.has_tombstones) {
-            subranges = subranges.into_iter().flat_map(|subrange| removal.outside_gaps(subrange)).collect();
+        for (_, delete) in self.bulk_deletes.iter().filter(|_| !range.has_tombstones) {
+            subranges = subranges.into_iter().flat_map(|subrange| delete.outside_gaps(subrange)).collect();
         }
         if range.is_reverse {
             subranges.reverse();
@@ -131,13 +131,13 @@ impl Overlay {
         let staged = self.0.entry(update.key.clone()).or_default();
         staged.position = position;
         staged.siblings = update.siblings.clone();
-        for removal in &update.removals {
+        for delete in &update.bulk_deletes {
             for (name, (_, record)) in &mut staged.elements {
-                *record = removal.mask.apply(name, std::mem::take(record));
+                *record = delete.mask.apply(name, std::mem::take(record));
             }
             staged.windows.get_mut().clear();
             staged.counts.take();
-            staged.removals.push((position, removal.clone()));
+            staged.bulk_deletes.push((position, delete.clone()));
         }
         for RecordChange { name, before, after } in &update.elements {
             if let Some(counts) = staged.counts.get_mut() {
@@ -166,7 +166,7 @@ impl Overlay {
         self.0.retain(|_, staged| {
             if staged.position > through {
                 staged.elements.retain(|_, (last, _)| *last > through);
-                staged.removals.retain(|(position, _)| *position > through);
+                staged.bulk_deletes.retain(|(position, _)| *position > through);
                 // Read the block counts from the store again after each commit, because only the store splits the blocks that grow.
                 staged.counts.take();
             }
@@ -265,7 +265,7 @@ impl KeyStates for StagedRecords<'_> {
     }
 
     fn cursor(&self, key: &str, range: &NameRange) -> Option<Box<dyn RecordCursor + '_>> {
-        let differs = |staged: &StagedKey| !staged.removals.is_empty() || staged.select(range).next().is_some();
+        let differs = |staged: &StagedKey| !staged.bulk_deletes.is_empty() || staged.select(range).next().is_some();
         if self.overlay.0.get(key).is_some_and(differs) { None } else { self.stored.cursor(key, range) }
     }
 
@@ -276,7 +276,7 @@ impl KeyStates for StagedRecords<'_> {
     }
 
     fn mask_count(&self, key: &str) -> usize {
-        self.stored.mask_count(key) + self.overlay.0.get(key).map_or(0, |staged| staged.removals.len())
+        self.stored.mask_count(key) + self.overlay.0.get(key).map_or(0, |staged| staged.bulk_deletes.len())
     }
 
     fn block_counts(&self, key: &str, kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable> {
@@ -285,7 +285,7 @@ impl KeyStates for StagedRecords<'_> {
             return Ok(Some(known.clone()));
         }
         let Some(mut counts) = self.stored.block_counts(key, kind)?.map(Arc::unwrap_or_clone) else { return Ok(None) };
-        for extent in staged.removals.iter().flat_map(|(_, removal)| &removal.extents) {
+        for extent in staged.bulk_deletes.iter().flat_map(|(_, delete)| &delete.extents) {
             counts.forget(extent);
         }
         // The store's counts may include some of the staged ops already. So correct them by comparing each staged

@@ -11,7 +11,7 @@ use super::effect::Now;
 use super::log::LogState;
 use super::message::{Echo, PeerState};
 use super::own_ops::OwnOps;
-use super::removal::DiskShortage;
+use super::reaping::DiskShortage;
 use crate::causality::NodeId;
 use crate::types::DatabaseSet;
 

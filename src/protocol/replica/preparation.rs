@@ -10,7 +10,7 @@ use super::own_ops::OwnOps;
 use super::staged_keys::{SiblingDots, StagedKeys};
 use super::{KeyStates, Replica, Unreadable};
 use crate::types::{
-    Change, ClientKnowledge, Entry, EntryWriter, Key, Message, PreparedEntry, RemovalNotes, SessionWrite, Siblings,
+    Change, ClientKnowledge, DeleteNotes, Entry, EntryWriter, Key, Message, PreparedEntry, SessionWrite, Siblings,
 };
 
 /// The entries of an op that is not staged yet.
@@ -18,11 +18,11 @@ pub(super) struct PreparedWrite {
     pub(super) entries: Vec<Entry>,
     pub(super) before: OpBefore,
     /// The notes on the bulk removals of each key that has any.
-    pub(super) notes: BTreeMap<Key, RemovalNotes>,
+    pub(super) notes: BTreeMap<Key, DeleteNotes>,
     /// The new sum for each entry that adds.
     pub(super) sums: Vec<i128>,
     /// How many entries remove expired values.
-    pub(super) removals: u64,
+    pub(super) reaped_keys: u64,
 }
 
 /// The state on which a write is prepared.
@@ -77,7 +77,7 @@ impl Preparation<'_> {
     ) -> Result<Option<PreparedWrite>, ApplyError> {
         *scans = scans_for(&prepared.entries, std::mem::take(scans), self.log.ancestry());
         for scan in scans.iter_mut() {
-            if let Some(RemovalNotes { spared: Some(count), .. }) = prepared.notes.get(&scan.key) {
+            if let Some(DeleteNotes { spared: Some(count), .. }) = prepared.notes.get(&scan.key) {
                 scan.skip_own_trim(count, &self.keys.over(self.states))?;
             }
         }
@@ -108,14 +108,14 @@ impl Preparation<'_> {
             ),
             records: &self.keys.over(self.states),
             seen: ClientKnowledge { context, held: &self.log.staged().vector, ancestry: self.log.ancestry() },
-            budgets: self.replica.options.removal_budgets,
+            budgets: self.replica.options.delete_budgets,
         };
         let mut prepared = PreparedWrite {
             entries: Vec::with_capacity(changes.len()),
             before: OpBefore::new(changes.len(), self.replica.options.max_kept_bytes),
             notes: BTreeMap::new(),
             sums: Vec::new(),
-            removals: 0,
+            reaped_keys: 0,
         };
         self.base.unwrap_or(self.keys).prefetch(changes.iter().map(|(key, _)| key));
         let mut known_siblings = write.known_siblings.iter().peekable();
@@ -125,11 +125,11 @@ impl Preparation<'_> {
             let session = SessionWrite { is_listed: self.replica.options.sessions.has_key(&key), marks };
             let (change, invalidation) = change.without_invalidation();
             let (change, cause) = change.without_cause();
-            let is_removal = matches!(change, Change::RemoveExpired(_));
+            let is_delete = matches!(change, Change::RemoveExpired(_));
             let Some((entry, before)) = self.entry(&mut writer, key, known, change, session, &mut prepared)? else {
                 continue;
             };
-            prepared.removals += u64::from(is_removal && before.summary.values > 0 && !entry.replaces.is_empty());
+            prepared.reaped_keys += u64::from(is_delete && before.summary.values > 0 && !entry.replaces.is_empty());
             prepared.entries.push(Entry { cause: cause.or(entry.cause), invalidation, ..entry });
             prepared.before.keys.push(before);
         }
@@ -175,7 +175,7 @@ impl Preparation<'_> {
         let prepared = writer.entry(key, change, session, &siblings, self.replica)?;
         Ok(prepared.map(|PreparedEntry { entry, elements, notes, sum }| {
             write.sums.extend(sum);
-            if !entry.removals.is_empty() {
+            if !entry.bulk_deletes.is_empty() {
                 write.notes.insert(entry.key.clone(), notes);
             }
             (entry, KeyBefore::new(siblings.summary(), siblings, elements))

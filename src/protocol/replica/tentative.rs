@@ -86,9 +86,9 @@ impl<'a> TentativeEntry<'a> {
         let states = &replica.keys.over(*stored);
         let preparation = Preparation { replica, log, own: &writer.own, keys, base: Some(&replica.keys), states };
         let prepared = preparation.prepare(std::mem::take(&mut write.entries), &write, &mut Scans::new())?;
-        let PreparedWrite { entries, before, notes, removals, .. } =
+        let PreparedWrite { entries, before, notes, reaped_keys, .. } =
             prepared.expect("only a write with a context waits");
-        replica.statistics.expired_keys += removals;
+        replica.statistics.expired_keys += reaped_keys;
 
         let (dot, parents) = writer.own.next_dot(log, &mut writer.random);
         writer.own.depend_on_all(log);

@@ -47,11 +47,11 @@ impl Replica {
     ) {
         let Write { entries: changes, replaces, trace, once, messages, is_ordered, may_skip_sync, known_siblings: _ } =
             write;
-        let PreparedWrite { entries, before, notes, sums, removals } = prepared;
+        let PreparedWrite { entries, before, notes, sums, reaped_keys } = prepared;
         for (key, _) in notes.into_iter().filter(|(_, notes)| notes.lacks_resets) {
             effects.push(Effect::ResetsLeftOut { key });
         }
-        self.statistics.expired_keys += removals;
+        self.statistics.expired_keys += reaped_keys;
         let (dot, parents) = self.own.next_dot(&self.log, &mut self.random);
         if is_ordered {
             debug_assert!(once.is_none(), "an ordered write has no idempotency key");

@@ -52,7 +52,7 @@ impl Entry {
             return V7;
         }
         let mut needed = of_sibling(self.value.as_ref(), self.meta.as_deref()).max(of_expiry(self.expiry));
-        if !self.removals.is_empty() || self.cause.is_some() {
+        if !self.bulk_deletes.is_empty() || self.cause.is_some() {
             needed = needed.max(V5);
         }
         for element in &self.elements {

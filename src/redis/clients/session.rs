@@ -100,7 +100,7 @@ pub(crate) enum UnfinishedCommand {
     Flushed,
     /// A removal of elements that takes several ops. Holds the remaining spans, and the number of elements removed so
     /// far.
-    Removal(Arc<[Span]>, u64),
+    Delete(Arc<[Span]>, u64),
     /// A command for a consumer group that takes several ops. Holds the number of pending entries removed so far.
     GroupChange(usize),
     Pop(Arc<BlockedPop>),
@@ -151,8 +151,8 @@ impl ClientSession {
 
     /// Whether a command has written some of its ops, and has more to write.
     pub(crate) fn is_partly_written(&self) -> bool {
-        use UnfinishedCommand::{Flush, Flushed, GroupChange, Removal};
-        matches!(self.unfinished, Some(Flush(_) | Flushed | Removal(..) | GroupChange(_)))
+        use UnfinishedCommand::{Delete, Flush, Flushed, GroupChange};
+        matches!(self.unfinished, Some(Flush(_) | Flushed | Delete(..) | GroupChange(_)))
     }
 
     /// Whether the connection must recognize its own writes by their dot, as tracking with `NOLOOP` does.

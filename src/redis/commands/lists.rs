@@ -7,7 +7,7 @@ use causeway_protocol::types::{Element, End, Span};
 
 use super::Call;
 use super::blocking::{self, take_first};
-use super::ranked::{self, RangeRemoval, Ranks, take_end};
+use super::ranked::{self, RangeDelete, Ranks, take_end};
 use crate::error::{NO_SUCH_KEY, Result, SYNTAX, error, wrong_arity};
 use crate::wire::element_list::{Columns, ELEMENT_BYTES, Grouping};
 use crate::wire::reply::{OK, Reply};
@@ -148,8 +148,8 @@ pub(super) fn lrem(call: &mut Call) -> Result<Reply> {
     let count = call.integer()?;
     let value = call.bytes()?;
     let most = if count == 0 { u64::MAX } else { count.unsigned_abs() };
-    let removal = RangeRemoval { kind: List, from: end_of_sign(count), most, value: Some(value), cause: None };
-    Ok(removal.of_span(call, &key, Span::all(List))?.cast_signed().into())
+    let delete = RangeDelete { kind: List, from: end_of_sign(count), most, value: Some(value), cause: None };
+    Ok(delete.of_span(call, &key, Span::all(List))?.cast_signed().into())
 }
 
 pub(super) fn ltrim(call: &mut Call) -> Result<Reply> {
@@ -165,5 +165,5 @@ pub(super) fn ltrim(call: &mut Call) -> Result<Reply> {
         let kept = ranks.within(length);
         [0..kept.start, kept.end..length]
     };
-    RangeRemoval::trim(List).of_ranks(call, &key, outside).map(|_| OK)
+    RangeDelete::trim(List).of_ranks(call, &key, outside).map(|_| OK)
 }

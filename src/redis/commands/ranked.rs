@@ -17,7 +17,7 @@ use crate::wire::element_list::{Columns, ElementList, Grouping};
 use crate::wire::reply::Reply;
 
 /// The approximate bytes that the removal of an element adds to an op, in addition to the element's name.
-const REMOVAL_BYTES: usize = 64;
+const DELETE_BYTES: usize = 64;
 /// The most resets in one op of a removal. Removing a member writes one reset for each origin that has incremented its score, and
 /// the resets must fit into a push together with the names.
 const MAX_RESETS: usize = 300_000;
@@ -121,7 +121,7 @@ pub(super) fn pop_many(call: &mut Call, kind: CollectionType, waits: bool) -> Re
 
 /// Describes which elements a command removes. One call removes as many elements as fit one op. If more remain, the call saves
 /// its progress in the session, and the command runs again. The methods return how many elements the command has removed so far.
-pub(super) struct RangeRemoval<'a> {
+pub(super) struct RangeDelete<'a> {
     pub(super) kind: CollectionType,
     pub(super) from: End,
     pub(super) most: u64,
@@ -131,12 +131,12 @@ pub(super) struct RangeRemoval<'a> {
 }
 
 /// The names for one op of a removal.
-struct RemovalBatch {
+struct RangeDeleteBatch {
     names: Vec<CompactBytes>,
     is_last: bool,
 }
 
-impl RangeRemoval<'_> {
+impl RangeDelete<'_> {
     pub(super) fn trim(kind: CollectionType) -> Self {
         Self { kind, from: End::First, most: u64::MAX, value: None, cause: Some(Cause::Trim) }
     }
@@ -182,12 +182,19 @@ impl RangeRemoval<'_> {
         self.remove(call, key, batch, spans, earlier)
     }
 
-    fn remove(&self, call: &mut Call, key: &str, batch: RemovalBatch, spans: Arc<[Span]>, earlier: u64) -> Result<u64> {
+    fn remove(
+        &self,
+        call: &mut Call,
+        key: &str,
+        batch: RangeDeleteBatch,
+        spans: Arc<[Span]>,
+        earlier: u64,
+    ) -> Result<u64> {
         for name in &batch.names {
             call.keys.remove_element_for(self.cause, key, self.kind, name)?;
         }
         let removed = earlier + batch.names.len() as u64;
-        call.session.unfinished = (!batch.is_last).then_some(UnfinishedCommand::Removal(spans, removed));
+        call.session.unfinished = (!batch.is_last).then_some(UnfinishedCommand::Delete(spans, removed));
         Ok(removed)
     }
 
@@ -197,20 +204,20 @@ impl RangeRemoval<'_> {
         key: &str,
         walks: impl Iterator<Item = Result<impl Iterator<Item = Result<Element, KeyspaceError>>, KeyspaceError>>,
         most: u64,
-    ) -> Result<RemovalBatch> {
+    ) -> Result<RangeDeleteBatch> {
         let mut names = Vec::new();
         let mut bytes = 0;
         let mut read_bytes = 0;
         let mut all_resets = 0;
         for element in walks.flatten_ok() {
             let Element { address, name, value, .. } = element??;
-            (bytes, read_bytes) = (bytes + REMOVAL_BYTES + name.len(), read_bytes + value.len());
+            (bytes, read_bytes) = (bytes + DELETE_BYTES + name.len(), read_bytes + value.len());
             if call.transaction.is_none() {
-                all_resets += call.keys.resets_of_removal(key, &address)?;
+                all_resets += call.keys.resets_of_delete(key, &address)?;
                 let is_full = bytes + read_bytes / READ_BYTES_PER_BYTE > call.server.options.limits.split_bytes()
                     || all_resets > MAX_RESETS;
                 if is_full && !names.is_empty() {
-                    return Ok(RemovalBatch { names, is_last: false });
+                    return Ok(RangeDeleteBatch { names, is_last: false });
                 }
             }
             call.keys.check(Limit::OpBytes, bytes)?;
@@ -219,11 +226,11 @@ impl RangeRemoval<'_> {
                 break;
             }
         }
-        Ok(RemovalBatch { names, is_last: true })
+        Ok(RangeDeleteBatch { names, is_last: true })
     }
 }
 
 fn take_progress(call: &mut Call) -> Option<(Arc<[Span]>, u64)> {
-    let UnfinishedCommand::Removal(spans, removed) = call.session.unfinished.take()? else { return None };
+    let UnfinishedCommand::Delete(spans, removed) = call.session.unfinished.take()? else { return None };
     Some((spans, removed))
 }

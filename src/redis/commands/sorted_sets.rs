@@ -6,7 +6,7 @@ use causeway_net::security::auth::Scope;
 use causeway_protocol::types::CollectionType::SortedSet;
 use causeway_protocol::types::{End, Score, Span};
 
-use super::ranked::{self, RangeRemoval, Ranks};
+use super::ranked::{self, RangeDelete, Ranks};
 use super::{Call, elements};
 use crate::error::{NOT_A_FLOAT, NOT_AN_INTEGER, Result, SYNTAX, error, wrong_arity};
 use crate::wire::element_list::{Columns, ElementList, Grouping};
@@ -184,14 +184,14 @@ pub(super) fn remove_range(call: &mut Call, by: RangeBy) -> Result<Reply> {
     let key = call.key()?;
     let removed = if by == RangeBy::Rank {
         let ranks = Ranks::take(call)?;
-        RangeRemoval::trim(SortedSet).of_ranks(call, &key, |length| [ranks.within(length)])
+        RangeDelete::trim(SortedSet).of_ranks(call, &key, |length| [ranks.within(length)])
     } else {
         let span = span(by, call.bytes()?, call.bytes()?)?;
         if by == RangeBy::Score {
             // Read ahead at the low end: nearly always, the scores are timestamps, and the client removes the oldest members.
             call.keys.expect_trims(&key, SortedSet, End::First)?;
         }
-        RangeRemoval::trim(SortedSet).of_span(call, &key, span)
+        RangeDelete::trim(SortedSet).of_span(call, &key, span)
     };
     Ok(removed?.cast_signed().into())
 }

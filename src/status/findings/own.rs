@@ -60,7 +60,7 @@ pub(super) fn symptoms(inspector: &Inspector, data_bytes: u64) -> Vec<Symptom> {
     symptoms.extend(inspector.state.recorder.catch_up_rates.symptoms(node, &view));
     symptoms.extend(loading(node));
     symptoms.extend(foreign_peers(node, &view));
-    symptoms.extend(delayed_removals(node, &view));
+    symptoms.extend(delayed_reaping(node, &view));
     symptoms.extend(super::sessions::symptoms(node, &view));
     for (index, link) in view.links.iter().enumerate() {
         if let Some(peer) = link.node
@@ -73,8 +73,8 @@ pub(super) fn symptoms(inspector: &Inspector, data_bytes: u64) -> Vec<Symptom> {
 }
 
 /// Returns a symptom if expired values have waited for a member for as long as they would on a low disk.
-fn delayed_removals(node: &NodeHandle, view: &View) -> Option<Symptom> {
-    let peers = node.peers_that_delay_removals(view);
+fn delayed_reaping(node: &NodeHandle, view: &View) -> Option<Symptom> {
+    let peers = node.peers_that_delay_reaping(view);
     if peers.is_empty() {
         return None;
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use causeway_protocol::causality::{Dot, Hlc, NodeId, WallMs};
 use causeway_protocol::replica::{Append, Checkpoint, KeyStates, Op};
-use causeway_protocol::types::{Entry, Expiry, Key, LegacyValue, Removal, RemovalKind, Siblings, Ttl, Value};
+use causeway_protocol::types::{Entry, Expiry, Key, LegacyValue, ReapKind, ReapTime, Siblings, Ttl, Value};
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 
@@ -85,9 +85,9 @@ impl IndexModel {
         self.states.values().filter(|siblings| !siblings.is_empty()).count()
     }
 
-    fn removals(&self, through: Removal) -> Vec<Key> {
-        let is_due = |removal: Removal| removal.writer == through.writer && removal.at <= through.at;
-        let due = self.states.iter().filter(|(_, siblings)| siblings.summary().removal.is_some_and(is_due));
+    fn keys_to_reap(&self, through: ReapTime) -> Vec<Key> {
+        let is_due = |reap_time: ReapTime| reap_time.writer == through.writer && reap_time.at <= through.at;
+        let due = self.states.iter().filter(|(_, siblings)| siblings.summary().reap_time.is_some_and(is_due));
         due.map(|(key, _)| key.clone()).collect()
     }
 
@@ -99,13 +99,13 @@ impl IndexModel {
     }
 }
 
-pub(super) fn conflicts_and_removals_are_listed(options: DiskOptions) {
+pub(super) fn conflicts_and_reap_times_are_listed(options: DiskOptions) {
     check_listings(options, 4);
 }
 
 #[test]
 #[ignore = "takes long"]
-fn conflicts_and_removals_are_listed_in_more_cases() {
+fn conflicts_and_reap_times_are_listed_in_more_cases() {
     check_listings(DiskOptions::default(), 30);
     check_listings(super::file_per_commit(), 30);
 }
@@ -133,19 +133,19 @@ fn check_listings(options: DiskOptions, cases: u32) {
                 prop_assert_eq!(found, model.conflicts(prefix, after, limit));
             }
             for (writer, at) in [(0, 0), (0, 60_050), (0, u64::MAX), (1, u64::MAX)] {
-                let through = Removal { kind: RemovalKind::Values, writer: NodeId(writer), at: WallMs(at) };
-                let mut found = snapshot.removals(through, 9, &|_| true).unwrap();
+                let through = ReapTime { kind: ReapKind::Values, writer: NodeId(writer), at: WallMs(at) };
+                let mut found = snapshot.keys_to_reap(through, 9, &|_| true).unwrap();
                 if let [first, second, ..] = &found[..] {
-                    let after_first = snapshot.removals(through, 1, &|key| key != &**first).unwrap();
+                    let after_first = snapshot.keys_to_reap(through, 1, &|key| key != &**first).unwrap();
                     prop_assert_eq!(after_first, [second.clone()]);
                 }
                 found.sort();
-                prop_assert_eq!(found, model.removals(through));
+                prop_assert_eq!(found, model.keys_to_reap(through));
             }
             for (key, siblings) in &model.states {
                 prop_assert_eq!(&snapshot.siblings(key).unwrap(), siblings);
                 prop_assert!(store.siblings(key).unwrap().dots().eq(siblings.dots()));
-                prop_assert_eq!(store.siblings(key).unwrap().summary().removal, siblings.summary().removal);
+                prop_assert_eq!(store.siblings(key).unwrap().summary().reap_time, siblings.summary().reap_time);
             }
             prop_assert_eq!(store.ops_after(committed[0].position - 1, ALL).unwrap(), committed);
             prop_assert_eq!(snapshot.keys("", None, 9).unwrap().len(), model.key_count());

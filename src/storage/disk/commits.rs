@@ -176,7 +176,7 @@ fn change<'a>(
     checkpoint: &Checkpoint,
     pointers: NewPointers<'a>,
 ) -> Result<(), StorageError> {
-    migration::removals::correct(keys, checkpoint.position)?;
+    migration::reap_index::correct(keys, checkpoint.position)?;
     // If several ops write a key, only its last state counts.
     let mut states = IndexMap::<&str, _, _>::with_capacity_and_hasher(batch.entry_count(), RandomState::default());
     let mut changes = CommitChanges { pointers, ..CommitChanges::default() };
@@ -194,6 +194,6 @@ fn change<'a>(
     }
     let written = states.iter().filter(|(_, siblings)| !siblings.is_empty()).map(|(key, _)| *key);
     keys.empty_ranges.written(checkpoint.position, written);
-    keys.empty_ranges.written(checkpoint.position, changes.indexes.removals());
+    keys.empty_ranges.written(checkpoint.position, changes.indexes.reap_keys());
     keys.engine().write(CommitChanges { states: states.into_iter().collect(), ..changes })
 }

@@ -14,7 +14,7 @@ use crate::files::{self, FileResult};
 pub(super) const JOURNAL: &str = "group";
 const UNFINISHED_JOURNAL: &str = "group.new";
 /// An empty file, which says that the node once had a journal.
-const REMOVAL_MARK: &str = "group.removed";
+const DELETED_MARK: &str = "group.removed";
 /// An empty file, which says that the node's last settings for its journal needed no majority. Releases up to 0.8.0 don't write it.
 const NO_MAJORITY_MARK: &str = "group.no-majority";
 
@@ -57,7 +57,7 @@ impl JournalFile {
     pub fn remove(&self) -> io::Result<bool> {
         let directory = self.directory.path();
         let path = directory.join(JOURNAL);
-        let mark = directory.join(REMOVAL_MARK);
+        let mark = directory.join(DELETED_MARK);
         if fs::exists(&path).at(&path)? {
             // Unlike a new file, a rename also works on a full disk.
             fs::rename(&path, &mark).at(&path)?;
@@ -68,13 +68,13 @@ impl JournalFile {
     }
 
     /// Removes the mark that [`remove`](Self::remove) has left, if there is one.
-    pub fn forget_removal(&self) -> io::Result<()> {
-        files::remove_file(&self.directory.path().join(REMOVAL_MARK))
+    pub fn clear_deleted_mark(&self) -> io::Result<()> {
+        files::remove_file(&self.directory.path().join(DELETED_MARK))
     }
 
     /// Whether the node has or had a journal, and no mark says that it needed no majority.
     pub fn may_have_needed_majority(&self) -> io::Result<bool> {
-        Ok((self.has(JOURNAL)? || self.has(REMOVAL_MARK)?) && !self.has(NO_MAJORITY_MARK)?)
+        Ok((self.has(JOURNAL)? || self.has(DELETED_MARK)?) && !self.has(NO_MAJORITY_MARK)?)
     }
 
     /// Stores whether the node's settings need a majority. Works on a full disk: a mark that has no room waits for the journal's

@@ -7,7 +7,7 @@ use std::ops::Range;
 use causeway_protocol::causality::{Dot, Incarnation, NodeId, Origin, WallMs};
 use causeway_protocol::format;
 use causeway_protocol::format::op::MAX_KEY_BYTES;
-use causeway_protocol::types::{CollectionType, Removal, RemovalKind};
+use causeway_protocol::types::{CollectionType, ReapKind, ReapTime};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::StorageError;
@@ -34,7 +34,7 @@ pub(crate) enum RecordKey<'a> {
     /// Holds the [counts](super::elements::counts) of a collection, by the prefix of its elements.
     Counts(CollectionType, &'a [u8]),
     /// Lists a client's key for removal. Holds that key, which may be too long for the engine's: only its hash is encoded.
-    Removal(Removal, &'a str),
+    ReapTime(ReapTime, &'a str),
     /// Holds an unfinished [sweep](super::elements::gc), by its id.
     GcPass(u64),
     /// Fills a block of a table. Without it, the records before it would share a block with a large value.
@@ -50,7 +50,7 @@ const END_OF_KEY: u8 = 0xff;
 const MAX_KEY_BYTES_OF_ELEMENTS: usize = 256;
 const ANCESTRY_TAG: &[u8] = b"\xffancestry/";
 const COUNTS_TAG: &[u8] = b"\xffranks/";
-pub(super) const REMOVAL_TAG: &[u8] = b"\xffremoval/";
+pub(super) const REAP_TAG: &[u8] = b"\xffremoval/";
 const GC_PASS_TAG: &[u8] = b"\xffsweep/";
 const VALUE_TAG: &[u8] = b"\xffvalue/";
 
@@ -66,9 +66,9 @@ impl<'a> RecordKey<'a> {
             Self::Ancestry(_) => ANCESTRY_TAG,
             Self::Checkpoint => b"\xffcheckpoint",
             Self::FileUsage => b"\xfffiles",
-            Self::Removal(Removal { kind: RemovalKind::Values, .. }, _) => REMOVAL_TAG,
-            Self::Removal(Removal { kind: RemovalKind::Collections, .. }, _) => b"\xffremoval-all/",
-            Self::Removal(Removal { kind: RemovalKind::Sessions, .. }, _) => b"\xffremoval-session/",
+            Self::ReapTime(ReapTime { kind: ReapKind::Values, .. }, _) => REAP_TAG,
+            Self::ReapTime(ReapTime { kind: ReapKind::Collections, .. }, _) => b"\xffremoval-all/",
+            Self::ReapTime(ReapTime { kind: ReapKind::Sessions, .. }, _) => b"\xffremoval-session/",
             Self::Layout => b"\xfflayout",
             Self::CountsPosition => b"\xffranks",
             Self::Counts(..) => COUNTS_TAG,
@@ -94,7 +94,7 @@ impl<'a> RecordKey<'a> {
             Self::Checkpoint | Self::FileUsage | Self::Layout | Self::CountsPosition | Self::Padding => tag.into(),
             Self::Counts(kind, prefix) => [tag, &[kind as u8], prefix].concat().into(),
             Self::GcPass(id) => [tag, &id.to_be_bytes()].concat().into(),
-            Self::Removal(Removal { writer, at, .. }, key) => {
+            Self::ReapTime(ReapTime { writer, at, .. }, key) => {
                 [tag, &pair(writer, at.0), &xxh3_128(key.as_bytes()).to_be_bytes()].concat().into()
             }
             Self::Value(Dot { origin, counter }, key) => {
@@ -181,8 +181,8 @@ pub(super) fn gc_passes_range() -> RecordRange {
 }
 
 /// The removals that have the writer of `through`, and are not later.
-pub(super) fn removals_range(through: Removal) -> RecordRange {
-    let bound = |at: WallMs| [RecordKey::Removal(through, "").tag(), &pair(through.writer, at.0)].concat();
+pub(super) fn reap_range(through: ReapTime) -> RecordRange {
+    let bound = |at: WallMs| [RecordKey::ReapTime(through, "").tag(), &pair(through.writer, at.0)].concat();
     bound(WallMs(0))..bound(WallMs(through.at.0.saturating_add(1)))
 }
 
@@ -214,10 +214,10 @@ mod tests {
     #[test]
     fn record_keys_have_their_released_bytes() {
         let origin = Origin::new(NodeId(1), Incarnation(2));
-        let removal = [&b"\xffremoval/\0\0\0\x01\0\0\0\0\0\0\0\x02"[..], &xxh3_128(b"k").to_be_bytes()].concat();
-        let due = |kind| Removal { kind, writer: NodeId(1), at: WallMs(2) };
-        let for_all = [b"\xffremoval-all", &removal[b"\xffremoval".len()..]].concat();
-        let of_session = [b"\xffremoval-session", &removal[b"\xffremoval".len()..]].concat();
+        let reap_key = [&b"\xffremoval/\0\0\0\x01\0\0\0\0\0\0\0\x02"[..], &xxh3_128(b"k").to_be_bytes()].concat();
+        let due = |kind| ReapTime { kind, writer: NodeId(1), at: WallMs(2) };
+        let for_all = [b"\xffremoval-all", &reap_key[b"\xffremoval".len()..]].concat();
+        let of_session = [b"\xffremoval-session", &reap_key[b"\xffremoval".len()..]].concat();
         let long = "k".repeat(257);
         let hashed = [b"\xfd\xff", &blake3::hash(long.as_bytes()).as_bytes()[..], b"\x02f"].concat();
         let golden: [(RecordKey, &[u8]); 15] = [
@@ -226,10 +226,10 @@ mod tests {
             (RecordKey::Ancestry(origin), b"\xffancestry/\0\0\0\x01\0\0\0\0\0\0\0\x02"),
             (RecordKey::Checkpoint, b"\xffcheckpoint"),
             (RecordKey::FileUsage, b"\xfffiles"),
-            (RecordKey::Removal(due(RemovalKind::Values), "k"), &removal),
+            (RecordKey::ReapTime(due(ReapKind::Values), "k"), &reap_key),
             (RecordKey::Value(origin.dot(3), "k"), b"\xffvalue/\0\0\0\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03k"),
-            (RecordKey::Removal(due(RemovalKind::Collections), "k"), &for_all),
-            (RecordKey::Removal(due(RemovalKind::Sessions), "k"), &of_session),
+            (RecordKey::ReapTime(due(ReapKind::Collections), "k"), &for_all),
+            (RecordKey::ReapTime(due(ReapKind::Sessions), "k"), &of_session),
             (RecordKey::Element("k", b"\x02f"), b"\xfdk\xff\x02f"),
             (RecordKey::Element(&long, b"\x02f"), &hashed),
             (RecordKey::CountsPosition, b"\xffranks"),

@@ -8,7 +8,7 @@ use causeway_protocol::causality::{Dot, VersionVector, WallMs};
 use causeway_protocol::format;
 use causeway_protocol::replica::Checkpoint;
 use causeway_protocol::types::{
-    Address, BlockCounts, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, RecordCursor, Removal,
+    Address, BlockCounts, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, ReapTime, RecordCursor,
     ResetNeed, Siblings, StringChunk, StringDigest, Unreadable,
 };
 
@@ -17,7 +17,7 @@ use super::directory::generation::KeyStore;
 use super::elements::cached::CachedWalk;
 use super::engine::read_versions::ReadVersion;
 use super::engine::{Engine, UserKey, UserValue};
-use super::indexes::removal_key;
+use super::indexes::reap_key;
 use super::record::{self, RecordKey, RecordRange};
 use super::values::out_of_line;
 use super::values::pages::PagedValue;
@@ -213,13 +213,13 @@ impl Snapshot for DiskSnapshot {
         Ok(KeyChunk { keys: batch.items, is_last: true })
     }
 
-    fn removals(
+    fn keys_to_reap(
         &self,
-        through: Removal,
+        through: ReapTime,
         limit: usize,
         is_wanted: &dyn Fn(&str) -> bool,
     ) -> Result<Vec<Key>, StorageError> {
-        let mut records = self.listed(Some(record::removals_range(through))).fuse();
+        let mut records = self.listed(Some(record::reap_range(through))).fuse();
         let mut keys = Vec::new();
         while keys.len() < limit {
             let mut listed = Vec::new();
@@ -232,12 +232,12 @@ impl Snapshot for DiskSnapshot {
             if listed.is_empty() {
                 break;
             }
-            let due = |(_, key): &(_, Key)| self.uncached_in_line(key).map(|siblings| siblings.summary().removal);
+            let due = |(_, key): &(_, Key)| self.uncached_in_line(key).map(|siblings| siblings.summary().reap_time);
             let dues = self.engine().directory.read_speed.read_all(&listed, due);
             for ((record, key), due) in listed.into_iter().zip(dues) {
                 match due? {
-                    Some(due) if removal_key(due, &key) == *record => keys.push(key),
-                    _ => self.keys.stale_removals.note(&record, key),
+                    Some(due) if reap_key(due, &key) == *record => keys.push(key),
+                    _ => self.keys.stale_reap_keys.note(&record, key),
                 }
             }
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use causeway_protocol::causality::VersionVector;
 use causeway_protocol::replica::{Checkpoint, KeyStates, Unreadable};
-use causeway_protocol::types::{Address, ElementRecords, Key, Name, NameRange, Removal, Siblings};
+use causeway_protocol::types::{Address, ElementRecords, Key, Name, NameRange, ReapTime, Siblings};
 use causeway_storage::{
     BatchLimit, CommitBatch, Damage, DiskSpace, DiskStorage, KeyChunk, KeyFilter, MergeBase, Snapshot, StateBuilder,
     Storage, StorageError, StoredKeys, TransferredState,
@@ -173,13 +173,13 @@ impl Snapshot for UnreadableSnapshot {
         Err(StorageError::damaged("a key", "its checksum is wrong"))
     }
 
-    fn removals(
+    fn keys_to_reap(
         &self,
-        through: Removal,
+        through: ReapTime,
         limit: usize,
         is_wanted: &dyn Fn(&str) -> bool,
     ) -> Result<Vec<Key>, StorageError> {
-        self.0.removals(through, limit, is_wanted)
+        self.0.keys_to_reap(through, limit, is_wanted)
     }
 
     fn walk_conflicts(&self, prefix: &str, after: Option<&str>) -> StoredKeys<'_> {

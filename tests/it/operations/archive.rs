@@ -13,7 +13,7 @@ use std::thread;
 
 use causeway_storage::backup::archive::Archive;
 use causeway_testkit::redis::{RedisNode, SHORT_LOG, SHORT_LOG_BYTES, fill};
-use causeway_testkit::{BackupFollower, Launch, ask, back_up, restore, tree, until};
+use causeway_testkit::{BackupAgent, Launch, ask, back_up, restore, tree, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -22,16 +22,16 @@ async fn moments_are_restored_by_dot_and_by_time() {
     let node = RedisNode::start(&[]).await;
     let api = &node.process.api;
     api.set("k", "in the backup").await;
-    let mut follower = BackupFollower::start(&[node.launch.port], &[]).await;
+    let mut agent = BackupAgent::start(&[node.launch.port], &[]).await;
     let first = api.set("k", "first").await.dot();
     let second = api.set("k", "second").await.dot();
-    follower.until_current().await;
-    let time = follower.listed("covered", &[])[0]["until"].as_str().unwrap().to_owned();
-    follower.restart();
+    agent.until_current().await;
+    let time = agent.listed("covered", &[])[0]["until"].as_str().unwrap().to_owned();
+    agent.restart();
     api.set("k", "last").await;
-    follower.until_current().await;
+    agent.until_current().await;
 
-    assert_eq!(follower.listed("covered", &[]).len(), 1);
+    assert_eq!(agent.listed("covered", &[]).len(), 1);
     let moments: [(&[&str], _); 4] = [
         (&["--before", &first], "in the backup"),
         (&["--before", &second], "first"),
@@ -39,28 +39,28 @@ async fn moments_are_restored_by_dot_and_by_time() {
         (&[], "last"),
     ];
     for (options, value) in moments {
-        assert_eq!(follower.restored(options).await.client().call("GET k"), value);
+        assert_eq!(agent.restored(options).await.client().call("GET k"), value);
     }
     let data = node.launch.directory.join("never");
     for options in [["--until", "1d"], ["--before", "0.00c0ffee00c0ffee.7"]] {
-        assert!(follower.restore_to(&data, &options).failed(1).contains("does not cover") && !data.exists());
+        assert!(agent.restore_to(&data, &options).failed(1).contains("does not cover") && !data.exists());
     }
-    assert!(follower.run("backup", &["--check"]).printed().ends_with("all files are intact\n"));
-    assert!(follower.restore_to(&data, &["--until", "2999-01-01 10:00"]).err.contains("is in the future"));
-    assert!(tree(&follower.archive).iter().all(|path| path.metadata().unwrap().permissions().mode() & 0o077 == 0));
-    assert_eq!(follower.command.stop().await.code, Some(0));
-    assert!(follower.run("backup", &["--max-age", "0s"]).failed(1).contains("is too old"));
+    assert!(agent.run("backup", &["--check"]).printed().ends_with("all files are intact\n"));
+    assert!(agent.restore_to(&data, &["--until", "2999-01-01 10:00"]).err.contains("is in the future"));
+    assert!(tree(&agent.archive).iter().all(|path| path.metadata().unwrap().permissions().mode() & 0o077 == 0));
+    assert_eq!(agent.command.stop().await.code, Some(0));
+    assert!(agent.run("backup", &["--max-age", "0s"]).failed(1).contains("is too old"));
 }
 
 #[tokio::test]
 async fn restored_node_gives_the_replayed_writes_to_its_peers() {
     let node = RedisNode::start(&[]).await;
-    let follower = BackupFollower::start(&[node.launch.port], &[]).await;
+    let agent = BackupAgent::start(&[node.launch.port], &[]).await;
     node.process.api.set("k", "replayed").await;
-    follower.until_current().await;
+    agent.until_current().await;
     let [restored, empty] = Launch::pair();
     let data = restored.directory.join("restored");
-    follower.restore_to(&data, &[]).printed();
+    agent.restore_to(&data, &[]).printed();
     let _restored = restored.with_path("CAUSEWAY_DATA_DIR", &data).start_ready().await;
     empty.start_ready().await.api.until_reads("k", "replayed").await;
 }
@@ -82,34 +82,34 @@ async fn restore_does_not_count_expired_keys() {
 #[tokio::test]
 async fn flush_of_many_ops_is_one_line() {
     let node = RedisNode::start(&[]).await;
-    let follower = BackupFollower::start(&[node.launch.port], &[]).await;
+    let agent = BackupAgent::start(&[node.launch.port], &[]).await;
     let mut client = node.client();
     fill(&mut client, "MSET", "k# v", 3_000);
     for command in "SELECT 3; SET a v; FLUSHALL; SET a v; DEL a; SET b v; FLUSHDB; FLUSHDB".split("; ") {
         client.call(command);
     }
-    follower.until_current().await;
+    agent.until_current().await;
     let facts = |flush: &Value| json!([flush["databases"], flush["keys"], flush["node"]]);
     assert_eq!(
-        Value::from_iter(follower.listed("deletes", &[]).iter().map(facts)),
+        Value::from_iter(agent.listed("deletes", &[]).iter().map(facts)),
         json!([[[0, 3], 3_001, 0], [[3], 1, 0]])
     );
 }
 
 #[tokio::test]
-async fn archive_belongs_to_one_cluster_and_one_follower() {
+async fn archive_belongs_to_one_cluster_and_one_agent() {
     let node = RedisNode::start(&[]).await;
     let other = RedisNode::start(&[("CAUSEWAY_CLUSTER", "other")]).await;
-    let mut follower = BackupFollower::start(&[node.launch.port], &[]).await;
+    let mut agent = BackupAgent::start(&[node.launch.port], &[]).await;
     node.process.api.set("k", "v").await;
-    follower.until_current().await;
-    let archive = follower.archive.to_str().unwrap();
+    agent.until_current().await;
+    let archive = agent.archive.to_str().unwrap();
     assert!(ask(node.launch.port, &["backup", "--follow", archive]).failed(2).contains("another follower"));
-    follower.command.kill();
-    let namesake = RedisNode::start(&[]).await;
-    assert!(ask(namesake.launch.port, &["backup", "--follow", archive]).failed(2).contains("shares no write"));
+    agent.command.kill();
+    let same_name = RedisNode::start(&[]).await;
+    assert!(ask(same_name.launch.port, &["backup", "--follow", archive]).failed(2).contains("shares no write"));
     assert!(
-        ask(namesake.launch.port, &["undo", archive, "0.00c0ffee00c0ffee.7"]).failed(2).contains("shares no write")
+        ask(same_name.launch.port, &["undo", archive, "0.00c0ffee00c0ffee.7"]).failed(2).contains("shares no write")
     );
     for arguments in [["backup", "--follow", archive], ["undo", archive, "0.00c0ffee00c0ffee.7"]] {
         assert!(ask(other.launch.port, &arguments).failed(2).contains("belongs to the cluster 'other'"));
@@ -119,21 +119,21 @@ async fn archive_belongs_to_one_cluster_and_one_follower() {
 #[tokio::test]
 async fn cluster_that_was_restored_to_its_past_begins_a_new_chain() {
     let mut node = RedisNode::start(&[]).await;
-    let follower = BackupFollower::start(&[node.launch.port], &["--patience", "1s"]).await;
+    let agent = BackupAgent::start(&[node.launch.port], &["--patience", "1s"]).await;
     node.process.api.set("early", "v").await;
     let dropped = node.process.api.set("dropped", "v").await.dot();
     let later = node.process.api.set("later", "v").await.dot();
-    follower.until_current().await;
+    agent.until_current().await;
     node.process.crash();
     fs::remove_dir_all(node.launch.data_dir(0)).unwrap();
-    follower.restore_to(&node.launch.data_dir(0), &["--before", &dropped]).printed();
+    agent.restore_to(&node.launch.data_dir(0), &["--before", &dropped]).printed();
     node.process = node.launch.start_ready().await;
     node.process.api.set("new", "v").await;
-    follower.until_current().await;
+    agent.until_current().await;
 
-    assert!(follower.run("backup", &["--list"]).printed().contains("  gap\n"));
-    assert_eq!(follower.restored(&[]).await.client().call("KEYS *"), json!(["early", "new"]));
-    assert_eq!(follower.restored(&["--before", &later]).await.client().call("KEYS *"), json!(["dropped", "early"]));
+    assert!(agent.run("backup", &["--list"]).printed().contains("  gap\n"));
+    assert_eq!(agent.restored(&[]).await.client().call("KEYS *"), json!(["early", "new"]));
+    assert_eq!(agent.restored(&["--before", &later]).await.client().call("KEYS *"), json!(["dropped", "early"]));
 }
 
 /// Returns a port that leads to a node. Until `gate` is set, it passes on only the first bytes of a backup.
@@ -173,21 +173,21 @@ async fn backup_that_outlasts_the_log_begins_a_chain() {
     let has_stalled = Arc::new(AtomicBool::new(false));
     let gate = Arc::new(OnceLock::new());
     let port = stalling_backups(node.launch.port, gate.clone(), has_stalled.clone());
-    let follower = BackupFollower::spawn(Path::new("archive"), &[port], &[]);
-    until(async || has_stalled.load(Ordering::SeqCst).then_some(()), async || follower.command.notes()).await;
+    let agent = BackupAgent::spawn(Path::new("archive"), &[port], &[]);
+    until(async || has_stalled.load(Ordering::SeqCst).then_some(()), async || agent.command.notes()).await;
 
     let first = api.set("first", "v").await.dot();
     for _ in 0..10 {
         let dot = api.set("filler", &value).await.dot();
-        let end = || Archive::open(&follower.archive).unwrap().end().unwrap().start.vector;
-        until(async || end().entries().find(|last| last.to_string() == dot), async || follower.command.notes()).await;
+        let end = || Archive::open(&agent.archive).unwrap().end().unwrap().start.vector;
+        until(async || end().entries().find(|last| last.to_string() == dot), async || agent.command.notes()).await;
     }
     api.until_trimmed(SHORT_LOG_BYTES).await;
-    assert!(follower.run("backup", &["--max-age", "1h"]).failed(1).contains("no whole backup"));
+    assert!(agent.run("backup", &["--max-age", "1h"]).failed(1).contains("no whole backup"));
     gate.set(()).unwrap();
-    follower.until_current().await;
-    assert_eq!(follower.restored(&["--before", &first]).await.client().call("KEYS *"), json!(["old"]));
-    assert_eq!(follower.listed("covered", &[]).len(), 1);
+    agent.until_current().await;
+    assert_eq!(agent.restored(&["--before", &first]).await.client().call("KEYS *"), json!(["old"]));
+    assert_eq!(agent.listed("covered", &[]).len(), 1);
 }
 
 #[tokio::test]
@@ -209,10 +209,10 @@ async fn single_backup_deletes_only_older_backups_of_its_cluster() {
 
 #[tokio::test]
 async fn single_backup_spares_another_cluster_of_the_same_name() {
-    let [node, namesake] = [RedisNode::start(&[]).await, RedisNode::start(&[]).await];
+    let [node, same_name] = [RedisNode::start(&[]).await, RedisNode::start(&[]).await];
     let directory = TempDir::new().unwrap();
     let path = |name: &str| directory.path().join(name);
-    for (source, file) in [(&node, "old.backup"), (&namesake, "namesake.backup")] {
+    for (source, file) in [(&node, "old.backup"), (&same_name, "namesake.backup")] {
         source.client().call("SET k v");
         back_up(source.launch.port, &path(file));
     }

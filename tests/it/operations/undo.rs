@@ -12,7 +12,7 @@ use causeway_testkit::redis::{
     BINARY, Client, EMPTY, LAYOUT, RedisNode, SHORT_LOG, SHORT_LOG_BYTES, assert_same_contents, caches, cluster,
     contents_of, default_cluster, expect_everywhere, fill, write_unseen,
 };
-use causeway_testkit::{Api, BackupFollower, Cluster, ask, send, send_ok};
+use causeway_testkit::{Api, BackupAgent, Cluster, ask, send, send_ok};
 use reqwest::{Method, RequestBuilder};
 use serde_json::json;
 
@@ -21,14 +21,14 @@ const END: u64 = 4_102_444_800_123;
 /// A number of elements for which the undo of a collection needs two pages.
 const LARGE: usize = 4_500;
 
-async fn followed(settings: &[(&str, &str)]) -> (RedisNode, BackupFollower) {
+async fn followed(settings: &[(&str, &str)]) -> (RedisNode, BackupAgent) {
     let node = RedisNode::start(settings).await;
-    let follower = BackupFollower::start(&[node.launch.port], &[]).await;
-    (node, follower)
+    let agent = BackupAgent::start(&[node.launch.port], &[]).await;
+    (node, agent)
 }
 
-async fn follower_of(cluster: &Cluster) -> BackupFollower {
-    BackupFollower::start(&Vec::from_iter(cluster.launches.iter().map(|launch| launch.port)), &[]).await
+async fn agent_of(cluster: &Cluster) -> BackupAgent {
+    BackupAgent::start(&Vec::from_iter(cluster.launches.iter().map(|launch| launch.port)), &[]).await
 }
 
 fn write_all_types(client: &mut Client) {
@@ -55,24 +55,18 @@ async fn all_types_come_back_as_they_were() {
     let node = RedisNode::start(&[]).await;
     let mut client = node.client();
     write_all_types(&mut client);
-    let follower = BackupFollower::start(&[node.launch.port], &[]).await;
+    let agent = BackupAgent::start(&[node.launch.port], &[]).await;
     client.call(&format!("SELECT 5; SET {BINARY} 1; SET {EMPTY} 2; SELECT 4"));
     write_all_types(&mut client);
     let before = [0, 4].map(|database| contents_of(node.port, database));
     let fields = client.call("HKEYS hash");
     client.call("FLUSHALL");
-    let flush = follower.last_flush().await;
+    let flush = agent.last_flush().await;
 
-    assert_eq!(
-        follower.undo(&[&flush, "--dry-run"]).printed(),
-        "would bring back 32 keys; 0 changed since, 0 expired\n"
-    );
+    assert_eq!(agent.undo(&[&flush, "--dry-run"]).printed(), "would bring back 32 keys; 0 changed since, 0 expired\n");
     assert_eq!(client.call("DBSIZE"), 0);
-    assert_eq!(follower.undo(&[&flush]).printed(), "brought back 32 keys; 0 changed since, 0 expired\n");
-    assert_eq!(
-        follower.undo(&[&flush]).printed(),
-        "brought back 0 keys; 0 changed since, 0 expired, 32 back already\n"
-    );
+    assert_eq!(agent.undo(&[&flush]).printed(), "brought back 32 keys; 0 changed since, 0 expired\n");
+    assert_eq!(agent.undo(&[&flush]).printed(), "brought back 0 keys; 0 changed since, 0 expired, 32 back already\n");
     assert_same_contents(&contents_of(node.port, 0), &before[0]);
     assert_same_contents(&contents_of(node.port, 4), &before[1]);
     client
@@ -85,7 +79,7 @@ async fn all_types_come_back_as_they_were() {
 
 #[tokio::test]
 async fn keys_that_clients_have_changed_stay_and_are_named() {
-    let (node, follower) = followed(&[]).await;
+    let (node, agent) = followed(&[]).await;
     let mut client = node.client();
     client.call("MSET back old written old deleted old; INCRBY n 5; HSET cart tea 1; SET brief v PX 1");
     for command in
@@ -101,21 +95,21 @@ async fn keys_that_clients_have_changed_stay_and_are_named() {
         to get a deleted key back, find its deletes with 'causeway backup --list DIR --deleted KEY'. \
         Undo all mistaken ones in one command, or restore the archive with --before the first\n\
         brought back 1 key; 4 changed since, 1 expired\n";
-    let flush = follower.last_flush().await;
-    assert_eq!(follower.undo(&[&flush]).printed(), expected);
+    let flush = agent.last_flush().await;
+    assert_eq!(agent.undo(&[&flush]).printed(), expected);
     client.expect("MGET back written deleted n brief; HKEYS cart", json!([["old", "new", null, "1", null], ["jam"]]));
     client.call("FLUSHALL");
-    let printed = follower.undo(&[&flush]).printed();
+    let printed = agent.undo(&[&flush]).printed();
     assert!(
         printed.contains("left out the later flush") && printed.ends_with("0 keys; 5 changed since, 1 expired\n"),
         "{printed}"
     );
-    assert!(!follower.archive.join("undo.tmp").exists());
+    assert!(!agent.archive.join("undo.tmp").exists());
 }
 
 #[tokio::test]
 async fn delete_of_a_prefix_is_found_and_undone() {
-    let (node, follower) = followed(&[("CAUSEWAY_MAX_ENTRIES", "2")]).await;
+    let (node, agent) = followed(&[("CAUSEWAY_MAX_ENTRIES", "2")]).await;
     let mut write = String::new();
     for key in ["cart/1", "cart/2", "cart/3", "other"] {
         write = node.process.api.set(key, "v").await.dot();
@@ -124,12 +118,12 @@ async fn delete_of_a_prefix_is_found_and_undone() {
     node.process.api.delete("other").await;
     node.process.api.set("db3/user", "v").await;
     node.process.api.delete("db3/user").await;
-    follower.until_current().await;
-    assert_eq!(follower.listed("deletes", &["--deleted", "user"]).len(), 1);
-    assert!(follower.undo(&[&write]).failed(2).contains("has deleted no key"));
-    let deletes = follower.listed("deletes", &["--deleted", "cart/"]);
+    agent.until_current().await;
+    assert_eq!(agent.listed("deletes", &["--deleted", "user"]).len(), 1);
+    assert!(agent.undo(&[&write]).failed(2).contains("has deleted no key"));
+    let deletes = agent.listed("deletes", &["--deleted", "cart/"]);
     assert_eq!(deletes.len(), 2);
-    follower.undo(&Vec::from_iter(deletes.iter().map(|delete| delete["dot"].as_str().unwrap()))).printed();
+    agent.undo(&Vec::from_iter(deletes.iter().map(|delete| delete["dot"].as_str().unwrap()))).printed();
     assert_eq!(node.client().call("KEYS *"), json!(["cart/1", "cart/2", "cart/3"]));
 }
 
@@ -137,14 +131,14 @@ async fn delete_of_a_prefix_is_found_and_undone() {
 async fn flush_of_default_databases_is_undone_with_a_warning() {
     let (cluster, ports) = default_cluster(&[caches::CACHE, ("CAUSEWAY_MAX_ENTRIES", "10")]).await;
     let node = (until_primary_among(&cluster, &[0, 1, 2]).await + 1) % 3;
-    let follower = follower_of(&cluster).await;
+    let agent = agent_of(&cluster).await;
     let mut client = Client::connect(ports[node]);
     // The flush takes several ops.
     client.call(&Vec::from_iter((0..30).map(|key| format!("SET {key} v"))).join("; "));
     client.call("SELECT 1; SET k cached; SELECT 2; INCRBY id 41; SET lock mine NX");
     client.call("FLUSHALL");
-    let flush = follower.last_flush().await;
-    let undo = || follower.run("undo", &[&flush, "--node", &cluster.launches[node].port.to_string()]);
+    let flush = agent.last_flush().await;
+    let undo = || agent.run("undo", &[&flush, "--node", &cluster.launches[node].port.to_string()]);
     let first = undo();
     let expected = "\
         left out database 1 with 1 key: it is a cache\n\
@@ -160,20 +154,20 @@ async fn flush_of_default_databases_is_undone_with_a_warning() {
 async fn caches_are_left_out_and_databases_with_a_quorum_unless_named() {
     let (cluster, ports) = cluster(&LAYOUT).await;
     until_primary_among(&cluster, &[0, 1, 2]).await;
-    let follower = follower_of(&cluster).await;
+    let agent = agent_of(&cluster).await;
     let mut client = Client::connect(ports[1]);
     client.call("SET k local; SELECT 1; SET k cached; SELECT 2; INCRBY k 41");
     client.call("SELECT 0; FLUSHALL");
     cluster.until_equal(1).await;
-    let flush = follower.last_flush().await;
+    let flush = agent.last_flush().await;
     let expected = "\
         left out database 1 with 1 key: it is a cache\n\
         left out database 2 with 1 key: it is ordered; stop its clients, and undo it separately with --database 2\n\
         brought back 1 key; 0 changed since, 0 expired\n";
-    assert_eq!(follower.undo(&[&flush]).printed(), expected);
+    assert_eq!(agent.undo(&[&flush]).printed(), expected);
     let read = "GET k; SELECT 1; GET k; SELECT 2; GET k";
     expect_everywhere(&cluster, ports, read, json!(["local", "+OK", null, "+OK", null])).await;
-    follower.undo(&[&flush, "--database", "1,2"]).printed();
+    agent.undo(&[&flush, "--database", "1,2"]).printed();
     assert_eq!(client.call("SELECT 2; INCR k"), 42);
     expect_everywhere(&cluster, ports, read, json!(["local", "+OK", null, "+OK", "42"])).await;
 }
@@ -181,7 +175,7 @@ async fn caches_are_left_out_and_databases_with_a_quorum_unless_named() {
 #[tokio::test(flavor = "multi_thread")]
 async fn undo_needs_all_peers_and_keeps_their_writes() {
     let (cluster, ports) = cluster(&[]).await;
-    let follower = follower_of(&cluster).await;
+    let agent = agent_of(&cluster).await;
     let [mut here, _, mut there] = ports.map(Client::connect);
     here.call("MSET back old written old deleted old");
     write_unseen(&cluster, ports, "SET twice older").await;
@@ -190,13 +184,13 @@ async fn undo_needs_all_peers_and_keeps_their_writes() {
     cluster.isolate(2);
     here.call("FLUSHALL; WAIT 1 0");
     there.call("SET written new; DEL deleted");
-    let flush = follower.last_flush().await;
-    assert!(follower.undo(&[&flush]).failed(3).contains("does not reach its peer"));
+    let flush = agent.last_flush().await;
+    assert!(agent.undo(&[&flush]).failed(3).contains("does not reach its peer"));
 
     cluster.heal();
     cluster.until_acknowledged().await;
     cluster.api(0).until_peer(2, |peer| peer["away_since"].is_null()).await;
-    let printed = follower.undo(&[&flush]).printed();
+    let printed = agent.undo(&[&flush]).printed();
     assert!(
         printed.contains("check 'twice' in database 0: it had concurrent values")
             && printed.contains("2 changed since"),
@@ -207,44 +201,44 @@ async fn undo_needs_all_peers_and_keeps_their_writes() {
 
 #[tokio::test]
 async fn archive_that_is_behind_or_has_a_gap_is_refused() {
-    let (node, mut follower) = followed(&[SHORT_LOG]).await;
+    let (node, mut agent) = followed(&[SHORT_LOG]).await;
     let mut client = node.client();
     client.call("MSET back old written old");
     client.call("FLUSHALL");
-    let flush = follower.last_flush().await;
-    follower.command.kill();
+    let flush = agent.last_flush().await;
+    agent.command.kill();
     for _ in 0..10 {
         client.call(&format!("SET written {}", "v".repeat(1 << 20)));
     }
-    assert!(follower.undo(&[&flush]).failed(3).contains("is behind the cluster"));
+    assert!(agent.undo(&[&flush]).failed(3).contains("is behind the cluster"));
     node.process.api.until_trimmed(SHORT_LOG_BYTES).await;
-    follower.restart();
-    follower.until_current().await;
-    assert!(follower.undo(&[&flush]).failed(1).contains("--allow-gaps"));
-    assert!(follower.undo(&[&flush, "--allow-gaps"]).printed().starts_with("kept 'written'"));
+    agent.restart();
+    agent.until_current().await;
+    assert!(agent.undo(&[&flush]).failed(1).contains("--allow-gaps"));
+    assert!(agent.undo(&[&flush, "--allow-gaps"]).printed().starts_with("kept 'written'"));
     client.expect("GET back; STRLEN written", json!(["old", 1 << 20]));
 }
 
 #[tokio::test]
 async fn second_run_completes_a_queue_that_workers_have_emptied() {
-    let (mut node, follower) = followed(&[]).await;
+    let (mut node, agent) = followed(&[]).await;
     let job = "v".repeat(2 << 20);
     fill(&mut node.client(), "RPUSH queue", "#", LARGE);
     node.client().call(&format!("RPUSH queue {job} last"));
     node.client().call("FLUSHALL");
-    let flush = follower.last_flush().await;
+    let flush = agent.last_flush().await;
     node.process.crash();
     let limited =
         node.launch.clone().with("CAUSEWAY_MAX_REQUEST_BYTES", "500000").with("CAUSEWAY_MAX_VALUE_BYTES", "1000");
     node.process = limited.start_ready().await;
-    let first = follower.undo(&[&flush]);
+    let first = agent.undo(&[&flush]);
     assert!(first.code == Some(1) && first.out.starts_with("left out 'queue'"), "{first:?}");
 
     node.process.crash();
     node.process = node.launch.start_ready().await;
     let mut client = node.client();
     let done = client.call(&format!("LPOP queue {LARGE}")).as_array().unwrap().len();
-    assert!(follower.undo(&[&flush]).printed().starts_with("check 'queue'"));
+    assert!(agent.undo(&[&flush]).printed().starts_with("check 'queue'"));
     client.expect(
         "LLEN queue; LINDEX queue 0; LINDEX queue -1",
         json!([LARGE + 2 - done, format!("{done:012}"), "last"]),
@@ -281,7 +275,7 @@ async fn node_takes_no_key_that_an_unchecked_op_has_changed() {
 }
 
 #[tokio::test]
-async fn follower_needs_admin_and_undo_also_write() {
+async fn agent_needs_admin_and_undo_also_write() {
     let scopes = [
         "app --scope read,write",
         "part --scope write,admin --prefix k",

@@ -3,7 +3,7 @@
 use causeway_testkit::redis::caches::CACHE;
 use causeway_testkit::redis::ordered::{MAJORITY, ORDERED, OrderedNodes, until_named};
 use causeway_testkit::redis::{Client, RedisNode, SHORT_LOG, cluster, expect_everywhere, heal_by_state_transfer};
-use causeway_testkit::{Api, Cluster, back_up, restore, until, until_removal_ran};
+use causeway_testkit::{Api, Cluster, back_up, restore, until, until_reaping_ran};
 use serde_json::{Value, json};
 
 const INCREMENTS: &str = "INCR n; INCRBYFLOAT f 0.1; HINCRBY h f 1; ZINCRBY z 1 m";
@@ -70,7 +70,7 @@ async fn tombstones_wait_for_a_member_that_is_unreachable_however_many_they_are(
     there.call("INCRBY n 100; WAIT 2 0");
     cluster.isolate(2);
     here.call("FLUSHDB; WAIT 1 0");
-    until_removal_ran(cluster.api(0)).await;
+    until_reaping_ran(cluster.api(0)).await;
     assert_eq!(there.call("INCR n"), 101);
     expect_everywhere(&cluster, ports, "GET n; DBSIZE", json!(["1", 1])).await;
     here.call("DEL n");
@@ -78,7 +78,7 @@ async fn tombstones_wait_for_a_member_that_is_unreachable_however_many_they_are(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn removal_of_tombstones_reaches_no_watch_subscriber_or_tracker() {
+async fn reaping_of_tombstones_reaches_no_watch_subscriber_or_tracker() {
     let (cluster, ports) = cluster(&[]).await;
     let [mut here, mut tracker, mut there] = ports.map(Client::connect);
     there.call(&format!("{INCREMENTS}; HSET h kept 1; ZADD z 1 kept; WAIT 2 0"));

@@ -218,7 +218,7 @@ async fn check_all_transactions(write_port: u16, read_port: u16, peers: usize) {
 }
 
 #[tokio::test]
-async fn cached_reads_follow_own_writes_and_removals() {
+async fn cached_reads_follow_own_writes_and_deletes() {
     let node = RedisNode::start(&[]).await;
     check_all_transactions(node.port, node.port, 0).await;
 }

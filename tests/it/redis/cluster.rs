@@ -195,7 +195,7 @@ async fn float_increments_of_all_nodes_add_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn removal_takes_only_the_float_increments_that_it_saw() {
+async fn delete_takes_only_the_float_increments_that_it_saw() {
     let (cluster, ports) = cluster(&[]).await;
     let [mut here, mut there, _] = ports.map(Client::connect);
     let increments = "INCRBYFLOAT deleted #; INCRBYFLOAT set #; HINCRBYFLOAT h deleted #; HINCRBYFLOAT h set #";

@@ -6,7 +6,7 @@
 use std::time::Instant;
 
 use causeway_testkit::redis::{Client, LAYOUT, cluster, cluster_with, is_error, until_newer};
-use causeway_testkit::{Clocks, Cluster, until_removal_ran};
+use causeway_testkit::{Clocks, Cluster, until_reaping_ran};
 use serde_json::Value;
 
 const PAGES: [&str; 2] =
@@ -168,7 +168,7 @@ impl ExampleRun {
             self.clients[node].until_after(now + minutes * 60_000).await;
             self.cluster.api(node).until_metric("causeway_horizon_lag_seconds", |lag| lag < 2.0).await;
         }
-        until_removal_ran(self.cluster.api(A)).await;
+        until_reaping_ran(self.cluster.api(A)).await;
     }
 
     fn send(&mut self, example: &Example, node: usize, sending: Sending, commands: &[ExampleCommand]) {

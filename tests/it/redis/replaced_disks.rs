@@ -2,7 +2,7 @@
 
 use causeway_testkit::redis::caches::{CACHE, connect};
 use causeway_testkit::redis::{Client, SHORT_LOG, SHORT_LOG_BYTES, cluster, cluster_with, expect_everywhere, with_all};
-use causeway_testkit::{Cluster, back_up, restore, until, until_equal, until_removal_ran};
+use causeway_testkit::{Cluster, back_up, restore, until, until_equal, until_reaping_ran};
 use serde_json::{Value, json};
 
 /// Leaves only the links between two nodes, and waits until these have the same ops.
@@ -36,7 +36,7 @@ async fn check_disputed_cache(gets_state: bool) {
     }
     cluster.until_converged().await;
     wipe_beside_an_absent_member(&mut cluster).await;
-    until_removal_ran(cluster.api(0)).await;
+    until_reaping_ran(cluster.api(0)).await;
     assert_eq!(cluster.api(0).metric("causeway_state_transfer_adoptions_total").await > Some(0.0), gets_state);
     expect_everywhere(&cluster, ports, "SELECT 1; DBSIZE", json!(["+OK", 100])).await;
 
@@ -71,7 +71,7 @@ async fn postponed_clean_up_survives_a_crash_and_runs_once() {
 
     connect(ports[0]).call("SET page new; WAIT 2 0");
     cluster.restart(0).await;
-    until_removal_ran(cluster.api(0)).await;
+    until_reaping_ran(cluster.api(0)).await;
     expect_everywhere(&cluster, ports, "SELECT 1; KEYS *", json!(["+OK", ["kept", "page"]])).await;
 }
 
@@ -89,7 +89,7 @@ async fn new_disk_does_not_vouch_for_the_increments_of_the_old_one() {
     cluster.links[&(1, 0)].break_connections();
     cluster.restart(1).await;
     meet(&cluster, 0, 1).await;
-    until_removal_ran(cluster.api(0)).await;
+    until_reaping_ran(cluster.api(0)).await;
     expect_everywhere(&cluster, ports, "GET n; HGET h f; ZSCORE z m", json!(["1", "1", "1"])).await;
 }
 

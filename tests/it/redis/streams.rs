@@ -12,7 +12,7 @@ use super::blocking::waiters;
 const SMALL_PARTS: (&str, &str) = ("CAUSEWAY_MAX_RESULT_BYTES", "1MiB");
 
 /// Commands that take the group `g` of the stream `s` away, each with the error for its waiting consumers.
-const REMOVALS: [(&str, &str); 7] = [
+const DELETES: [(&str, &str); 7] = [
     ("XGROUP DESTROY s g", "NOGROUP"),
     ("DEL s", "UNBLOCKED"),
     ("SET s text", "UNBLOCKED"),
@@ -67,11 +67,11 @@ async fn entry_reaches_all_readers_and_the_first_consumer_of_each_group() {
 async fn consumers_stop_waiting_without_their_group_and_readers_go_on() {
     let node = RedisNode::start(&[]).await;
     let mut client = node.client();
-    for (removal, error) in REMOVALS {
+    for (delete, error) in DELETES {
         client.call("DEL s; XGROUP CREATE s g $ MKSTREAM");
         let consume = "XREADGROUP GROUP g c BLOCK 0 STREAMS s >";
         let [mut reader, consumers @ ..] = waiters(node.port, ["XREAD BLOCK 0 STREAMS s $", consume, consume]).await;
-        client.call(removal);
+        client.call(delete);
         for mut consumer in consumers {
             assert_error(&consumer.reply(), error);
         }
@@ -113,11 +113,11 @@ async fn many_pending_entries_come_and_go_in_parts() {
     for count in [204, 205, 206, sized(1_000, 6_000)] {
         client.call("DEL s; XGROUP CREATE s g 0 MKSTREAM");
         add_many(&mut client, count);
-        for (removal, reply) in [("XGROUP DELCONSUMER s g c", count), ("XGROUP DESTROY s g", 1)] {
+        for (delete, reply) in [("XGROUP DELCONSUMER s g c", count), ("XGROUP DESTROY s g", 1)] {
             client.call("XGROUP SETID s g 0");
             assert_eq!((0..count.div_ceil(205)).map(|_| deliver(&mut client).len()).sum::<usize>(), count);
             assert_eq!(client.call("XINFO GROUPS s")[0][5], count);
-            assert_eq!(client.call(removal), reply);
+            assert_eq!(client.call(delete), reply);
         }
         client.expect("XINFO GROUPS s; XLEN s", json!([[], count]));
     }

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use causeway_testkit::{Answer, Api, Clocks, Cluster, Process, cluster_time, until_cluster_time, until_removal_ran};
+use causeway_testkit::{Answer, Api, Clocks, Cluster, Process, cluster_time, until_cluster_time, until_reaping_ran};
 use serde_json::json;
 
 const HOUR: i64 = 3_600;
@@ -56,7 +56,7 @@ async fn one_wrong_clock_is_named_and_loses_nothing() {
             assert!(left.as_secs().abs_diff(HOUR as u64) < 60, "{key} expires in {left:?}");
             keys.push(key);
         }
-        until_removal_ran(cluster.api(2)).await;
+        until_reaping_ran(cluster.api(2)).await;
         cluster.until_converged().await;
         for node in &cluster.nodes {
             for key in &keys {
@@ -120,7 +120,7 @@ async fn the_next_node_removes_while_the_writer_drains() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
-async fn removal_pauses_during_a_partition() {
+async fn reaping_pauses_during_a_partition() {
     let clocks = Clocks::install();
     let cluster = start(&clocks).await;
     let api = cluster.api(0);
@@ -137,7 +137,7 @@ async fn removal_pauses_during_a_partition() {
     let cut = cluster_time(api).await;
     let due_before = due.partition_point(|due| *due <= cut);
     until_cluster_time(api, due[due_before]).await;
-    until_removal_ran(api).await;
+    until_reaping_ran(api).await;
     assert!(api.metric(REMOVED).await.unwrap() <= due_before as f64);
     assert!(api.metric("causeway_horizon_lag_seconds").await.unwrap() > 2.0);
     cluster.heal();
@@ -157,7 +157,7 @@ async fn isolated_start_does_not_remove_renewed_values() {
     cluster.nodes[0].crash();
     clocks.set_all(3 * HOUR);
     cluster.restart(0).await;
-    until_removal_ran(cluster.api(0)).await;
+    until_reaping_ran(cluster.api(0)).await;
     assert_eq!(cluster.api(0).read("renewed").await, None);
     assert_eq!(cluster.api(0).status().await["clocks_agreed"], false);
     assert_eq!(cluster.api(0).metric(REMOVED).await, Some(0.0));

@@ -12,7 +12,7 @@ use causeway_testkit::redis::{
     Client, cluster_with, expect_catching_up, expect_everywhere, expect_role, start_with_full_disk, with_all,
 };
 use causeway_testkit::{
-    Clocks, Cluster, Link, back_up, cluster_time, restore, until, until_answers, until_cluster_time, until_removal_ran,
+    Clocks, Cluster, Link, back_up, cluster_time, restore, until, until_answers, until_cluster_time, until_reaping_ran,
 };
 use itertools::Itertools;
 use rustix::process::Signal;
@@ -98,7 +98,7 @@ impl Outage {
             api.until_peer(1 - node as u32, |peer| peer["up_to_date"] == true).await;
             api.until_status(|status| status["clocks_agreed"] == true).await;
         }
-        until_removal_ran(self.cluster.api(0)).await;
+        until_reaping_ran(self.cluster.api(0)).await;
     }
 
     /// Heals all links, and checks that the nodes remove the abandoned key, and no other.
@@ -308,7 +308,7 @@ async fn returning_node_evicts_no_hot_keys_by_its_old_state() {
     let mut returned = caches::connect(outage.ports[0]);
     until(async || (returned.call("EXISTS new0") == 1).then_some(()), async || "the backlog does not begin".into())
         .await;
-    until_removal_ran(outage.cluster.api(0)).await;
+    until_reaping_ran(outage.cluster.api(0)).await;
     outage.heal();
     outage.cluster.until_converged().await;
     for port in outage.ports {
@@ -332,7 +332,7 @@ async fn nodes_catch_up_with_a_member_that_answers_late() {
     until_answers(503, async || api.get("/readyz/strict").await).await;
     // One push takes longer than a node waits for a peer that sends nothing.
     for _ in 0..4 {
-        until_removal_ran(api).await;
+        until_reaping_ran(api).await;
         expect_catching_up(api, outage.cluster.launches[0].port, true).await;
         assert_eq!(api.get("/readyz/strict?stand_in=1").await.status, 503);
         expect_role(outage.client(0), "catching-up", Some("sync"));
@@ -359,7 +359,7 @@ async fn primary_stays_while_it_catches_up_with_a_member_that_answers_late() {
     outage.cluster.heal();
     until_answers(503, async || api.get("/readyz/strict").await).await;
     for _ in 0..4 {
-        until_removal_ran(api).await;
+        until_reaping_ran(api).await;
     }
     assert_eq!(api.metric("causeway_ordered_term").await, term);
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use causeway_testkit::namespace::{SmallDisk, enter_mounts};
 use causeway_testkit::redis::{RedisNode, cluster, fill};
-use causeway_testkit::{BackupFollower, Random, RunningCommand, WORK_TIMEOUT, tree, until, until_within, usage};
+use causeway_testkit::{BackupAgent, Random, RunningCommand, WORK_TIMEOUT, tree, until, until_within, usage};
 
 fn random_text(bytes: usize) -> String {
     std::iter::repeat_with(fastrand::alphanumeric).take(bytes).collect()
@@ -18,11 +18,11 @@ fn random_text(bytes: usize) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes 20 s"]
-async fn node_that_is_partitioned_ages_the_archive_unless_the_follower_can_move() {
+async fn node_that_is_partitioned_ages_the_archive_unless_the_agent_can_move() {
     let (cluster, _) = cluster(&[]).await;
     let [first, second] = [0, 1].map(|node| cluster.launches[node].port);
-    let staying = BackupFollower::start(&[first], &[]).await;
-    let moving = BackupFollower::start(&[first, second], &[]).await;
+    let staying = BackupAgent::start(&[first], &[]).await;
+    let moving = BackupAgent::start(&[first, second], &[]).await;
     cluster.isolate(0);
     cluster.api(1).set("k", "v").await;
     cluster.api(2).until_reads("k", "v").await;
@@ -40,15 +40,15 @@ async fn node_that_is_partitioned_ages_the_archive_unless_the_follower_can_move(
 #[ignore = "takes a minute"]
 async fn kills_leave_no_gap_and_change_no_finished_file() {
     let node = RedisNode::start(&[]).await;
-    let mut follower = BackupFollower::start(&[node.launch.port], &[]).await;
+    let mut agent = BackupAgent::start(&[node.launch.port], &[]).await;
     let mut random = Random::new(Random::seed("kills of a follower"));
     let mut finished = BTreeMap::new();
     for round in 0..100 {
         node.client().call(&format!("SET k{} {}; INCR rounds", round % 8, random_text(400_000)));
-        follower.restart();
+        agent.restart();
         tokio::time::sleep(Duration::from_millis(random.below(700))).await;
-        follower.command.kill();
-        let mut files = tree(&follower.archive);
+        agent.command.kill();
+        let mut files = tree(&agent.archive);
         files.retain(|path| path.extension().is_some_and(|end| end == "ops" || end == "zst"));
         files.sort();
         files.pop();
@@ -57,22 +57,22 @@ async fn kills_leave_no_gap_and_change_no_finished_file() {
             assert_eq!(*finished.entry(path).or_insert(hash), hash);
         }
     }
-    follower.restart();
-    follower.until_current().await;
-    assert!(!follower.run("backup", &["--check"]).printed().contains("gap"));
-    follower.command.kill();
+    agent.restart();
+    agent.until_current().await;
+    assert!(!agent.run("backup", &["--check"]).printed().contains("gap"));
+    agent.command.kill();
 
     let backups =
-        || tree(&follower.archive).iter().filter(|path| path.extension().is_some_and(|end| end == "zst")).count();
+        || tree(&agent.archive).iter().filter(|path| path.extension().is_some_and(|end| end == "zst")).count();
     assert!(backups() > 1);
-    let dropping = BackupFollower::spawn(&follower.archive, &[node.launch.port], &["--keep", "1s"]);
+    let dropping = BackupAgent::spawn(&agent.archive, &[node.launch.port], &["--keep", "1s"]);
     until(async || (backups() == 1).then_some(()), async || dropping.command.notes()).await;
     assert_eq!(dropping.restored(&[]).await.client().call("GET rounds"), "100");
 }
 
 #[tokio::test]
 #[ignore = "needs a mount namespace"]
-async fn follower_goes_on_after_a_full_disk() {
+async fn agent_goes_on_after_a_full_disk() {
     if !enter_mounts() {
         return;
     }
@@ -82,22 +82,22 @@ async fn follower_goes_on_after_a_full_disk() {
     let ballast = root.join("ballast");
     node.process.api.set("first", &random_text(1 << 20)).await;
     disk.leave(&ballast, 100_000);
-    let mut follower = BackupFollower::spawn(&root.join("archive"), &[node.launch.port], &[]);
-    follower.command.until_noted("a backup has failed").await;
+    let mut agent = BackupAgent::spawn(&root.join("archive"), &[node.launch.port], &[]);
+    agent.command.until_noted("a backup has failed").await;
     fs::remove_file(&ballast).unwrap();
-    follower.until_current().await;
+    agent.until_current().await;
 
     disk.leave(&ballast, 100_000);
     node.process.api.set("second", &random_text(1 << 20)).await;
-    follower.command.until_noted("the archive stands still").await;
-    follower.run("backup", &["--check"]).printed();
+    agent.command.until_noted("the archive stands still").await;
+    agent.run("backup", &["--check"]).printed();
     disk.leave(&ballast, 0);
-    follower.restart();
-    follower.command.until_noted("No space left").await;
+    agent.restart();
+    agent.command.until_noted("No space left").await;
     fs::remove_file(&ballast).unwrap();
-    follower.until_current().await;
-    assert_eq!(follower.listed("covered", &[]).len(), 1);
-    assert_eq!(follower.restored(&[]).await.client().call("DBSIZE"), 2);
+    agent.until_current().await;
+    assert_eq!(agent.listed("covered", &[]).len(), 1);
+    assert_eq!(agent.restored(&[]).await.client().call("DBSIZE"), 2);
 }
 
 #[tokio::test]
@@ -116,13 +116,13 @@ async fn long_undo_of_a_million_sessions_needs_less_than_300_mib() {
 async fn peak_mib_of_undo(settings: &[(&str, &str)]) -> u64 {
     let node = RedisNode::start(settings).await;
     fill(&mut node.client(), "MSET", &format!("session:of-a-customer:# {}", "v".repeat(100)), 1_000_000);
-    let follower = BackupFollower::start(&[node.launch.port], &[]).await;
+    let agent = BackupAgent::start(&[node.launch.port], &[]).await;
     let mut client = node.client();
     client.stream.set_read_timeout(Some(WORK_TIMEOUT)).unwrap();
     client.call("FLUSHDB");
-    let flush = follower.last_flush().await;
+    let flush = agent.last_flush().await;
     let port = node.launch.port.to_string();
-    let mut undo = RunningCommand::start(&["undo", follower.archive.to_str().unwrap(), &flush, "--node", &port]);
+    let mut undo = RunningCommand::start(&["undo", agent.archive.to_str().unwrap(), &flush, "--node", &port]);
     let mut peak = 0;
     // A process that has ended has no memory to report.
     let has_ended = async || usage::memory(undo.id()).map(|memory| peak = memory.peak).is_err().then_some(());

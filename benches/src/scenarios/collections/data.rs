@@ -10,8 +10,8 @@ pub(super) const WRITTEN_KEYS: u64 = 100;
 #[derive(Args, Serialize)]
 pub(crate) struct Dataset {
     /// In `collections`: how the data was written.
-    #[arg(long, value_enum, default_value_t = DataHistory::Restarted)]
-    pub(super) history: DataHistory,
+    #[arg(long, value_enum, default_value_t = DatasetOrigin::Restarted)]
+    pub(super) history: DatasetOrigin,
     /// In `collections`: the number of elements, in percent of the number that a case names.
     #[arg(long, default_value_t = 100, value_parser = value_parser!(u64).range(1..))]
     pub(crate) percent: u64,
@@ -30,7 +30,7 @@ pub(crate) struct Dataset {
 }
 
 #[derive(Clone, Copy, PartialEq, Serialize, ValueEnum)]
-pub(super) enum DataHistory {
+pub(super) enum DatasetOrigin {
     /// Before a restart
     Restarted,
     /// Just now

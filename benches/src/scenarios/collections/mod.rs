@@ -7,8 +7,8 @@ mod uses;
 
 use causeway_testkit::redis::Client;
 
-use self::data::DataHistory;
 pub(crate) use self::data::Dataset;
+use self::data::DatasetOrigin;
 use self::series::UseSeries;
 use self::servers::ComparedSystem;
 use self::uses::{CollectionUse, JOB_SCRIPT, UseKind};
@@ -24,7 +24,7 @@ pub(super) fn run(bench: &Bench) {
     let mut systems = ComparedSystem::start_all(bench);
     for system in &mut systems {
         load(bench, &system.target(), &uses);
-        if bench.options.dataset.history != DataHistory::Fresh {
+        if bench.options.dataset.history != DatasetOrigin::Fresh {
             system.restart();
         }
         Client::connect(system.target().ports[0]).loaded(JOB_SCRIPT);

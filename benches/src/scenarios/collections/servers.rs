@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use causeway_testkit::redis::RealRedis;
 
-use super::data::DataHistory;
+use super::data::DatasetOrigin;
 use crate::bench::Bench;
 use crate::load::Target;
 use crate::servers::{DURABLE_KVROCKS, KVROCKS, RespCluster, durable_valkey, is_installed, valkey_target};
@@ -19,8 +19,8 @@ impl ComparedSystem {
     /// Starts all compared systems. The measured build is the first in the result.
     pub(super) fn start_all(bench: &Bench) -> Vec<Self> {
         let start = |build| match bench.options.dataset.history {
-            DataHistory::ThreeNodes => RespCluster::start(&build, Duration::ZERO, &[]),
-            DataHistory::Restarted | DataHistory::Fresh => RespCluster::single(&build, |launch| launch),
+            DatasetOrigin::ThreeNodes => RespCluster::start(&build, Duration::ZERO, &[]),
+            DatasetOrigin::Restarted | DatasetOrigin::Fresh => RespCluster::single(&build, |launch| launch),
         };
         let mut systems = Vec::from_iter(bench.builds().map(start).map(Self::Nodes));
         systems.push(Self::Other("valkey", durable_valkey().into()));

@@ -52,9 +52,9 @@ impl CappedContainer {
 
 impl Drop for CappedContainer {
     fn drop(&mut self) {
-        for removal in ["rm", "rmi"] {
+        for subcommand in ["rm", "rmi"] {
             // The container may have removed itself.
-            let _ = Command::new("docker").args([removal, "--force", &self.name]).output();
+            let _ = Command::new("docker").args([subcommand, "--force", &self.name]).output();
         }
     }
 }

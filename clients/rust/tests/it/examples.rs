@@ -159,8 +159,8 @@ async fn the_stock_counts_the_sales_of_both_sides() {
 async fn flags_follow_and_off_wins() {
     let cluster = Cluster::start().await;
     let [here, there, far] = [0, 1, 2].map(|node| cluster.url(node));
-    let mut follower = example("feature_flags", &["follow", far]).stdout(Stdio::piped()).spawn().unwrap();
-    let mut lines = BufReader::new(follower.stdout.take().unwrap()).lines();
+    let mut watcher = example("feature_flags", &["follow", far]).stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(watcher.stdout.take().unwrap()).lines();
     let mut line = async || lines.next_line().await.unwrap().expect("it goes on");
     let set = async |name: &str, value: &str, node: &str| run("feature_flags", &["set", name, value, node]).await;
     assert_eq!(line().await, "on: none");

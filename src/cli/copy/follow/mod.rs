@@ -5,7 +5,7 @@
 //! read is announced again, so the last copy of each key is whole. The [`ending`] shows that no change is left.
 //!
 //! If a connection fails, or the target may have lost keys, the command reconnects and compares all keys again. It does so only if
-//! the source's [history](super::history) is whole. Otherwise it would delete keys of which the target may have the last copy.
+//! the source's [history](super::replication_id) is whole. Otherwise it would delete keys of which the target may have the last copy.
 
 mod changes;
 mod compare;
@@ -22,9 +22,9 @@ use tokio::time::sleep;
 use self::changes::SourceChanges;
 use self::mirror::TargetMirror;
 use super::connection::RedisClient;
-use super::history::HistoryWatch;
 use super::info::ServerInfo;
 use super::progress::REPORT_INTERVAL;
+use super::replication_id::ReplicationIdWatch;
 use super::selection::KeySelection;
 use super::side::CopySide;
 use super::slots::{self, CopySlots, SlotMap, SlotSet};
@@ -49,7 +49,7 @@ pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliEr
     if job.expected_slots.is_none() {
         slots::note_other_pairs(&servers.source_map, &slots);
     }
-    let watch = HistoryWatch::new(&servers.source_info);
+    let watch = ReplicationIdWatch::new(&servers.source_info);
     servers.source.watch.clone_from(&watch);
     if watch.is_none() {
         output::note("FROM hides INFO, so the command can't check that its address leads to one master");
@@ -110,14 +110,14 @@ async fn open(job: &CopyJob, mut servers: CopyServers) -> Result<(CopyServers, R
 /// own the same slots.
 async fn reopen(
     job: &CopyJob,
-    watch: Option<&HistoryWatch>,
+    watch: Option<&ReplicationIdWatch>,
     slots: &CopySlots,
 ) -> Result<(CopyServers, RedisClient), CliError> {
     let servers = job.connect().await?;
     slots.source.require_same("FROM", &servers.slots.source)?;
     slots.target.require_same("TO", &servers.slots.target)?;
     let (mut servers, announcements) = open(job, servers).await?;
-    HistoryWatch::resume(watch, &servers.source_info)?;
+    ReplicationIdWatch::resume(watch, &servers.source_info)?;
     servers.source.watch = watch.cloned();
     Ok((servers, announcements))
 }

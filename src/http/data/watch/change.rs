@@ -243,7 +243,7 @@ impl<'a> KeyEntries<'a> {
 fn changed_collections(entry: &Entry) -> impl Iterator<Item = CollectionType> {
     let is_changed = |kind: &CollectionType| {
         entry.collection_type() == Some(*kind)
-            || entry.removal_of(*kind).is_some()
+            || entry.delete_of(*kind).is_some()
             || entry.elements.iter().any(|element| element.name.kind() == *kind)
     };
     CollectionType::ALL.into_iter().filter(is_changed)

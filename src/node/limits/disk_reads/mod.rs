@@ -124,7 +124,7 @@ impl DiskReads {
     }
 
     /// Loads the keys that the node is about to remove or evict. Like the ops of peers, they may use all threads of the pool.
-    pub(crate) async fn load_for_removal(&self, keys: Vec<Key>) -> Result<(), ReadPoolFull> {
+    pub(crate) async fn load_for_delete(&self, keys: Vec<Key>) -> Result<(), ReadPoolFull> {
         if !self.are_slow() {
             return Ok(());
         }

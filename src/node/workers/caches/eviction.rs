@@ -122,7 +122,7 @@ async fn evict(node: &NodeHandle, mut victims: Vec<Victim>) -> Result<(), Evicti
     // Evictions must come first in an op. The removal of an expired key does not count as an eviction.
     victims.sort_by_key(|victim| victim.has_expired);
     let keys = victims.iter().map(|victim| victim.key.clone()).collect();
-    node.disk_reads().load_for_removal(keys).await.map_err(SubmitError::from)?;
+    node.disk_reads().load_for_delete(keys).await.map_err(SubmitError::from)?;
     let key_bytes = victims.iter().map(|victim| victim.key.len()).sum();
     let decide = move |reader: &KeyReader<'_>| {
         let mut entries = Vec::with_capacity(victims.len());

@@ -1,6 +1,6 @@
 //! The ops that no node can have made. Decoding refuses them.
 
-use crate::format::{ancestry, dto, removal};
+use crate::format::{ancestry, bulk_delete, dto};
 use crate::replica::Op;
 use crate::types::{CreationDotChange, Entry, MAX_KEY_BYTES, MinProtocol, Value};
 
@@ -60,10 +60,10 @@ fn entries_problem(op: &Op) -> Option<&'static str> {
         if dto::has_one_twice(entry.elements.iter().map(|element| &element.name)) {
             return Some("it writes an element twice");
         }
-        if dto::has_one_twice(entry.removals.iter().map(|removal| removal.kind)) {
+        if dto::has_one_twice(entry.bulk_deletes.iter().map(|delete| delete.kind)) {
             return Some("it removes a collection twice");
         }
-        if let Some(problem) = entry.removals.iter().find_map(|removal| removal::problem(removal, op.dot)) {
+        if let Some(problem) = entry.bulk_deletes.iter().find_map(|delete| bulk_delete::problem(delete, op.dot)) {
             return Some(problem);
         }
         if let Some(problem) = creation_dots_problem(entry) {

@@ -36,7 +36,7 @@ pub struct Entry {
     /// The changes of elements. No element appears twice.
     pub elements: Vec<ElementEntry>,
     /// At most one bulk removal for each type of collection.
-    pub removals: Vec<BulkRemoval>,
+    pub bulk_deletes: Vec<BulkDelete>,
     pub cause: Option<KeyCause>,
     pub invalidation: Option<Invalidation>,
     pub creation_dots: Option<Box<CreationDotChange>>,
@@ -58,9 +58,9 @@ impl Invalidation {
     }
 }
 
-/// [Removes](super::bulk_removal) all values of one type of elements that a writer had seen. It leaves tombstones alone.
+/// [Removes](super::bulk_delete) all values of one type of elements that a writer had seen. It leaves tombstones alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BulkRemoval {
+pub struct BulkDelete {
     pub kind: CollectionType,
     /// The ops that the writer had seen. The removal's op depends on all of them.
     pub seen: SeenOps,
@@ -99,7 +99,7 @@ pub enum KeyCause {
     /// a delete, this cause means [`Self::TOMBSTONES`].
     Set = 0,
     /// A removal of the last elements, as opposed to a delete of their key.
-    LastRemoval = 1,
+    LastElement = 1,
     Append = 2,
     SetRange = 3,
     IncrByFloat = 4,
@@ -151,7 +151,7 @@ impl KeyCause {
         use KeyCause::*;
         #[rustfmt::skip]
         let all = [
-            Set, LastRemoval, Append, SetRange, IncrByFloat, HIncrByFloat, SPop, SInterStore, SUnionStore, SDiffStore,
+            Set, LastElement, Append, SetRange, IncrByFloat, HIncrByFloat, SPop, SInterStore, SUnionStore, SDiffStore,
             ZInterStore, ZUnionStore, ZDiffStore, ZRangeStore, ZRemRangeByRank, ZRemRangeByScore, ZRemRangeByLex,
             Rename, Move, Copy, Flush, SetBit, SortStore, PfAdd, XSetId, XGroupSetId, Evict,
         ];
@@ -161,7 +161,7 @@ impl KeyCause {
 
 impl ElementEntry {
     /// Whether the entry writes no value.
-    pub(crate) fn is_removal(&self) -> bool {
+    pub(crate) fn is_delete(&self) -> bool {
         self.name.element_type().is_none() || self.value.as_ref().is_none_or(Value::is_tombstone)
     }
 
@@ -199,7 +199,7 @@ impl Entry {
             touches: Vec::new(),
             meta: None,
             elements: Vec::new(),
-            removals: Vec::new(),
+            bulk_deletes: Vec::new(),
             cause: None,
             invalidation: None,
             creation_dots: None,
@@ -254,15 +254,15 @@ impl Entry {
 
     /// Whether the entry writes or removes elements.
     pub fn changes_elements(&self) -> bool {
-        !self.elements.is_empty() || !self.removals.is_empty()
+        !self.elements.is_empty() || !self.bulk_deletes.is_empty()
     }
 
     pub fn adds_elements(&self) -> bool {
-        !self.elements.iter().all(ElementEntry::is_removal)
+        !self.elements.iter().all(ElementEntry::is_delete)
     }
 
-    pub fn removal_of(&self, kind: CollectionType) -> Option<&BulkRemoval> {
-        self.removals.iter().find(|removal| removal.kind == kind)
+    pub fn delete_of(&self, kind: CollectionType) -> Option<&BulkDelete> {
+        self.bulk_deletes.iter().find(|delete| delete.kind == kind)
     }
 
     /// Returns an upper bound for the length of the entry's encoding.
@@ -272,9 +272,9 @@ impl Entry {
             dots += 1 + change.ended.as_slice().len() + change.named.as_slice().len();
         }
         let mut bytes = ENTRY_BYTES + self.key.len() + sibling_bytes(self.value.as_ref(), self.meta.as_deref());
-        for removal in &self.removals {
-            dots += removal.seen.vector.len() + removal.seen.dots.len();
-            bytes += ENTRY_BYTES + if removal.spared.is_some() { 2 * Name::SHORT_BYTES } else { 0 };
+        for delete in &self.bulk_deletes {
+            dots += delete.seen.vector.len() + delete.seen.dots.len();
+            bytes += ENTRY_BYTES + if delete.spared.is_some() { 2 * Name::SHORT_BYTES } else { 0 };
         }
         bytes + dots * DOT_BYTES + self.elements.iter().map(ElementEntry::max_encoded_bytes).sum::<usize>()
     }

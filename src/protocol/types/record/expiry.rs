@@ -33,28 +33,28 @@ pub struct Expiry {
 
 /// When the first sibling of a key may be removed, and which node wrote it. Stores keep an index in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Removal {
-    pub kind: RemovalKind,
+pub struct ReapTime {
+    pub kind: ReapKind,
     pub writer: NodeId,
     pub at: WallMs,
 }
 
 /// What a removal takes. Each kind has its own range in the index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum RemovalKind {
+pub enum ReapKind {
     /// Strings, counters, tombstones and resets.
     Values,
     Collections,
     Sessions,
 }
 
-impl RemovalKind {
+impl ReapKind {
     pub(crate) const ALL: [Self; 3] = [Self::Values, Self::Collections, Self::Sessions];
 }
 
 /// How far a node may remove garbage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RemovalHorizon {
+pub struct ReapHorizon {
     /// The node waits for no renewal from before this cluster time.
     pub at: WallMs,
     /// The node has the writes that all members made until a grace period after its log had this position.

@@ -3,7 +3,7 @@
 
 mod address;
 mod block_counts;
-mod bulk_removal;
+mod bulk_delete;
 mod compact_bytes;
 mod counter_shard;
 mod creation_dots;
@@ -29,16 +29,16 @@ mod value;
 pub use address::{Address, End, Key, MAX_KEY_BYTES, Name, NameRange};
 pub(crate) use block_counts::MixedMembers;
 pub use block_counts::{BlockCounts, BlockCut};
-pub use bulk_removal::RemovalMask;
+pub use bulk_delete::DeleteMask;
 pub use compact_bytes::CompactBytes;
 pub use counter_shard::{CounterShard, Reset};
 pub use creation_dots::{CreationDotChange, CreationDots};
 pub use data_type::{CollectionType, DataType};
 pub use database_set::DatabaseSet;
 pub use element_counts::{ElementCounts, RecordClass, RecordGroup};
-pub use entry::{BulkRemoval, Cause, ElementEntry, Entry, Invalidation, KeyCause};
+pub use entry::{BulkDelete, Cause, ElementEntry, Entry, Invalidation, KeyCause};
 pub(crate) use expiry::MIN_GRACE_MS;
-pub use expiry::{Expiry, MAX_TTL_MS, Removal, RemovalHorizon, RemovalKind, Ttl};
+pub use expiry::{Expiry, MAX_TTL_MS, ReapHorizon, ReapKind, ReapTime, Ttl};
 pub use hyperloglog::{HyperLogLog, HyperLogLogError, Registers};
 pub(crate) use legacy::Field;
 pub use legacy::{LegacyValue, Map};

@@ -96,7 +96,7 @@ impl Keyspace<'_> {
         let of_effect = match &change {
             Change::Touch(_) if is_set => Some(KeyCause::Set),
             Change::HyperLogLog(_) => of_hyperloglog,
-            Change::Elements(changes, None) if changes.continued.is_some() => Some(KeyCause::LastRemoval),
+            Change::Elements(changes, None) if changes.continued.is_some() => Some(KeyCause::LastElement),
             _ => None,
         };
         let change = match of_commands.or(of_effect) {

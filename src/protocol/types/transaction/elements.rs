@@ -111,7 +111,7 @@ impl Keyspace<'_> {
     }
 
     /// Returns an upper bound for the number of resets that the removal of an element writes.
-    pub fn resets_of_removal(&self, key: &str, address: &Name) -> Result<usize> {
+    pub fn resets_of_delete(&self, key: &str, address: &Name) -> Result<usize> {
         if !address.kind().has_increments() {
             return Ok(0);
         }

@@ -12,7 +12,7 @@ use super::shown::{KeyValue, Port};
 use super::{counter, heads, values};
 use crate::causality::{Dot, WallMs};
 use crate::types::record::{
-    CollectionType, ElementCounts, MIN_GRACE_MS, Name, RecordClass, RecordGroup, Removal, RemovalHorizon, RemovalKind,
+    CollectionType, ElementCounts, MIN_GRACE_MS, Name, ReapHorizon, ReapKind, ReapTime, RecordClass, RecordGroup,
     Sibling, Siblings,
 };
 
@@ -31,11 +31,11 @@ enum Garbage {
 }
 
 impl Garbage {
-    fn kind(self) -> RemovalKind {
+    fn kind(self) -> ReapKind {
         match self {
-            Self::Sibling(_) | Self::Tombstones(..) | Self::Cleared(_) => RemovalKind::Values,
-            Self::Lives { .. } => RemovalKind::Collections,
-            Self::Session => RemovalKind::Sessions,
+            Self::Sibling(_) | Self::Tombstones(..) | Self::Cleared(_) => ReapKind::Values,
+            Self::Lives { .. } => ReapKind::Collections,
+            Self::Session => ReapKind::Sessions,
         }
     }
 
@@ -65,27 +65,27 @@ impl Garbage {
 }
 
 /// Returns the first removal that a key needs.
-pub(super) fn first_removal(key: &Siblings) -> Option<Removal> {
-    let unless_session = |kind| if key.creation_dots.is_empty() { kind } else { RemovalKind::Sessions };
+pub(super) fn first_reap_time(key: &Siblings) -> Option<ReapTime> {
+    let unless_session = |kind| if key.creation_dots.is_empty() { kind } else { ReapKind::Sessions };
     let first = if let Some(only) = key.only_value() {
-        Removal {
-            kind: unless_session(RemovalKind::Values),
+        ReapTime {
+            kind: unless_session(ReapKind::Values),
             writer: only.dot.origin.node,
             at: only.expiry.removable_at(),
         }
     } else if let Some(head) = heads::only_head(key) {
-        Removal {
-            kind: unless_session(RemovalKind::Collections),
+        ReapTime {
+            kind: unless_session(ReapKind::Collections),
             writer: head.dot.origin.node,
             at: head.expiry.at.plus(MIN_GRACE_MS),
         }
     } else {
         let newest = key.newest()?.dot;
-        let removals = GarbageSchedule::of(key).items.into_iter().map(|(at, garbage)| {
+        let reap_times = GarbageSchedule::of(key).items.into_iter().map(|(at, garbage)| {
             let dot = if let Garbage::Sibling(dot) = garbage { dot } else { newest };
-            Removal { kind: garbage.kind(), writer: dot.origin.node, at }
+            ReapTime { kind: garbage.kind(), writer: dot.origin.node, at }
         });
-        removals.min_by_key(|removal| (removal.at, removal.writer, removal.kind))?
+        reap_times.min_by_key(|reap_time| (reap_time.at, reap_time.writer, reap_time.kind))?
     };
     (first.at < WallMs::NEVER).then_some(first)
 }
@@ -94,7 +94,7 @@ pub(super) fn first_removal(key: &Siblings) -> Option<Removal> {
 pub struct DueGarbage(Vec<Garbage>);
 
 impl DueGarbage {
-    pub(super) fn of(key: &Siblings, horizon: RemovalHorizon) -> Self {
+    pub(super) fn of(key: &Siblings, horizon: ReapHorizon) -> Self {
         let mut due = Vec::new();
         // A member that has not seen the stale write may still use the session that it hides. So the wait for an ended key begins
         // when this node has found it ended, however old its writes are.

@@ -7,7 +7,7 @@ use super::{heads, legacy, values};
 use crate::causality::{Dot, WallMs};
 use crate::types::record::key_name::DATABASES;
 use crate::types::record::{
-    KeyStates, Number, Precision, Removal, RemovalHorizon, Sibling, Siblings, StringDigest, Unreadable,
+    KeyStates, Number, Precision, ReapHorizon, ReapTime, Sibling, Siblings, StringDigest, Unreadable,
 };
 
 /// What totals and indexes need to know about a key.
@@ -15,7 +15,7 @@ use crate::types::record::{
 pub struct KeySummary {
     /// See [`Siblings::value_count`].
     pub values: usize,
-    pub removal: Option<Removal>,
+    pub reap_time: Option<ReapTime>,
     /// Whether a value is [large](crate::types::Value::large_bytes), or was not loaded.
     pub has_large_value: bool,
     /// Whether a write must know more than the dots that it replaces.
@@ -123,7 +123,7 @@ impl Siblings {
         };
         KeySummary {
             values,
-            removal: garbage::first_removal(self),
+            reap_time: garbage::first_reap_time(self),
             has_large_value: self.iter().any(is_large),
             has_new_forms: self.has_new_forms(),
             shown_until,
@@ -131,7 +131,7 @@ impl Siblings {
     }
 
     /// Returns what may be removed from the key.
-    pub fn garbage(&self, horizon: RemovalHorizon) -> DueGarbage {
+    pub fn garbage(&self, horizon: ReapHorizon) -> DueGarbage {
         DueGarbage::of(self, horizon)
     }
 

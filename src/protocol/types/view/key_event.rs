@@ -8,7 +8,7 @@ use super::shown::{KeyValue, ShownValue};
 use super::{legacy, stream};
 use crate::causality::{Dot, Hlc, WallMs};
 use crate::types::record::{
-    BulkRemoval, Cause, CollectionType, ElementEntry, End, Entry, Expiry, KeyCause, Siblings, Unreadable, Value,
+    BulkDelete, Cause, CollectionType, ElementEntry, End, Entry, Expiry, KeyCause, Siblings, Unreadable, Value,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,9 +82,9 @@ impl KeyEvent {
         Some(Self { class, name })
     }
 
-    fn of_removal(removal: &BulkRemoval) -> Self {
-        let [_, removed] = Self::of_elements(removal.kind);
-        if removal.kind == CollectionType::List { Self { name: "ltrim", ..removed } } else { removed }
+    fn of_delete(delete: &BulkDelete) -> Self {
+        let [_, removed] = Self::of_elements(delete.kind);
+        if delete.kind == CollectionType::List { Self { name: "ltrim", ..removed } } else { removed }
     }
 
     /// Returns the event for an element of a ranked type, or for a removed element of any type.
@@ -99,7 +99,7 @@ impl KeyEvent {
             (CollectionType::List, Some(Cause::Trim), _) => "ltrim",
             (_, Some(Cause::Pop(End::First)), _) => "zpopmin",
             (_, Some(Cause::Pop(End::Last)), _) => "zpopmax",
-            _ if element.is_removal() => removed.name,
+            _ if element.is_delete() => removed.name,
             (_, _, Some(Value::CounterShard(_))) => "zincr",
             (CollectionType::List, None, _) if element.replaces.is_empty() => "linsert",
             (CollectionType::List, None, _) => "lset",
@@ -214,7 +214,7 @@ impl KeyTransition<'_> {
             Some(KeyCause::Evict) => return Ok(vec![KeyEvent { class: b'e', name: "evicted" }]),
             Some(KeyCause::Rename) => return Ok(vec![KeyEvent { name: "rename_from", ..KeyEvent::DEL }]),
             Some(KeyCause::Move) => return Ok(vec![KeyEvent { name: "move_from", ..KeyEvent::DEL }]),
-            Some(KeyCause::LastRemoval) => match before(old_end)?.as_ref().and_then(ShownKey::collection) {
+            Some(KeyCause::LastElement) => match before(old_end)?.as_ref().and_then(ShownKey::collection) {
                 Some(emptied) => self.events_by_element(true, emptied.kind),
                 None => Vec::new(),
             },
@@ -229,7 +229,7 @@ impl KeyTransition<'_> {
         if let Some(new) = after.collection() {
             let old = before.and_then(ShownKey::collection).filter(|old| old.kind == new.kind);
             return match new.kind.is_ranked() && is_shown {
-                true if old.is_some() && self.keeps_scores && self.entry.removals.is_empty() => Vec::new(),
+                true if old.is_some() && self.keeps_scores && self.entry.bulk_deletes.is_empty() => Vec::new(),
                 true => self.events_by_element(old.is_some(), new.kind),
                 false => self.element_events(is_shown, old, new),
             };
@@ -246,9 +246,9 @@ impl KeyTransition<'_> {
     /// Returns one event for each kind of change among the elements. Writes come first, as when a list is capped.
     fn events_by_element(&self, had_elements: bool, kind: CollectionType) -> Vec<KeyEvent> {
         let elements = self.entry.elements.iter().filter(|element| element.name.kind() == kind);
-        let (removed, written): (Vec<_>, Vec<_>) = elements.partition(|element| element.is_removal());
+        let (removed, written): (Vec<_>, Vec<_>) = elements.partition(|element| element.is_delete());
         let mut events = Vec::new();
-        let bulk = self.entry.removal_of(kind).map(KeyEvent::of_removal);
+        let bulk = self.entry.delete_of(kind).map(KeyEvent::of_delete);
         let removed = removed.into_iter().filter_map(KeyEvent::of_element).chain(bulk).filter(|_| had_elements);
         for event in written.into_iter().filter_map(KeyEvent::of_element).chain(removed) {
             if !events.contains(&event) {
@@ -298,7 +298,7 @@ struct ElementEffects {
 
 impl ElementEffects {
     fn of(entry: &Entry, kind: CollectionType, is_shown: bool) -> Self {
-        let mut effects = Self { deletes_many: entry.removal_of(kind).is_some(), ..Self::default() };
+        let mut effects = Self { deletes_many: entry.delete_of(kind).is_some(), ..Self::default() };
         for element in entry.elements.iter().filter(|element| element.name.kind() == kind) {
             match &element.value {
                 Some(Value::CounterShard(shard)) if shard.is_float => effects.increments_float = is_shown,

@@ -34,7 +34,7 @@ pub(super) fn write_entry(to: &mut ByteBuf, entry: &Element) {
 /// Returns the name of the keyspace notification for a changed element.
 pub(super) fn event_name(element: &ElementEntry) -> Option<&'static str> {
     let is_new = element.replaces.is_empty();
-    Some(match (NoteKind::at(&element.name), element.is_removal()) {
+    Some(match (NoteKind::at(&element.name), element.is_delete()) {
         (None, false) => "xadd",
         (None, true) if element.cause == Some(Cause::Trim) => "xtrim",
         (None, true) => "xdel",
@@ -47,7 +47,7 @@ pub(super) fn event_name(element: &ElementEntry) -> Option<&'static str> {
 }
 
 fn writes_group(element: &ElementEntry) -> bool {
-    NoteKind::at(&element.name) == Some(NoteKind::Group) && !element.is_removal()
+    NoteKind::at(&element.name) == Some(NoteKind::Group) && !element.is_delete()
 }
 
 impl Entry {
@@ -81,7 +81,7 @@ impl Entry {
         let long_name = write.meta.as_ref().and_then(|meta| meta.name.as_deref());
         let name = long_name.or(write.name.short()).and_then(|note| note.get(1..)).unwrap_or_default();
         let prefix = NoteKind::Pending.name(&[&name_hash(name)]);
-        let new = self.elements.iter().filter(|element| element.replaces.is_empty() && !element.is_removal());
+        let new = self.elements.iter().filter(|element| element.replaces.is_empty() && !element.is_delete());
         let pending = new.filter_map(|element| element.name.short()).filter(|name| name.starts_with(&prefix));
         let ids = Vec::from_iter(pending.map(StreamId::of_name));
         if ids.is_empty() && !write.replaces.is_empty() { vec![group.last_id] } else { ids }
@@ -100,7 +100,7 @@ impl Entry {
         };
         let concurrent = record.iter().filter(|sibling| !write.replaces.contains(&sibling.dot));
         let last = concurrent.map(bytes).filter_map(decode_note).map(|state: StreamState| state.last_id).max();
-        let added = self.elements.iter().filter(|element| !element.name.is_note() && !element.is_removal());
+        let added = self.elements.iter().filter(|element| !element.name.is_note() && !element.is_delete());
         added.filter(|element| Some(StreamId::of_name(element.name.as_bytes())) <= last).count() as u64
     }
 }

@@ -6,21 +6,21 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use super::delete::DeleteBudgets;
 use super::legacy;
 use super::next_op::{NextOp, Replacement};
-use super::removal::RemovalBudgets;
 use super::seen::ClientKnowledge;
 use super::session::{self, SessionWrite};
 use crate::causality::Dot;
 use crate::types::record::{
-    BulkRemoval, ElementCounts, ElementEntry, Entry, Expiry, Key, KeyStates, Meta, Name, Sibling, Siblings, Ttl,
+    BulkDelete, ElementCounts, ElementEntry, Entry, Expiry, Key, KeyStates, Meta, Name, Sibling, Siblings, Ttl,
     Unreadable, Value,
 };
 use crate::types::view::{KeyValue, Port, values};
 
 /// What only the writer knows of an entry's bulk removals.
 #[derive(Default)]
-pub(crate) struct RemovalNotes {
+pub(crate) struct DeleteNotes {
     /// How many stored elements a trim spares, at least and at most.
     pub(crate) spared: Option<RangeInclusive<u64>>,
     /// Whether more elements needed resets than the op could name.
@@ -32,7 +32,7 @@ pub(crate) struct PreparedEntry {
     pub(crate) entry: Entry,
     /// The present record of each element that the entry names.
     pub(crate) elements: Vec<Siblings>,
-    pub(crate) notes: RemovalNotes,
+    pub(crate) notes: DeleteNotes,
     /// The sum after an add, without a fraction. Only HTTP answers with it, and refuses adds to floats.
     pub(crate) sum: Option<i128>,
 }
@@ -51,7 +51,7 @@ impl PreparedEntry {
 
 impl From<Entry> for PreparedEntry {
     fn from(entry: Entry) -> Self {
-        Self { entry, elements: Vec::new(), notes: RemovalNotes::default(), sum: None }
+        Self { entry, elements: Vec::new(), notes: DeleteNotes::default(), sum: None }
     }
 }
 
@@ -59,7 +59,7 @@ pub(super) struct EntryBuilder<'a> {
     pub(super) next: NextOp,
     pub(super) records: &'a dyn KeyStates,
     pub(super) seen: ClientKnowledge<'a>,
-    pub(super) budgets: &'a mut RemovalBudgets,
+    pub(super) budgets: &'a mut DeleteBudgets,
     pub(super) session: SessionWrite,
     pub(super) key: Key,
     /// The present record of the key.
@@ -67,8 +67,8 @@ pub(super) struct EntryBuilder<'a> {
     pub(super) elements: Vec<ElementEntry>,
     /// The present record of each of `elements`.
     pub(super) before: Vec<Siblings>,
-    pub(super) removals: Vec<BulkRemoval>,
-    pub(super) notes: RemovalNotes,
+    pub(super) bulk_deletes: Vec<BulkDelete>,
+    pub(super) notes: DeleteNotes,
 }
 
 impl<'a> EntryBuilder<'a> {
@@ -113,7 +113,7 @@ impl<'a> EntryBuilder<'a> {
     }
 
     /// Returns the entry that removes siblings of an element. It leaves a tombstone if there are resets to keep.
-    pub(super) fn removal_of(&self, name: Name, Replacement { dots, resets }: Replacement) -> ElementEntry {
+    pub(super) fn delete_of(&self, name: Name, Replacement { dots, resets }: Replacement) -> ElementEntry {
         let mut element = ElementEntry { name, value: None, replaces: dots, meta: None, cause: None };
         if !resets.is_empty() {
             element.value = Some(Value::Tombstone);
@@ -123,11 +123,11 @@ impl<'a> EntryBuilder<'a> {
     }
 
     /// Returns the tally after an entry that only removes elements. It still counts what a bulk removal takes, unless
-    /// that is [total](BulkRemoval::is_total).
+    /// that is [total](BulkDelete::is_total).
     pub(super) fn element_counts_after(&self) -> ElementCounts {
         let mut element_counts = self.siblings.element_counts.clone();
         for (element, before) in self.elements.iter().zip(&self.before) {
-            debug_assert!(element.is_removal());
+            debug_assert!(element.is_delete());
             let mut after = before.except(&element.replaces);
             // The dot does not matter for the class of a record.
             if let (Some(value), Some(any)) = (&element.value, self.siblings.latest()) {
@@ -136,8 +136,8 @@ impl<'a> EntryBuilder<'a> {
             let name = &element.name;
             element_counts.change(name.kind(), before.class(name), Siblings::new(after).class(name));
         }
-        for removal in self.removals.iter().filter(|removal| removal.is_total) {
-            for group in element_counts.value_groups(removal.kind) {
+        for delete in self.bulk_deletes.iter().filter(|delete| delete.is_total) {
+            for group in element_counts.value_groups(delete.kind) {
                 element_counts.subtract(group);
             }
         }
@@ -155,7 +155,7 @@ impl<'a> EntryBuilder<'a> {
             expiry,
             meta,
             elements: self.elements,
-            removals: self.removals,
+            bulk_deletes: self.bulk_deletes,
             creation_dots: self.session.of_value(self.siblings, &value),
             ..Entry::new(self.key, Some(value), replaces)
         };
@@ -165,19 +165,20 @@ impl<'a> EntryBuilder<'a> {
     /// Finishes an entry that makes its key disappear.
     pub(super) fn finish_delete(self, replacement: Replacement) -> PreparedEntry {
         let creation_dots = session::of_delete(self.siblings);
-        let mut prepared = self.finish_removal(replacement);
+        let mut prepared = self.finish_without_value(replacement);
         prepared.entry.creation_dots = creation_dots;
         prepared
     }
 
     /// Finishes an entry without a value.
-    pub(crate) fn finish_removal(self, Replacement { dots, resets }: Replacement) -> PreparedEntry {
+    pub(crate) fn finish_without_value(self, Replacement { dots, resets }: Replacement) -> PreparedEntry {
         let adds_records = self.elements.iter().any(|element| element.value.is_some());
         if adds_records || !resets.is_empty() || (!dots.is_empty() && !self.element_counts_after().is_empty()) {
             let meta = Meta { written: self.next.now, resets, ..Meta::default() };
             return self.finish(Value::Tombstone, Expiry::UNSET, dots, meta.shared());
         }
-        let entry = Entry { elements: self.elements, removals: self.removals, ..Entry::new(self.key, None, dots) };
+        let entry =
+            Entry { elements: self.elements, bulk_deletes: self.bulk_deletes, ..Entry::new(self.key, None, dots) };
         PreparedEntry { entry, elements: self.before, notes: self.notes, sum: None }
     }
 }

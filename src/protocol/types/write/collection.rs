@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::builder::{EntryBuilder, PreparedEntry};
 use super::change::{ElementChange, ElementChanges, ElementEdit, ExpiryChange, Restart};
+use super::delete::remove_collections;
 use super::legacy;
 use super::next_op::{NextOp, Replacement};
-use super::removal::remove_collections;
 use crate::causality::Hlc;
 use crate::types::record::{
     CollectionType, CounterShard, ElementEntry, Expiry, Meta, Name, Score, Sibling, Siblings, Unreadable, Value,

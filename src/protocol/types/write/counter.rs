@@ -2,8 +2,8 @@
 
 use super::builder::{EntryBuilder, PreparedEntry};
 use super::change::{Add, ChangeError, ExpiryChange, Restart};
+use super::delete::remove_collections;
 use super::next_op::Replacement;
-use super::removal::remove_collections;
 use crate::types::record::{CounterShard, Expiry, Meta, Unreadable, Value};
 use crate::types::view::KeyValue;
 

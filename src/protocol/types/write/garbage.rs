@@ -2,10 +2,10 @@
 
 use super::builder::{EntryBuilder, PreparedEntry};
 use super::next_op::Replacement;
-use super::{legacy, removal};
+use super::{delete, legacy};
 use crate::causality::Dot;
 use crate::types::record::{
-    CollectionType, KeyCause, Name, RecordClass, RemovalHorizon, Sibling, Siblings, Unreadable, Value,
+    CollectionType, KeyCause, Name, ReapHorizon, RecordClass, Sibling, Siblings, Unreadable, Value,
 };
 use crate::types::view::legacy::needs_tombstones;
 use crate::types::view::{DueGarbage, StableOps};
@@ -15,7 +15,7 @@ use crate::types::view::{DueGarbage, StableOps};
 pub(super) fn remove(
     mut entry: EntryBuilder<'_>,
     mut names: Vec<Name>,
-    horizon: RemovalHorizon,
+    horizon: ReapHorizon,
 ) -> Result<Option<PreparedEntry>, Unreadable> {
     let key = entry.siblings;
     let garbage = key.garbage(horizon);
@@ -24,7 +24,7 @@ pub(super) fn remove(
     }
     for kind in CollectionType::ALL.into_iter().filter(|kind| garbage.takes_all(*kind)) {
         if key.element_counts.values(kind) > names.len() as u64 {
-            removal::remove_expired(&mut entry, kind)?;
+            delete::remove_expired(&mut entry, kind)?;
             names.retain(|name| name.kind() != kind);
         }
     }
@@ -40,7 +40,7 @@ pub(super) fn remove(
         }
     }
     let element_counts = entry.element_counts_after();
-    let takes_elements = !entry.elements.is_empty() || !entry.removals.is_empty();
+    let takes_elements = !entry.elements.is_empty() || !entry.bulk_deletes.is_empty();
     // A tombstone without resets only keeps the key's record for the records of its elements, so it is removed with the last of them.
     let takes_last_element = element_counts.is_empty() && takes_elements;
     let is_spent =
@@ -72,7 +72,7 @@ pub(super) fn remove_spent(
         let is_dead = matches!(record.class(&name), Some(RecordClass::Dead(_)));
         if is_dead && record.iter().all(|sibling| stable.is_spent(&record, sibling)) {
             let replacement = Replacement { dots: record.dots().collect(), resets: Vec::new() };
-            entry.push(entry.removal_of(name, replacement), record);
+            entry.push(entry.delete_of(name, replacement), record);
         }
     }
     let mut replacement = Replacement::default();
@@ -87,10 +87,10 @@ pub(super) fn remove_spent(
 fn finish(entry: EntryBuilder<'_>, replacement: Replacement) -> PreparedEntry {
     let takes_value = |record: &Siblings, dots: &[Dot]| record.deletable().any(|dot| dots.contains(&dot));
     let mut elements = entry.elements.iter().zip(&entry.before);
-    let takes_values = !entry.removals.is_empty()
+    let takes_values = !entry.bulk_deletes.is_empty()
         || takes_value(entry.siblings, &replacement.dots)
         || elements.any(|(element, record)| takes_value(record, &element.replaces));
-    let mut prepared = entry.finish_removal(replacement);
+    let mut prepared = entry.finish_without_value(replacement);
     prepared.entry.cause = (!takes_values).then_some(KeyCause::TOMBSTONES);
     prepared
 }
@@ -105,6 +105,6 @@ fn remove_element(entry: &mut EntryBuilder<'_>, garbage: &DueGarbage, name: Name
     if !record.has_value() {
         replacement.resets.clear();
     }
-    entry.push(entry.removal_of(name, replacement), record);
+    entry.push(entry.delete_of(name, replacement), record);
     Ok(())
 }

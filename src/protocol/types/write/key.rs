@@ -2,8 +2,8 @@
 
 use super::builder::{EntryBuilder, PreparedEntry, newest_expiry};
 use super::change::{ExpiryChange, HyperLogLogWrite};
+use super::delete::remove_collections;
 use super::next_op::Replacement;
-use super::removal::remove_collections;
 use crate::types::record::{DataType, Entry, Meta, Ttl, Unreadable, Value};
 use crate::types::view::ShownValue;
 

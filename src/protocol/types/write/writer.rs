@@ -1,18 +1,18 @@
 //! Chooses how a change becomes an entry.
 
-use super::builder::{EntryBuilder, PreparedEntry, RemovalNotes};
+use super::builder::{DeleteNotes, EntryBuilder, PreparedEntry};
 use super::change::{Change, ChangeError};
+use super::delete::DeleteBudgets;
 use super::next_op::NextOp;
-use super::removal::RemovalBudgets;
 use super::seen::ClientKnowledge;
 use super::session::SessionWrite;
 use super::{collection, counter, garbage, key};
-use crate::types::record::{Key, KeyStates, RemovalHorizon, Siblings};
+use crate::types::record::{Key, KeyStates, ReapHorizon, Siblings};
 use crate::types::view::StableOps;
 
 /// What a node knows of the ops that its peers have. Only removals of garbage need this knowledge.
 pub(crate) trait PeerKnowledge {
-    fn removal_horizon(&self) -> Option<RemovalHorizon>;
+    fn reap_horizon(&self) -> Option<ReapHorizon>;
 
     fn stable_ops(&self) -> Option<StableOps>;
 }
@@ -23,7 +23,7 @@ pub(crate) struct EntryWriter<'a> {
     /// The records as of the last staged op.
     pub(crate) records: &'a dyn KeyStates,
     pub(crate) seen: ClientKnowledge<'a>,
-    pub(crate) budgets: RemovalBudgets,
+    pub(crate) budgets: DeleteBudgets,
 }
 
 impl EntryWriter<'_> {
@@ -53,8 +53,8 @@ impl EntryWriter<'_> {
             siblings,
             elements: Vec::new(),
             before: Vec::new(),
-            removals: Vec::new(),
-            notes: RemovalNotes::default(),
+            bulk_deletes: Vec::new(),
+            notes: DeleteNotes::default(),
         };
         Ok(Some(match change {
             Change::Set(value, expiry) => key::set(entry, value, expiry)?,
@@ -69,7 +69,7 @@ impl EntryWriter<'_> {
                 unreachable!("the caller has taken the marks")
             }
             Change::RemoveExpired(names) => {
-                let Some(horizon) = peers.removal_horizon() else { return Ok(None) };
+                let Some(horizon) = peers.reap_horizon() else { return Ok(None) };
                 return Ok(garbage::remove(entry, names, horizon)?);
             }
             Change::RemoveSpent(names) => {

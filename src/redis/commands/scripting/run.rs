@@ -39,7 +39,7 @@ pub(crate) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: b
     let memory_bytes = call.supervisor.take_script_memory();
     let outer_deadline = call.supervisor.deadline.replace(Some(deadline));
     call.supervisor.runs_script.set(true);
-    let growth = script.shebang.map(|shebang| if shebang.allows_oom { Growth::AfterRemoval } else { Growth::Any });
+    let growth = script.shebang.map(|shebang| if shebang.allows_oom { Growth::AfterDelete } else { Growth::Any });
     let mut run = ScriptRun { counters, call, began, deadline, memory_bytes, may_write, growth, slots, refusal: None };
     let result = run.evaluate(&interpreter, loaded, keys);
     let stop = limits::end(&interpreter.lua);
@@ -203,7 +203,7 @@ impl ScriptRun<'_, '_, '_> {
         if spec.adds() {
             supervisor.record_growth(*self.growth.get_or_insert(Growth::Any));
         } else if spec.writes_keys() {
-            self.growth.get_or_insert(Growth::AfterRemoval);
+            self.growth.get_or_insert(Growth::AfterDelete);
         }
         if spec.has(Flag::CountsKeys) {
             // Admission counts the keys before it grants a long permit.

@@ -20,7 +20,7 @@ use crate::disk::caches::empty_ranges::EmptyRanges;
 use crate::disk::caches::hot_keys::HotKeyCache;
 use crate::disk::engine::Engine;
 use crate::disk::engine::strays::HiddenStrays;
-use crate::disk::migration::removals::StaleRemovals;
+use crate::disk::migration::reap_index::StaleReapKeys;
 use crate::disk::values::pages::PageCache;
 use crate::files::{self, FileResult};
 
@@ -43,7 +43,7 @@ pub(crate) struct KeyStore {
     pub(crate) hot: HotKeyCache,
     pub(crate) pages: PageCache,
     pub(crate) empty_ranges: Arc<EmptyRanges>,
-    pub(crate) stale_removals: StaleRemovals,
+    pub(crate) stale_reap_keys: StaleReapKeys,
 }
 
 /// Removes files on background threads. The last reader of a generation may be a thread that serves requests, which must not block.
@@ -135,7 +135,7 @@ impl KeyStore {
             hot: HotKeyCache::new(options.hot_bytes),
             pages: PageCache::new(options.page_bytes),
             empty_ranges: Arc::default(),
-            stale_removals: StaleRemovals::default(),
+            stale_reap_keys: StaleReapKeys::default(),
         }
     }
 

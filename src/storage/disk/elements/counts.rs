@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::format;
-use causeway_protocol::replica::{AppliedRemoval, RecordChange};
+use causeway_protocol::replica::{AppliedDelete, RecordChange};
 use causeway_protocol::types::{BlockCounts, BlockCut, CollectionType, NameRange, Siblings};
 use parking_lot::Mutex;
 
@@ -75,7 +75,7 @@ impl CountsMaintenance {
 /// What one write did to a collection.
 #[derive(Default)]
 struct OrderChanges<'a> {
-    removals: Vec<&'a AppliedRemoval>,
+    bulk_deletes: Vec<&'a AppliedDelete>,
     records: Vec<&'a RecordChange>,
     is_large: bool,
 }
@@ -91,7 +91,7 @@ impl Engine {
     pub(crate) fn correct_counts(
         &self,
         states: &[(&str, &Siblings)],
-        removals: &[(&str, &AppliedRemoval)],
+        bulk_deletes: &[(&str, &AppliedDelete)],
         elements: &[(&str, &[RecordChange])],
     ) {
         let large = MIN_BLOCKS * self.counts.min_capacity;
@@ -105,8 +105,8 @@ impl Engine {
                 }
             }
         }
-        for (key, removal) in removals {
-            changed.entry((*key, removal.mask.removal.kind)).or_default().removals.push(removal);
+        for (key, delete) in bulk_deletes {
+            changed.entry((*key, delete.mask.delete.kind)).or_default().bulk_deletes.push(delete);
         }
         let counts_unranked = self.counts.counts_unranked.load(Relaxed);
         for (key, changes) in elements {
@@ -119,7 +119,7 @@ impl Engine {
             }
         }
         let before = self.versions.elements();
-        for ((key, kind), OrderChanges { removals, records, is_large }) in changed {
+        for ((key, kind), OrderChanges { bulk_deletes, records, is_large }) in changed {
             let id = (ElementPrefix::new(key), kind);
             // A state transfer writes a key with its tally only after all its elements.
             let is_filled = || records.len() as u64 >= large && records.iter().all(|change| change.before.is_empty());
@@ -131,7 +131,7 @@ impl Engine {
                 None => continue,
             };
             // The removals come first, because a change in their extents may not show what it replaces.
-            for extent in removals.iter().flat_map(|removal| &removal.extents) {
+            for extent in bulk_deletes.iter().flat_map(|delete| &delete.extents) {
                 counts.forget(extent);
             }
             for RecordChange { name, before, after } in &records {

@@ -7,8 +7,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use causeway_protocol::format::removal::GcPass;
-use causeway_protocol::types::{End, Name, NameRange, RemovalMask};
+use causeway_protocol::format::bulk_delete::GcPass;
+use causeway_protocol::types::{DeleteMask, End, Name, NameRange};
 use parking_lot::Mutex;
 
 use super::layout::{ElementPlace, ElementPrefix, may_have_resets};
@@ -61,9 +61,9 @@ impl Engine {
             let (key, value) = record?;
             let id = record::read_gc_pass_key(&key)?;
             let gc_pass = GcPass::decode(&value).map_err(|error| StorageError::damaged("a sweep", error))?;
-            match gc_pass.removal.clone() {
-                Some(removal) => {
-                    let mask = RemovalMask { removal, ancestry: ancestry.clone() };
+            match gc_pass.delete.clone() {
+                Some(delete) => {
+                    let mask = DeleteMask { delete, ancestry: ancestry.clone() };
                     state.add_mask(prefix_of(&gc_pass.ranges[0].start)?, id, mask.into());
                 }
                 None => state.is_migrating = true,
@@ -78,10 +78,10 @@ impl Engine {
     /// so the first write after a start would otherwise have to walk over these records.
     fn find_gaps(&self) -> Result<(), StorageError> {
         let version = self.now();
-        for (_, GcPass { removal, ranges }) in &*self.gc_passes.lock() {
-            let Some(removal) = removal else { continue };
+        for (_, GcPass { delete, ranges }) in &*self.gc_passes.lock() {
+            let Some(delete) = delete else { continue };
             for end in [End::First, End::Last] {
-                let names = NameRange::in_order(removal.kind).read_from(end);
+                let names = NameRange::in_order(delete.kind).read_from(end);
                 // The engine notes a damaged record. That must not keep the node from starting.
                 self.elements_at(&version, prefix_of(&ranges[0].start)?, &names)
                     .take(GAP_SEARCH_ELEMENTS)
@@ -143,7 +143,7 @@ impl GcPassRound {
             write.put(&key, value.as_deref());
         }
         // Begins the block counts of large collections: some round of the migration ends inside each of them.
-        if let (None, Some(next)) = (&self.gc_pass.removal, &self.next) {
+        if let (None, Some(next)) = (&self.gc_pass.delete, &self.next) {
             engine.begin_counts_of(next);
         }
         self.store_progress(engine, &write)
@@ -160,7 +160,7 @@ impl GcPassRound {
             gc_passes[place].1 = gc_pass;
             return Ok(());
         }
-        let masked = gc_pass.removal.map(|_| prefix_of(&range.start)).transpose()?;
+        let masked = gc_pass.delete.map(|_| prefix_of(&range.start)).transpose()?;
         write.put(&RecordKey::GcPass(id).encode(), None);
         gc_passes.remove(place);
         engine.versions.change_elements(|state| match masked {
@@ -205,7 +205,7 @@ impl GcPassRound {
             let put = |key: &[u8], value: Option<&[u8]>| rewrites.push((key.into(), value.map(Into::into)));
             prefix.change(name, &stored, &shown, put);
         }
-        if self.gc_pass.removal.is_none() && may_have_resets(name) {
+        if self.gc_pass.delete.is_none() && may_have_resets(name) {
             rewrites.extend(prefix.listings(name, &shown).into_iter().map(|key| (key, Some(Vec::new()))));
         }
         Ok(rewrites)

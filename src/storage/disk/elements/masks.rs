@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use causeway_protocol::types::{BlockCounts, Name, RemovalMask, Siblings};
+use causeway_protocol::types::{BlockCounts, DeleteMask, Name, Siblings};
 use rpds::RedBlackTreeMapSync;
 
 use super::counts::CountsId;
@@ -20,7 +20,7 @@ pub(crate) struct ElementState {
 
 /// The bulk removals of a key whose records are not rewritten yet, each with the id of its sweep. Cheap to clone.
 #[derive(Clone, Default)]
-pub(super) struct KeyMasks(Option<Arc<BTreeMap<u64, Arc<RemovalMask>>>>);
+pub(super) struct KeyMasks(Option<Arc<BTreeMap<u64, Arc<DeleteMask>>>>);
 
 impl KeyMasks {
     pub(super) fn is_empty(&self) -> bool {
@@ -47,7 +47,7 @@ impl ElementState {
         !self.is_migrating && !self.masks.contains_key(prefix)
     }
 
-    pub(super) fn add_mask(&mut self, prefix: ElementPrefix, gc_pass: u64, mask: Arc<RemovalMask>) {
+    pub(super) fn add_mask(&mut self, prefix: ElementPrefix, gc_pass: u64, mask: Arc<DeleteMask>) {
         let KeyMasks(mut masks) = self.masks_of(&prefix);
         Arc::make_mut(masks.get_or_insert_default()).insert(gc_pass, mask);
         self.masks.insert_mut(prefix, KeyMasks(masks));

@@ -1,7 +1,7 @@
 //! Writes the changes of elements to the engine.
 
-use causeway_protocol::format::removal::GcPass;
-use causeway_protocol::replica::{AppliedRemoval, RecordChange};
+use causeway_protocol::format::bulk_delete::GcPass;
+use causeway_protocol::replica::{AppliedDelete, RecordChange};
 
 use super::layout::ElementPrefix;
 use crate::disk::engine::{Engine, EngineWrite};
@@ -12,28 +12,28 @@ const MAX_CORRECTED_RECORDS: usize = 4_096;
 
 impl Engine {
     /// Hides what the removals have taken, and plans their sweeps.
-    pub(crate) fn put_removals(&self, write: &EngineWrite, removals: &[(&str, &AppliedRemoval)]) {
-        if removals.is_empty() {
+    pub(crate) fn put_bulk_deletes(&self, write: &EngineWrite, bulk_deletes: &[(&str, &AppliedDelete)]) {
+        if bulk_deletes.is_empty() {
             return;
         }
         self.versions.change_elements(|state| {
-            for (key, AppliedRemoval { mask, extents, gaps }) in
-                removals.iter().filter(|(_, removal)| !removal.extents.is_empty())
+            for (key, AppliedDelete { mask, extents, gaps }) in
+                bulk_deletes.iter().filter(|(_, delete)| !delete.extents.is_empty())
             {
                 let prefix = ElementPrefix::new(key);
                 self.element_cache.forget(&prefix, write.visible_from());
                 for gap in gaps {
                     self.element_gaps.removed(write.visible_from(), prefix.values(&gap.names), gap.records);
                 }
-                let mut ranges = Vec::from_iter(mask.removal.kind.has_increments().then(|| prefix.reset_index()));
+                let mut ranges = Vec::from_iter(mask.delete.kind.has_increments().then(|| prefix.reset_index()));
                 ranges.extend(extents.iter().map(|extent| prefix.values(extent)));
-                let gc_pass = self.add_gc_pass(write, GcPass { removal: Some(mask.removal.clone()), ranges });
+                let gc_pass = self.add_gc_pass(write, GcPass { delete: Some(mask.delete.clone()), ranges });
                 state.add_mask(prefix, gc_pass, mask.clone());
             }
         });
     }
 
-    /// Writes the changed elements. Call after [`put_removals`](Self::put_removals), because an element may lie in a gap that a
+    /// Writes the changed elements. Call after [`put_bulk_deletes`](Self::put_bulk_deletes), because an element may lie in a gap that a
     /// removal records, and must then cut that gap.
     pub(crate) fn put_elements(&self, write: &EngineWrite, elements: &[(&str, &[RecordChange])]) {
         for (key, changes) in elements {

@@ -6,7 +6,7 @@ use std::hash::BuildHasher;
 
 use lsm_tree::UserKey;
 
-use crate::disk::record::{REMOVAL_TAG, Section, element_prefix};
+use crate::disk::record::{REAP_TAG, Section, element_prefix};
 
 /// What the addresses in a score index begin with, and the first address after them.
 const SCORES_START: &[u8] = &[0x80];
@@ -20,7 +20,7 @@ pub(super) enum KeyGroup {
     /// All other records of elements, ordered in the same way as `Scores`.
     Names,
     /// The index of removals, without collections and sessions.
-    Removals,
+    ReapIndex,
 }
 
 /// A key, preceded by two numbers that are derived from it. The numbers decide most comparisons, which saves a cache miss for the
@@ -51,7 +51,7 @@ impl KeyGroup {
         match addresses {
             Some((start, end)) if start >= SCORES_START && end <= SCORES_END => Self::Scores,
             Some((start, end)) if end <= SCORES_START || start >= SCORES_END => Self::Names,
-            _ if start.starts_with(REMOVAL_TAG) && end.starts_with(REMOVAL_TAG) => Self::Removals,
+            _ if start.starts_with(REAP_TAG) && end.starts_with(REAP_TAG) => Self::ReapIndex,
             _ => Self::Section(Section::of(start)),
         }
     }
@@ -60,7 +60,7 @@ impl KeyGroup {
         match self {
             Self::Scores => 0,
             Self::Names => 1,
-            Self::Removals => 2,
+            Self::ReapIndex => 2,
             Self::Section(section) => 3 + section as usize,
         }
     }
@@ -70,7 +70,7 @@ impl KeyGroup {
             Self::Section(section) => Section::of(key) == section,
             Self::Scores => split(key).is_some_and(|(_, address)| address.starts_with(SCORES_START)),
             Self::Names => split(key).is_some_and(|(_, address)| !address.starts_with(SCORES_START)),
-            Self::Removals => key.starts_with(REMOVAL_TAG),
+            Self::ReapIndex => key.starts_with(REAP_TAG),
         }
     }
 
@@ -78,7 +78,7 @@ impl KeyGroup {
     pub(super) fn place(self, key: UserKey, hasher: &impl BuildHasher) -> GroupedKey {
         let (first, rest) = match (self, split(&key)) {
             (Self::Scores | Self::Names, Some((prefix, address))) => (hasher.hash_one(prefix), address),
-            (Self::Removals, _) => split_number(&key[REMOVAL_TAG.len()..]),
+            (Self::ReapIndex, _) => split_number(&key[REAP_TAG.len()..]),
             _ => split_number(&key),
         };
         GroupedKey { first, second: split_number(rest).0, key }

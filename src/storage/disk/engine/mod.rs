@@ -41,7 +41,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use super::caches::elements::ElementCache;
 use causeway_protocol::causality::Ancestry;
 use causeway_protocol::format;
-use causeway_protocol::replica::{AppliedRemoval, Checkpoint, KeyUpdate, RecordChange};
+use causeway_protocol::replica::{AppliedDelete, Checkpoint, KeyUpdate, RecordChange};
 use causeway_protocol::types::Siblings;
 use lsm_tree::config::{
     BlockSizePolicy, BloomConstructionPolicy, FilterPolicy, FilterPolicyEntry, PartitioningPolicy, PinningPolicy,
@@ -98,7 +98,7 @@ pub(crate) struct CommitChanges<'a> {
     pub(super) states: Vec<(&'a str, &'a Siblings)>,
     /// The changed elements of each key, in the order of their ops.
     pub(super) elements: Vec<(&'a str, &'a [RecordChange])>,
-    pub(super) removals: Vec<(&'a str, &'a AppliedRemoval)>,
+    pub(super) bulk_deletes: Vec<(&'a str, &'a AppliedDelete)>,
     pub(super) indexes: IndexChanges,
     pub(super) pointers: NewPointers<'a>,
     /// Other records; `None` removes one.
@@ -107,9 +107,9 @@ pub(crate) struct CommitChanges<'a> {
 
 impl<'a> CommitChanges<'a> {
     /// Adds an update's changes of indexes and elements, and its bulk removals. The caller adds the key's siblings to `states`.
-    pub(super) fn note(&mut self, KeyUpdate { key, before, after, removals, elements, .. }: &'a KeyUpdate) {
+    pub(super) fn note(&mut self, KeyUpdate { key, before, after, bulk_deletes, elements, .. }: &'a KeyUpdate) {
         self.indexes.note(key, *before, *after);
-        self.removals.extend(removals.iter().map(|removal| (&**key, removal)));
+        self.bulk_deletes.extend(bulk_deletes.iter().map(|delete| (&**key, delete)));
         if !elements.is_empty() {
             self.elements.push((key, elements));
         }
@@ -187,7 +187,7 @@ impl Engine {
     /// Changes the keys in memory. Readers see the changes together, once they use a newer [read version](Self::now).
     /// Writes must not overlap. After an error, none may follow.
     pub(super) fn write(&self, changes: CommitChanges) -> Result<(), StorageError> {
-        let CommitChanges { states, elements, removals, indexes, pointers, records } = changes;
+        let CommitChanges { states, elements, bulk_deletes, indexes, pointers, records } = changes;
         let write = self.begin_write();
         let mut out_of_line = Vec::new();
         for &(key, siblings) in &states {
@@ -199,12 +199,12 @@ impl Engine {
             }
         }
         self.put_out_of_line(&write, &out_of_line, &pointers)?;
-        self.put_removals(&write, &removals);
+        self.put_bulk_deletes(&write, &bulk_deletes);
         self.put_elements(&write, &elements);
         for (key, value) in indexes.records().into_iter().chain(records) {
             write.put(&key, value.as_deref());
         }
-        self.correct_counts(&states, &removals, &elements);
+        self.correct_counts(&states, &bulk_deletes, &elements);
         self.pointed_bytes.fetch_add(pointers.values().map(|pointer| u64::from(pointer.length)).sum(), Relaxed);
         Ok(())
     }

@@ -141,8 +141,8 @@ impl WriteBuffer {
         let BufferContent { bytes, records, newest, .. } = &*self.content.read();
         let at = |index: u32| &records[index as usize];
         let slot = newest.find(widen(hash), |slot| slot.hash == hash && at(slot.record).key(bytes) == key)?;
-        let mut history = iter::successors(Some(at(slot.record)), |record| record.previous.map(at));
-        let record = history.find(|record| record.seqno < seqno)?;
+        let mut versions = iter::successors(Some(at(slot.record)), |record| record.previous.map(at));
+        let record = versions.find(|record| record.seqno < seqno)?;
         Some(read((!record.is_tombstone).then(|| record.value(bytes))))
     }
 

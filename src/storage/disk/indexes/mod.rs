@@ -5,7 +5,7 @@ pub(super) mod key_counts;
 mod moment_counts;
 mod timeline;
 
-use causeway_protocol::types::{Key, KeySummary, Removal};
+use causeway_protocol::types::{Key, KeySummary, ReapTime};
 use foldhash::fast::RandomState;
 use indexmap::IndexMap;
 
@@ -17,7 +17,7 @@ pub(crate) struct IndexChanges(IndexMap<Key, (KeySummary, KeySummary), RandomSta
 
 impl IndexChanges {
     pub(super) fn note(&mut self, key: &Key, before: KeySummary, after: KeySummary) {
-        if [before, after].iter().any(|summary| may_be_out_of_line(summary) || summary.removal.is_some()) {
+        if [before, after].iter().any(|summary| may_be_out_of_line(summary) || summary.reap_time.is_some()) {
             self.0.entry(key.clone()).or_insert((before, after)).1 = after;
         }
     }
@@ -34,22 +34,22 @@ impl IndexChanges {
             if is_conflict(before) != is_conflict(after) {
                 records.push((RecordKey::Conflict(key).encode().into(), is_conflict(after).then(Vec::new)));
             }
-            if before.removal != after.removal {
-                records.extend(before.removal.map(|due| (removal_key(due, key), None)));
-                records.extend(after.removal.map(|due| (removal_key(due, key), Some(key.as_bytes().to_vec()))));
+            if before.reap_time != after.reap_time {
+                records.extend(before.reap_time.map(|due| (reap_key(due, key), None)));
+                records.extend(after.reap_time.map(|due| (reap_key(due, key), Some(key.as_bytes().to_vec()))));
             }
         }
         records
     }
 
     /// The keys of the records that the written keys have in the index of removals.
-    pub(super) fn removals(&self) -> impl Iterator<Item = Vec<u8>> {
-        self.0.iter().filter_map(|(key, (_, after))| Some(removal_key(after.removal?, key)))
+    pub(super) fn reap_keys(&self) -> impl Iterator<Item = Vec<u8>> {
+        self.0.iter().filter_map(|(key, (_, after))| Some(reap_key(after.reap_time?, key)))
     }
 }
 
-pub(super) fn removal_key(due: Removal, key: &str) -> Vec<u8> {
-    RecordKey::Removal(due, key).encode().into()
+pub(super) fn reap_key(due: ReapTime, key: &str) -> Vec<u8> {
+    RecordKey::ReapTime(due, key).encode().into()
 }
 
 fn is_conflict(summary: &KeySummary) -> bool {

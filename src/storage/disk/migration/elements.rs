@@ -2,7 +2,7 @@
 //! among the values, and there is no reset index. A [sweep](crate::disk::elements::gc) without a removal moves the tombstones and
 //! builds the index. New writes follow the present layout meanwhile.
 
-use causeway_protocol::format::removal::GcPass;
+use causeway_protocol::format::bulk_delete::GcPass;
 
 use crate::StorageError;
 use crate::disk::engine::Engine;
@@ -20,7 +20,7 @@ impl Engine {
         let write = self.begin_write();
         write.put(&mark, Some(&[]));
         if has_elements {
-            self.add_gc_pass(&write, GcPass { removal: None, ranges: vec![record::elements_range()] });
+            self.add_gc_pass(&write, GcPass { delete: None, ranges: vec![record::elements_range()] });
             self.versions.change_elements(|state| state.is_migrating = true);
         }
         Ok(())

@@ -6,10 +6,10 @@
 //! A directory leaves the base format only when it stores a form of a newer protocol. No node writes such a form until all members
 //! speak that protocol. Other code says which protocol its data needs, and names no format.
 //!
-//! Raising the format rewrites only the identity file. [`elements`] and [`removals`] rewrite old records in the background.
+//! Raising the format rewrites only the identity file. [`elements`] and [`reap_index`] rewrite old records in the background.
 
 pub(super) mod elements;
-pub(super) mod removals;
+pub(super) mod reap_index;
 
 use std::collections::BTreeMap;
 use std::io;

@@ -96,12 +96,12 @@ impl<'a> ReplayedChanges<'a> {
     ) -> Result<(), StorageError> {
         // A bulk removal reads only the engine's records, and only the engine applies its mask. So the collected changes go to
         // the engine both before and after this op.
-        let has_removals = op.entries.iter().any(|entry| !entry.removals.is_empty());
-        if has_removals || self.is_unreadable {
+        let has_bulk_deletes = op.entries.iter().any(|entry| !entry.bulk_deletes.is_empty());
+        if has_bulk_deletes || self.is_unreadable {
             self.write_to_engine()?;
         }
         let has_many_elements = op.entries.iter().map(|entry| entry.elements.len()).sum::<usize>() >= MAX_PER_WRITE;
-        self.is_unreadable = has_removals || has_many_elements;
+        self.is_unreadable = has_bulk_deletes || has_many_elements;
         for entry in &op.entries {
             match apply(entry, self) {
                 Ok(update) => self.add(update),
@@ -109,7 +109,7 @@ impl<'a> ReplayedChanges<'a> {
                 Err(error) => return Err(StorageError::Engine(error.to_string())),
             }
         }
-        if has_removals {
+        if has_bulk_deletes {
             self.ahead.retain(|address, _| address.element.is_none());
         }
         if !op.parents.is_empty() {

@@ -6,12 +6,12 @@ use std::ops::Bound;
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::replica::ReplicaOptions;
 use causeway_protocol::types::CollectionType::{List, Set, SortedSet};
-use causeway_protocol::types::{End, ExpiryChange, Keyspace, Removal, Score, Ttl};
+use causeway_protocol::types::{End, ExpiryChange, Keyspace, ReapTime, Score, Ttl};
 
 use super::node::StoredNode;
 use super::*;
 use crate::disk::engine::CommitChanges;
-use crate::disk::indexes::removal_key;
+use crate::disk::indexes::reap_key;
 
 fn single_node() -> StoredNode {
     let directory = OnDisk::with(DiskOptions { write_buffer_bytes: 64 << 10, ..DiskOptions::default() });
@@ -98,15 +98,15 @@ fn check_reads(steps: u64) {
 
 /// Release 0.2.0 listed some keys for an earlier removal than this one does.
 #[test]
-fn stale_record_in_the_index_of_removals_is_corrected() {
+fn stale_record_in_the_reap_index_is_corrected() {
     let mut subject = single_node();
     subject.transact(|keys| keys.set("k", b"v", ExpiryChange::Set(Ttl::Millis(1))).unwrap());
-    let due = subject.store.siblings("k").unwrap().summary().removal.unwrap();
-    let early = Removal { at: WallMs(1), ..due };
-    let records = vec![(removal_key(due, "k"), None), (removal_key(early, "k"), Some(b"k".to_vec()))];
+    let due = subject.store.siblings("k").unwrap().summary().reap_time.unwrap();
+    let early = ReapTime { at: WallMs(1), ..due };
+    let records = vec![(reap_key(due, "k"), None), (reap_key(early, "k"), Some(b"k".to_vec()))];
     keys(&subject.store).engine().write(CommitChanges { records, ..CommitChanges::default() }).unwrap();
     for expected in [&[][..], &["k".into()]] {
         subject.transact(|keys| keys.set("other", b"v", ExpiryChange::UNLIMITED).unwrap());
-        assert_eq!(subject.store.snapshot().unwrap().removals(due, 9, &|_| true).unwrap(), expected);
+        assert_eq!(subject.store.snapshot().unwrap().keys_to_reap(due, 9, &|_| true).unwrap(), expected);
     }
 }

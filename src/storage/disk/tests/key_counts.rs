@@ -99,7 +99,7 @@ fn commit_at_random(store: &mut TestStore, random: &mut fastrand::Rng) {
             before,
             after: siblings.summary(),
             siblings,
-            removals: Vec::new(),
+            bulk_deletes: Vec::new(),
             elements: changed,
             sum: None,
             ending: None,

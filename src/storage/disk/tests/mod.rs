@@ -1,7 +1,7 @@
 //! Tests that only concern the store on disk.
 #![allow(clippy::unwrap_used)]
 
-mod bulk_removals;
+mod bulk_deletes;
 mod crash;
 mod damage;
 mod directory_builder;
@@ -11,7 +11,7 @@ mod full_compaction;
 mod full_disk;
 mod key_counts;
 mod limited_reads;
-mod named_removals;
+mod named_deletes;
 mod node;
 mod old_formats;
 mod out_of_line;

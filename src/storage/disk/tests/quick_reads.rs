@@ -171,7 +171,7 @@ fn node_with_cache(id: u32, collection_bytes: u64) -> StoredNode {
     let disk =
         DiskOptions { write_buffer_bytes: 256 << 10, block_elements: 8, collection_bytes, ..DiskOptions::default() };
     let mut options = options(id);
-    options.removal_budgets.small.elements = 20;
+    options.delete_budgets.small.elements = 20;
     options.max_trimmed_elements = 4;
     StoredNode::open(OnDisk::with(disk), options, id.into())
 }

@@ -27,7 +27,7 @@ fn ranking_node(id: u32) -> StoredNode {
 
 fn ranking_node_on(directory: OnDisk, id: u32, boot: u64) -> StoredNode {
     let mut options = options(id);
-    options.removal_budgets.small.elements = 40;
+    options.delete_budgets.small.elements = 40;
     options.max_trimmed_elements = 4;
     let mut node = StoredNode::open(directory, options, boot);
     // Offsets each node's clock, so that two nodes that create the same collection begin different lives of it.

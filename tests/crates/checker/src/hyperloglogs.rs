@@ -48,7 +48,7 @@ struct HllEvent {
     past: OpMask,
     now: Millis,
     after: Option<HllReading>,
-    is_removal: bool,
+    is_reaping: bool,
     /// Whether it takes the place of all that it had seen, as all but renewals and removals do.
     overwrites: bool,
     /// Whether it deletes the key, or begins it anew.
@@ -59,7 +59,7 @@ struct HllEvent {
 impl HllEvent {
     /// Runs the commands as one Redis would.
     fn of(&HllRequest { commands, op, past, now, before }: &HllRequest<'_>) -> Self {
-        let mut event = Self { op, past, now, after: before, is_removal: commands.is_empty(), ..Self::default() };
+        let mut event = Self { op, past, now, after: before, is_reaping: commands.is_empty(), ..Self::default() };
         for command in commands {
             match (*command, &mut event.after) {
                 (HllCommand::Add(elements), Some(value)) => {
@@ -94,7 +94,7 @@ impl HllEvent {
     }
 
     fn end(&self) -> Option<Millis> {
-        Some(self.after?.end).filter(|_| !self.is_removal)
+        Some(self.after?.end).filter(|_| !self.is_reaping)
     }
 }
 
@@ -113,7 +113,7 @@ impl HllOracle {
     pub fn execute(&mut self, request: &HllRequest<'_>, read: HllProbe<'_>) -> Result<(), Violation> {
         let event = HllEvent::of(request);
         let shown = read(request.now);
-        require(if event.is_removal { "invisible-removal" } else { "own-writes" }, shown == event.after, shown)?;
+        require(if event.is_reaping { "invisible-removal" } else { "own-writes" }, shown == event.after, shown)?;
         // Without an op, a concurrent delete would take the elements.
         require("nothing-lost", request.op != 0 || event.written() == 0, shown)?;
         self.events.push(event);
@@ -162,7 +162,7 @@ impl HllState<'_> {
     /// Whether an end after the write had passed when a node removed values, or began the key anew.
     fn may_have_expired(&self, write: &HllEvent) -> bool {
         let mut ends = self.all.iter().filter(|it| !write.has_seen(it)).filter_map(|it| it.end());
-        ends.any(|end| end > write.now && self.all.iter().any(|it| (it.resets || it.is_removal) && it.now >= end))
+        ends.any(|end| end > write.now && self.all.iter().any(|it| (it.resets || it.is_reaping) && it.now >= end))
     }
 
     fn judge_write(&self, write: &HllEvent) -> Result<(), Violation> {
@@ -187,7 +187,7 @@ impl HllState<'_> {
         for setter in self.all.iter().filter(|it| it.sets_end) {
             let yields_to = |other: &&HllEvent| {
                 (other.sets_end && other.op != setter.op && other.now >= setter.now)
-                    || ((other.resets || other.is_removal) && other.has_seen(setter))
+                    || ((other.resets || other.is_reaping) && other.has_seen(setter))
                     || setter.end() <= Some(other.now)
             };
             require("one-end", setter.end() == Some(end) || self.all.iter().any(yields_to), self.shown)?;

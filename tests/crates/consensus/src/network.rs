@@ -70,7 +70,7 @@ pub(crate) struct Message {
     pub(crate) bytes: usize,
 }
 
-enum Fate {
+enum MessageOutcome {
     Arrives(Millis),
     Reset,
     Lost,
@@ -135,13 +135,13 @@ impl Network {
         round_trip_ms <= max_round_trip_ms
     }
 
-    fn fate(&self, Message { from, to, kind, bytes }: Message) -> Fate {
+    fn outcome(&self, Message { from, to, kind, bytes }: Message) -> MessageOutcome {
         let (now, is_answer) = (now(), kind == MessageKind::Answer);
         let mut takes = fastrand::u64(1..=self.usual_ms);
         for cut in self.cuts.lock().iter().filter(|cut| cut.links[from].has(to)) {
             let is_lost = match cut.fault {
                 LinkFault::Packets => true,
-                LinkFault::Refused => return Fate::Reset,
+                LinkFault::Refused => return MessageOutcome::Reset,
                 LinkFault::Calls => !is_answer,
                 LinkFault::Answers => is_answer,
                 LinkFault::Large => bytes > PACKET_BYTES,
@@ -159,10 +159,10 @@ impl Network {
             if is_lost {
                 count_if(cut.fault == LinkFault::Large, "large message lost");
                 count(if is_answer { "answer lost" } else { "request lost" });
-                return Fate::Lost;
+                return MessageOutcome::Lost;
             }
         }
-        Fate::Arrives(now + takes)
+        MessageOutcome::Arrives(now + takes)
     }
 
     /// Lets the receiver `serve` a request, at most once.
@@ -173,12 +173,14 @@ impl Network {
         serve: impl FnOnce(Arc<Process>) -> Serving<T> + Send + 'static,
     ) -> Result<T, CallFailure> {
         let listener = self.listeners.lock()[request.to].clone();
-        let (arrival, receiver) = match (self.fate(request), listener) {
-            (Fate::Arrives(arrival), Some(receiver)) => (arrival, receiver),
-            (fate, _) => {
-                sleep(if matches!(fate, Fate::Lost) { (limit.as_millis() as u64).min(3_000) } else { 1 }).await;
+        let (arrival, receiver) = match (self.outcome(request), listener) {
+            (MessageOutcome::Arrives(arrival), Some(receiver)) => (arrival, receiver),
+            (outcome, _) => {
+                sleep(if matches!(outcome, MessageOutcome::Lost) { (limit.as_millis() as u64).min(3_000) } else { 1 })
+                    .await;
                 // Only a caller that has failed to connect knows that nothing has arrived.
-                let is_sure = fastrand::bool() && (request.bytes <= PACKET_BYTES || !matches!(fate, Fate::Lost));
+                let is_sure =
+                    fastrand::bool() && (request.bytes <= PACKET_BYTES || !matches!(outcome, MessageOutcome::Lost));
                 return Err(if is_sure { CallFailure::NotDelivered } else { CallFailure::Unanswered });
             }
         };
@@ -197,15 +199,15 @@ impl Network {
             };
             let Some((answer, bytes)) = served else { return };
             let back = Message { from: request.to, to: request.from, kind: MessageKind::Answer, bytes };
-            let _ = reply.channel.take().map(|reply| reply.send((answer, self.fate(back))));
+            let _ = reply.channel.take().map(|reply| reply.send((answer, self.outcome(back))));
         });
         let answered = async {
             match answer.channel().await {
-                Ok((answer, Fate::Arrives(arrival))) => {
+                Ok((answer, MessageOutcome::Arrives(arrival))) => {
                     sleep_until(arrival).await;
                     Some(answer)
                 }
-                Ok((_, Fate::Reset)) => None,
+                Ok((_, MessageOutcome::Reset)) => None,
                 Err(_) if fastrand::bool() => None,
                 // The keepalive of TCP ends even a call that may take an hour.
                 _ => timeout(Duration::from_secs(3), pending()).await.ok(),

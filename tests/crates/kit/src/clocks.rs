@@ -62,6 +62,6 @@ pub async fn until_cluster_time(api: &Api, time: SystemTime) {
 }
 
 /// Waits until a node has had time to look twice for values to remove.
-pub async fn until_removal_ran(api: &Api) {
+pub async fn until_reaping_ran(api: &Api) {
     until_cluster_time(api, cluster_time(api).await + Duration::from_millis(2_500)).await;
 }

@@ -2,7 +2,7 @@
 //!
 //! | subject | types and modules |
 //! |---|---|
-//! | nodes and commands of the real binary | [`Launch`], [`Process`], [`Cluster`], [`Group`], [`Run`], [`BackupFollower`], [`init`], [`usage`] |
+//! | nodes and commands of the real binary | [`Launch`], [`Process`], [`Cluster`], [`Group`], [`Run`], [`BackupAgent`], [`init`], [`usage`] |
 //! | clients | [`Api`], [`Events`], [`raw`], [`redis`] |
 //! | faults | [`Link`], [`Clocks`], [`Disk`], [`SlowDisk`], [`FragileDisk`], [`namespace`], [`network`] |
 //! | inputs | [`Random`], [`corpus`], [`pages`] |
@@ -15,6 +15,7 @@
 
 mod api;
 mod authority;
+mod backup_agent;
 mod clocks;
 mod cluster;
 mod command;
@@ -22,7 +23,6 @@ pub mod corpus;
 mod disk;
 mod document;
 mod findings;
-mod follower;
 mod fragile_disk;
 mod group;
 pub mod history;
@@ -44,12 +44,12 @@ pub mod usage;
 
 pub use self::api::*;
 pub use self::authority::*;
+pub use self::backup_agent::*;
 pub use self::clocks::*;
 pub use self::cluster::*;
 pub use self::command::*;
 pub use self::disk::*;
 pub use self::document::*;
-pub use self::follower::*;
 pub use self::fragile_disk::*;
 pub use self::group::*;
 pub use self::link::*;

@@ -34,9 +34,9 @@ impl Records {
     fn update(&mut self, update: KeyUpdate) {
         self.keys.insert(update.key, update.siblings);
         self.keys.retain(|_, record| !record.is_empty());
-        for removal in update.removals {
+        for delete in update.bulk_deletes {
             for (name, record) in &mut self.elements {
-                *record = removal.mask.apply(name, record.clone());
+                *record = delete.mask.apply(name, record.clone());
             }
         }
         self.elements.extend(update.elements.into_iter().map(|change| (change.name, change.after)));

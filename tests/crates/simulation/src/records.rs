@@ -8,7 +8,7 @@ use std::sync::Arc;
 use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::format;
 use causeway_protocol::format::siblings::EncodedRecord;
-use causeway_protocol::replica::{AppliedRemoval, KeyUpdate};
+use causeway_protocol::replica::{AppliedDelete, KeyUpdate};
 use causeway_protocol::types::{
     Address, BlockCounts, BlockCut, CollectionType, ElementRecord, ElementRecords, Key, KeyStates, Name, NameRange,
     RecordCursor, ResetNeed, Siblings, StringChunk, StringDigest, Unreadable,
@@ -33,10 +33,10 @@ impl RecordStore {
         };
     }
 
-    pub fn update(&mut self, KeyUpdate { key, siblings, removals, elements, .. }: &KeyUpdate) {
+    pub fn update(&mut self, KeyUpdate { key, siblings, bulk_deletes, elements, .. }: &KeyUpdate) {
         self.put(key, None, siblings);
-        for removal in removals {
-            self.remove(key, removal);
+        for delete in bulk_deletes {
+            self.remove(key, delete);
         }
         for change in elements {
             self.put(key, Some(&change.name), &change.after);
@@ -44,7 +44,7 @@ impl RecordStore {
     }
 
     /// Does at once what a real store does later. Like that, it trusts the extents, and never finds a value in a gap.
-    fn remove(&mut self, key: &Key, AppliedRemoval { mask, extents, gaps }: &AppliedRemoval) {
+    fn remove(&mut self, key: &Key, AppliedDelete { mask, extents, gaps }: &AppliedDelete) {
         let Some(elements) = self.elements.get_mut(key) else { return };
         elements.retain(|name, record| {
             if extents.iter().any(|extent| extent.contains(name)) {

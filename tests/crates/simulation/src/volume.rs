@@ -13,8 +13,8 @@ use causeway_protocol::replica::{
     Append, Checkpoint, IncomingState, InstalledState, KeptBytes, OpRange, Recovered, TransferredState, View,
 };
 use causeway_protocol::types::{
-    Address, BlockCounts, Change, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, RecordCursor,
-    Removal, ResetNeed, Siblings, StringChunk, StringDigest, Unreadable,
+    Address, BlockCounts, Change, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, ReapTime,
+    RecordCursor, ResetNeed, Siblings, StringChunk, StringDigest, Unreadable,
 };
 
 use crate::Micros;
@@ -140,29 +140,29 @@ impl Volume {
     }
 
     /// Returns the removals that are the turn of a node, with the elements that are garbage.
-    pub fn due_removals(&self, view: &View, node: NodeId) -> Vec<(Key, Change)> {
-        let Some(horizon) = view.removal_horizon else { return Vec::new() };
-        let due = view.due_removals(node);
+    pub fn due_reap_times(&self, view: &View, node: NodeId) -> Vec<(Key, Change)> {
+        let Some(horizon) = view.reap_horizon else { return Vec::new() };
+        let due = view.due_reap_times(node);
         let is_due =
-            |it: Removal| due.iter().any(|last| (last.kind, last.writer) == (it.kind, it.writer) && it.at <= last.at);
-        let removal = |(key, siblings): (&Key, &Siblings)| {
+            |it: ReapTime| due.iter().any(|last| (last.kind, last.writer) == (it.kind, it.writer) && it.at <= last.at);
+        let reaping = |(key, siblings): (&Key, &Siblings)| {
             let garbage = siblings.garbage(horizon);
             let elements = self.elements(key, &NameRange::all()).flatten();
             let names = elements.filter(|(name, record)| garbage.has(name, record)).map(|(name, _)| name);
             (key.clone(), Change::RemoveExpired(names.collect()))
         };
-        self.states().filter(|(_, siblings)| siblings.summary().removal.is_some_and(is_due)).map(removal).collect()
+        self.states().filter(|(_, siblings)| siblings.summary().reap_time.is_some_and(is_due)).map(reaping).collect()
     }
 
     /// Returns a removal for each key that has a spent tombstone, with all its elements. The replica must take no others.
     pub fn spent_tombstones(&self, view: &View) -> Vec<(Key, Change)> {
         let Some(stable) = &view.stable_ops else { return Vec::new() };
         let has_spent = |record: &Siblings| record.iter().any(|sibling| stable.is_spent(record, sibling));
-        let removal = |(key, siblings): (&Key, &Siblings)| {
+        let reaping = |(key, siblings): (&Key, &Siblings)| {
             let (names, records): (Vec<_>, Vec<_>) = self.elements(key, &NameRange::all()).flatten().unzip();
             (has_spent(siblings) || records.iter().any(has_spent)).then(|| (key.clone(), Change::RemoveSpent(names)))
         };
-        self.states().filter_map(removal).collect()
+        self.states().filter_map(reaping).collect()
     }
 
     /// Encoded ops of these ranges in log order, at most `limit`. Trimmed ops are left out, but there must be no gap

@@ -1,7 +1,7 @@
 //! `causeway init`: its files, and what it refuses. `deploy::sites` runs a whole cluster from them.
 
+mod backup_agent;
 mod encodings;
-mod follower;
 mod ports;
 mod shards;
 

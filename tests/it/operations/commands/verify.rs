@@ -71,7 +71,7 @@ fn store(directory: &Path, node: u32, values: &[(String, String)]) {
             before: Default::default(),
             after: siblings.summary(),
             siblings,
-            removals: Vec::new(),
+            bulk_deletes: Vec::new(),
             elements: Vec::new(),
             sum: None,
             ending: None,

@@ -3,13 +3,13 @@
 use causeway_testkit::redis::{Client, SESSIONS, cluster, expect_everywhere, until_sessions_are_protected};
 use serde_json::json;
 
-use super::follower_of;
+use super::agent_of;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn flushed_sessions_come_back_with_their_stale_writes_unless_their_users_logged_out() {
     let (cluster, ports) = cluster(&[SESSIONS]).await;
     until_sessions_are_protected(&cluster).await;
-    let follower = follower_of(&cluster).await;
+    let agent = agent_of(&cluster).await;
     let [mut here, _, mut there] = ports.map(Client::connect);
     here.call(
         "MSET idle ann viewed ann removed ann left ann ended ann anew ann; HSET hash user ann; HSET emptied user ann",
@@ -28,7 +28,7 @@ async fn flushed_sessions_come_back_with_their_stale_writes_unless_their_users_l
     // The delete of an ended key is the op with which a node removes it.
     here.call("DEL removed; SET anew bob");
     cluster.until_converged().await;
-    follower.undo(&[&follower.last_flush().await]).printed();
+    agent.undo(&[&agent.last_flush().await]).printed();
     let reads = "MGET idle viewed removed left ended anew; HMGET hash user page; EXISTS emptied";
     expect_everywhere(&cluster, ports, reads, json!([["ann", "page", "page", null, null, "bob"], ["ann", "1"], 0]))
         .await;

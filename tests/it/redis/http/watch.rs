@@ -8,7 +8,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 /// A client that keeps a copy by dots alone.
-struct Follower {
+struct Watcher {
     events: Events,
     /// The values by key and dot.
     copy: BTreeMap<(String, String), Value>,
@@ -26,7 +26,7 @@ fn text(value: &Value) -> String {
     value.as_str().unwrap().to_owned()
 }
 
-impl Follower {
+impl Watcher {
     async fn start(api: &Api, path: &str) -> Self {
         Self { events: api.events(path).await, copy: BTreeMap::new() }
     }
@@ -109,7 +109,7 @@ async fn a_copy_of_floats_stays_right() {
 async fn a_float_is_text_until_a_whole_increment() {
     let node = RedisNode::start(&[]).await;
     let (api, mut client) = (&node.process.api, node.client());
-    let mut follower = Follower::start(api, "/watch").await;
+    let mut watcher = Watcher::start(api, "/watch").await;
     for (command, shown, status_of_add) in [
         ("SET n 10.25", json!([null, "10.25"]), 409),
         ("INCRBYFLOAT n 0.25", json!([null, "10.5"]), 409),
@@ -117,8 +117,8 @@ async fn a_float_is_text_until_a_whole_increment() {
         ("INCR n", json!(["counter", "12"]), 200),
     ] {
         client.call(command);
-        assert_eq!(follower.sync(api).await.iter().map(brief).collect::<Vec<_>>(), [shown]);
-        follower.check(api, "n").await;
+        assert_eq!(watcher.sync(api).await.iter().map(brief).collect::<Vec<_>>(), [shown]);
+        watcher.check(api, "n").await;
         let add = send(api.patch_body("", &json!({"add": {"n": 1}}))).await.unwrap();
         assert_eq!(add.status, status_of_add, "{command}");
     }
@@ -127,9 +127,9 @@ async fn a_float_is_text_until_a_whole_increment() {
 
 async fn follow_concurrent_writes(before: &[&str], commands: &[&str]) {
     let (cluster, ports) = cluster(&[]).await;
-    let (mut clients, mut followers) = (ports.map(Client::connect), Vec::new());
+    let (mut clients, mut watchers) = (ports.map(Client::connect), Vec::new());
     for node in 0..2 {
-        followers.push(Follower::start(cluster.api(node), "/watch").await);
+        watchers.push(Watcher::start(cluster.api(node), "/watch").await);
     }
     let pairs = commands.iter().flat_map(|one| commands.iter().map(move |other| [*one, *other]));
     let cases = pairs.flat_map(|[one, other]| before.iter().map(move |before| [*before, one, other, "DEL K"]));
@@ -143,33 +143,33 @@ async fn follow_concurrent_writes(before: &[&str], commands: &[&str]) {
                 cases.iter().map(|case| case[*step].replace(" K", &format!(" {}", key(case)))).collect();
             clients[*node].pipeline(&commands.join("; "));
         }
-        for (node, follower) in followers.iter_mut().enumerate() {
-            follower.sync(cluster.api(node)).await;
+        for (node, watcher) in watchers.iter_mut().enumerate() {
+            watcher.sync(cluster.api(node)).await;
         }
         cluster.heal();
         cluster.until_converged().await;
-        for (node, follower) in followers.iter_mut().enumerate() {
-            follower.sync(cluster.api(node)).await;
+        for (node, watcher) in watchers.iter_mut().enumerate() {
+            watcher.sync(cluster.api(node)).await;
             for case in &cases {
-                follower.check(cluster.api(node), &key(case)).await;
+                watcher.check(cluster.api(node), &key(case)).await;
             }
         }
     }
-    assert!(followers.iter().all(|follower| follower.copy.is_empty()));
+    assert!(watchers.iter().all(|watcher| watcher.copy.is_empty()));
 }
 
 #[tokio::test]
 async fn a_delete_with_a_context_reports_what_it_leaves() {
     let node = RedisNode::start(&[]).await;
     let (api, mut client) = (&node.process.api, node.client());
-    let mut follower = Follower::start(api, "/watch").await;
+    let mut watcher = Watcher::start(api, "/watch").await;
     client.call("HSET rest a 1; HSET none a 1 b 2");
     let seen = api.get("/keys").await.context();
     client.call("HSET rest f v; HDEL none b");
-    follower.sync(api).await;
+    watcher.sync(api).await;
     send(api.patch("", &json!({"rest": null, "none": null})).header("causal-context", seen)).await.unwrap();
-    assert_eq!(follower.sync(api).await.len(), 2);
-    assert_eq!(follower.copy.into_values().collect::<Vec<_>>(), [json!(["map", "gaFmoXY="])]);
+    assert_eq!(watcher.sync(api).await.len(), 2);
+    assert_eq!(watcher.copy.into_values().collect::<Vec<_>>(), [json!(["map", "gaFmoXY="])]);
 }
 
 #[tokio::test]
@@ -179,7 +179,7 @@ async fn an_event_shows_the_collection_as_it_is_when_it_is_sent() {
         node.client().call(command);
     }
     let api = &node.process.api;
-    let entries = Follower::start(api, "/watch?after=0").await.sync(api).await;
+    let entries = Watcher::start(api, "/watch?after=0").await.sync(api).await;
     let end = "2100-01-01T00:00:00.000Z";
     let first =
         json!({"key": "s", "value": null, "base64": "kqFhoWI=", "expires_at": end, "set": true, "replaces": []});
@@ -194,16 +194,16 @@ async fn a_large_collection_is_marked_and_its_delete_is_one_event() {
         let members: Vec<_> = (0..5_000).map(|member| format!("{batch}{member:050}")).collect();
         client.call(&format!("SADD s {}", members.join(" ")));
     }
-    let mut follower = Follower::start(api, "/watch").await;
+    let mut watcher = Watcher::start(api, "/watch").await;
     client.call("SADD s one");
-    let entry = &follower.sync(api).await[0];
+    let entry = &watcher.sync(api).await[0];
     assert_eq!((&entry["base64"], &entry["set"], &entry["too_large"]), (&json!(""), &json!(true), &json!(true)));
 
     client.call("DEL s");
     client.call("SET s text");
-    let entries: Vec<_> = follower.sync(api).await.iter().map(brief).collect();
+    let entries: Vec<_> = watcher.sync(api).await.iter().map(brief).collect();
     assert_eq!(entries, [json!([null, null]), json!([null, "text"])]);
-    follower.check(api, "s").await;
+    watcher.check(api, "s").await;
 }
 
 #[tokio::test]
@@ -211,7 +211,7 @@ async fn watch_of_counts_has_no_contents_of_collections() {
     let node = RedisNode::start(&[]).await;
     let (api, mut client) = (&node.process.api, node.client());
     client.call_in_batches("RPUSH queue", (0..5_000).map(|job| format!("{job:0200}")));
-    let mut follower = Follower::start(api, "/watch?collections=count").await;
+    let mut watcher = Watcher::start(api, "/watch?collections=count").await;
     let cases = [
         ("LPOP queue", json!({"key": "queue", "value": null, "list": true, "count": 4_999})),
         ("HSET h a 1 b 2", json!({"key": "h", "value": null, "map": true, "count": 2})),
@@ -220,7 +220,7 @@ async fn watch_of_counts_has_no_contents_of_collections() {
     ];
     for (command, expected) in cases {
         client.call(command);
-        let mut entries = follower.sync(api).await;
+        let mut entries = watcher.sync(api).await;
         entries[0].as_object_mut().unwrap().remove("replaces");
         assert_eq!(entries, [expected], "{command}");
     }

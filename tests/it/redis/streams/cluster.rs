@@ -9,7 +9,7 @@ use causeway_testkit::redis::{
 };
 use serde_json::json;
 
-use super::{REMOVALS, SMALL_PARTS, add_many, deliver, values};
+use super::{DELETES, SMALL_PARTS, add_many, deliver, values};
 use crate::redis::blocking::waiters;
 
 fn lag(client: &mut Client) -> u64 {
@@ -85,21 +85,21 @@ async fn ordered_database_gives_each_entry_to_one_consumer_of_any_node() {
     assert!(readers.iter_mut().all(|reader| values(&reader.reply())[0] == "0"));
     assert_eq!(BTreeSet::from_iter(consumers.iter_mut().flat_map(|consumer| values(&consumer.reply()))).len(), 9);
 
-    for (removal, _) in REMOVALS {
+    for (delete, _) in DELETES {
         producer.call("DEL s; XGROUP CREATE s g $ MKSTREAM");
         let mut waiting = Vec::new();
         for port in nodes.ports {
             waiting.extend(waiters(port, [CONSUME; 2]).await);
         }
-        producer.call(removal);
-        let error = if removal.starts_with("SET") { "WRONGTYPE" } else { "NOGROUP" };
+        producer.call(delete);
+        let error = if delete.starts_with("SET") { "WRONGTYPE" } else { "NOGROUP" };
         waiting.iter_mut().for_each(|consumer| assert_error(&consumer.reply(), error));
     }
 }
 
 /// While a member is away, no node removes an expired stream.
 #[tokio::test(flavor = "multi_thread")]
-async fn consumers_stop_waiting_at_an_expiry_and_at_the_removal_by_a_peer() {
+async fn consumers_stop_waiting_at_an_expiry_and_at_the_delete_by_a_peer() {
     const CONSUME: &str = "XREADGROUP GROUP g c BLOCK 0 STREAMS lasting s > >";
     const CREATE: &str = "DEL s; XGROUP CREATE s g $ MKSTREAM; EXPIRE s 3600; \
         DEL lasting; XGROUP CREATE lasting g $ MKSTREAM; EXPIRE lasting 3600";
@@ -109,10 +109,10 @@ async fn consumers_stop_waiting_at_an_expiry_and_at_the_removal_by_a_peer() {
     cluster.until_converged().await;
     cluster.isolate(2);
     let [mut partitioned] = waiters(ports[2], ["XREADGROUP GROUP g c BLOCK 0 STREAMS far >"]).await;
-    for (removal, error) in REMOVALS {
+    for (delete, error) in DELETES {
         here.call(&format!("{CREATE}; WAIT 1 0"));
         let mut waiting = waiters(ports[1], [CONSUME; 2]).await;
-        here.call(removal);
+        here.call(delete);
         waiting.iter_mut().for_each(|consumer| assert_error(&consumer.reply(), error));
     }
     here.call("DEL far");
@@ -156,8 +156,8 @@ async fn new_group_starts_where_it_was_told_despite_a_concurrent_read() {
 async fn removed_group_stays_away_despite_a_concurrent_read() {
     let (cluster, ports) = cluster(&[]).await;
     let mut there = Client::connect(ports[2]);
-    for (removal, replay) in [("XGROUP DESTROY s g", &["a", "b"][..]), ("DEL s; XADD s 1 f new", &["new"])] {
-        read_beside(&cluster, ports, "PING", removal).await;
+    for (delete, replay) in [("XGROUP DESTROY s g", &["a", "b"][..]), ("DEL s; XADD s 1 f new", &["new"])] {
+        read_beside(&cluster, ports, "PING", delete).await;
         expect_everywhere(&cluster, ports, "XINFO GROUPS s", json!([[]])).await;
         there.expect("XGROUP CREATE s g 0; XINFO CONSUMERS s g; XPENDING s g - + 9", json!(["+OK", [], []]));
         assert_eq!(deliver(&mut there), replay);

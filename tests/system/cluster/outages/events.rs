@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use causeway_testkit::redis::events::Listener;
-use causeway_testkit::{until_cluster_time, until_removal_ran};
+use causeway_testkit::{until_cluster_time, until_reaping_ran};
 use rustix::process::Signal;
 
 use super::Outage;
@@ -13,7 +13,7 @@ const EVENTS: (&str, &str) = ("CAUSEWAY_REDIS_NOTIFY_KEYSPACE_EVENTS", "Ex");
 /// Lets the backlog arrive slowly for a while, and returns the events of a subscriber of node 0 until `expired abandoned`.
 async fn events_during_a_backlog(outage: &Outage, mut listener: Listener) -> Vec<String> {
     for _ in 0..3 {
-        until_removal_ran(outage.cluster.api(0)).await;
+        until_reaping_ran(outage.cluster.api(0)).await;
     }
     outage.heal();
     outage.cluster.until_converged().await;
@@ -48,7 +48,7 @@ async fn restarted_node_announces_no_expiry_while_its_backlog_pauses() {
     let listener = Listener::connect(outage.ports[0]);
     outage.cluster.api(0).until_peer(2, |peer| peer["up_to_date"] == true).await;
     outage.cluster.isolate(2);
-    until_removal_ran(outage.cluster.api(0)).await;
+    until_reaping_ran(outage.cluster.api(0)).await;
     outage.clocks.set_all(3_600);
     until_cluster_time(outage.cluster.api(0), SystemTime::now() + Duration::from_secs(3_602)).await;
     assert_eq!(events_during_a_backlog(&outage, listener).await, ["expired abandoned"]);

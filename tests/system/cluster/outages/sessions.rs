@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use causeway_testkit::redis::{SESSIONS, expect_everywhere, until_sessions_are_protected};
 use causeway_testkit::usage::memory;
 use causeway_testkit::{
-    Link, WORK_TIMEOUT, back_up, restore, until_cluster_time, until_done, until_removal_ran, until_within,
+    Link, WORK_TIMEOUT, back_up, restore, until_cluster_time, until_done, until_reaping_ran, until_within,
 };
 use itertools::Itertools;
 use serde_json::json;
@@ -101,7 +101,7 @@ async fn node_that_cannot_call_logs_out_no_user_who_has_returned() {
     outage.links_from(0).for_each(Link::cut);
     until_cluster_time(api, now + Duration::from_secs(125)).await;
     api.until_finding_says("expiry-waits", "wait for node 1 and node 2").await;
-    until_removal_ran(api).await;
+    until_reaping_ran(api).await;
     outage.client(1).call("SET string bob EX 3600; HSET hash name bob; EXPIRE hash 3600");
     expect_everywhere(&outage.cluster, outage.ports, "GET string; HGET hash name", json!(["bob", "bob"])).await;
     api.until_no_finding("expiry-waits").await;
@@ -110,7 +110,7 @@ async fn node_that_cannot_call_logs_out_no_user_who_has_returned() {
 /// The records of ended sessions stay for longer than other values, and are more than one batch of a removal has.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
-async fn ended_sessions_hold_back_no_other_removal() {
+async fn ended_sessions_hold_back_no_other_reaping() {
     let mut outage = Outage::with_sessions(&[SHORT_WAIT]).await;
     let mut client = outage.client(0);
     client.call_in_batches("MSET", (0..300).map(|user| format!("user{user} ann")));

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use causeway_testkit::redis::caches::{self, CACHE};
 use causeway_testkit::redis::expect_everywhere;
 use causeway_testkit::usage::memory;
-use causeway_testkit::{Link, until_cluster_time, until_removal_ran};
+use causeway_testkit::{Link, until_cluster_time, until_reaping_ran};
 use itertools::Itertools;
 use serde_json::{Value, json};
 
@@ -51,7 +51,7 @@ async fn survives(fault: Fault) {
         return;
     }
     api.until_finding_says("expiry-waits", "wait for node 0").await;
-    until_removal_ran(&api).await;
+    until_reaping_ran(&api).await;
     assert_eq!(api.metric("causeway_keys").await, Some(2.0));
 
     let mut client = caches::connect(outage.ports[1]);
@@ -82,7 +82,7 @@ async fn only_a_low_disk_ends_the_wait_for_a_frozen_member() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
-async fn removal_goes_on_beside_a_full_member() {
+async fn reaping_goes_on_beside_a_full_member() {
     survives(Fault::Full).await;
 }
 

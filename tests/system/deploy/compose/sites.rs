@@ -56,7 +56,7 @@ impl Drop for FolderProject {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
-async fn generated_follower_starts_with_compose_and_undoes_a_delete() {
+async fn generated_agent_starts_with_compose_and_undoes_a_delete() {
     let (place, ports) = InitDirectory::with_free_ports(&["127.0.0.1"]);
     let _node = place.start("127.0.0.1", ports[0]).await;
     place.client("causeway set cart/ann=tea").printed();

@@ -6,7 +6,7 @@ use causeway_testkit::redis::caches::{self, CACHE, until_size};
 use causeway_testkit::redis::histories::{Histories, RandomClients};
 use causeway_testkit::redis::ordered::{MAJORITY, until_named, until_primary_among};
 use causeway_testkit::redis::{BusyClient, Client, expect_everywhere};
-use causeway_testkit::{Random, until, until_equal, until_removal_ran};
+use causeway_testkit::{Random, until, until_equal, until_reaping_ran};
 use serde_json::json;
 
 use super::{NODES, old_cluster, previous, switch};
@@ -74,7 +74,7 @@ async fn previous_release_reads_removed_tombstones_and_a_postponed_clean_up() {
     switch(&mut cluster, 1, None).await;
     Client::connect(ports[0]).call("INCR gone; HINCRBY cart gone 1; HSET cart kept 1; SELECT 1; SET page 1; WAIT 2 0");
     Client::connect(ports[1]).call("DEL gone; HDEL cart gone; WAIT 2 0");
-    until_removal_ran(cluster.api(1)).await;
+    until_reaping_ran(cluster.api(1)).await;
     cluster.until_converged().await;
 
     cluster.isolate(2);

@@ -9,7 +9,7 @@ use causeway_testkit::redis::{
     Client, SESSIONS, SHORT_LOG_BYTES, cluster_with, encode, is_error, until_sessions_are_protected, with_all,
 };
 use causeway_testkit::{
-    Clocks, Cluster, Launch, Link, send, send_ok, until, until_cluster_time, until_removal_ran, until_within,
+    Clocks, Cluster, Launch, Link, send, send_ok, until, until_cluster_time, until_reaping_ran, until_within,
 };
 use reqwest::Method;
 use serde_json::json;
@@ -338,7 +338,7 @@ async fn full_nodes_do_not_block_each_other() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a mount namespace and libfaketime"]
-async fn one_full_node_blocks_no_removal() {
+async fn one_full_node_blocks_no_reaping() {
     if enter_mounts() {
         sites_recover_after_their_sessions_expire(&[0]).await;
     }
@@ -388,7 +388,7 @@ async fn wait_for_a_member_ends_below_twice_the_reserve() {
     small.disks[0].leave(&small.ballast(0), 72 * MIB);
     api.until_finding_says("expiry-waits", "wait for node 1 and node 2").await;
     until_cluster_time(api, due + Duration::from_secs(2)).await;
-    until_removal_ran(api).await;
+    until_reaping_ran(api).await;
     assert!(api.metric("causeway_keys").await > Some(0.0) && !small.cluster.nodes[0].log().contains("the disk is low"));
 
     // The log has less than the missing space.

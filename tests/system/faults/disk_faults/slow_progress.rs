@@ -20,7 +20,7 @@ fn set_expiring_keys(client: &mut Client, hundreds: usize, seconds: u32) {
 /// The client overwrites keys that are only in files, so each of its writes needs a read.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a C compiler and libfaketime"]
-async fn removal_keeps_up_with_a_client() {
+async fn reaping_keeps_up_with_a_client() {
     const STORED: usize = 20_000;
     let (disk, clocks) = (SlowDisk::install(), Clocks::install());
     // The caches must hold the keys of one batch.

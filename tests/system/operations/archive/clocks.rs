@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use causeway_testkit::redis::{Client, RedisNode, cluster_with, strings};
-use causeway_testkit::{Api, BackupFollower, Clocks, Cluster, Launch, Random, cluster_time, until};
+use causeway_testkit::{Api, BackupAgent, Clocks, Cluster, Launch, Random, cluster_time, until};
 use serde_json::json;
 
 const HOUR: i64 = 3_600;
@@ -28,13 +28,13 @@ async fn until_time_is_off_by(api: &Api, seconds: i64) {
 }
 
 /// Moves the clock of a single node, and waits until the archive has a delete with that time.
-async fn jump(clocks: &Clocks, node: &RedisNode, follower: &BackupFollower, seconds: i64) {
+async fn jump(clocks: &Clocks, node: &RedisNode, agent: &BackupAgent, seconds: i64) {
     clocks.set(0, seconds);
     until_time_is_off_by(&node.process.api, seconds).await;
     let key = format!("jump{seconds}");
     node.process.api.set(&key, "v").await;
     node.process.api.delete(&key).await;
-    until(async || follower.listed("deletes", &["--deleted", &key]).pop(), async || follower.command.notes()).await;
+    until(async || agent.listed("deletes", &["--deleted", &key]).pop(), async || agent.command.notes()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -43,36 +43,36 @@ async fn clock_that_jumps_changes_no_time_outside_the_jump() {
     for seconds in [2 * HOUR, -2 * HOUR] {
         let clocks = Clocks::install();
         let node = RedisNode::launched(clocks.attach(0, Launch::temporary())).await;
-        let follower = BackupFollower::start(&[node.launch.port], &[]).await;
+        let agent = BackupAgent::start(&[node.launch.port], &[]).await;
         let mut moments = Vec::new();
         for step in ["before", "after"] {
             node.client().call(&format!("SET k {step}"));
-            follower.until_current().await;
+            agent.until_current().await;
             moments.push((step, text(SystemTime::now())));
-            follower.until_current().await;
+            agent.until_current().await;
             if step == "before" {
-                jump(&clocks, &node, &follower, seconds).await;
-                jump(&clocks, &node, &follower, 0).await;
+                jump(&clocks, &node, &agent, seconds).await;
+                jump(&clocks, &node, &agent, 0).await;
             }
         }
         node.client().call("SET k last");
-        follower.until_current().await;
+        agent.until_current().await;
         for (step, moment) in moments {
-            assert_eq!(follower.restored(&["--until", &moment]).await.client().call("GET k"), step, "{seconds}");
+            assert_eq!(agent.restored(&["--until", &moment]).await.client().call("GET k"), step, "{seconds}");
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
-async fn follower_that_dies_during_a_jump_ages() {
+async fn agent_that_dies_during_a_jump_ages() {
     for seconds in [2 * HOUR, 50] {
         let clocks = Clocks::install();
         let node = RedisNode::launched(clocks.attach(0, Launch::temporary())).await;
-        let mut follower = BackupFollower::start(&[node.launch.port], &[]).await;
-        jump(&clocks, &node, &follower, seconds).await;
-        follower.command.kill();
-        let is_old = async || (follower.run("backup", &["--max-age", "1s"]).code == Some(1)).then_some(());
+        let mut agent = BackupAgent::start(&[node.launch.port], &[]).await;
+        jump(&clocks, &node, &agent, seconds).await;
+        agent.command.kill();
+        let is_old = async || (agent.run("backup", &["--max-age", "1s"]).code == Some(1)).then_some(());
         until(is_old, async || format!("the archive stays young after a jump of {seconds} s")).await;
     }
 }
@@ -83,19 +83,16 @@ async fn flush_at_a_node_whose_clock_is_ahead_is_listed_at_its_true_time() {
     let clocks = Clocks::install();
     clocks.set(1, 30);
     let (cluster, ports) = cluster_with(|node, launch| clocks.attach(node, launch)).await;
-    let follower = BackupFollower::start(&[cluster.launches[0].port], &[]).await;
+    let agent = BackupAgent::start(&[cluster.launches[0].port], &[]).await;
     Client::connect(ports[0]).call("SET k v; WAIT 2 0");
-    follower.until_current().await;
+    agent.until_current().await;
     pass(Duration::from_secs(2)).await;
     Client::connect(ports[1]).call("FLUSHDB; WAIT 2 0");
-    follower.until_current().await;
-    let listed = humantime::parse_rfc3339(follower.listed("deletes", &[])[0]["at"].as_str().unwrap()).unwrap();
+    agent.until_current().await;
+    let listed = humantime::parse_rfc3339(agent.listed("deletes", &[])[0]["at"].as_str().unwrap()).unwrap();
     assert!(listed < SystemTime::now());
-    assert_eq!(
-        follower.restored(&["--until", &text(listed - Duration::from_secs(1))]).await.client().call("GET k"),
-        "v"
-    );
-    assert_eq!(follower.restored(&["--until", &text(listed)]).await.client().call("DBSIZE"), 0);
+    assert_eq!(agent.restored(&["--until", &text(listed - Duration::from_secs(1))]).await.client().call("GET k"), "v");
+    assert_eq!(agent.restored(&["--until", &text(listed)]).await.client().call("DBSIZE"), 0);
 }
 
 /// The follower is away, so the archive can't tell on which side of the moment a write with a wrong time lies.
@@ -106,17 +103,17 @@ async fn restore_warns_if_a_wrong_clock_has_written_in_the_window_of_its_moment(
         let clocks = Clocks::install();
         clocks.set(1, seconds);
         let (cluster, ports) = cluster_with(|node, launch| clocks.attach(node, launch)).await;
-        let mut follower = BackupFollower::start(&[cluster.launches[0].port], &[]).await;
+        let mut agent = BackupAgent::start(&[cluster.launches[0].port], &[]).await;
         Client::connect(ports[1]).call("SET first v; WAIT 2 0");
-        follower.until_current().await;
-        follower.command.kill();
+        agent.until_current().await;
+        agent.command.kill();
         Client::connect(ports[0]).call("SET k v; WAIT 2 0");
         let moment = text(SystemTime::now());
         pass(Duration::from_millis(3_500)).await;
         Client::connect(ports[1]).call("FLUSHDB; WAIT 2 0");
-        follower.restart();
-        follower.until_current().await;
-        let restore = follower.restore_to(&cluster.directory.path().join("restored"), &["--until", &moment]);
+        agent.restart();
+        agent.until_current().await;
+        let restore = agent.restore_to(&cluster.directory.path().join("restored"), &["--until", &moment]);
         assert!(restore.err.contains("a clock was wrong"), "{seconds} s: {restore:?}");
     }
 }
@@ -133,7 +130,7 @@ struct FaultyRun {
     cluster: Cluster,
     ports: [u16; 3],
     clocks: Clocks,
-    follower: BackupFollower,
+    agent: BackupAgent,
     random: Random,
     writes: Vec<TimedWrite>,
     moments: Vec<SystemTime>,
@@ -160,7 +157,7 @@ impl FaultyRun {
     async fn play_fault(&mut self) {
         let mut nodes = vec![0, 1, 2];
         match self.random.below(6) {
-            0 => self.follower.command.kill(),
+            0 => self.agent.command.kill(),
             1 => self.cluster.isolate(nodes.remove(self.random.below(3) as usize)),
             2 => self.clocks.set(2, *self.random.pick(&[0, 30, -30, 2 * HOUR, -2 * HOUR]).unwrap()),
             3 => {
@@ -171,16 +168,16 @@ impl FaultyRun {
             }
             4 => {
                 self.write(&nodes, 1).await;
-                if self.follower.command.stop().await.code == Some(0) {
-                    assert_eq!(self.follower.restored(&[]).await.client().call("DBSIZE"), self.writes.len());
+                if self.agent.command.stop().await.code == Some(0) {
+                    assert_eq!(self.agent.restored(&[]).await.client().call("DBSIZE"), self.writes.len());
                 }
             }
             _ => {}
         }
         self.write(&nodes, 8).await;
         self.cluster.heal();
-        self.follower.restart();
-        self.follower.until_current().await;
+        self.agent.restart();
+        self.agent.until_current().await;
     }
 
     /// Returns whether the restore had no warning.
@@ -189,7 +186,7 @@ impl FaultyRun {
         const PRECISION: Duration = Duration::from_secs(3);
         let launch = Launch::temporary();
         let data = launch.directory.join("data");
-        let restore = self.follower.restore_to(&data, &["--until", &text(moment)]);
+        let restore = self.agent.restore_to(&data, &["--until", &text(moment)]);
         assert_eq!(restore.code, Some(0), "{restore:?}");
         if !restore.err.is_empty() {
             return false;
@@ -212,14 +209,14 @@ async fn restore_without_a_warning_has_the_writes_of_its_moment() {
     let random = Random::new(Random::seed("times of an archive"));
     let clocks = Clocks::install();
     let (cluster, ports) = cluster_with(|node, launch| clocks.attach(node, launch)).await;
-    let follower = BackupFollower::start(&[cluster.launches[0].port], &[]).await;
-    let mut run = FaultyRun { cluster, ports, clocks, follower, random, writes: Vec::new(), moments: Vec::new() };
+    let agent = BackupAgent::start(&[cluster.launches[0].port], &[]).await;
+    let mut run = FaultyRun { cluster, ports, clocks, agent, random, writes: Vec::new(), moments: Vec::new() };
     run.moments.push(SystemTime::now());
-    run.follower.until_current().await;
+    run.agent.until_current().await;
     // No node dates a write before one that it has seen. So no later fault can cast doubt on the first moment.
     run.write(&[0, 1, 2], 2).await;
     run.cluster.until_converged().await;
-    run.follower.until_current().await;
+    run.agent.until_current().await;
     for _ in 0..12 {
         run.play_fault().await;
     }
@@ -237,19 +234,19 @@ async fn restore_without_a_warning_has_the_writes_of_its_moment() {
 async fn late_undo_brings_back_what_another_site_has_changed_during_the_flush() {
     let clocks = Clocks::install();
     let (cluster, ports) = cluster_with(|node, launch| clocks.attach(node, launch)).await;
-    let follower = BackupFollower::start(&[cluster.launches[0].port], &[]).await;
+    let agent = BackupAgent::start(&[cluster.launches[0].port], &[]).await;
     let [mut here, _, mut there] = ports.map(Client::connect);
     here.call("RPUSH jobs a b c; INCRBY id 41; WAIT 2 0");
     cluster.isolate(2);
     here.call("FLUSHDB; WAIT 1 0");
     there.call("LPOP jobs; EXPIRE id 3000000");
-    let flush = follower.last_flush().await;
+    let flush = agent.last_flush().await;
     cluster.heal();
     cluster.until_converged().await;
     clocks.set_all(HOUR);
-    let is_removed = async || follower.listed("deletes", &["--deleted", "jobs"]).get(1).map(drop);
+    let is_removed = async || agent.listed("deletes", &["--deleted", "jobs"]).get(1).map(drop);
     until(is_removed, async || "no node removes the head".into()).await;
     cluster.api(0).until_peer(2, |peer| peer["away_since"].is_null()).await;
-    assert_eq!(follower.undo(&[&flush]).printed(), "brought back 2 keys; 0 changed since, 0 expired\n");
+    assert_eq!(agent.undo(&[&flush]).printed(), "brought back 2 keys; 0 changed since, 0 expired\n");
     here.expect("LRANGE jobs 0 -1; GET id", json!([["b", "c"], "41"]));
 }

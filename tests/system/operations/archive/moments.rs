@@ -11,7 +11,7 @@ use causeway_storage::backup::archive::{Archive, ArchiveEvent, RestorePoint};
 use causeway_testkit::redis::{
     Client, LAYOUT, RealRedis, SHORT_LOG, assert_same_contents, cluster, contents_of, heal_by_state_transfer, number,
 };
-use causeway_testkit::{BackupFollower, Cluster, Random, until_done};
+use causeway_testkit::{BackupAgent, Cluster, Random, until_done};
 
 const STEP: &str = include_str!("step.lua");
 /// The node and the database of each writer.
@@ -70,28 +70,28 @@ impl WriterSteps {
     }
 }
 
-async fn write_under_faults(cluster: &mut Cluster, ports: [u16; 3], follower: &mut BackupFollower, script: &str) {
+async fn write_under_faults(cluster: &mut Cluster, ports: [u16; 3], agent: &mut BackupAgent, script: &str) {
     let steps = WriterSteps::start(ports, script);
     steps.phase(ports).await;
-    follower.restart();
+    agent.restart();
     steps.phase(ports).await;
     // The follower's node is cut off. It has writes that the others lack, so the follower moves on after a gap.
     cluster.isolate(2);
     steps.phase(ports).await;
-    follower.until_current().await;
+    agent.until_current().await;
     steps.phase(ports).await;
     heal_by_state_transfer(cluster).await;
     for node in 0..3 {
         steps.phase(ports).await;
         cluster.restart(node).await;
         steps.phase(ports).await;
-        follower.restart();
+        agent.restart();
     }
     steps.settle(cluster).await;
     cluster.wipe(2);
     cluster.restart(2).await;
     steps.phase(ports).await;
-    follower.until_current().await;
+    agent.until_current().await;
     steps.phase(ports).await;
     steps.settle(cluster).await;
 }
@@ -150,13 +150,13 @@ async fn random_moments_are_those_of_an_oracle() {
     let script = oracle.client().loaded(STEP);
     let (mut cluster, ports) = cluster(&[&LAYOUT[..], &[SHORT_LOG]].concat()).await;
     let nodes = [2, 0, 1].map(|node| cluster.launches[node].port);
-    let mut follower = BackupFollower::start(&nodes, &["--patience", "2s"]).await;
+    let mut agent = BackupAgent::start(&nodes, &["--patience", "2s"]).await;
     let first = cluster.api(0).set("filler", "v").await.dot().parse().unwrap();
-    write_under_faults(&mut cluster, ports, &mut follower, &script).await;
-    follower.until_current().await;
-    println!("{}", follower.run("backup", &["--check"]).printed());
+    write_under_faults(&mut cluster, ports, &mut agent, &script).await;
+    agent.until_current().await;
+    println!("{}", agent.run("backup", &["--check"]).printed());
 
-    let archive = Archive::open(&follower.archive).unwrap();
+    let archive = Archive::open(&agent.archive).unwrap();
     let mut moments = Vec::from_iter(moments(&archive, first));
     let all = moments.len();
     // Drops the moments that can't be restored: the first backup after a gap already contains the first ops of its chain.
@@ -166,12 +166,12 @@ async fn random_moments_are_those_of_an_oracle() {
     for _ in 0..50 {
         let (dot, steps) = random.pick(&moments).unwrap();
         println!("before {dot}: {steps:?}");
-        compare(follower.restored(&["--before", &dot.to_string()]).await.port, steps, &oracle, &script);
+        compare(agent.restored(&["--before", &dot.to_string()]).await.port, steps, &oracle, &script);
     }
 
     cluster.until_converged().await;
-    follower.until_current().await;
-    let last = follower.restored(&[]).await;
+    agent.until_current().await;
+    let last = agent.restored(&[]).await;
     let fingerprint = last.process.api.get("/fingerprint").await.json()["fingerprint"].clone();
     assert!(fingerprint.is_string());
     assert_eq!(fingerprint, cluster.api(0).get("/fingerprint").await.json()["fingerprint"]);

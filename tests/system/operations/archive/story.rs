@@ -71,8 +71,8 @@ async fn documented_commands_undo_a_flush_under_load() {
     let [follow, list, undo] = Vec::from_iter(lines)[..] else { panic!("the story has three commands") };
     fill(&mut Client::connect(ports[0]), "MSET", "k# old#", KEYS);
     cluster.until_equal(1).await;
-    let follower = RunningCommand::of(&mut typed(follow, directory.path(), &cluster));
-    follower.until_noted("took a backup").await;
+    let agent = RunningCommand::of(&mut typed(follow, directory.path(), &cluster));
+    agent.until_noted("took a backup").await;
 
     let running = Arc::new(());
     let clients = [0, 1, 2].map(|node| {
@@ -81,7 +81,7 @@ async fn documented_commands_undo_a_flush_under_load() {
     });
     Client::try_connect_to(([127, 0, 0, 1], ports[1]).into(), WORK_TIMEOUT).unwrap().call("FLUSHALL");
     let listing =
-        until(async || Some(run(list).printed()).filter(|text| text.contains("FIRST DOT")), async || follower.notes())
+        until(async || Some(run(list).printed()).filter(|text| text.contains("FIRST DOT")), async || agent.notes())
             .await;
     let undone = run(&undo.replace(undo.rsplit(' ').next().unwrap(), listing.split_whitespace().last().unwrap()));
     assert!(undone.code == Some(0) && undone.err.starts_with("causeway: check ids, locks and queues"), "{undone:?}");

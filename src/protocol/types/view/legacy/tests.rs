@@ -102,7 +102,7 @@ fn a_map_of_only_marks_is_absent_and_is_removed() {
     assert!(Siblings::new(vec![marks.clone()]).show(WallMs(3)).is_empty());
     let siblings = Siblings::new(vec![sibling(0, "text".into(), Ttl::Unlimited), marks.clone()]);
     assert_eq!(shown(&siblings, WallMs(3)), [b"text"]);
-    assert_eq!(siblings.summary().removal.unwrap().at, WallMs(2 * MARK_TTL_MS));
+    assert_eq!(siblings.summary().reap_time.unwrap().at, WallMs(2 * MARK_TTL_MS));
     assert_eq!(removable(&siblings, MUCH_LATER), [marks.dot]);
 }
 
@@ -114,11 +114,11 @@ fn marks_last_as_long_as_sibling_maps() {
     };
     let unlimited = beside(Ttl::Unlimited);
     assert_eq!(shown(&unlimited, MUCH_LATER), [b"\x81\xa1b\xa12"]);
-    assert_eq!((unlimited.summary().removal, unlimited.show(WallMs(3)).newest().unwrap().expiry.end()), (None, None));
+    assert_eq!((unlimited.summary().reap_time, unlimited.show(WallMs(3)).newest().unwrap().expiry.end()), (None, None));
     assert_eq!(removable(&unlimited, MUCH_LATER), []);
 
     let limited = beside(Ttl::Millis(3 * MARK_TTL_MS));
-    let due = limited.summary().removal.unwrap().at;
+    let due = limited.summary().reap_time.unwrap().at;
     assert_eq!(removable(&limited, WallMs(due.0 - 1)), []);
     assert_eq!(removable(&limited, due).len(), 2);
 }

@@ -108,7 +108,7 @@ fn ranges_are_bounded_and_the_newest_stay() {
 }
 
 #[test]
-fn range_of_a_bulk_removal_outlasts_scattered_writes() {
+fn range_of_a_bulk_delete_outlasts_scattered_writes() {
     let mut random = fastrand::Rng::with_seed(43);
     let mut store = Store { deleted: (0..10_000).collect(), ..Store::default() };
     store.ranges.removed(0, vec![0]..vec![u8::MAX], 1_000_000);
@@ -123,7 +123,7 @@ fn range_of_a_bulk_removal_outlasts_scattered_writes() {
 }
 
 #[test]
-fn range_of_a_bulk_removal_outlasts_a_commit_of_sorted_keys() {
+fn range_of_a_bulk_delete_outlasts_a_commit_of_sorted_keys() {
     let ranges = EmptyRanges::default();
     ranges.removed(0, vec![0]..vec![u8::MAX], 100_000_000);
     ranges.written(1, (1..=100).map(|key| [key]));

@@ -148,17 +148,17 @@ fn searches_of_a_transaction_read_the_list_once() {
 }
 
 #[test]
-fn walks_of_a_transaction_do_not_pass_its_removals_again() {
-    check_walks_after_removals(List);
+fn walks_of_a_transaction_do_not_pass_its_deletes_again() {
+    check_walks_after_deletes(List);
 }
 
 #[test]
 #[ignore = "takes long"]
 fn walks_of_a_transaction_do_not_pass_its_removed_members_again() {
-    check_walks_after_removals(SortedSet);
+    check_walks_after_deletes(SortedSet);
 }
 
-fn check_walks_after_removals(kind: CollectionType) {
+fn check_walks_after_deletes(kind: CollectionType) {
     for rank in [0, 1, 1_000] {
         let read = filled(0, kind).stage(|keys| {
             for _ in 0..1_000 {

@@ -26,7 +26,7 @@ impl<'a> FactBounds<'a> {
         let (may, kept) = ([0; SLOTS], [0; SLOTS]);
         let mut bounds =
             Self { events, may, kept, may_end: 0, kept_ends: 0, threatened: [0; KINDS], has_unseen_cleared: false };
-        bounds.apply_removals();
+        bounds.apply_deletes();
         bounds.apply_clearings();
         bounds.threatened = ValueKind::ALL.map(|kind| bounds.find_threatened(kind));
         bounds
@@ -55,7 +55,7 @@ impl<'a> FactBounds<'a> {
     }
 
     /// Rule 1. Events are in an order in which each follows all that it has seen.
-    fn apply_removals(&mut self) {
+    fn apply_deletes(&mut self) {
         let mut forgotten = 0;
         for KeyEvent { bit, intent, reach, .. } in &self.events {
             for slot in 0..SLOTS {

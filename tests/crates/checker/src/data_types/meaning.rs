@@ -126,7 +126,7 @@ impl Interpreter<'_> {
         let Execution { request, past, release, .. } = self.execution;
         let shown = self.explanation(self.shown.redis, &self.shown.http);
         let listed = if intent.sets_end && !intent.writes_value { self.explanation(None, self.listed) } else { shown };
-        let is_removal = *request == KeyRequest::Removal;
+        let is_reaping = *request == KeyRequest::Reaping;
         let mut reach = Consequences::default();
         for kind in ValueKind::ALL {
             let (events, hidden) = (self.past.of_kind(kind), self.past.threatened(kind));
@@ -135,12 +135,12 @@ impl Interpreter<'_> {
             // Exception `old-forms`: an add through HTTP may leave them.
             let is_taken = loses && (*release != Release::V0_2 || matches!(request, KeyRequest::Commands(_)));
             // Exception `expired-key`.
-            let is_expired = is_removal && !self.shown.iter().any(|reading| reading.datum.kind() == kind);
+            let is_expired = is_reaping && !self.shown.iter().any(|reading| reading.datum.kind() == kind);
             let doubtful = if loses || is_expired { events } else { hidden };
             reach.may_take_ends |= doubtful;
             for slot in slots_of(kind) {
                 // Exceptions `losing-values` and `expired-key`, among the strings of a key.
-                let replaces_losers = slot == KEY && (intent.adds[KEY].is_some() || is_removal);
+                let replaces_losers = slot == KEY && (intent.adds[KEY].is_some() || is_reaping);
                 reach.may_take[slot] |= if replaces_losers { events } else { doubtful } & !shown[slot];
                 reach.takes[slot] |= if intent.removes[slot] {
                     *past
@@ -162,7 +162,7 @@ impl Interpreter<'_> {
         }
         reach.may_take_ends |= reach.may_take[KEY];
         // Exception `expired-key`: a part returns whole if its origin continues it.
-        for slot in (0..SLOTS).filter(|_| is_removal) {
+        for slot in (0..SLOTS).filter(|_| is_reaping) {
             reach.forgets[slot] = reach.may_take[slot] & self.past.may[slot];
         }
         if intent.sets_end {

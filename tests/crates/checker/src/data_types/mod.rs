@@ -159,10 +159,10 @@ impl KeyOracle {
         let is_exact = !bounds.is_inexact();
         let earlier = self.observed.get(&(past & mask(self.events.iter()))).cloned().unwrap_or_default();
         let Expectation { intent, shown, written, placements, pops } = match request {
-            KeyRequest::Removal => {
+            KeyRequest::Reaping => {
                 // Exception `old-forms`.
                 if is_exact && !bounds.has_unseen_cleared {
-                    self.check_removal(execution, &earlier, read, durable).map_err(violation)?;
+                    self.check_reaping(execution, &earlier, read, durable).map_err(violation)?;
                 }
                 let shown = PortReadings { redis: before.redis, ..earlier.at(now - MINUTE) };
                 Expectation { shown, ..Expectation::default() }
@@ -208,7 +208,7 @@ impl KeyOracle {
         Ok(())
     }
 
-    fn check_removal(
+    fn check_reaping(
         &self,
         Execution { past, now, .. }: &Execution,
         earlier: &PortReadings,
@@ -258,7 +258,7 @@ fn expect(
             let written = ValueReading { datum: Datum::Plain(value), end: now.saturating_add(ttl) };
             (Intent::of_write(value, ttl != FOREVER), vec![written])
         }
-        KeyRequest::Delete { .. } | KeyRequest::Removal => (Intent::of_delete(), Vec::new()),
+        KeyRequest::Delete { .. } | KeyRequest::Reaping => (Intent::of_delete(), Vec::new()),
         KeyRequest::Touch { ttl, is_missing } => {
             if is_exact {
                 compare("http-answers", &is_missing, &before.http.is_empty())?;

@@ -120,7 +120,7 @@ pub enum KeyRequest {
         sum: Option<i64>,
     },
     /// The node itself removed what is expired or hidden.
-    Removal,
+    Reaping,
 }
 
 impl KeyRequest {

@@ -169,14 +169,14 @@ impl<'a> Checker<'a> {
         self.oracle.accept(write, &observation.vector, now);
         for (key, change) in &write.changes {
             if let Change::Remove(dots) = change {
-                self.removal(key, dots, held, now, observation.at);
+                self.reaping(key, dots, held, now, observation.at);
                 let [before, after] = [held, &after].map(|ops| self.oracle.visible(key, ops, now));
                 self.findings.compare("grace-period", key, after, before);
             }
         }
     }
 
-    fn removal(&mut self, key: &Key, dots: &[Dot], held: &OpSet, now: Millis, at: Millis) {
+    fn reaping(&mut self, key: &Key, dots: &[Dot], held: &OpSet, now: Millis, at: Millis) {
         for value in self.oracle.survivors(key, held).iter().filter(|value| dots.contains(&value.dot)) {
             let grace = value.expiry.map_or(0, |expiry| expiry.ttl.clamp(MINUTE, WEEK));
             let overdue = now.checked_sub(value.end().saturating_add(grace));

@@ -1,13 +1,13 @@
 //! The examples of what protocol 5 adds: to metas, entries and role reports, and decimal parts and bulk removals.
 
 use causeway_protocol::causality::{Hlc, MAX_SEEN_DOTS, SeenOps, WallMs};
-use causeway_protocol::format::removal::GcPass;
+use causeway_protocol::format::bulk_delete::GcPass;
 use causeway_protocol::format::role::{ClientAddress, RoleReport};
 use causeway_protocol::format::{FormatError, op};
 use causeway_protocol::replica::Op;
 use causeway_protocol::types::CollectionType::{Hash, List};
 use causeway_protocol::types::{
-    BulkRemoval, CounterShard, DataType, Decimal, Entry, HyperLogLog, KeyCause, Meta, Name, Number, Reset, Sibling,
+    BulkDelete, CounterShard, DataType, Decimal, Entry, HyperLogLog, KeyCause, Meta, Name, Number, Reset, Sibling,
     Siblings, Value,
 };
 
@@ -73,17 +73,17 @@ fn decimal_shards_match_golden_fingerprint_texts() {
     assert_eq!(text(float_shard().plus(1.into())), b"decimal 6 0.75 97 10.5 1.0000000000000002.1");
 }
 
-fn delete() -> BulkRemoval {
+fn delete() -> BulkDelete {
     let seen = SeenOps { vector: [dot(1, 2, 3), dot(4, 5, 6)].into_iter().collect(), dots: vec![dot(1, 2, 9)] };
-    BulkRemoval { kind: Hash, seen, spared: None, is_total: true }
+    BulkDelete { kind: Hash, seen, spared: None, is_total: true }
 }
 
-fn trim() -> BulkRemoval {
-    BulkRemoval { kind: List, spared: Some(Name::new(List, b"a")..=Name::new(List, b"z")), is_total: false, ..delete() }
+fn trim() -> BulkDelete {
+    BulkDelete { kind: List, spared: Some(Name::new(List, b"a")..=Name::new(List, b"z")), is_total: false, ..delete() }
 }
 
-fn op_with(removals: Vec<BulkRemoval>) -> Op {
-    Op::new(dot(4, 5, 7), Hlc(99), vec![Entry { removals, ..Entry::new("k".into(), None, vec![dot(4, 5, 6)]) }])
+fn op_with(bulk_deletes: Vec<BulkDelete>) -> Op {
+    Op::new(dot(4, 5, 7), Hlc(99), vec![Entry { bulk_deletes, ..Entry::new("k".into(), None, vec![dot(4, 5, 6)]) }])
 }
 
 pub(super) fn op_with_bulk_removals() -> Op {
@@ -91,22 +91,22 @@ pub(super) fn op_with_bulk_removals() -> Op {
 }
 
 pub(super) fn sweep() -> GcPass {
-    GcPass { removal: Some(trim()), ranges: vec![b"a".to_vec()..b"b".to_vec(), b"c".to_vec()..b"d".to_vec()] }
+    GcPass { delete: Some(trim()), ranges: vec![b"a".to_vec()..b"b".to_vec(), b"c".to_vec()..b"d".to_vec()] }
 }
 
 #[test]
-fn ill_formed_removals_are_refused() {
-    let with_dots = |dots| BulkRemoval { seen: SeenOps { dots, ..delete().seen }, ..delete() };
+fn ill_formed_deletes_are_refused() {
+    let with_dots = |dots| BulkDelete { seen: SeenOps { dots, ..delete().seen }, ..delete() };
     let cases = [
         vec![delete(), delete()],
         vec![with_dots(vec![dot(4, 5, 7)])],
         vec![with_dots(vec![dot(1, 2, 9); MAX_SEEN_DOTS + 1])],
-        vec![BulkRemoval { kind: Hash, ..trim() }],
-        vec![BulkRemoval { is_total: true, ..trim() }],
-        vec![BulkRemoval { spared: Some(Name::new(List, b"z")..=Name::new(List, b"a")), ..trim() }],
+        vec![BulkDelete { kind: Hash, ..trim() }],
+        vec![BulkDelete { is_total: true, ..trim() }],
+        vec![BulkDelete { spared: Some(Name::new(List, b"z")..=Name::new(List, b"a")), ..trim() }],
     ];
-    for removals in cases {
-        let decoded = op::decode(&op::encode(&op_with(removals)));
+    for bulk_deletes in cases {
+        let decoded = op::decode(&op::encode(&op_with(bulk_deletes)));
         assert!(matches!(decoded, Err(FormatError::IllFormedOp { .. })), "{decoded:?}");
     }
 }

@@ -5,11 +5,11 @@
 use std::fmt::Debug;
 
 use causeway_protocol::causality::CausalContext;
+use causeway_protocol::format::bulk_delete::GcPass;
 use causeway_protocol::format::fetched_ops::FetchedOps;
 use causeway_protocol::format::forwarding::BatchOutcome;
 use causeway_protocol::format::group::{calls, journal};
 use causeway_protocol::format::message::{decode_answer, encode_answer};
-use causeway_protocol::format::removal::GcPass;
 use causeway_protocol::format::report::{decode_report, decode_request, encode_report, encode_request};
 use causeway_protocol::format::siblings::KeyRecord;
 use causeway_protocol::format::undo::UndoRequest;

@@ -13,7 +13,7 @@ use causeway_protocol::replica::{
     PushAnswer, Rejection, RequestRecord, Suspects, Totals, TraceContext,
 };
 use causeway_protocol::types::{
-    Address, BulkRemoval, Cause, CollectionType, CounterShard, CreationDotChange, CreationDots, DataType, Decimal,
+    Address, BulkDelete, Cause, CollectionType, CounterShard, CreationDotChange, CreationDots, DataType, Decimal,
     ElementEntry, End, Entry, Expiry, Invalidation, KeyCause, LegacyValue, Map, Message, Meta, MinProtocol, Name,
     Number, Reset, Score, Sibling, Siblings, Value,
 };
@@ -131,11 +131,11 @@ fn any_elements() -> impl Strategy<Value = Vec<ElementEntry>> {
     option::weighted(0.1, elements).prop_map(Option::unwrap_or_default)
 }
 
-fn any_removal() -> impl Strategy<Value = BulkRemoval> {
+fn any_delete() -> impl Strategy<Value = BulkDelete> {
     (any_kind(), any_vector(), any::<(bool, u8)>()).prop_map(|(kind, vector, (is_total, last))| {
         let is_trim = kind == CollectionType::List && !is_total;
         let spared = is_trim.then(|| Name::new(kind, &[0])..=Name::new(kind, &[last]));
-        BulkRemoval { kind, seen: SeenOps { vector, dots: Vec::new() }, spared, is_total }
+        BulkDelete { kind, seen: SeenOps { vector, dots: Vec::new() }, spared, is_total }
     })
 }
 
@@ -192,11 +192,11 @@ pub(super) fn any_op() -> impl Strategy<Value = Op> {
 fn any_op_without_messages() -> impl Strategy<Value = Op> {
     let parents = btree_map(any::<u64>(), any_counter(), 0..4);
     let rest = (any::<u64>(), any_entries(), option::of(any_trace()), option::of(any_text()));
-    let removal = option::weighted(0.1, any_removal());
-    (any_dot(), parents, any_dots(), removal, rest).prop_map(|(dot, parents, deps, removal, rest)| {
+    let delete = option::weighted(0.1, any_delete());
+    (any_dot(), parents, any_dots(), delete, rest).prop_map(|(dot, parents, deps, delete, rest)| {
         let (hlc, entries, trace, idempotency_key) = rest;
         let own = dot.origin;
-        let mut removals = removal.filter(|removal| removal.seen.vector.get(own) == 0);
+        let mut bulk_deletes = delete.filter(|delete| delete.seen.vector.get(own) == 0);
         let parents = parents.into_iter().map(|(life, counter)| origin(own.node.0, life).dot(counter));
         let parents = parents.filter(|parent| dot.counter == 1 && parent.origin != own).collect();
         let deps = deps.into_iter().filter(|dep| dep.origin != own).collect();
@@ -204,7 +204,7 @@ fn any_op_without_messages() -> impl Strategy<Value = Op> {
             replaces.retain(|replaced| *replaced != dot);
             let kept = if value.is_some() { replaces.len() / 2 } else { 0 };
             let touches = if expiry.is_set() { replaces.split_off(kept) } else { Vec::new() };
-            let removals = removals.take().into_iter().collect();
+            let bulk_deletes = bulk_deletes.take().into_iter().collect();
             let cause = KeyCause::of_number(hlc as u8);
             let invalidation = [Invalidation::Key, Invalidation::Database].get(hlc as usize % 9).copied();
             let is_string = value.as_ref().is_some_and(|value| value.string().is_some());
@@ -227,7 +227,7 @@ fn any_op_without_messages() -> impl Strategy<Value = Op> {
                 touches,
                 meta,
                 elements,
-                removals,
+                bulk_deletes,
                 cause,
                 invalidation,
                 creation_dots,

@@ -93,7 +93,7 @@ impl WaitingNode {
     }
 
     fn removes_up_to(&self) -> Option<WallMs> {
-        self.node.replica.view().removal_horizon.map(|horizon| horizon.at)
+        self.node.replica.view().reap_horizon.map(|horizon| horizon.at)
     }
 
     fn flow(&self) -> PeerFlow {
@@ -107,7 +107,7 @@ impl WaitingNode {
 }
 
 #[test]
-fn healthy_members_delay_no_removal() {
+fn healthy_members_delay_no_reaping() {
     let mut waiting = WaitingNode::start();
     waiting.run(0, ThirdNode::Healthy);
     assert_eq!(waiting.removes_up_to(), Some(waiting.node.now.wall));
@@ -115,7 +115,7 @@ fn healthy_members_delay_no_removal() {
 }
 
 #[test]
-fn removal_waits_for_a_member_however_long_that_takes() {
+fn reaping_waits_for_a_member_however_long_that_takes() {
     for third in [ThirdNode::Silent, ThirdNode::Stalled] {
         let mut waiting = WaitingNode::start();
         waiting.run(0, ThirdNode::Healthy);
@@ -145,7 +145,7 @@ fn low_disk_ends_the_wait_but_an_outage_does_not_count() {
 }
 
 #[test]
-fn removal_waits_until_each_member_that_has_capacity_has_the_own_writes() {
+fn reaping_waits_until_each_member_that_has_capacity_has_the_own_writes() {
     let mut waiting = WaitingNode::start();
     waiting.run(0, ThirdNode::Healthy);
     let written = waiting.node.now.wall;

@@ -111,7 +111,7 @@ fn name_that_becomes_the_newer_one_shows_only_its_own_value() {
 }
 
 #[test]
-fn removal_that_saw_one_name_leaves_the_other_whole() {
+fn delete_that_saw_one_name_leaves_the_other_whole() {
     let [_, second] = colliding_names();
     for (kind, [mut a, mut b]) in conflicts() {
         a.receive(&b);

@@ -200,7 +200,7 @@ fn whole_increment_keeps_the_base_of_a_removed_float() {
 }
 
 #[test]
-fn removal_of_an_expired_float_changes_nothing() {
+fn reaping_of_an_expired_float_changes_nothing() {
     let mut cluster = NumberCluster::new(NumberPlace::Key);
     cluster.run(0, &[Float("0.25"), Expire(100)]);
     cluster.pass(1_000);

@@ -3,9 +3,7 @@
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::replica::{Input, Replaces, RequestId, Write};
 use causeway_protocol::types::CollectionType::{Hash, Set, SortedSet, Stream};
-use causeway_protocol::types::{
-    Change, Entry, ExpiryChange, Keyspace, Name, NewId, RemovalHorizon, Score, StreamId, Ttl,
-};
+use causeway_protocol::types::{Change, Entry, ExpiryChange, Keyspace, Name, NewId, ReapHorizon, Score, StreamId, Ttl};
 
 use super::node::{KEY, TestNode, exchange, pair};
 use crate::builders::{at, options};
@@ -15,33 +13,33 @@ const SHORT: Ttl = Ttl::Millis(10);
 const LATER: WallMs = WallMs(3_600_000);
 
 /// Returns the entry that removes the node's garbage, if it has any.
-fn removal(node: &TestNode) -> Option<Entry> {
-    removal_among(node, node.records.elements.keys().cloned().collect())
+fn reaping(node: &TestNode) -> Option<Entry> {
+    reaping_among(node, node.records.elements.keys().cloned().collect())
 }
 
-fn removal_among(node: &TestNode, found: Vec<Name>) -> Option<Entry> {
-    removal_at(LATER, node, found)
+fn reaping_among(node: &TestNode, found: Vec<Name>) -> Option<Entry> {
+    reaping_at(LATER, node, found)
 }
 
 /// Returns the entry that removes garbage at the horizon `time`. It runs on a copy of the node without peers, because the horizon
 /// of a node without peers is its own time.
-fn removal_at(time: WallMs, node: &TestNode, found: Vec<Name>) -> Option<Entry> {
+fn reaping_at(time: WallMs, node: &TestNode, found: Vec<Name>) -> Option<Entry> {
     let mut copy = TestNode { now: at(time.0), ..TestNode::on(node.image(), options(2, 0), 0) };
     copy.feed(Input::Tick);
-    let horizon = RemovalHorizon { at: time, settled_position: u64::MAX, is_forced: false };
-    assert_eq!(copy.replica.view().removal_horizon, Some(horizon));
+    let horizon = ReapHorizon { at: time, settled_position: u64::MAX, is_forced: false };
+    assert_eq!(copy.replica.view().reap_horizon, Some(horizon));
     let write = Write::new(vec![(KEY.into(), Change::RemoveExpired(found))]);
     copy.feed(Input::Write { request: RequestId(0), write });
     Some(copy.staged.first()?.op.entries[0].clone())
 }
 
 #[test]
-fn removal_of_a_collection_leaves_a_concurrent_string() {
+fn reaping_of_a_collection_leaves_a_concurrent_string() {
     let [a, b] = &mut pair();
     let head = a.run(|keys| keys.put_element(KEY, Set, b"m", b"").and(keys.renew(KEY, SHORT))).dot;
     b.run(|keys| keys.set(KEY, b"v", ExpiryChange::UNLIMITED));
     exchange(a, b);
-    assert_eq!(removal(a).unwrap().replaces, [head]);
+    assert_eq!(reaping(a).unwrap().replaces, [head]);
 }
 
 #[test]
@@ -50,7 +48,7 @@ fn expired_value_stays_while_it_hides_an_older_one() {
     a.run(|keys| keys.put_element(KEY, Set, b"m", b""));
     b.run(|keys| keys.set(KEY, b"v", ExpiryChange::Set(SHORT)));
     exchange(a, b);
-    assert_eq!(removal(a), None);
+    assert_eq!(reaping(a), None);
 }
 
 #[test]
@@ -66,7 +64,7 @@ fn expired_string_stays_beneath_a_renewed_set_that_a_clearing_emptied() {
     let newer = a.write(Write { replaces, ..Write::new(vec![(KEY.into(), newer)]) }).dot;
     b.run(|keys| keys.renew(KEY, SHORT));
     exchange(a, b);
-    assert!(!removal(a).unwrap().replaces.contains(&newer));
+    assert!(!reaping(a).unwrap().replaces.contains(&newer));
 }
 
 #[test]
@@ -76,28 +74,28 @@ fn expired_string_goes_only_if_it_is_older_than_the_one_that_stays() {
         a.run(|keys| keys.set(KEY, b"older", ExpiryChange::Set(older)));
         b.run(|keys| keys.set(KEY, b"newer", ExpiryChange::Set(newer)));
         exchange(a, b);
-        assert_eq!(removal(a).is_some(), goes);
+        assert_eq!(reaping(a).is_some(), goes);
     }
 }
 
 #[test]
-fn removal_of_a_string_carries_its_recent_reset_on() {
+fn reaping_of_a_string_carries_its_recent_reset_on() {
     let [a, b] = &mut pair();
     let shard = a.run(|keys| keys.add(KEY, None, 1)).dot;
     b.receive(a);
     b.run(|keys| keys.set(KEY, b"v", ExpiryChange::Set(SHORT)));
-    let tombstone = removal(b).unwrap().meta.unwrap();
+    let tombstone = reaping(b).unwrap().meta.unwrap();
     assert_eq!(Vec::from_iter(tombstone.resets.iter().map(|reset| reset.shard)), [shard]);
     assert_eq!(tombstone.written, LATER);
 }
 
 #[test]
-fn removal_of_a_hash_leaves_the_recent_tombstones_of_its_fields() {
+fn reaping_of_a_hash_leaves_the_recent_tombstones_of_its_fields() {
     let [a, b] = &mut pair();
     a.run(|keys| keys.add_to_field(KEY, b"removed", 1).and(keys.add_to_field(KEY, b"expired", 1)));
     b.receive(a);
     b.run(|keys| keys.remove_element(KEY, Hash, b"removed").and(keys.renew(KEY, SHORT)));
-    let names = removal(b).unwrap().elements.into_iter().map(|element| element.name);
+    let names = reaping(b).unwrap().elements.into_iter().map(|element| element.name);
     assert_eq!(Vec::from_iter(names), [Name::new(Hash, b"expired")]);
 }
 
@@ -110,9 +108,9 @@ fn head_of_an_earlier_life_stays_while_the_search_finds_its_scores() {
     b.after(1_000);
     b.run(add);
     exchange(a, b);
-    let first = removal_among(a, vec![Name::new(SortedSet, b"x")]).unwrap();
+    let first = reaping_among(a, vec![Name::new(SortedSet, b"x")]).unwrap();
     assert!(first.elements.len() == 1 && first.replaces.is_empty());
-    assert_eq!(removal_among(a, Vec::new()).unwrap().replaces, [head]);
+    assert_eq!(reaping_among(a, Vec::new()).unwrap().replaces, [head]);
 }
 
 #[test]
@@ -125,19 +123,19 @@ fn notes_of_a_stream_stay_for_an_entry_that_the_search_missed() {
     a.run(|keys| add(keys, 1).and(add(keys, 2)).and(keys.renew(KEY, SHORT)));
     let found = Vec::from_iter(a.records.elements.keys().cloned());
     a.run(|keys| add(keys, 3).and(keys.remove_element(KEY, Stream, found[0].short().unwrap())));
-    assert!(!takes_note(removal_among(a, found)));
-    assert!(takes_note(removal(a)));
+    assert!(!takes_note(reaping_among(a, found)));
+    assert!(takes_note(reaping(a)));
 }
 
 #[test]
-fn removal_is_marked_if_it_takes_only_tombstones() {
+fn reaping_is_marked_if_it_takes_only_tombstones() {
     const NEXT_MONTH: WallMs = WallMs(30 * 86_400_000);
     for (ttl, is_marked) in [(Ttl::Unlimited, true), (SHORT, false)] {
         let [a, b] = &mut pair();
         a.run(|keys| keys.add_to_field(KEY, b"removed", 1).and(keys.add_to_field(KEY, b"other", 1)));
         b.receive(a);
         b.run(|keys| keys.remove_element(KEY, Hash, b"removed").and(keys.renew(KEY, ttl)));
-        let entry = removal_at(NEXT_MONTH, b, b.records.elements.keys().cloned().collect()).unwrap();
+        let entry = reaping_at(NEXT_MONTH, b, b.records.elements.keys().cloned().collect()).unwrap();
         assert_eq!(entry.removes_only_tombstones(), is_marked);
     }
 }

@@ -22,7 +22,7 @@ fn union_has_one_end_on_both_ports_also_without_its_bytes() {
     let loaded = &a.records.of(KEY);
     let unloaded = loaded.with(loaded.iter().map(|it| it.with(Value::NotLoaded, it.expiry)).collect());
     assert_eq!(Vec::from_iter(loaded.show(WallMs(0)).iter().map(|it| it.expiry.at)), [end, end]);
-    assert_eq!(unloaded.summary().removal, loaded.summary().removal);
+    assert_eq!(unloaded.summary().reap_time, loaded.summary().reap_time);
     assert_eq!(unloaded.last_end(KEY, &a.records).unwrap(), end);
     assert_eq!(a.keys().outline_of(KEY, unloaded).unwrap().unwrap().expiry.end(a.now.wall), Some(end));
 }

@@ -56,7 +56,7 @@ impl TestNode {
     ) {
         let now = self.now.wall;
         self.run_in_old_form(commands, |entry| {
-            let kind = entry.removals.pop().expect("the collection is large").kind;
+            let kind = entry.bulk_deletes.pop().expect("the collection is large").kind;
             let name = LegacyValue::clearing_address(kind, now, Hlc::at(now));
             let meta = Some(Arc::new(Meta { written: now, ..Meta::default() }));
             let value = Some(LegacyValue::Clearing.into());
@@ -95,7 +95,7 @@ fn hashes_identify_an_old_map_by_its_msgpack() {
 }
 
 #[test]
-fn removal_of_a_few_old_fields_does_not_count_the_others() {
+fn delete_of_a_few_old_fields_does_not_count_the_others() {
     let mut node = node_with_old_map();
     node.run(|keys| keys.remove_element(KEY, Hash, b"x"));
     node.run(|keys| keys.remove_element(KEY, Hash, b"y"));

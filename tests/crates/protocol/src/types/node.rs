@@ -18,7 +18,7 @@ pub(super) const LIMITS: KeyspaceLimits =
 pub(super) fn pair() -> [TestNode; 2] {
     [0, 1].map(|id| {
         let mut options = options(id, 2);
-        options.removal_budgets.small.elements = 2;
+        options.delete_budgets.small.elements = 2;
         options.max_trimmed_elements = 2;
         let mut node = TestNode::new(options, id.into());
         node.after(id.into()).feed(Input::Tick);

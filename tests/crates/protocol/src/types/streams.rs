@@ -144,7 +144,7 @@ fn write_of_a_note_keeps_the_value_of_a_hidden_one() {
 
 /// A full disk admits only such changes.
 #[test]
-fn consuming_and_removing_entries_count_as_removals() {
+fn consuming_and_removing_entries_count_as_deletes() {
     let [mut node, _] = pair();
     let only_removes = |node: &TestNode, commands: fn(&mut Keyspace<'_>) -> Result<(), KeyspaceError>| {
         let mut keys = node.keys();

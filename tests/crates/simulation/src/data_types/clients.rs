@@ -122,15 +122,15 @@ impl SmallCluster {
         let before: Vec<_> = requests.iter().map(|(key, _)| self.read(node, *key)).collect();
         let now = self.nodes[node].with_staged(self.time, |_, now| now.0);
         let SimulatedMember { held: past, release, .. } = self.nodes[node];
-        let is_removal =
+        let is_reaping =
             entries.iter().any(|(_, change)| matches!(change, Change::RemoveExpired(_) | Change::RemoveSpent(_)));
-        let is_old = release != Release::Current && !is_removal;
+        let is_old = release != Release::Current && !is_reaping;
         let old_write = is_old.then(|| OldWrite::begin(&self.nodes[node], &entries, &replaces, now));
         let release = if self.layout.forms.is_secret() { Release::Current } else { release };
         let clocks = ClockBounds::of(&self.oracles, past);
         let append = self.write(node, entries, replaces);
         let is_silent = append.iter().flat_map(|append| &append.op.entries).any(Entry::removes_only_tombstones);
-        assert!(is_removal || !is_silent, "watches would miss the write of a client");
+        assert!(is_reaping || !is_silent, "watches would miss the write of a client");
         if append.is_some() && !is_old {
             rare_paths::count_last_op(&mut self.record.coverage, &self.nodes[node].staged);
         }
@@ -151,7 +151,7 @@ impl SmallCluster {
             let overwrites = matches!(request, KeyRequest::Put { .. } | KeyRequest::Delete { .. });
             let written = append.as_ref().filter(|append| overwrites || has_entry(append)).map(|append| &append.op);
             match &mut request {
-                KeyRequest::Removal if written.is_none() => continue,
+                KeyRequest::Reaping if written.is_none() => continue,
                 KeyRequest::Touch { is_missing, .. } => *is_missing = !results.missing.is_empty(),
                 KeyRequest::Add { sum, .. } if written.is_some() => {
                     *sum = results.sums.first().map(|(_, sum)| *sum as i64)

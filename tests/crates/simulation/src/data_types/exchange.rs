@@ -184,7 +184,7 @@ impl SmallCluster {
         let member = &mut self.nodes[node];
         member.replica.set_time(member.now(self.time));
         member.replica.set_disk_shortage(shortage);
-        let mut entries = member.volume.due_removals(&member.replica.view(), NodeId(node as u32));
+        let mut entries = member.volume.due_reap_times(&member.replica.view(), NodeId(node as u32));
         entries.retain(|(key, _)| !self.spared_keys.contains(&&**key));
         // The garbage of a large collection takes several ops.
         for (_, change) in &mut entries {
@@ -197,7 +197,7 @@ impl SmallCluster {
         self.record.coverage.count_if(!spent.is_empty(), "spent tombstone removed");
         entries.extend(spent);
         let is_due = |key: &usize| entries.iter().any(|(due, _)| *due == self.keys[*key]);
-        let requests = (0..self.keys.len()).filter(is_due).map(|key| (key, KeyRequest::Removal)).collect();
+        let requests = (0..self.keys.len()).filter(is_due).map(|key| (key, KeyRequest::Reaping)).collect();
         self.submit(node, Submission { entries, replaces: Replaces::Held, requests })?;
         self.nodes[node].replica.set_disk_shortage(DiskShortage::Nothing);
         self.commit(node)

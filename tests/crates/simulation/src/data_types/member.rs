@@ -160,7 +160,7 @@ fn options(id: NodeId, layout: Layout, seed: Seed) -> ReplicaOptions {
     let surplus = if layout.has_uneven_limits { id.0 as usize } else { 0 };
     let limit = layout.size_limit + surplus;
     options.min_packed_shards += surplus;
-    options.removal_budgets.small = NamingBudget { elements: limit as u64, bytes: 100 * limit };
+    options.delete_budgets.small = NamingBudget { elements: limit as u64, bytes: 100 * limit };
     options.max_trimmed_elements = limit as u64 - 1;
     options.scan_slice_records = limit;
     // The scenario decides when a peer answers, so a digest must always be under way.

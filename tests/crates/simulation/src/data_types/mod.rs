@@ -38,7 +38,7 @@ const BEGIN_MS: Millis = 1_800_000_000_000;
 /// Longer than every time to live of a scenario, with its grace period.
 const MONTH_MS: Millis = 30 * 86_400_000;
 /// How often a node may have to remove records until none is left.
-const LAST_REMOVALS: usize = 48;
+const LAST_REAP_ROUNDS: usize = 48;
 
 type Judgement = Result<(), Violation>;
 
@@ -248,7 +248,7 @@ impl SmallCluster {
             }
         }
         self.commit(last)?;
-        for _ in 0..LAST_REMOVALS {
+        for _ in 0..LAST_REAP_ROUNDS {
             if self.nodes[last].volume.is_empty() {
                 break;
             }

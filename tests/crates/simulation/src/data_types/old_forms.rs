@@ -123,10 +123,10 @@ impl OldWrite {
         let through = written.fold(self.now, WallMs::max);
         let meta = Some(Arc::new(Meta { written: through, ..Meta::default() }));
         let mut entry = entry.clone();
-        for removal in std::mem::take(&mut entry.removals) {
-            entry.elements.retain(|element| element.name.kind() != removal.kind);
+        for delete in std::mem::take(&mut entry.bulk_deletes) {
+            entry.elements.retain(|element| element.name.kind() != delete.kind);
             entry.elements.push(ElementEntry {
-                name: LegacyValue::clearing_address(removal.kind, through, hlc),
+                name: LegacyValue::clearing_address(delete.kind, through, hlc),
                 value: Some(LegacyValue::Clearing.into()),
                 replaces: Vec::new(),
                 meta: meta.clone(),

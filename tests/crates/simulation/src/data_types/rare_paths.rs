@@ -29,8 +29,8 @@ pub(super) fn count_last_op(coverage: &mut Coverage, staged: &[Append]) {
                 _ => {}
             }
         }
-        for removal in &entry.removals {
-            coverage.count(if removal.spared.is_some() { "bulk trim" } else { "bulk removal" });
+        for delete in &entry.bulk_deletes {
+            coverage.count(if delete.spared.is_some() { "bulk trim" } else { "bulk removal" });
         }
         let is_new = entry.meta.is_some();
         let kept = append.states.iter().filter(|state| state.key == entry.key).flat_map(|it| it.siblings.iter());

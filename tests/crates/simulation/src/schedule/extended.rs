@@ -48,7 +48,7 @@ pub fn generate_with_messages(seed: u64) -> Schedule {
     let mut rng = Rng::with_seed(seed ^ 0x0070_7562);
     schedule.settings.has_messages = true;
     for mut step in std::mem::take(&mut schedule.steps) {
-        let mut follower = None;
+        let mut next_step = None;
         if let Action::Client(client) = &mut step.action
             && rng.bool()
         {
@@ -58,11 +58,11 @@ pub fn generate_with_messages(seed: u64) -> Schedule {
                 _ => {
                     let call = ClientCall::Transaction(publish.collect());
                     let action = Action::Client(ClientStep { call, context: ContextFrom::Nowhere, ..client.clone() });
-                    follower = Some(Step { at: step.at, action });
+                    next_step = Some(Step { at: step.at, action });
                 }
             }
         }
-        schedule.steps.extend([step].into_iter().chain(follower));
+        schedule.steps.extend([step].into_iter().chain(next_step));
     }
     schedule
 }

@@ -11,7 +11,7 @@ use crate::machine::{Machine, peers};
 use crate::network::Packet;
 
 /// How often a node looks for expired values, and how long that takes at most.
-pub(super) const REMOVAL_INTERVAL: Micros = 300_000;
+pub(super) const REAP_INTERVAL: Micros = 300_000;
 const SEARCH: Micros = 50_000;
 
 /// A node ignores the clock in a slower answer.
@@ -66,9 +66,9 @@ impl World {
     }
 
     pub(super) fn find_expired(&mut self, machine: usize) {
-        self.wake_after(REMOVAL_INTERVAL, machine, ProcessEvent::FindExpired);
+        self.wake_after(REAP_INTERVAL, machine, ProcessEvent::FindExpired);
         let Machine { process, volume, node, rng, .. } = &mut self.machines[machine];
-        let keys = volume.due_removals(&process.as_ref().expect("it runs").replica.view(), *node);
+        let keys = volume.due_reap_times(&process.as_ref().expect("it runs").replica.view(), *node);
         if !keys.is_empty() {
             let takes = rng.u64(0..SEARCH);
             self.wake_after(takes, machine, ProcessEvent::RemoveExpired(keys));
@@ -94,7 +94,7 @@ impl World {
     pub(super) fn is_expiry_settled(&self) -> bool {
         self.machines[..self.settings.nodes].iter().enumerate().all(|(node, machine)| {
             self.clock(node).now.abs_diff(machine.true_ms(self.now)) <= SETTLED_ERROR_MS
-                && machine.volume.states().all(|(_, siblings)| siblings.summary().removal.is_none())
+                && machine.volume.states().all(|(_, siblings)| siblings.summary().reap_time.is_none())
         })
     }
 }

@@ -41,8 +41,8 @@ impl World {
         if self.needs_last_skip && !self.are_clients_idle() {
             self.rest_by = self.now + REST;
         }
-        let awaits_removals = self.settings.is_extended && !self.needs_last_skip;
-        let rests = self.rests() && (!awaits_removals || self.is_expiry_settled());
+        let awaits_reaping = self.settings.is_extended && !self.needs_last_skip;
+        let rests = self.rests() && (!awaits_reaping || self.is_expiry_settled());
         if self.now < self.rest_by && !rests {
             self.after(POLL, WorldEvent::Poll);
             return;

@@ -28,7 +28,7 @@ impl World {
                     if write.entries.iter().any(|(_, change)| matches!(change, Change::RemoveExpired(_))) {
                         // A node may hide values by its own wrong clock, but it must never remove them by it.
                         clock.max_ahead = clock.max_ahead.or(self.minority_error_ms());
-                        self.count_removal(machine, &append.op);
+                        self.count_reaping(machine, &append.op);
                     }
                     self.observe(machine, before, Fact::Accepted { clock, write: accepted(write, &append.op) });
                 }

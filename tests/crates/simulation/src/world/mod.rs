@@ -281,7 +281,7 @@ impl World {
         self.journal_volume(machine);
         self.journal_listener(machine, Fact::Started);
         if settings.is_extended {
-            self.wake_after(expiry::REMOVAL_INTERVAL, machine, ProcessEvent::FindExpired);
+            self.wake_after(expiry::REAP_INTERVAL, machine, ProcessEvent::FindExpired);
         }
         if settings.caches != CacheNodes::None {
             self.wake_after(caches::SYNC_INTERVAL, machine, ProcessEvent::SyncDue);

@@ -221,10 +221,10 @@ impl World {
         let Some(tries) = self.tries_of(packet) else { return };
         let place = tries.iter().position(|attempt| attempt.packet.number == packet.number).expect("it is awaited");
         let is_failure = matches!(outcome, Input::SendFailed { .. });
-        let has_followers = place + 1 < tries.len();
+        let has_later_pushes = place + 1 < tries.len();
         tries[place].outcome = Some(outcome);
         self.record.coverage.count_if(place > 0 && !is_failure, "message overtaken");
-        self.record.coverage.count_if(is_failure && has_followers, "push failed before others in flight");
+        self.record.coverage.count_if(is_failure && has_later_pushes, "push failed before others in flight");
         while let Some(tries) = self.tries_of(packet)
             && let Some(input) = tries.front_mut().and_then(|oldest| oldest.outcome.take())
             && let Some(oldest) = tries.pop_front()

@@ -1,7 +1,7 @@
 //! The planted bugs that only mixed schedules, or those with caches, can find.
 
 use crate::bugs::{Bug, WRITE, bug};
-use crate::extended::REMOVAL;
+use crate::extended::REAPING;
 
 const CACHES: &str = "src/protocol/replica/caches.rs";
 const CAUSES: &str = "src/protocol/types/transaction/causes.rs";
@@ -51,9 +51,9 @@ pub(crate) const MIXED_BUGS: &[Bug] = &[
     bug("unheard-member-disputes-a-cache", LINK_CACHES)
         .replace("«of_heard_peers.unwrap_or(named)»", "if self.links.iter().all(|link| link.progress.is_some()) { of_heard_peers.unwrap_or(named) } else { self.common_caches() }"),
     bug("postponed-clean-up-is-dropped", INVALIDATION).replace("«self.postponed.union(caches)»", "self.postponed"),
-    bug("removal-skips-an-unheard-member", REMOVAL).replace("«Some(least.min(peer?))»", "Some(peer.map_or(least, |peer| least.min(peer)))"),
-    bug("outage-counts-as-a-wait", REMOVAL).replace("is_low && «has_waited» &&", "true"),
-    bug("freeze-counts-as-a-wait", REMOVAL).replace("> «FREEZE_MS» {", "u64::MAX"),
-    bug("removal-is-forced-on-any-disk", REMOVAL).replace("= «is_low» &&", "true"),
+    bug("removal-skips-an-unheard-member", REAPING).replace("«Some(least.min(peer?))»", "Some(peer.map_or(least, |peer| least.min(peer)))"),
+    bug("outage-counts-as-a-wait", REAPING).replace("is_low && «has_waited» &&", "true"),
+    bug("freeze-counts-as-a-wait", REAPING).replace("> «FREEZE_MS» {", "u64::MAX"),
+    bug("removal-is-forced-on-any-disk", REAPING).replace("= «is_low» &&", "true"),
     bug("new-disk-speaks-for-the-old-one", STABLE).replace("«self.writers.contains(&reset.shard.origin)»", "true"),
 ];

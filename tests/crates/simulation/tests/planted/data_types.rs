@@ -16,12 +16,12 @@ const DRAFT: &str = "src/protocol/types/transaction/collection_draft.rs";
 const GARBAGE: &str = "src/protocol/types/view/garbage.rs";
 const LIFE: &str = "src/protocol/types/view/life.rs";
 const LIST: &str = "src/protocol/types/transaction/list.rs";
-const MASK: &str = "src/protocol/types/record/bulk_removal.rs";
+const MASK: &str = "src/protocol/types/record/bulk_delete.rs";
 const NUMBER: &str = "src/protocol/types/view/number.rs";
 const PACKING: &str = "src/protocol/types/view/packing.rs";
 const SHARD: &str = "src/protocol/types/record/counter_shard.rs";
-const REMOVAL_WRITE: &str = "src/protocol/types/write/removal.rs";
-const SCAN: &str = "src/protocol/replica/removal_scan.rs";
+const DELETE_WRITE: &str = "src/protocol/types/write/delete.rs";
+const SCAN: &str = "src/protocol/replica/delete_scan.rs";
 const SCORES: &str = "src/protocol/types/view/scores.rs";
 const SEEN: &str = "src/protocol/types/write/seen.rs";
 const SPAN: &str = "src/protocol/types/transaction/span.rs";
@@ -137,8 +137,8 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     bug("collection-removed-at-once", GARBAGE).replace("value.life.expiry.at.plus(«MIN_GRACE_MS»)", "0"),
     bug("tombstones-of-elements-stay", GARBAGE).replace("&& «!legacy::needs_tombstones(key)»", "false"),
     // Writing bulk removals.
-    bug("bulk-removal-records-no-resets", REMOVAL_WRITE).replace("«self.remover == Remover::Client»", "false"),
-    bug("bulk-removal-carries-no-resets", REMOVAL_WRITE)
+    bug("bulk-removal-records-no-resets", DELETE_WRITE).replace("«self.remover == Remover::Client»", "false"),
+    bug("bulk-removal-carries-no-resets", DELETE_WRITE)
         .replace("«self.name_with(ResetNeed::Carried, entry)?»", "false"),
     bug("bulk-removal-ignores-the-context", SEEN).replace("= «self.context» else", "self.context.filter(|_| false)"),
     bug("trim-ignores-an-earlier-trim", DRAFT).replace("Some(earlier) = «&self.changes.trim»", "&None::<ListTrim>"),
@@ -146,13 +146,13 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     bug("mask-takes-unseen-values", MASK).replace("«!self.has_seen(sibling)»", "false"),
     bug("mask-takes-tombstones", MASK).replace("«sibling.value.is_tombstone()»", "false"),
     bug("trim-ignores-its-range", MASK).replace("«spared.contains(name)»", "false"),
-    bug("overlay-does-not-mask-the-store", OVERLAY).replace("«removal.mask.apply(name, record)»", "record"),
+    bug("overlay-does-not-mask-the-store", OVERLAY).replace("«delete.mask.apply(name, record)»", "record"),
     bug("overlay-does-not-mask-staged-elements", OVERLAY)
-        .replace("«removal.mask.apply(name, std::mem::take(record))»", "record.clone()"),
+        .replace("«delete.mask.apply(name, std::mem::take(record))»", "record.clone()"),
     // Scans.
     bug("scan-skipped-despite-an-unseen-head", SCAN).replace("«self.mask.has_seen(sibling)»", "true"),
     bug("scan-ignores-concurrent-changes", DEFERRED).replace("«scan.note(update)»", "()"),
-    bug("scan-ignores-another-removal", SCAN).replace("«!update.removals.is_empty()»", "false"),
+    bug("scan-ignores-another-removal", SCAN).replace("«!update.bulk_deletes.is_empty()»", "false"),
     bug("skipped-scan-ignores-changes", SCAN).replace("«self.progress == ScanProgress::Skipped» ||", "false"),
     bug("gap-not-split", SCAN).replace("«self.split_gap(name)»", "()"),
     bug("surviving-score-not-indexed", SCAN).replace("«self.rescored.insert(name.clone())»", "false"),

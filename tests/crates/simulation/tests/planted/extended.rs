@@ -8,7 +8,7 @@ const EXPIRY: &str = "src/protocol/types/record/expiry.rs";
 const HORIZON: &str = "src/protocol/replica/horizon.rs";
 pub(crate) const KEY_WRITE: &str = "src/protocol/types/write/key.rs";
 pub(crate) const NEXT_OP: &str = "src/protocol/types/write/next_op.rs";
-pub(crate) const REMOVAL: &str = "src/protocol/replica/removal.rs";
+pub(crate) const REAPING: &str = "src/protocol/replica/reaping.rs";
 
 pub(crate) const EXTENDED_BUGS: &[Bug] = &[
     // Cluster time.
@@ -16,16 +16,16 @@ pub(crate) const EXTENDED_BUGS: &[Bug] = &[
     bug("time-by-the-median-of-two", CLUSTER_CLOCK).replace("«largest_agreeing_group(&clocks)»", "&clocks[..]"),
     bug("time-by-the-median-of-two", CLUSTER_CLOCK).replace("«agreeing[(agreeing.len() - 1) / 2]»", "median"),
     bug("end-by-the-own-clock", OWN_OPS).replace("now: «cluster_time»", "wall"),
-    bug("removal-by-the-own-clock", REMOVAL)
+    bug("removal-by-the-own-clock", REAPING)
         .replace("at: «shared?»,", "WallMs((self.now.wall.0 + shared?.0).saturating_sub(self.cluster_time().0))"),
     // Removal.
     bug("removal-at-once", EXPIRY).replace("«self.ttl_ms.clamp(MIN_GRACE_MS, MAX_GRACE_MS)»", "0"),
-    bug("removal-by-a-node-that-is-cut-off", REMOVAL)
+    bug("removal-by-a-node-that-is-cut-off", REAPING)
         .replace("«time.of_past(peer.shared()?)»", "peer.shared().map(|_| self.cluster_time())"),
     bug("removal-by-a-restored-node", HORIZON)
         .replace("if «has_all(log, peer_state)» {", "self.reached.is_none() || has_all(log, peer_state)"),
     bug("removal-before-awaited-ops-came", HORIZON).replace("«has_all(log, &awaited.peer_state)»", "true"),
-    bug("values-of-one-writer-only-removed", REMOVAL).replace("«writers.dedup()»", "writers.truncate(1)"),
+    bug("values-of-one-writer-only-removed", REAPING).replace("«writers.dedup()»", "writers.truncate(1)"),
     // Renewals.
     bug("renewal-writes-the-value-again", KEY_WRITE).replace(
         "..«Entry::new(entry.key, None, Vec::new())»",

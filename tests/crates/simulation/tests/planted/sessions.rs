@@ -1,7 +1,7 @@
 //! The planted bugs of session databases. Each is a simpler rule than the one that holds.
 
 use crate::bugs::{Bug, bug};
-use crate::extended::REMOVAL;
+use crate::extended::REAPING;
 
 const CREATION_DOTS: &str = "src/protocol/types/record/creation_dots.rs";
 const COLLECTION: &str = "src/protocol/types/write/collection.rs";
@@ -28,7 +28,7 @@ pub(crate) const SESSION_BUGS: &[Bug] = &[
     ),
     bug("write-to-an-ended-key-ends-births", SESSION)
         .replace("= if «follows_delete» {", "follows_delete || key.is_ended()"),
-    bug("session-is-removed-without-all", REMOVAL)
+    bug("session-is-removed-without-all", REAPING)
         .replace("«time.of_past(peer.shared()?)»", "Some(self.cluster_time())"),
     bug("merge-unites-births", MERGE).replace(
         "«self.merge_creation_dots(&own.creation_dots, &theirs.creation_dots)»",

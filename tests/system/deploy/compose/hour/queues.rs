@@ -62,11 +62,11 @@ impl Application for ListQueue {
         }
         let (jobs,): (Vec<u64>,) = client.send(moves.lrange(&own, 0, -1))?;
         self.0.done.lock().extend(&jobs);
-        let mut removals = pipe();
+        let mut deletes = pipe();
         for job in jobs {
-            removals.lrem(&own, 1, job);
+            deletes.lrem(&own, 1, job);
         }
-        if removals.is_empty() { Ok(()) } else { client.send(&removals) }
+        if deletes.is_empty() { Ok(()) } else { client.send(&deletes) }
     }
 
     fn audit(&self, client: &mut SiteClient) -> RedisResult<()> {

@@ -32,7 +32,7 @@ pub(super) enum SessionUse {
 pub(super) enum SessionRequest {
     /// One op with up to three commands, in the order of these fields.
     Redis {
-        removal: Option<SessionRemoval>,
+        delete: Option<SessionDelete>,
         write: Option<SessionWrite>,
         ttl: Option<Millis>,
     },
@@ -45,7 +45,7 @@ pub(super) enum SessionRequest {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum SessionRemoval {
+pub(super) enum SessionDelete {
     Key,
     Field(usize),
 }
@@ -85,23 +85,23 @@ impl SessionUse {
         let may_delete = matches!(self, Self::All | Self::NoExpiry);
         let has_context = rng.bool();
         match rng.u8(0..20) {
-            0..3 if may_delete => SessionRequest::Redis { removal: Some(SessionRemoval::Key), write: None, ttl: None },
-            3..5 if may_delete => SessionRequest::Redis { removal: Some(SessionRemoval::Key), write, ttl },
+            0..3 if may_delete => SessionRequest::Redis { delete: Some(SessionDelete::Key), write: None, ttl: None },
+            3..5 if may_delete => SessionRequest::Redis { delete: Some(SessionDelete::Key), write, ttl },
             5..7 if may_delete => {
                 let write = write.filter(|_| rng.u8(0..4) == 0);
-                SessionRequest::Redis { removal: Some(SessionRemoval::Field(field)), write, ttl: None }
+                SessionRequest::Redis { delete: Some(SessionDelete::Field(field)), write, ttl: None }
             }
             7 if may_delete => SessionRequest::Rename,
             8 if may_delete => SessionRequest::Http { write: HttpWrite::Delete, has_context },
             9 if ttl.is_none() => SessionRequest::Http { write: HttpWrite::Put, has_context },
             10 if ttl.is_none() => SessionRequest::Http { write: HttpWrite::Add, has_context: false },
-            9..12 if ttl.is_some() => SessionRequest::Redis { removal: None, write: None, ttl },
-            _ => SessionRequest::Redis { removal: None, write, ttl },
+            9..12 if ttl.is_some() => SessionRequest::Redis { delete: None, write: None, ttl },
+            _ => SessionRequest::Redis { delete: None, write, ttl },
         }
     }
 }
 
-impl SessionRemoval {
+impl SessionDelete {
     /// Returns whether the command counts as a delete of the key.
     pub(super) fn execute(self, keys: &mut Keyspace<'_>, key: &str) -> bool {
         let had_value = has_value(keys, key);

@@ -5,7 +5,7 @@ use fastrand::Rng;
 
 use super::outage::{OutageMove, all_calls};
 use super::scenario::MixedMove;
-use super::session_commands::{SessionRemoval, SessionRequest, SessionUse, SessionWrite};
+use super::session_commands::{SessionDelete, SessionRequest, SessionUse, SessionWrite};
 use super::sessions::SessionMove;
 use crate::data_types::scenario::Move;
 
@@ -22,13 +22,8 @@ pub(super) fn generate(rng: &mut Rng, usage: SessionUse, nodes: usize) -> Vec<(M
     }
 }
 
-fn request(
-    node: usize,
-    removal: Option<SessionRemoval>,
-    write: Option<SessionWrite>,
-    ttl: Option<Millis>,
-) -> MixedMove {
-    let request = SessionRequest::Redis { removal, write, ttl };
+fn request(node: usize, delete: Option<SessionDelete>, write: Option<SessionWrite>, ttl: Option<Millis>) -> MixedMove {
+    let request = SessionRequest::Redis { delete, write, ttl };
     MixedMove::Session(SessionMove::Request { node, key: 0, request, commits: true })
 }
 
@@ -40,7 +35,7 @@ fn new_hashes_after_a_log_out(first: usize, stale: usize, other: usize) -> Vec<M
         set_field(other, 1),
         set_field(first, 1),
         MixedMove::Meet(first, stale),
-        request(first, Some(SessionRemoval::Key), None, None),
+        request(first, Some(SessionDelete::Key), None, None),
         set_field(stale, 0),
         MixedMove::Meet(first, stale),
         set_field(first, 1),

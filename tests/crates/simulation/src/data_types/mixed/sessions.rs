@@ -125,7 +125,7 @@ impl SessionRun {
         request: SessionRequest,
     ) -> Judgement {
         cluster.finish_deferred(node)?;
-        self.note_removals(cluster);
+        self.note_deletes(cluster);
         let member = &mut cluster.nodes[node];
         let is_shown = member.transact(cluster.time, |keys| has_value(&keys, KEYS[key]));
         let is_late = matches!(self.usage, SessionUse::Renewals(_)) && self.has_begun[key] && !is_shown;
@@ -185,7 +185,7 @@ impl SessionRun {
     }
 
     /// Gives the oracles the ops that no request for a session has made.
-    fn note_removals(&mut self, cluster: &mut SmallCluster) {
+    fn note_deletes(&mut self, cluster: &mut SmallCluster) {
         for (number, (op, past)) in cluster.ops.iter().enumerate().skip(self.noted_ops) {
             for entry in op.entries.iter().filter(|entry| !entry.removes_only_tombstones()) {
                 let Some(key) = KEYS.iter().position(|key| **key == *entry.key) else { continue };
@@ -196,7 +196,7 @@ impl SessionRun {
                 } else {
                     "ended session removed"
                 });
-                coverage.count_if(!entry.removals.is_empty(), "session deleted in bulk");
+                coverage.count_if(!entry.bulk_deletes.is_empty(), "session deleted in bulk");
             }
         }
         self.noted_ops = cluster.ops.len();
@@ -204,7 +204,7 @@ impl SessionRun {
 
     /// Judges each node whose volume has changed.
     pub(super) fn judge(&mut self, cluster: &mut SmallCluster) -> Judgement {
-        self.note_removals(cluster);
+        self.note_deletes(cluster);
         for node in 0..cluster.nodes.len() {
             let ops = cluster.nodes[node].durable;
             if self.judged.insert(node, ops) == Some(ops) {
@@ -278,12 +278,12 @@ fn execute(
     token: Token,
     changes: &mut [SessionChange; 2],
 ) {
-    let SessionRequest::Redis { removal, write, ttl } = request else {
+    let SessionRequest::Redis { delete, write, ttl } = request else {
         changes[key].deletes = rename(keys, names[key], names[1 - key], token);
         changes[1 - key].written = changes[key].deletes.then_some(token);
         return;
     };
-    changes[key].deletes = removal.is_some_and(|removal| removal.execute(keys, names[key]));
+    changes[key].deletes = delete.is_some_and(|delete| delete.execute(keys, names[key]));
     changes[key].written = write.is_some_and(|write| write.execute(keys, names[key], token)).then_some(token);
     if let Some(ttl) = ttl {
         ports::execute(keys, names[key], RedisCommand::Expire(ttl));

@@ -44,11 +44,11 @@ impl ScenarioGenerator {
             Move::DeliverEverywhere,
             // Without a write that the remover has not seen, a delete needs no scan.
             committed(scanner, self.racing_call(key)),
-            committed(remover, self.removal(key)),
+            committed(remover, self.delete(key)),
             Move::BeginDelivery { from: remover, to: scanner },
         ];
         for _ in 0..self.rng.usize(2..6) {
-            let call = if self.rng.u8(0..8) == 0 { self.removal(key) } else { self.racing_call(key) };
+            let call = if self.rng.u8(0..8) == 0 { self.delete(key) } else { self.racing_call(key) };
             if self.rng.u8(0..4) == 0 {
                 moves.extend([committed(third, call), Move::BeginDelivery { from: third, to: scanner }]);
             } else {
@@ -64,7 +64,7 @@ impl ScenarioGenerator {
     }
 
     /// Returns trims, or a delete of this key or of all keys.
-    fn removal(&mut self, key: usize) -> KeyCall {
+    fn delete(&mut self, key: usize) -> KeyCall {
         KeyCall::Commands(match (self.usage(key), self.rng.u8(0..4)) {
             (KeyUsage::List, 0) => vec![(key, self.trim().into())],
             (KeyUsage::List, 1) => {

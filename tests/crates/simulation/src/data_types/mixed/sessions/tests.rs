@@ -5,15 +5,15 @@
 use causeway_protocol::types::{KeyStates, Siblings};
 
 use super::super::MixedRun;
-use super::super::session_commands::{SessionRemoval, SessionWrite};
+use super::super::session_commands::{SessionDelete, SessionWrite};
 use super::*;
 use crate::data_types::MONTH_MS;
 use crate::data_types::scenario::Layout;
 
 const GRACE_MS: u64 = 60_000;
-const SET: SessionRequest = SessionRequest::Redis { removal: None, write: Some(SessionWrite::Set), ttl: None };
-const SETEX: SessionRequest = SessionRequest::Redis { removal: None, write: Some(SessionWrite::Set), ttl: Some(1_000) };
-const DEL: SessionRequest = SessionRequest::Redis { removal: Some(SessionRemoval::Key), write: None, ttl: None };
+const SET: SessionRequest = SessionRequest::Redis { delete: None, write: Some(SessionWrite::Set), ttl: None };
+const SETEX: SessionRequest = SessionRequest::Redis { delete: None, write: Some(SessionWrite::Set), ttl: Some(1_000) };
+const DEL: SessionRequest = SessionRequest::Redis { delete: Some(SessionDelete::Key), write: None, ttl: None };
 
 /// Three nodes that have the same session.
 struct Sites(MixedRun);

@@ -9,15 +9,15 @@ use parking_lot::Mutex;
 use crate::StorageError;
 use crate::disk::directory::generation::KeyStore;
 use crate::disk::engine::CommitChanges;
-use crate::disk::indexes::removal_key;
+use crate::disk::indexes::reap_key;
 
 const MAX_NOTED_RECORDS: usize = 1_024;
 
 /// Records in the index of removals that are earlier than their keys say.
 #[derive(Default)]
-pub(crate) struct StaleRemovals(Mutex<BTreeMap<Vec<u8>, Key>>);
+pub(crate) struct StaleReapKeys(Mutex<BTreeMap<Vec<u8>, Key>>);
 
-impl StaleRemovals {
+impl StaleReapKeys {
     pub(crate) fn note(&self, record: &[u8], key: Key) {
         let mut stale = self.0.lock();
         if stale.len() < MAX_NOTED_RECORDS {
@@ -30,9 +30,9 @@ impl StaleRemovals {
 pub(crate) fn correct(keys: &KeyStore, position: u64) -> Result<(), StorageError> {
     let engine = keys.engine();
     let mut records = Vec::new();
-    for (stale, key) in std::mem::take(&mut *keys.stale_removals.0.lock()) {
+    for (stale, key) in std::mem::take(&mut *keys.stale_reap_keys.0.lock()) {
         let Ok(siblings) = engine.siblings_in_line(&engine.now(), &key) else { continue };
-        let right = siblings.summary().removal.map(|due| removal_key(due, &key));
+        let right = siblings.summary().reap_time.map(|due| reap_key(due, &key));
         if right.as_ref() != Some(&stale) {
             records.push((stale, None));
             records.extend(right.map(|right| (right, Some(key.as_bytes().to_vec()))));

@@ -75,20 +75,20 @@ async fn hide_elements(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
-async fn removals_of_whole_keys_keep_unseen_elements() {
-    for removal in [
+async fn deletes_of_whole_keys_keep_unseen_elements() {
+    for delete in [
         "DEL h s z l",
         // The strings are newer, so they hide the collections until they are deleted.
         "SET h text; SET s text; MSET z text l text; DEL h s z l",
         "HSET small f v; RENAME small h; RENAME h s; RENAME s z; RENAME z l; DEL l",
         "FLUSHDB",
     ] {
-        println!("{removal}");
+        println!("{delete}");
         let (cluster, ports) = cluster(&[]).await;
         let mut here = Client::connect(ports[0]);
         fill_all_types(&mut here);
         write_unseen(&cluster, ports, WRITE_SURVIVORS).await;
-        for command in removal.split("; ") {
+        for command in delete.split("; ") {
             here.call(command);
         }
         assert_eq!(here.call("DBSIZE"), 0);

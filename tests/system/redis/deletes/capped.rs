@@ -14,58 +14,58 @@ async fn filled_cluster(write: &str) -> [CappedNode; 3] {
     nodes
 }
 
-async fn check_removal(write: &str, removal: &str, read: &str, expected: usize) {
+async fn check_delete(write: &str, delete: &str, read: &str, expected: usize) {
     let nodes = filled_cluster(write).await;
-    nodes[0].client().call(removal);
+    nodes[0].client().call(delete);
     check_nodes_survive(&nodes, read, expected).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Docker, and takes long"]
 async fn endurance_del_fits_the_memory() {
-    check_removal("RPUSH k", "DEL k", "LLEN k", 0).await;
+    check_delete("RPUSH k", "DEL k", "LLEN k", 0).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Docker, and takes long"]
 async fn endurance_overwrite_fits_the_memory() {
-    check_removal("HSET k", "SET k v", "STRLEN k", 1).await;
+    check_delete("HSET k", "SET k v", "STRLEN k", 1).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Docker, and takes long"]
 async fn endurance_rename_fits_the_memory() {
-    check_removal("RPUSH k", "RPUSH small v; RENAME small k", "LLEN k", 1).await;
+    check_delete("RPUSH k", "RPUSH small v; RENAME small k", "LLEN k", 1).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Docker, and takes long"]
 async fn endurance_flushdb_fits_the_memory() {
-    check_removal("HSET k", "FLUSHDB", "HLEN k", 0).await;
+    check_delete("HSET k", "FLUSHDB", "HLEN k", 0).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Docker, and takes long"]
 async fn endurance_trim_fits_the_memory() {
-    check_removal("RPUSH k", "LTRIM k -10 -1", "LLEN k", 10).await;
+    check_delete("RPUSH k", "LTRIM k -10 -1", "LLEN k", 10).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Docker, and takes long"]
 async fn endurance_trim_in_a_transaction_fits_the_memory() {
-    check_removal("RPUSH k", "MULTI; LTRIM k 0 9; EXEC", "LLEN k", 10).await;
+    check_delete("RPUSH k", "MULTI; LTRIM k 0 9; EXEC", "LLEN k", 10).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Docker, and takes long"]
 async fn endurance_hdel_fits_the_memory() {
-    check_removal("HSET k", &hdel_all_but_ten(scaled(ELEMENTS)), "HLEN k", 10).await;
+    check_delete("HSET k", &hdel_all_but_ten(scaled(ELEMENTS)), "HLEN k", 10).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Docker, and takes long"]
 async fn endurance_hset_fits_the_memory() {
-    check_removal("HSET k", &hset_all(scaled(ELEMENTS)), "HSTRLEN k e00007", "short".len()).await;
+    check_delete("HSET k", &hset_all(scaled(ELEMENTS)), "HSTRLEN k e00007", "short".len()).await;
 }
 
 #[tokio::test]

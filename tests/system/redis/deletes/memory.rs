@@ -9,7 +9,7 @@ use super::delete_with_context;
 const REPLACED_MIB: usize = 128;
 
 /// How the elements are written, how they are removed, a read, and its reply after that.
-const REMOVALS: [(&str, &str, &str, usize); 5] = [
+const DELETES: [(&str, &str, &str, usize); 5] = [
     ("RPUSH k", "DEL k", "LLEN k", 0),
     ("HSET k", "SET k v", "STRLEN k", 1),
     ("RPUSH k", "RPUSH small v; RENAME small k", "LLEN k", 1),
@@ -59,9 +59,9 @@ pub(super) async fn delete_all_but_a_later_field(client: &mut Client, api: &Api)
     delete_with_context(api, "k", &old_context).await;
 }
 
-async fn check_memory(write: &str, count: usize, removal: &str, read: &str, expected: usize) {
-    println!("{removal:.40}, of {count} elements");
-    check_memory_of(write, count, async |client, _| drop(client.call(removal)), read, expected).await;
+async fn check_memory(write: &str, count: usize, delete: &str, read: &str, expected: usize) {
+    println!("{delete:.40}, of {count} elements");
+    check_memory_of(write, count, async |client, _| drop(client.call(delete)), read, expected).await;
 }
 
 /// Writes `count` large elements and removes them at node 0. After that, `read` must return `expected`.
@@ -109,9 +109,9 @@ async fn hdel_and_hset_hold_no_old_values() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
-async fn long_removals_of_whole_keys_and_trims_hold_no_values() {
-    for (write, removal, read, expected) in REMOVALS {
-        check_memory(write, 1_300, removal, read, expected).await;
+async fn long_deletes_of_whole_keys_and_trims_hold_no_values() {
+    for (write, delete, read, expected) in DELETES {
+        check_memory(write, 1_300, delete, read, expected).await;
     }
 }
 

@@ -19,7 +19,7 @@ const KEY_BYTES: usize = 170;
 const CREATION_DOTS_BYTES: usize = 48;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum KeyFate {
+pub(super) enum LaterOutcome {
     /// No client has written or deleted the key since the mistake.
     Lost,
     /// A client has written the key since.
@@ -55,7 +55,7 @@ impl KeyReturn {
 pub(super) struct MistakenKey {
     /// The op of the mistake that has deleted the key.
     pub(super) lost_by: Arc<Dot>,
-    pub(super) fate: KeyFate,
+    pub(super) later_outcome: LaterOutcome,
     is_collection: bool,
     /// The births that the mistake has ended.
     creation_dots: CreationDots,
@@ -72,7 +72,7 @@ pub(super) struct MistakenKey {
 }
 
 #[derive(Default)]
-pub(super) struct KeyFates {
+pub(super) struct MistakenKeys {
     /// The ops that the user has named as the mistake, and that have not been read yet.
     awaited: BTreeSet<Dot>,
     /// The named ops that have deleted no key.
@@ -103,7 +103,7 @@ pub(super) struct KeyFates {
     seen: BTreeMap<Origin, VersionVector>,
 }
 
-impl KeyFates {
+impl MistakenKeys {
     pub(super) fn new(dots: &[Dot], left_out: impl Iterator<Item = usize>) -> Self {
         Self {
             awaited: dots.iter().copied().collect(),
@@ -159,12 +159,12 @@ impl KeyFates {
     fn note_mistake(&mut self, dot: &Arc<Dot>, entry: &Entry, flushed: Option<u16>) {
         let database = database_of(&entry.key);
         let is_beside = flushed.is_some_and(|bits| bits >> database & 1 == 1) && !entry.replaces.is_empty();
-        let fate = match entry.deletes_key() {
-            true if flushed.is_none() || entry.is_of_flush() => KeyFate::Lost,
+        let later_outcome = match entry.deletes_key() {
+            true if flushed.is_none() || entry.is_of_flush() => LaterOutcome::Lost,
             // This arm does not check `flushed` for the entry's database. If other commands have changed all keys of a flushed
             // database, none of its entries names the flush, so its bit is missing.
-            true => KeyFate::DeletedBeside,
-            false if is_beside && !entry.is_delete() => KeyFate::Written,
+            true => LaterOutcome::DeletedBeside,
+            false if is_beside && !entry.is_delete() => LaterOutcome::Written,
             false => return self.note_later(dot, entry, false),
         };
         if let Some(count) = self.left_out.get_mut(&database) {
@@ -176,15 +176,17 @@ impl KeyFates {
             return;
         }
         // If two nodes have deleted the key concurrently, only the first op has found its value.
-        if fate != KeyFate::Lost || self.keys.get(&entry.key).is_none_or(|known| known.fate != KeyFate::Lost) {
-            let known = self.keys.insert(entry.key.clone(), MistakenKey::new(dot.clone(), entry, fate).into());
+        if later_outcome != LaterOutcome::Lost
+            || self.keys.get(&entry.key).is_none_or(|known| known.later_outcome != LaterOutcome::Lost)
+        {
+            let known = self.keys.insert(entry.key.clone(), MistakenKey::new(dot.clone(), entry, later_outcome).into());
             match known.map(|known| *known) {
                 None => {
                     self.bytes +=
                         (KEY_BYTES + entry.key.len() + usize::from(entry.ends_creation_dots()) * CREATION_DOTS_BYTES)
                             as u64
                 }
-                Some(MistakenKey { fate: KeyFate::Written, lost_by, .. }) => {
+                Some(MistakenKey { later_outcome: LaterOutcome::Written, lost_by, .. }) => {
                     self.rewritten.entry(entry.key.clone()).or_insert(lost_by);
                 }
                 Some(_) => {}
@@ -208,14 +210,14 @@ impl KeyFates {
             false => !entry.ends_creation_dots(),
         };
         let removes_elements = changes_only_elements(entry) && !entry.adds_elements();
-        match key.fate {
-            KeyFate::Lost if entry.is_delete() && removes_leftovers => {}
-            KeyFate::Lost if entry.is_touch() || removes_elements || key.is_continued_by(entry) => {
+        match key.later_outcome {
+            LaterOutcome::Lost if entry.is_delete() && removes_leftovers => {}
+            LaterOutcome::Lost if entry.is_touch() || removes_elements || key.is_continued_by(entry) => {
                 key.is_mixed |= self.is_sealed;
                 self.amendments.entry(**dot).or_default().insert(entry.key.clone());
             }
-            KeyFate::Lost | KeyFate::FlushedTwice if entry.is_of_flush() => {
-                key.fate = KeyFate::FlushedTwice;
+            LaterOutcome::Lost | LaterOutcome::FlushedTwice if entry.is_of_flush() => {
+                key.later_outcome = LaterOutcome::FlushedTwice;
                 self.rivals.insert(**dot);
             }
             _ if entry.is_touch() => {}
@@ -225,10 +227,10 @@ impl KeyFates {
 }
 
 impl MistakenKey {
-    fn new(lost_by: Arc<Dot>, entry: &Entry, fate: KeyFate) -> Self {
+    fn new(lost_by: Arc<Dot>, entry: &Entry, later_outcome: LaterOutcome) -> Self {
         Self {
             lost_by,
-            fate,
+            later_outcome,
             is_collection: entry.changes_elements(),
             creation_dots: entry.creation_dots.as_ref().map(|change| change.ended.clone()).unwrap_or_default(),
             may_expire: entry.expiry.end().is_some(),
@@ -250,16 +252,17 @@ impl MistakenKey {
     fn note_return(&mut self, written_by: &Arc<Dot>, entry: &Entry) {
         let written_by = written_by.clone();
         let progress = entry.changes_elements().then(|| SavingProgress::after(entry).into());
-        match &mut self.fate {
-            KeyFate::Returned(returned) => {
+        match &mut self.later_outcome {
+            LaterOutcome::Returned(returned) => {
                 self.is_mixed |= returned.has_changed;
                 *returned = KeyReturn { written_by, progress, ..*returned };
             }
-            KeyFate::Lost | KeyFate::FlushedTwice => {
-                self.fate = KeyFate::Returned(KeyReturn { written_by, progress, is_closed: false, has_changed: false });
+            LaterOutcome::Lost | LaterOutcome::FlushedTwice => {
+                self.later_outcome =
+                    LaterOutcome::Returned(KeyReturn { written_by, progress, is_closed: false, has_changed: false });
             }
-            KeyFate::Written | KeyFate::Deleted | KeyFate::DeletedBeside => {
-                self.fate = KeyFate::Written;
+            LaterOutcome::Written | LaterOutcome::Deleted | LaterOutcome::DeletedBeside => {
+                self.later_outcome = LaterOutcome::Written;
                 self.may_expire |= entry.expiry.end().is_some();
             }
         }
@@ -267,8 +270,8 @@ impl MistakenKey {
 
     /// Records that a client has changed the key. `seen` has the ops that the entry's origin had when it wrote the entry.
     fn note_change(&mut self, entry: &Entry, seen: &VersionVector) {
-        let KeyFate::Returned(returned) = &mut self.fate else {
-            self.fate = if entry.is_delete() { KeyFate::Deleted } else { KeyFate::Written };
+        let LaterOutcome::Returned(returned) = &mut self.later_outcome else {
+            self.later_outcome = if entry.is_delete() { LaterOutcome::Deleted } else { LaterOutcome::Written };
             return;
         };
         returned.has_changed = true;
@@ -280,10 +283,10 @@ impl MistakenKey {
 /// Whether an entry changes elements of a collection, and does not delete or replace the whole key. Removing the last element
 /// counts as a change of elements.
 fn changes_only_elements(entry: &Entry) -> bool {
-    use KeyCause::{LastRemoval, SPop, ZRemRangeByLex, ZRemRangeByRank, ZRemRangeByScore};
+    use KeyCause::{LastElement, SPop, ZRemRangeByLex, ZRemRangeByRank, ZRemRangeByScore};
     match entry.value {
         Some(Value::Head(_)) => !entry.cause.is_some_and(KeyCause::is_replacement),
-        _ => matches!(entry.cause, Some(LastRemoval | SPop | ZRemRangeByLex | ZRemRangeByRank | ZRemRangeByScore)),
+        _ => matches!(entry.cause, Some(LastElement | SPop | ZRemRangeByLex | ZRemRangeByRank | ZRemRangeByScore)),
     }
 }
 
@@ -309,10 +312,10 @@ mod tests {
             (op(0, 4, Some("new")), false),
         ];
         for (change, is_mixed) in cases {
-            let mut fates = KeyFates::new(&[mistake.dot], [].into_iter());
-            [&mistake, &undo, &change].into_iter().for_each(|op| fates.note(op, true));
-            let key = &fates.keys["k"];
-            assert!(matches!(key.fate, KeyFate::Returned(_)) && key.is_mixed == is_mixed, "{change:?}");
+            let mut mistaken_keys = MistakenKeys::new(&[mistake.dot], [].into_iter());
+            [&mistake, &undo, &change].into_iter().for_each(|op| mistaken_keys.note(op, true));
+            let key = &mistaken_keys.keys["k"];
+            assert!(matches!(key.later_outcome, LaterOutcome::Returned(_)) && key.is_mixed == is_mixed, "{change:?}");
         }
     }
 }

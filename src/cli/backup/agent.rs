@@ -19,8 +19,8 @@ use itertools::Itertools;
 use tokio::time::{sleep, timeout};
 
 use super::chains::ChainMaker;
-use super::fetch::{FETCH_PAUSE, fetch_ops_as_follower};
-use super::namesakes::check_history;
+use super::fetch::{FETCH_PAUSE, fetch_ops_as_agent};
+use super::same_name::check_same_cluster;
 use super::{BackupArgs, times};
 use crate::client::NodeClient;
 use crate::clock;
@@ -37,7 +37,7 @@ const DROP_INTERVAL: Duration = Duration::from_secs(10);
 /// A lasting problem is reported again after this time.
 const REPORT_INTERVAL: Duration = Duration::from_secs(600);
 
-struct Follower<'a> {
+struct BackupAgent<'a> {
     arguments: &'a BackupArgs,
     client: NodeClient,
     archive: ArchiveWriter,
@@ -94,16 +94,16 @@ pub(super) async fn run(arguments: &BackupArgs) -> Result<(), CliError> {
     let now = Instant::now();
     let node = client.nodes[0].clone();
     let chains = ChainMaker::new(arguments.allow_behind);
-    let mut follower = Follower { arguments, client, archive, chains, node, time, stuck_since: None, next_search: now };
+    let mut agent = BackupAgent { arguments, client, archive, chains, node, time, stuck_since: None, next_search: now };
     tokio::select! {
-        refusal = follower.keep_following() => return Err(refusal),
+        refusal = agent.keep_following() => return Err(refusal),
         () = stop.next() => {}
     }
     let is_complete = tokio::select! {
-        finished = timeout(STOP_TIMEOUT, follower.fetch_last_writes()) => finished.is_ok(),
+        finished = timeout(STOP_TIMEOUT, agent.fetch_last_writes()) => finished.is_ok(),
         () = stop.next() => false,
     };
-    let lack = match follower.archive.end().filter(|end| end.backup.is_some()) {
+    let lack = match agent.archive.end().filter(|end| end.backup.is_some()) {
         Some(_) if is_complete => return Ok(()),
         Some(end) if end.start.horizon > WallMs(0) => {
             format!("may lack the writes since {}", times::shown(end.start.horizon))
@@ -118,7 +118,7 @@ fn is_refusal(error: &CliError) -> bool {
     matches!(error, CliError::Usage(_) | CliError::Refused { status: 400..500, .. })
 }
 
-impl Follower<'_> {
+impl BackupAgent<'_> {
     /// Returns only if all nodes refuse the first request.
     async fn keep_following(&mut self) -> CliError {
         let mut reported = String::new();
@@ -179,10 +179,10 @@ impl Follower<'_> {
 
     async fn ask(&self, node: &str) -> Result<NodeOffer, CliError> {
         let after = self.archive.end().map(|end| &end.start.vector);
-        let (answer, node) = fetch_ops_as_follower(&self.client.only(node), &self.archive).await?;
+        let (answer, node) = fetch_ops_as_agent(&self.client.only(node), &self.archive).await?;
         let continues = after.is_some() && answer.supply.continues();
         if after.is_none() || answer.supply == OpSupply::Behind {
-            check_history(&self.client.only(&node), &self.arguments.file).await?;
+            check_same_cluster(&self.client.only(&node), &self.arguments.file).await?;
         }
         self.time.store(answer.time.0, Relaxed);
         Ok(NodeOffer { node, continues, is_partitioned: answer.horizon.plus(PARTITIONED_MS) < answer.time, answer })

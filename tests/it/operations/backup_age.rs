@@ -4,7 +4,7 @@ use std::fs;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use causeway_testkit::init::InitDirectory;
-use causeway_testkit::{Answer, Api, BackupFollower, Cluster, Launch, ask, run, send};
+use causeway_testkit::{Answer, Api, BackupAgent, Cluster, Launch, ask, run, send};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -40,14 +40,14 @@ async fn status_shows_the_time_that_max_age_checks() {
     let launch = Launch::temporary();
     let node = launch.start_ready().await;
     assert!(!ask(launch.port, &["status"]).printed().contains("backup"));
-    let mut follower = BackupFollower::start(&[launch.port], &[]).await;
+    let mut agent = BackupAgent::start(&[launch.port], &[]).await;
     node.api.until_shows("/cluster", |cluster| cluster["backup"]["horizon"].is_string()).await;
 
     // A follower that can't write still asks its node. It can't begin a file either, because a file has its directory's name.
-    let moved = follower.archive.with_file_name("moved");
-    fs::rename(&follower.archive, &moved).unwrap();
-    fs::write(&follower.archive, "").unwrap();
-    follower.command.until_noted("stands still").await;
+    let moved = agent.archive.with_file_name("moved");
+    fs::rename(&agent.archive, &moved).unwrap();
+    fs::write(&agent.archive, "").unwrap();
+    agent.command.until_noted("stands still").await;
     let checked = run(&["backup", "--max-age", "1h", moved.to_str().unwrap()]).printed();
     let horizon = checked.split_whitespace().last().unwrap();
     let age = node.api.metric(METRIC).await.unwrap();
@@ -55,27 +55,27 @@ async fn status_shows_the_time_that_max_age_checks() {
     assert_eq!(backup(&node.api).await["horizon"], horizon);
     let status = ask(launch.port, &["status", "--check"]).printed();
     assert!(status.contains(&format!("\ncontinuous backup: has the writes up to {horizon} (")), "{status}");
-    follower.command.kill();
+    agent.command.kill();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dead_follower_is_a_finding_at_each_node() {
+async fn dead_agent_is_a_finding_at_each_node() {
     let cluster = Cluster::mesh_with(|id, launch| if id == 1 { launch.with(SETTING, "8000") } else { launch }).await;
     let ports = Vec::from_iter(cluster.launches.iter().map(|launch| launch.port));
     cluster.api(0).until_finding_says("backup-stale", "is unknown").await;
     assert!(ask(ports[2], &["status"]).printed().contains("\ncontinuous backup: unknown"));
     assert_eq!(cluster.api(2).metric(METRIC).await, Some(f64::INFINITY));
 
-    let mut follower = BackupFollower::start(&ports[..1], &[]).await;
+    let mut agent = BackupAgent::start(&ports[..1], &[]).await;
     cluster.until_healthy().await;
-    follower.command.kill();
+    agent.command.kill();
     for node in &cluster.nodes {
         node.api.until_finding_says("backup-stale", "more than 8 s old").await;
         assert!(node.api.metric(METRIC).await.unwrap() > 8.0);
     }
     assert!(ask(ports[2], &["status", "--check"]).err.contains("backup-stale"));
 
-    follower.restart();
+    agent.restart();
     cluster.until_healthy().await;
 }
 
@@ -109,15 +109,15 @@ async fn horizon_from_a_clock_that_was_ahead_hides_nothing() {
 }
 
 #[tokio::test]
-async fn only_a_follower_of_this_cluster_counts() {
+async fn only_a_agent_of_this_cluster_counts() {
     let launch = Launch::temporary();
     let node = launch.start_ready().await;
-    let namesake = Launch::temporary();
-    let other = namesake.start_ready().await;
+    let same_name = Launch::temporary();
+    let other = same_name.start_ready().await;
     other.api.set("k", "v").await;
-    let mut follower = BackupFollower::start(&[namesake.port], &[]).await;
-    follower.command.kill();
-    let archive = follower.archive.to_str().unwrap();
+    let mut agent = BackupAgent::start(&[same_name.port], &[]).await;
+    agent.command.kill();
+    let archive = agent.archive.to_str().unwrap();
     assert!(ask(launch.port, &["backup", "--follow", archive]).failed(2).contains("shares no write"));
     assert_eq!(send(node.api.request(Method::GET, "/backup/ops")).await.unwrap().status, 200);
     for bad in ["", "soon", "+1", "-1", "1234567890123456"] {

@@ -12,7 +12,7 @@ use crate::client::NodeClient;
 use crate::failure::CliError;
 
 /// Fails if the node has none of the archive's first ops, unless the archive has no ops. `client` must have only that one node.
-pub(crate) async fn check_history(client: &NodeClient, archive: &Path) -> Result<(), CliError> {
+pub(crate) async fn check_same_cluster(client: &NodeClient, archive: &Path) -> Result<(), CliError> {
     // Errors are ignored, because a damaged archive must not keep the follower from beginning a new chain.
     let first_ops = Archive::open(archive)?.first_ops().unwrap_or_default();
     for dot in &first_ops {

@@ -1,4 +1,4 @@
-//! Finds out what a [bulk removal](crate::types::BulkRemoval) takes from this node's records, and what survives it.
+//! Finds out what a [bulk removal](crate::types::BulkDelete) takes from this node's records, and what survives it.
 //!
 //! The key's [`ElementCounts`] needs the number of removed records. Readers need the [gaps](Gap), or they would walk over all removed
 //! records. If the writer had seen all that the key holds, the scan reads only the ends of the collection. Otherwise it reads
@@ -10,11 +10,11 @@ use std::collections::BTreeSet;
 use std::ops::{Bound, RangeBounds, RangeInclusive};
 use std::sync::Arc;
 
-use super::effect::{AppliedRemoval, Gap, KeyUpdate};
+use super::effect::{AppliedDelete, Gap, KeyUpdate};
 use crate::causality::Ancestry;
 use crate::types::{
-    BulkRemoval, CollectionType, ElementCounts, Key, KeyStates, Name, NameRange, RecordChange, RecordClass,
-    RecordGroup, RemovalMask, Siblings, Unreadable,
+    BulkDelete, CollectionType, DeleteMask, ElementCounts, Key, KeyStates, Name, NameRange, RecordChange, RecordClass,
+    RecordGroup, Siblings, Unreadable,
 };
 
 /// With more gaps, a scan drops the shorter half.
@@ -23,9 +23,9 @@ const MAX_GAPS: usize = 4_096;
 const BYTES_PER_RECORD: usize = 4 << 10;
 
 #[derive(Debug)]
-pub(super) struct RemovalScan {
+pub(super) struct DeleteScan {
     pub(super) key: Key,
-    pub(super) mask: Arc<RemovalMask>,
+    pub(super) mask: Arc<DeleteMask>,
     progress: ScanProgress,
     /// How many records the scan may read for each unit of its budget. Each restart doubles the pace, so that no series of
     /// other bulk removals keeps the scan from ending.
@@ -59,12 +59,12 @@ struct ScannedRange {
     extent: Option<RangeInclusive<Name>>,
 }
 
-impl RemovalScan {
-    pub(super) fn new(key: &Key, removal: &BulkRemoval, ancestry: &Arc<Ancestry>) -> Self {
-        Self::of_mask(key.clone(), RemovalMask { removal: removal.clone(), ancestry: ancestry.clone() }.into())
+impl DeleteScan {
+    pub(super) fn new(key: &Key, delete: &BulkDelete, ancestry: &Arc<Ancestry>) -> Self {
+        Self::of_mask(key.clone(), DeleteMask { delete: delete.clone(), ancestry: ancestry.clone() }.into())
     }
 
-    fn of_mask(key: Key, mask: Arc<RemovalMask>) -> Self {
+    fn of_mask(key: Key, mask: Arc<DeleteMask>) -> Self {
         let unread = |all: NameRange| ScannedRange { unread: Some(all.clone()), all, extent: None };
         Self {
             ranges: mask.ranges().into_iter().map(unread).collect(),
@@ -90,7 +90,7 @@ impl RemovalScan {
     }
 
     fn kind(&self) -> CollectionType {
-        self.mask.removal.kind
+        self.mask.delete.kind
     }
 
     /// Reads as many records as `budget` allows, and subtracts them from it.
@@ -99,7 +99,7 @@ impl RemovalScan {
             self.progress = ScanProgress::Reading;
             // Each write of an element leaves a sibling in the key's record, and only a later op replaces that.
             let key = records.siblings_in_line(&self.key)?;
-            if self.mask.removal.is_total && key.iter().all(|sibling| self.mask.has_seen(sibling)) {
+            if self.mask.delete.is_total && key.iter().all(|sibling| self.mask.has_seen(sibling)) {
                 return self.skip(key.element_counts.value_groups(self.kind()).into(), records);
             }
         }
@@ -118,7 +118,7 @@ impl RemovalScan {
         count: &RangeInclusive<u64>,
         records: &dyn KeyStates,
     ) -> Result<(), Unreadable> {
-        let Some((first, last)) = self.mask.removal.spared.clone().map(RangeInclusive::into_inner) else {
+        let Some((first, last)) = self.mask.delete.spared.clone().map(RangeInclusive::into_inner) else {
             return Ok(());
         };
         let mut taken =
@@ -245,7 +245,7 @@ impl RemovalScan {
 
     /// Corrects the findings after another op has changed the key.
     pub(super) fn note(&mut self, update: &KeyUpdate) {
-        if self.progress == ScanProgress::Skipped || !update.removals.is_empty() {
+        if self.progress == ScanProgress::Skipped || !update.bulk_deletes.is_empty() {
             return self.restart();
         }
         for RecordChange { name, before, after } in &update.elements {
@@ -273,7 +273,7 @@ impl RemovalScan {
     }
 
     /// Applies the findings to the tally of the key.
-    pub(super) fn finish(self, element_counts: &mut ElementCounts) -> AppliedRemoval {
+    pub(super) fn finish(self, element_counts: &mut ElementCounts) -> AppliedDelete {
         debug_assert!(self.is_done() && self.open_gap.is_none());
         for group in self.taken.groups() {
             element_counts.subtract(*group);
@@ -283,6 +283,6 @@ impl RemovalScan {
         }
         let extents = self.ranges.into_iter().filter_map(|range| range.extent.map(RangeInclusive::into_inner));
         let extents = extents.map(|(first, last)| NameRange::inclusive(first, last)).collect();
-        AppliedRemoval { mask: self.mask, extents, gaps: self.gaps }
+        AppliedDelete { mask: self.mask, extents, gaps: self.gaps }
     }
 }

@@ -15,11 +15,11 @@ fn replace(node: &mut StoredNode, members: Range<u16>) -> bool {
         keys.delete("k").unwrap();
         keys.fill("k", CollectionType::Set, members.map(|member| (member.to_be_bytes().into(), [].into()))).unwrap();
     });
-    !node.unsent.pop().unwrap().entries[0].removals.is_empty()
+    !node.unsent.pop().unwrap().entries[0].bulk_deletes.is_empty()
 }
 
 #[test]
-fn removal_names_1024_elements_or_as_many_as_its_entry_writes() {
+fn delete_names_1024_elements_or_as_many_as_its_entry_writes() {
     let node = &mut new_node();
     for (stored, written, is_bulk) in [(1_024, 0, false), (1_025, 0, true), (1_100, 1_100, false), (1_100, 1_099, true)]
     {

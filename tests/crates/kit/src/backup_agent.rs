@@ -11,7 +11,7 @@ use crate::process::Launch;
 use crate::redis::RedisNode;
 use crate::until_within;
 
-pub struct BackupFollower {
+pub struct BackupAgent {
     pub command: RunningCommand,
     pub archive: PathBuf,
     nodes: String,
@@ -19,12 +19,12 @@ pub struct BackupFollower {
     _directory: TempDir,
 }
 
-impl BackupFollower {
+impl BackupAgent {
     /// Starts a follower of the nodes at these ports, and waits for its first backup.
     pub async fn start(ports: &[u16], options: &[&str]) -> Self {
-        let follower = Self::spawn(Path::new("archive"), ports, options);
-        follower.until_current().await;
-        follower
+        let agent = Self::spawn(Path::new("archive"), ports, options);
+        agent.until_current().await;
+        agent
     }
 
     /// Starts a follower without waiting for it. A relative `archive` path is resolved in a temporary directory.

@@ -25,7 +25,7 @@ struct ModelledNode {
 fn pair(key: &str, change: impl Fn(&mut ReplicaOptions)) -> [ModelledNode; 2] {
     [0, 1].map(|id| {
         let mut options = options(id);
-        options.removal_budgets.small.elements = 4;
+        options.delete_budgets.small.elements = 4;
         options.max_trimmed_elements = 4;
         options.scan_slice_records = 50;
         change(&mut options);
@@ -61,10 +61,10 @@ impl ModelledNode {
     }
 
     fn apply_to_model(&mut self, op: &Op, position: u64, ancestry: &Ancestry) {
-        for removal in &op.entries[0].removals {
+        for delete in &op.entries[0].bulk_deletes {
             for (name, record) in &mut self.model {
-                if name.kind() == removal.kind && !removal.spared.as_ref().is_some_and(|spared| spared.contains(name)) {
-                    let taken: Vec<_> = record.deletable().filter(|dot| removal.seen.covers(*dot, ancestry)).collect();
+                if name.kind() == delete.kind && !delete.spared.as_ref().is_some_and(|spared| spared.contains(name)) {
+                    let taken: Vec<_> = record.deletable().filter(|dot| delete.seen.covers(*dot, ancestry)).collect();
                     *record = Siblings::new(record.iter().filter(|it| !taken.contains(&it.dot)).cloned().collect());
                 }
             }
@@ -171,13 +171,13 @@ fn refusal(effects: Vec<Effect>) -> Option<WriteError> {
 }
 
 #[test]
-fn store_shows_removals_as_done_through_gc_passes_and_restarts() {
+fn store_shows_deletes_as_done_through_gc_passes_and_restarts() {
     check_histories(5, 70, 60);
 }
 
 #[test]
 #[ignore = "takes long"]
-fn store_shows_removals_as_done_in_more_histories() {
+fn store_shows_deletes_as_done_in_more_histories() {
     check_histories(10, 120, 300);
 }
 
@@ -249,7 +249,7 @@ fn gc_pass_keeps_what_is_written_during_its_round() {
 #[test]
 fn delete_undoes_increments_up_to_its_budget_and_reports_more() {
     for (fields, last) in [(10, b"1"), (11, b"2")] {
-        let [mut deleter, mut counter] = pair("k", |options| options.removal_budgets.resets.elements = 10);
+        let [mut deleter, mut counter] = pair("k", |options| options.delete_budgets.resets.elements = 10);
         counter.increment(Hash, 0..fields);
         counter.push_to(&mut deleter);
         let is_reported = deleter.delete(Replaces::Held).iter().any(|it| matches!(it, Effect::ResetsLeftOut { .. }));

@@ -23,7 +23,7 @@ const FIRST_CLASS_US: u64 = 64;
 const CLASSES: usize = 128;
 
 #[derive(Default)]
-pub(super) struct History {
+pub(super) struct WriteTimings {
     commits: Mutex<VecDeque<CommitTime>>,
     latencies: Mutex<BTreeMap<NodeId, VecDeque<LatencyInterval>>>,
 }
@@ -42,7 +42,7 @@ struct LatencyInterval {
     classes: Box<[u32; CLASSES]>,
 }
 
-impl History {
+impl WriteTimings {
     /// Records that the ops after the position `after`, up to and including `through`, became visible.
     pub(super) fn visible(&self, after: u64, through: u64, at: WallMs) {
         let mut commits = self.commits.lock();
@@ -172,11 +172,11 @@ mod tests {
 
     #[test]
     fn visibility_time_is_recorded_since_the_start() {
-        let history = History::default();
+        let timings = WriteTimings::default();
         for (after, through, at) in [(8, 10, 1_000), (10, 12, 2_000), (12, 13, 3_000)] {
-            history.visible(after, through, WallMs(at));
+            timings.visible(after, through, WallMs(at));
         }
-        let at = |position| history.visible_at(position).map(|at| at.0);
+        let at = |position| timings.visible_at(position).map(|at| at.0);
         assert_eq!(
             [at(8), at(9), at(10), at(11), at(12), at(13), at(14)],
             [None, Some(1_000), Some(1_000), Some(2_000), Some(2_000), Some(3_000), None]
@@ -185,18 +185,18 @@ mod tests {
 
     #[test]
     fn latencies_are_summarized_for_each_peer_and_interval() {
-        let history = History::default();
+        let timings = WriteTimings::default();
         let peer = NodeId(1);
         let taken = [(90, Duration::from_millis(10)), (10, Duration::from_millis(5))];
-        history.acknowledged(peer, &taken, WallMs(1_000_000));
-        let latency = history.recent_latency(peer, WallMs(1_000_000)).expect("of a hundred ops");
+        timings.acknowledged(peer, &taken, WallMs(1_000_000));
+        let latency = timings.recent_latency(peer, WallMs(1_000_000)).expect("of a hundred ops");
         assert_eq!((latency.ops, latency.max_us), (100, 10_000));
         assert!((8_000..=10_000).contains(&latency.p50_us), "{latency:?}");
-        let intervals_at = |now| history.latencies(peer, WallMs(now));
+        let intervals_at = |now| timings.latencies(peer, WallMs(now));
         assert_eq!(intervals_at(1_000_000), [(WallMs(1_000_000), latency)]);
         assert_eq!(intervals_at(1_900_000), [(WallMs(1_000_000), latency)], "15 minutes later");
         assert_eq!(intervals_at(1_905_000), [], "not longer, however few intervals there are");
-        assert_eq!(history.recent_latency(peer, WallMs(2_000_000)), None);
-        assert_eq!(history.recent_latency(NodeId(2), WallMs(1_000_000)), None);
+        assert_eq!(timings.recent_latency(peer, WallMs(2_000_000)), None);
+        assert_eq!(timings.recent_latency(NodeId(2), WallMs(1_000_000)), None);
     }
 }

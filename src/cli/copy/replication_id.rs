@@ -54,7 +54,7 @@ impl Continuity {
     }
 
     fn of_node(before: &ServerInfo, now: &ServerInfo) -> Self {
-        let has_log = before.history() == now.history() && before.offset() <= now.offset();
+        let has_log = before.replication_id() == now.replication_id() && before.offset() <= now.offset();
         if has_log || before.process() == now.process() || ServerRelation::of(before, now) == ServerRelation::OneCluster
         {
             Self::Whole
@@ -73,15 +73,15 @@ impl Continuity {
         if may_be_emptied(now) && !may_be_emptied(before) {
             return Self::Pending("it is a replica that has yet to load the data of its master");
         }
-        let is_whole = if now.history().is_none() {
+        let is_whole = if now.replication_id().is_none() {
             is_same_process
-        } else if now.history() == before.history() {
+        } else if now.replication_id() == before.replication_id() {
             if now.is_replica() && now.offset() < before.offset() {
                 return Self::Pending("it is a replica that lacks writes which the command has seen");
             }
             before.offset() <= now.offset()
         } else if let Some(first_lacking) = now.number("second_repl_offset") {
-            now.get("master_replid2") == before.history() && before.offset() < Some(first_lacking)
+            now.get("master_replid2") == before.replication_id() && before.offset() < Some(first_lacking)
         } else {
             is_same_process && !before.is_replica() && !now.is_replica()
         };
@@ -145,9 +145,9 @@ fn master_of(info: &ServerInfo) -> Option<String> {
 /// a watch ends each pipeline with `INFO`, and returns the replies only if the watch accepts the state in that `INFO`. Replies
 /// that were read from other data therefore never reach the target.
 #[derive(Clone)]
-pub(super) struct HistoryWatch(Rc<RefCell<SourceState>>);
+pub(super) struct ReplicationIdWatch(Rc<RefCell<SourceState>>);
 
-impl HistoryWatch {
+impl ReplicationIdWatch {
     /// Returns `None` if the source does not identify itself.
     pub(super) fn new(info: &ServerInfo) -> Option<Self> {
         info.process().map(|_| Self(Rc::new(RefCell::new(SourceState { info: info.clone(), master: master_of(info) }))))
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn redis_is_whole_if_it_continues_the_history() {
+    fn redis_is_whole_if_it_continues_the_replication_id() {
         let names = "run_id master_replid master_repl_offset master_replid2 second_repl_offset master_link_status repl_backlog_active";
         for (before, now, expected) in [
             ("p a 70", "p a 90", "whole"),

@@ -11,34 +11,35 @@ use super::dto::List;
 use super::value::collection_type;
 use super::{FormatError, dto};
 use crate::causality::{Dot, MAX_SEEN_DOTS, SeenOps};
-use crate::types::{BulkRemoval, Name};
+use crate::types::{BulkDelete, Name};
 
 const WHAT: &str = "sweep";
 const VERSION: u8 = 1;
 
 /// Type, vector, further dots, spared range, whether it is total.
-type RemovalDto<'a> = (u8, List<'a, Dot>, List<'a, Dot>, Option<(Name, Name)>, bool);
+type BulkDeleteDto<'a> = (u8, List<'a, Dot>, List<'a, Dot>, Option<(Name, Name)>, bool);
 
-impl<C> Encode<C> for BulkRemoval {
+impl<C> Encode<C> for BulkDelete {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
         let Self { kind, seen, spared, is_total } = self;
         let vector: Vec<_> = seen.vector.entries().collect();
         let spared = spared.clone().map(RangeInclusive::into_inner);
-        let dto: RemovalDto<'_> = (*kind as u8, List::Borrowed(&vector), List::Borrowed(&seen.dots), spared, *is_total);
+        let dto: BulkDeleteDto<'_> =
+            (*kind as u8, List::Borrowed(&vector), List::Borrowed(&seen.dots), spared, *is_total);
         dto.encode(to, context)
     }
 }
 
-impl<'b, C> Decode<'b, C> for BulkRemoval {
+impl<'b, C> Decode<'b, C> for BulkDelete {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let (kind, vector, dots, spared, is_total): RemovalDto<'_> = from.decode_with(context)?;
+        let (kind, vector, dots, spared, is_total): BulkDeleteDto<'_> = from.decode_with(context)?;
         let seen = SeenOps { vector: vector.into_vec().into_iter().collect(), dots: dots.into_vec() };
         Ok(Self { kind: collection_type(kind)?, seen, spared: spared.map(|(first, last)| first..=last), is_total })
     }
 }
 
 /// Returns what is wrong with a removal in the op `own`.
-pub(super) fn problem(BulkRemoval { kind, seen, spared, is_total }: &BulkRemoval, own: Dot) -> Option<&'static str> {
+pub(super) fn problem(BulkDelete { kind, seen, spared, is_total }: &BulkDelete, own: Dot) -> Option<&'static str> {
     if seen.dots.len() > MAX_SEEN_DOTS {
         return Some("a bulk removal names too many dots");
     }
@@ -56,26 +57,26 @@ pub(super) fn problem(BulkRemoval { kind, seen, spared, is_total }: &BulkRemoval
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GcPass {
     /// The removal that hides some of them. `None` if they are only to be moved to their places in format 9.
-    pub removal: Option<BulkRemoval>,
+    pub delete: Option<BulkDelete>,
     /// Their keys in the engine, the next range last.
     pub ranges: Vec<Range<Vec<u8>>>,
 }
 
-type GcPassDto<'a> = (Option<BulkRemoval>, Vec<(&'a ByteSlice, &'a ByteSlice)>);
+type GcPassDto<'a> = (Option<BulkDelete>, Vec<(&'a ByteSlice, &'a ByteSlice)>);
 
 impl GcPass {
     pub fn encode(&self) -> Vec<u8> {
         let ranges = self.ranges.iter().map(|range| (range.start[..].into(), range.end[..].into())).collect();
-        let dto: GcPassDto<'_> = (self.removal.clone(), ranges);
+        let dto: GcPassDto<'_> = (self.delete.clone(), ranges);
         dto::seal(VERSION, &dto)
     }
 
     /// Decodes a sweep; it has at least one range.
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
-        let (removal, ranges): GcPassDto<'_> = dto::open(WHAT, VERSION, bytes)?;
+        let (delete, ranges): GcPassDto<'_> = dto::open(WHAT, VERSION, bytes)?;
         if ranges.is_empty() {
             return Err(FormatError::malformed(WHAT, "it has no range"));
         }
-        Ok(Self { removal, ranges: ranges.into_iter().map(|(start, end)| start.to_vec()..end.to_vec()).collect() })
+        Ok(Self { delete, ranges: ranges.into_iter().map(|(start, end)| start.to_vec()..end.to_vec()).collect() })
     }
 }

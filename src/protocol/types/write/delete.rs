@@ -1,10 +1,10 @@
-//! Removes whole collections. An entry names the elements of a small one, and has a [`BulkRemoval`] for a large one.
+//! Removes whole collections. An entry names the elements of a small one, and has a [`BulkDelete`] for a large one.
 
 use std::collections::BTreeSet;
 
 use super::builder::EntryBuilder;
 use super::change::{ElementChanges, ListTrim};
-use crate::types::record::{BulkRemoval, CollectionType, ElementEntry, Name, NameRange, ResetNeed, Unreadable};
+use crate::types::record::{BulkDelete, CollectionType, ElementEntry, Name, NameRange, ResetNeed, Unreadable};
 use crate::types::view::Collection;
 
 /// Reading this many bytes of a value in order to remove it costs about as much as one byte in the op.
@@ -27,19 +27,19 @@ pub struct NamingBudget {
 impl NamingBudget {
     /// Charges the budget for the removal of a record whose values have `read_bytes`. Returns `false` if the budget was
     /// already spent.
-    fn takes(&mut self, removal: &ElementEntry, read_bytes: usize) -> bool {
+    fn takes(&mut self, delete: &ElementEntry, read_bytes: usize) -> bool {
         if self.elements == 0 || self.bytes == 0 {
             return false;
         }
         self.elements -= 1;
-        self.bytes = self.bytes.saturating_sub(removal.max_encoded_bytes() + read_bytes / READ_BYTES_PER_BYTE);
+        self.bytes = self.bytes.saturating_sub(delete.max_encoded_bytes() + read_bytes / READ_BYTES_PER_BYTE);
         true
     }
 }
 
 /// How many elements one op names in order to remove whole collections. Other writes wait while it reads them.
 #[derive(Clone, Copy, Debug)]
-pub struct RemovalBudgets {
+pub struct DeleteBudgets {
     /// For collections of which the op names all elements. Others get a bulk removal; clients see no difference.
     pub small: NamingBudget,
     /// For the elements that a bulk removal names because they need resets. An element beyond this budget gets no reset, so a
@@ -47,7 +47,7 @@ pub struct RemovalBudgets {
     pub resets: NamingBudget,
 }
 
-impl Default for RemovalBudgets {
+impl Default for DeleteBudgets {
     fn default() -> Self {
         Self {
             small: NamingBudget { elements: 10_000, bytes: 2 << 20 },
@@ -68,7 +68,7 @@ pub(super) fn remove_collections(
             Some(ElementChanges { continued: Some(_), .. }) => {}
             // The changes already replace every stored element of this type, so nothing is left to remove.
             changes if replaced(changes).count() as u64 >= entry.siblings.element_counts.values(kind) => {}
-            changes => CollectionRemoval::new(kind, Remover::Client, changes).write(entry)?,
+            changes => CollectionDelete::new(kind, Remover::Client, changes).write(entry)?,
         }
     }
     Ok(())
@@ -82,14 +82,14 @@ fn replaced(changes: Option<&ElementChanges>) -> impl Iterator<Item = &Name> {
 
 /// Removes all elements of an expired collection.
 pub(super) fn remove_expired(entry: &mut EntryBuilder<'_>, kind: CollectionType) -> Result<(), Unreadable> {
-    CollectionRemoval::new(kind, Remover::Node, None).write_in_bulk(entry)
+    CollectionDelete::new(kind, Remover::Node, None).write_in_bulk(entry)
 }
 
 fn write_trim(entry: &mut EntryBuilder<'_>, stored: &Collection, ListTrim { spared, count }: &ListTrim) {
     debug_assert!(entry.seen.context.is_none());
     let is_total = spared.is_empty();
     let spared = (!is_total).then(|| spared.clone());
-    entry.removals.push(BulkRemoval { kind: stored.kind, seen: entry.seen.seen_ops(), spared, is_total });
+    entry.bulk_deletes.push(BulkDelete { kind: stored.kind, seen: entry.seen.seen_ops(), spared, is_total });
     let hidden = entry.siblings.element_counts.values_before(stored.kind, stored.since);
     entry.notes.spared = Some(*count..=count + hidden);
 }
@@ -102,7 +102,7 @@ enum Remover {
     Node,
 }
 
-struct CollectionRemoval {
+struct CollectionDelete {
     kind: CollectionType,
     remover: Remover,
     /// The stored elements that the entry names already.
@@ -111,7 +111,7 @@ struct CollectionRemoval {
     max_rest: u64,
 }
 
-impl CollectionRemoval {
+impl CollectionDelete {
     fn new(kind: CollectionType, remover: Remover, changes: Option<&ElementChanges>) -> Self {
         let named = replaced(changes).cloned().collect();
         let max_rest = MAX_NAMED_ELEMENTS.max(changes.map_or(0, |changes| changes.elements.len())) as u64;
@@ -136,11 +136,11 @@ impl CollectionRemoval {
             if !record.has_value() || self.named.contains(&name) {
                 continue;
             }
-            let removal = entry.removal_of(name.clone(), entry.replace_seen(&record));
-            if !entry.budgets.small.takes(&removal, record.size()) {
+            let delete = entry.delete_of(name.clone(), entry.replace_seen(&record));
+            if !entry.budgets.small.takes(&delete, record.size()) {
                 break;
             }
-            entry.push(removal, record);
+            entry.push(delete, record);
             self.named.insert(name);
             // Stop at the last element, because a further read could make the store skip many deleted records.
             if self.rest(entry) == 0 {
@@ -156,7 +156,7 @@ impl CollectionRemoval {
             self.name_with(ResetNeed::New { own: entry.next.origin }, entry)?;
         }
         let is_total = carries_all && entry.seen.context.is_none();
-        entry.removals.push(BulkRemoval { kind: self.kind, seen: entry.seen.seen_ops(), spared: None, is_total });
+        entry.bulk_deletes.push(BulkDelete { kind: self.kind, seen: entry.seen.seen_ops(), spared: None, is_total });
         Ok(())
     }
 
@@ -174,15 +174,15 @@ impl CollectionRemoval {
                 Remover::Client => entry.replace_seen(&record),
                 Remover::Node => entry.next.discard(&record, |sibling| !sibling.value.is_tombstone()),
             };
-            let removal = entry.removal_of(name.clone(), replacement);
-            if removal.replaces.is_empty() {
+            let delete = entry.delete_of(name.clone(), replacement);
+            if delete.replaces.is_empty() {
                 continue;
             }
-            if !entry.budgets.resets.takes(&removal, 0) {
+            if !entry.budgets.resets.takes(&delete, 0) {
                 entry.notes.lacks_resets = true;
                 return Ok(false);
             }
-            entry.push(removal, record);
+            entry.push(delete, record);
             self.named.insert(name);
         }
         Ok(true)

@@ -3,7 +3,7 @@
 use causeway_protocol::causality::{CausalContext, Dot, Incarnation, NodeId, Origin, SeenOps, VersionVector};
 use causeway_protocol::replica::{Replaces, Write};
 use causeway_protocol::types::CollectionType::Set;
-use causeway_protocol::types::{BulkRemoval, Change, Entry};
+use causeway_protocol::types::{BulkDelete, Change, Entry};
 
 use super::node::{KEY, TestNode, exchange, pair};
 
@@ -19,7 +19,7 @@ fn assert_unseen_member_stays(make_up: impl Fn(Dot, Dot) -> CausalContext) {
     let future = add(&mut b, b"unseen");
     let replaces = Replaces::Seen(make_up(held, future));
     let delete = a.write(Write { replaces, ..Write::new(vec![(KEY.into(), Change::Delete)]) });
-    assert!(delete.entries[0].removal_of(Set).is_some());
+    assert!(delete.entries[0].delete_of(Set).is_some());
     exchange(&mut a, &mut b);
     for node in [a, b] {
         let members = node.elements(Set);
@@ -32,7 +32,7 @@ fn through(dot: Dot) -> VersionVector {
 }
 
 #[test]
-fn bulk_removal_spares_future_ops_in_the_vector_of_a_context() {
+fn bulk_delete_spares_future_ops_in_the_vector_of_a_context() {
     assert_unseen_member_stays(|_, future| CausalContext::of_state(through(future)));
     assert_unseen_member_stays(|held, future| CausalContext {
         wait: through(held),
@@ -41,7 +41,7 @@ fn bulk_removal_spares_future_ops_in_the_vector_of_a_context() {
 }
 
 #[test]
-fn bulk_removal_spares_future_ops_among_the_dots_of_a_context() {
+fn bulk_delete_spares_future_ops_among_the_dots_of_a_context() {
     assert_unseen_member_stays(|held, future| CausalContext {
         wait: through(future),
         seen: SeenOps { vector: through(held), dots: vec![future] },
@@ -50,23 +50,23 @@ fn bulk_removal_spares_future_ops_among_the_dots_of_a_context() {
 
 #[test]
 fn delete_names_the_elements_only_of_a_small_collection() {
-    for (members, named, removals) in [(2, 2, 0), (3, 0, 1)] {
+    for (members, named, bulk_deletes) in [(2, 2, 0), (3, 0, 1)] {
         let [mut node, _] = pair();
         for member in 0..members {
             add(&mut node, &[member]);
         }
         let entry = &node.run(|keys| keys.delete(KEY)).entries[0];
-        assert_eq!((entry.elements.len(), entry.removals.len()), (named, removals));
+        assert_eq!((entry.elements.len(), entry.bulk_deletes.len()), (named, bulk_deletes));
         assert!(entry.changes_elements());
         assert!(node.records.elements.is_empty());
     }
 }
 
 #[test]
-fn bound_of_an_encoded_entry_counts_the_ops_that_its_removal_has_seen() {
+fn bound_of_an_encoded_entry_counts_the_ops_that_its_delete_has_seen() {
     let dots = (0..100).map(|node| Origin::new(NodeId(node), Incarnation(1)).dot(1 << 40));
     let seen = SeenOps { vector: dots.collect(), dots: Vec::new() };
-    let removals = vec![BulkRemoval { kind: Set, seen, spared: None, is_total: true }];
-    let entry = Entry { removals, ..Entry::new(KEY.into(), None, Vec::new()) };
+    let bulk_deletes = vec![BulkDelete { kind: Set, seen, spared: None, is_total: true }];
+    let entry = Entry { bulk_deletes, ..Entry::new(KEY.into(), None, Vec::new()) };
     assert!(minicbor::to_vec(&entry).unwrap().len() <= entry.max_encoded_bytes());
 }

@@ -15,7 +15,7 @@ fn knows_backup_token(place: &InitDirectory, host: &str) -> bool {
 }
 
 #[test]
-fn follower_learns_of_changed_members() {
+fn agent_learns_of_changed_members() {
     let place = InitDirectory::with(&["a", "b"]);
     assert!(place.init(&["--replace", "a", "c"]).out.contains("copy the folder causeway-backup again"));
     assert_eq!(followed_nodes(&place), "https://b:8000,https://c:8000\n");
@@ -38,7 +38,7 @@ fn older_cluster_gets_the_folder_only_on_request() {
 }
 
 #[test]
-fn install_copies_the_files_of_the_follower() {
+fn install_copies_the_files_of_the_agent() {
     let install = "causeway init --install causeway-cluster/causeway-backup --dir volume >/dev/null";
     let run = InitDirectory::with(&["a"]).shell(&format!("mkdir volume && {install} && {install} && ls volume"));
     assert_eq!(run.printed(), "backup.env\nbackup.token\nca.pem\n");

@@ -10,16 +10,16 @@ use causeway_storage::backup::archive::{Archive, ArchiveEvent, ArchivePlace};
 use causeway_storage::backup::has_op;
 use tokio::time::sleep;
 
-use super::fates::KeyFates;
+use super::mistaken_keys::MistakenKeys;
 use crate::backup::fetch::{FETCH_PAUSE, fetch_ops};
-use crate::backup::namesakes::check_history;
+use crate::backup::same_name::check_same_cluster;
 use crate::client::NodeClient;
 use crate::failure::CliError;
 
 /// How long the node may take to get the writes that its peers have.
 const PEER_WAIT: Duration = Duration::from_secs(60);
 /// How long to wait for an archive that is behind the cluster and gets no new ops.
-const FOLLOWER_WAIT: Duration = Duration::from_secs(10);
+const AGENT_WAIT: Duration = Duration::from_secs(10);
 
 /// The approximate memory of the program and of its temporary store.
 const BASE_BYTES: u64 = 64 << 20;
@@ -36,7 +36,7 @@ impl UndoNode {
         let cluster = Archive::open(archive)?.end()?.cluster;
         let (_, node) = fetch_ops(client, Some(&cluster), None).await?;
         let client = client.only(&node);
-        check_history(&client, archive).await?;
+        check_same_cluster(&client, archive).await?;
         Ok(Self { client, cluster })
     }
 
@@ -82,7 +82,7 @@ pub(super) async fn wait_for_archive(directory: &Path, state: &FetchedOps) -> Re
         }
         if last.replace(end.vector.clone()) != Some(end.vector) {
             moved = Instant::now();
-        } else if moved.elapsed() > FOLLOWER_WAIT {
+        } else if moved.elapsed() > AGENT_WAIT {
             let directory = directory.display();
             return Err(CliError::Failed(format!(
                 "{directory} is behind the cluster: 'causeway backup --follow {directory}' must be running. \
@@ -93,10 +93,10 @@ pub(super) async fn wait_for_archive(directory: &Path, state: &FetchedOps) -> Re
     }
 }
 
-pub(super) struct UndoHistory {
+pub(super) struct UndoReader {
     pub(super) node: UndoNode,
-    pub(super) fates: KeyFates,
-    /// The ops that `fates` has processed.
+    pub(super) mistaken_keys: MistakenKeys,
+    /// The ops that `mistaken_keys` has processed.
     pub(super) checked: VersionVector,
     /// How far the archive has been read.
     place: ArchivePlace,
@@ -104,15 +104,15 @@ pub(super) struct UndoHistory {
     max_bytes: u64,
 }
 
-impl UndoHistory {
-    pub(super) fn new(node: UndoNode, fates: KeyFates, place: ArchivePlace, max_bytes: u64) -> Self {
-        Self { node, fates, checked: VersionVector::new(), place, max_bytes }
+impl UndoReader {
+    pub(super) fn new(node: UndoNode, mistaken_keys: MistakenKeys, place: ArchivePlace, max_bytes: u64) -> Self {
+        Self { node, mistaken_keys, checked: VersionVector::new(), place, max_bytes }
     }
 
     /// Fails if the keys need too much memory, before the kernel kills a process. The undo may share a container with the
     /// follower.
     fn check_memory(&self) -> Result<(), CliError> {
-        if BASE_BYTES + self.fates.bytes <= self.max_bytes {
+        if BASE_BYTES + self.mistaken_keys.bytes <= self.max_bytes {
             return Ok(());
         }
         Err(CliError::Failed(format!(
@@ -132,7 +132,9 @@ impl UndoHistory {
         while let Some(event) = walk.advance().transpose() {
             let gap = match event {
                 Ok(ArchiveEvent::Batch(batch)) => {
-                    walk.ops(&batch)?.iter().for_each(|op| self.fates.note(op, is_in_cluster(walk.place(), op.dot)));
+                    walk.ops(&batch)?
+                        .iter()
+                        .for_each(|op| self.mistaken_keys.note(op, is_in_cluster(walk.place(), op.dot)));
                     self.check_memory()?;
                     self.checked = batch.end.vector;
                     continue;
@@ -149,13 +151,13 @@ impl UndoHistory {
                     "{gap}. Keys that clients have deleted in that time would come back; --allow-gaps accepts that"
                 )));
             }
-            self.fates.note_gap();
+            self.mistaken_keys.note_gap();
         }
         self.place = walk.place();
         Ok(())
     }
 
-    /// Reads the ops after `checked` from the node. Do not call `read_archive` afterwards: it would pass the same ops to `fates` again.
+    /// Reads the ops after `checked` from the node. Do not call `read_archive` afterwards: it would pass the same ops to `mistaken_keys` again.
     pub(super) async fn read_node(&mut self) -> Result<(), CliError> {
         let began = Instant::now();
         loop {
@@ -168,7 +170,7 @@ impl UndoHistory {
                 }
                 OpSupply::All | OpSupply::Partial => {
                     for op in answer.ops.decoded() {
-                        self.fates.note(&op.map_err(|error| CliError::Failed(error.to_string()))?, true);
+                        self.mistaken_keys.note(&op.map_err(|error| CliError::Failed(error.to_string()))?, true);
                     }
                     self.checked = answer.vector;
                 }

@@ -10,30 +10,30 @@
 //! a2   DEL q (unaware of b1)       bulk removal, seen {a: 1}                    b1: z
 //! ```
 //!
-//! The entry leaves no replicated record. A node hides the values behind a [`RemovalMask`] until it has freed their space.
+//! The entry leaves no replicated record. A node hides the values behind a [`DeleteMask`] until it has freed their space.
 
 use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
 use super::address::{Name, NameRange};
 use super::data_type::CollectionType;
-use super::entry::BulkRemoval;
+use super::entry::BulkDelete;
 use super::siblings::{Sibling, Siblings};
 use crate::causality::Ancestry;
 
 /// Shows records as they are after a bulk removal. It never hides a later write, so it may be applied any number of times.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RemovalMask {
-    pub removal: BulkRemoval,
+pub struct DeleteMask {
+    pub delete: BulkDelete,
     /// Knows at least the incarnations that the writer had seen.
     pub ancestry: Arc<Ancestry>,
 }
 
-impl RemovalMask {
+impl DeleteMask {
     /// Returns the ranges from which the removal takes values, that of the score index included.
     pub(crate) fn ranges(&self) -> Vec<NameRange> {
-        let kind = self.removal.kind;
-        match self.removal.spared.clone().map(RangeInclusive::into_inner) {
+        let kind = self.delete.kind;
+        match self.delete.spared.clone().map(RangeInclusive::into_inner) {
             Some((first, last)) => {
                 vec![NameRange { end: Bound::Excluded(first), ..NameRange::of(kind) }, NameRange::of(kind).after(last)]
             }
@@ -43,13 +43,13 @@ impl RemovalMask {
     }
 
     pub(crate) fn has_seen(&self, sibling: &Sibling) -> bool {
-        self.removal.seen.covers(sibling.dot, &self.ancestry)
+        self.delete.seen.covers(sibling.dot, &self.ancestry)
     }
 
     /// Returns what the removal leaves of a record.
     pub fn apply(&self, name: &Name, record: Siblings) -> Siblings {
-        let is_spared = self.removal.spared.as_ref().is_some_and(|spared| spared.contains(name));
-        if name.element_type() != Some(self.removal.kind) || is_spared {
+        let is_spared = self.delete.spared.as_ref().is_some_and(|spared| spared.contains(name));
+        if name.element_type() != Some(self.delete.kind) || is_spared {
             return record;
         }
         let stays = |sibling: &&Sibling| sibling.value.is_tombstone() || !self.has_seen(sibling);

@@ -32,15 +32,15 @@ async fn flush(node: &Process, client: &mut Client) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
-async fn queue_is_cheap_after_a_large_removal_at_a_node_that_is_partitioned() {
+async fn queue_is_cheap_after_a_large_delete_at_a_node_that_is_partitioned() {
     let (cluster, ports) = cluster(&[SMALL_CACHE]).await;
     let mut client = Client::connect(ports[0]);
     cluster.isolate(0);
     client.call_in_batches("RPUSH deleted", long_names());
     client.call_in_batches("RPUSH trimmed", long_names());
     flush(&cluster.nodes[0], &mut client).await;
-    for (key, removal) in [("deleted", "DEL deleted"), ("trimmed", "LTRIM trimmed -1 -1")] {
-        client.call(removal);
+    for (key, delete) in [("deleted", "DEL deleted"), ("trimmed", "LTRIM trimmed -1 -1")] {
+        client.call(delete);
         let rounds = async || {
             for _ in 0..ROUNDS {
                 client.call(&format!("RPUSH {key} job"));

@@ -58,8 +58,8 @@ async fn until_space_returns(api: &Api) {
     until_within(WORK_TIMEOUT, is_small, describe).await;
 }
 
-/// `removal` must remove all that its node has seen, except for the first `kept` jobs.
-async fn check_removal(removal: &str, kept: usize, remover: Remover) {
+/// `delete` must remove all that its node has seen, except for the first `kept` jobs.
+async fn check_delete(delete: &str, kept: usize, remover: Remover) {
     let (mut cluster, ports) = cluster(&[("CAUSEWAY_LOG_MAX_BYTES", &LOG_BYTES.to_string())]).await;
     let mut client = Client::connect(ports[0]);
     let jobs = scaled(JOBS);
@@ -76,7 +76,7 @@ async fn check_removal(removal: &str, kept: usize, remover: Remover) {
 
     let bystanders = start_bystanders(ports);
     let pusher = BusyClient::start(ports[1], "RPUSH q #");
-    let seen = strings(&client.call(&format!("MULTI; LRANGE q {jobs} -1; {removal}; EXEC"))[0]);
+    let seen = strings(&client.call(&format!("MULTI; LRANGE q {jobs} -1; {delete}; EXEC"))[0]);
     if remover == Remover::Connected {
         client.call("WAIT 2 0");
     }
@@ -107,23 +107,23 @@ async fn check_removal(removal: &str, kept: usize, remover: Remover) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
 async fn long_del_is_exact_and_frees_the_disk() {
-    check_removal("DEL q", 0, Remover::Connected).await;
+    check_delete("DEL q", 0, Remover::Connected).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
 async fn endurance_del_at_a_partitioned_node_is_exact_and_frees_the_disk() {
-    check_removal("DEL q", 0, Remover::Partitioned).await;
+    check_delete("DEL q", 0, Remover::Partitioned).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
 async fn endurance_trim_is_exact_and_frees_the_disk() {
-    check_removal("LTRIM q 0 9", 10, Remover::Connected).await;
+    check_delete("LTRIM q 0 9", 10, Remover::Connected).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
 async fn endurance_trim_at_a_partitioned_node_is_exact_and_frees_the_disk() {
-    check_removal("LTRIM q 0 9", 10, Remover::Partitioned).await;
+    check_delete("LTRIM q 0 9", 10, Remover::Partitioned).await;
 }

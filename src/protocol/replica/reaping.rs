@@ -10,14 +10,14 @@
 //! last start, freeze or suspension counts. So nodes that return after a week first get the renewals of that week.
 //!
 //! The node that wrote a value removes it. The other members follow in the order of their ids, a minute apart. The
-//! shell finds the keys with [`View::due_removals`], and submits [`Change::RemoveExpired`](crate::types::Change).
+//! shell finds the keys with [`View::due_reap_times`], and submits [`Change::RemoveExpired`](crate::types::Change).
 //! In an ordered database, only the primary removes, because another node's removal could overtake a committed renewal.
 //! A forced removal takes no turns, and needs no primary.
 
 use super::effect::{MonoMs, View};
 use super::{Replica, ReplicaOptions};
 use crate::causality::{NodeId, WallMs};
-use crate::types::{MIN_GRACE_MS, PeerKnowledge, Removal, RemovalHorizon, RemovalKind, StableOps};
+use crate::types::{MIN_GRACE_MS, PeerKnowledge, ReapHorizon, ReapKind, ReapTime, StableOps};
 
 /// How long each member leaves a removal to the member whose turn comes before its own.
 const TURN_MS: u64 = 60_000;
@@ -36,10 +36,10 @@ pub enum DiskShortage {
 }
 
 #[derive(Debug)]
-pub(super) struct RemovalState {
+pub(super) struct ReapState {
     /// The horizon of all members as of the last answer. Writes need it, and are too frequent to compute it.
     resets_end: WallMs,
-    /// See [`RemovalHorizon::settled_position`].
+    /// See [`ReapHorizon::settled_position`].
     settled_position: u64,
     /// The next value of `settled_position`, and a moment at which the log had reached it.
     settling: (u64, MonoMs),
@@ -49,7 +49,7 @@ pub(super) struct RemovalState {
     running_since: MonoMs,
 }
 
-impl RemovalState {
+impl ReapState {
     /// `position` is that of the log at the start.
     pub(super) fn new(options: &ReplicaOptions, position: u64) -> Self {
         let is_alone = options.peers.is_empty();
@@ -68,20 +68,20 @@ impl Replica {
     /// [`DiskShortage::PeerOps`] from the next statement.
     pub fn set_disk_shortage(&mut self, shortage: DiskShortage) {
         let now = self.now.mono;
-        let removal = &mut self.removal;
-        if now.since(std::mem::replace(&mut removal.reported, now)) > FREEZE_MS {
-            removal.running_since = now;
+        let reaping = &mut self.reaping;
+        if now.since(std::mem::replace(&mut reaping.reported, now)) > FREEZE_MS {
+            reaping.running_since = now;
         }
         self.own_state.disk_shortage = shortage;
     }
 
     /// Call this when the link and the clock have taken an answer.
-    pub(super) fn advance_removals(&mut self) {
-        self.removal.resets_end = self.shared_until().unwrap_or_default();
-        let (position, since) = self.removal.settling;
+    pub(super) fn advance_reaping(&mut self) {
+        self.reaping.resets_end = self.shared_until().unwrap_or_default();
+        let (position, since) = self.reaping.settling;
         if self.links.horizons().all(|peer| peer.shared().is_some_and(|shared| shared.since(since) >= MIN_GRACE_MS)) {
-            self.removal.settled_position = position;
-            self.removal.settling = (self.log.applied().position, self.now.mono);
+            self.reaping.settled_position = position;
+            self.reaping.settling = (self.log.applied().position, self.now.mono);
         }
     }
 
@@ -94,7 +94,7 @@ impl Replica {
 
     /// Returns the cluster time up to which a low disk forces removals.
     fn forced_until(&self) -> Option<WallMs> {
-        let RemovalState { reported, running_since, .. } = self.removal;
+        let ReapState { reported, running_since, .. } = self.reaping;
         let wait_ms = self.options.expiry_wait_ms;
         let has_waited = reported.since(running_since.max(self.cluster_clock.time().steady_since)) >= wait_ms;
         let is_low = self.own_state.disk_shortage != DiskShortage::Nothing;
@@ -104,17 +104,17 @@ impl Replica {
 
     /// Returns a time. A write may drop a reset if the week for which it is kept ended before that time.
     pub(super) fn resets_end(&self) -> WallMs {
-        self.removal.resets_end.min(self.cluster_time())
+        self.reaping.resets_end.min(self.cluster_time())
     }
 }
 
 impl PeerKnowledge for Replica {
-    fn removal_horizon(&self) -> Option<RemovalHorizon> {
+    fn reap_horizon(&self) -> Option<ReapHorizon> {
         let shared = self.shared_until();
         match self.forced_until().filter(|forced| Some(*forced) > shared) {
-            Some(at) => Some(RemovalHorizon { at, settled_position: u64::MAX, is_forced: true }),
+            Some(at) => Some(ReapHorizon { at, settled_position: u64::MAX, is_forced: true }),
             None => {
-                Some(RemovalHorizon { at: shared?, settled_position: self.removal.settled_position, is_forced: false })
+                Some(ReapHorizon { at: shared?, settled_position: self.reaping.settled_position, is_forced: false })
             }
         }
     }
@@ -132,24 +132,24 @@ impl PeerKnowledge for Replica {
 impl View {
     /// Returns, for each node that ever wrote, the time up to which it is the turn of this node, `own`, to remove that
     /// writer's expired values.
-    pub fn due_removals(&self, own: NodeId) -> Vec<Removal> {
-        self.removals_by_turn(|writer| {
+    pub fn due_reap_times(&self, own: NodeId) -> Vec<ReapTime> {
+        self.reap_times_by_turn(|writer| {
             let lower = self.links.iter().filter_map(|link| link.node).filter(|node| *node < own && *node != writer);
             if writer == own { 0 } else { 1 + lower.count() as u64 }
         })
     }
 
-    /// Like [`due_removals`](Self::due_removals), for keys that only this node may remove.
-    pub fn all_due_removals(&self) -> Vec<Removal> {
-        self.removals_by_turn(|_| 0)
+    /// Like [`due_reap_times`](Self::due_reap_times), for keys that only this node may remove.
+    pub fn all_due_reap_times(&self) -> Vec<ReapTime> {
+        self.reap_times_by_turn(|_| 0)
     }
 
-    fn removals_by_turn(&self, turn_for: impl Fn(NodeId) -> u64) -> Vec<Removal> {
-        let Some(horizon) = self.removal_horizon else { return Vec::new() };
+    fn reap_times_by_turn(&self, turn_for: impl Fn(NodeId) -> u64) -> Vec<ReapTime> {
+        let Some(horizon) = self.reap_horizon else { return Vec::new() };
         let due = |writer: NodeId| {
             let turn = if horizon.is_forced { 0 } else { turn_for(writer) };
             let at = WallMs(horizon.at.0.saturating_sub(turn * TURN_MS));
-            RemovalKind::ALL.map(|kind| Removal { kind, writer, at })
+            ReapKind::ALL.map(|kind| ReapTime { kind, writer, at })
         };
         self.writers().into_iter().flat_map(due).collect()
     }
