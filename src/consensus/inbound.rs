@@ -176,6 +176,6 @@ async fn pass(
             return Some(GroupAnswer::Ballot(own));
         }
     };
-    member.note_contact(contact);
+    member.record_contact(contact);
     Some(answer)
 }

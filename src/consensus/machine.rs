@@ -29,14 +29,18 @@ const REDELIVERY: Duration = Duration::from_millis(500);
 #[derive(Clone)]
 pub(crate) struct StateMachine(pub(crate) Arc<MemberState>);
 
-/// Hands the ops of the entries to the replica, and waits until it has applied them. After each attempt, `note_taken` gets
+/// Hands the ops of the entries to the replica, and waits until it has applied them. After each attempt, `record_taken` gets
 /// whether the host has accepted the ops.
-async fn deliver(context: &GroupContext, entries: &[GroupEntry], note_taken: impl Fn(bool)) -> Result<(), FormatError> {
+async fn deliver(
+    context: &GroupContext,
+    entries: &[GroupEntry],
+    record_taken: impl Fn(bool),
+) -> Result<(), FormatError> {
     let Some(last) = entries.iter().rev().find_map(GroupEntry::writes) else { return Ok(()) };
     let mut lock = None;
     if let Some(bytes) = longest_op_of_peers(context, entries).filter(|bytes| *bytes > Op::LONG_ENCODING_BYTES) {
         // A push may be decoding the same op, which takes much memory.
-        note_taken(true);
+        record_taken(true);
         lock = Some((
             context.options.memory_pool.large_work_lock().lock_owned().await,
             Instant::now() + disk_timeout(bytes),
@@ -57,7 +61,7 @@ async fn deliver(context: &GroupContext, entries: &[GroupEntry], note_taken: imp
     let _large_reservation = context.options.memory_pool.reserve_for_write(heaviest.unwrap_or(0), 0).await;
     let wanted = last.vector_after();
     loop {
-        note_taken(lacking.iter().all(|(primary, ops)| context.host.deliver(*primary, ops.clone())));
+        record_taken(lacking.iter().all(|(primary, ops)| context.host.deliver(*primary, ops.clone())));
         if timeout(REDELIVERY, context.until_has(&wanted)).await.is_ok() {
             return Ok(());
         }
@@ -91,7 +95,7 @@ fn decode_ops(writes: &EntryWrites) -> Result<Vec<Arc<Op>>, FormatError> {
 }
 
 impl StateMachine {
-    fn note_applied(&self, entry: &GroupEntry) {
+    fn record_applied(&self, entry: &GroupEntry) {
         let member = &self.0;
         let mut log = member.journal.log.lock();
         let begins_term = log.applied.last.is_none_or(|last| last.term < entry.id.term);
@@ -106,7 +110,7 @@ impl StateMachine {
         }
         log.drop_old_ops(member.context.options.log_bytes / 4);
         drop(log);
-        member.open.note_entry(entry.id.term, entry.writes().map_or(&[], |writes| &writes.outcomes));
+        member.open.record_entry(entry.id.term, entry.writes().map_or(&[], |writes| &writes.outcomes));
         if begins_term || matches!(entry.payload, GroupPayload::Members(_)) {
             member.context.wake.notify_one();
         }
@@ -135,16 +139,16 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
         // Entries of earlier terms may have been committed long ago.
         let term = member.journal.log.lock().ballot.map(|ballot| ballot.term);
         if entries.iter().any(|entry| entry.writes().is_some()) && entries.last().map(|last| last.id.term) == term {
-            member.watchdog.note_committed();
+            member.watchdog.record_committed();
         }
-        let note_taken = |is_taken| member.is_applying.store(is_taken, Ordering::Relaxed);
+        let record_taken = |is_taken| member.is_applying.store(is_taken, Ordering::Relaxed);
         tokio::select! {
             biased;
-            delivered = deliver(&member.context, &entries, note_taken) => delivered.map_err(io::Error::other)?,
+            delivered = deliver(&member.context, &entries, record_taken) => delivered.map_err(io::Error::other)?,
             () = member.until_ended() => return Err(io::Error::other("this node has left the group")),
         }
-        note_taken(false);
-        entries.iter().for_each(|entry| self.note_applied(entry));
+        record_taken(false);
+        entries.iter().for_each(|entry| self.record_applied(entry));
         responders.into_iter().flatten().for_each(|responder| responder.send(()));
         Ok(())
     }

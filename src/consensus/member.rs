@@ -104,7 +104,7 @@ impl RaftMember {
         *self.contact.lock()
     }
 
-    pub(crate) fn note_contact(&self, new: PrimaryContact) {
+    pub(crate) fn record_contact(&self, new: PrimaryContact) {
         let mut contact = self.contact.lock();
         if contact.is_none_or(|old| (old.ballot.term, old.at) <= (new.ballot.term, new.at)) {
             *contact = Some(new);

@@ -89,7 +89,7 @@ impl OpenBatches {
         self.cleared.send_replace(());
     }
 
-    pub(crate) fn note_entry(&self, term: u64, outcomes: &[(BatchId, LoggedOutcome)]) {
+    pub(crate) fn record_entry(&self, term: u64, outcomes: &[(BatchId, LoggedOutcome)]) {
         let mut table = self.table.lock();
         if std::mem::replace(&mut table.term, term) != term {
             self.clear(&mut table, &BatchOutcome::Declined);

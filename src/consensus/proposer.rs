@@ -111,7 +111,7 @@ async fn commit(member: &RaftMember, term: u64, writes: EntryWrites) -> Option<(
     // The primary counts towards the majority, so it must have the dependencies on its disk, too.
     context.until_on_disk(&writes.vector).await;
     context.host.hurry();
-    member.state.watchdog.note_proposed(writes.size());
+    member.state.watchdog.record_proposed(writes.size());
     let writes = SharedWrites(Arc::new(writes));
     loop {
         // In a later term of this node, other entries may have changed the state on which the tentative entry was computed.

@@ -40,14 +40,14 @@ pub(crate) struct LedTerm {
 impl Drop for LedTerm {
     fn drop(&mut self) {
         *self.member.leading.lock() = None;
-        self.member.state.watchdog.note_committed();
+        self.member.state.watchdog.record_committed();
     }
 }
 
 impl LedTerm {
     pub(crate) fn begin(member: Arc<RaftMember>, term: u64) -> Self {
         let unapplied_bytes = member.state.journal.log.lock().unapplied_bytes();
-        member.state.watchdog.note_proposed(unapplied_bytes);
+        member.state.watchdog.record_proposed(unapplied_bytes);
         Self {
             member,
             term,
@@ -70,7 +70,7 @@ impl LedTerm {
         let (jobs, queue) = mpsc::unbounded_channel();
         let member = self.member.clone();
         let term = self.term;
-        state.watchdog.note_committed();
+        state.watchdog.record_committed();
         *member.leading.lock() = Some(Arc::new(Leadership::new(state.context.clone(), term, jobs)));
         self.proposer.spawn(async move { proposer::keep_proposing(&member, term, queue).await });
     }

@@ -51,12 +51,12 @@ impl Watchdog {
         WatchedRound(self)
     }
 
-    pub(crate) fn note_proposed(&self, bytes: usize) {
+    pub(crate) fn record_proposed(&self, bytes: usize) {
         let limit = CALL_TIMEOUT + Duration::from_secs_f64(bytes as f64 / LINK_BYTES_PER_SECOND);
         self.0.lock().proposed = Some((Instant::now(), limit));
     }
 
-    pub(crate) fn note_committed(&self) {
+    pub(crate) fn record_committed(&self) {
         self.0.lock().proposed = None;
     }
 

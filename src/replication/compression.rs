@@ -47,7 +47,7 @@ impl CompressionChoice {
 
     /// Notes an exchange whose body had `bytes` before compression and `sent_bytes` on the wire. `network_time` is `None` if the
     /// exchange failed, or its answer had no working time.
-    pub(super) fn note(&mut self, bytes: usize, sent_bytes: usize, network_time: Option<Duration>) {
+    pub(super) fn record(&mut self, bytes: usize, sent_bytes: usize, network_time: Option<Duration>) {
         let Some(time) = network_time else { return };
         let seconds_if_plain = time.as_secs_f64() * bytes as f64 / sent_bytes as f64;
         let is_slow = seconds_if_plain > FAST_ROUND_TRIP.as_secs_f64() + bytes as f64 / FAST_BYTES_PER_SECOND;
@@ -97,13 +97,13 @@ mod tests {
         let mut choice = CompressionChoice::default();
         for time in [40, 40, 40, 5, 6, 6, 6, 6] {
             assert!(!choice.compresses(MIB));
-            choice.note(100, 100, ms(time));
+            choice.record(100, 100, ms(time));
         }
         assert_eq!(
             [MIN_BYTES - 1, MIN_BYTES, MAX_BYTES, MAX_BYTES + 1].map(|bytes| choice.compresses(bytes)),
             [false, true, true, false]
         );
-        choice.note(MIB, 100, None);
+        choice.record(MIB, 100, None);
         assert!(choice.compresses(MIB), "a failure says nothing about the link's speed");
     }
 
@@ -113,8 +113,8 @@ mod tests {
         for (sent, time, compresses) in
             [(MIB, 25, false), (MIB, 27, false), (MIB, 27, true), (MIB / 10, 3, true), (MIB / 10, 2, false)]
         {
-            choice.note(MIB, sent, ms(time));
-            choice.note(100, 100, ms(1));
+            choice.record(MIB, sent, ms(time));
+            choice.record(100, 100, ms(1));
             assert_eq!(choice.compresses(MIB), compresses, "{sent} bytes in {time} ms");
         }
     }

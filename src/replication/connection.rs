@@ -84,7 +84,7 @@ impl PeerConnection<'_> {
         let sent = REQUEST_LINE_BYTES + ADDED_HEADER_BYTES + header_bytes(request.headers()) + length;
         let began = Instant::now();
         let response = self.client.execute(request).await.map_err(failed)?;
-        self.progress.note();
+        self.progress.record();
         let status = response.status();
         let headers = response.headers();
         let content_type = headers.get(CONTENT_TYPE).map_or_else(Vec::new, |found| found.as_bytes().to_vec());
@@ -101,7 +101,7 @@ impl PeerConnection<'_> {
     async fn read(&self, mut response: Response, most_bytes: usize) -> Result<Vec<u8>, PushFailure> {
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(PushFailure::of_answer)? {
-            self.progress.note();
+            self.progress.record();
             if body.len() + chunk.len() > most_bytes {
                 return Err(PushFailure::AnswerTooLarge(most_bytes));
             }
@@ -146,7 +146,7 @@ fn in_chunks(CallBody(pieces): CallBody, progress: Arc<LastProgress>) -> Body {
         std::iter::from_fn(move || (!rest.is_empty()).then(|| rest.split_to(rest.len().min(CHUNK_BYTES))))
     };
     Body::wrap_stream(stream::iter(pieces.into_iter().flat_map(chunks_of).map(move |chunk| {
-        progress.note();
+        progress.record();
         Ok::<_, std::io::Error>(chunk)
     })))
 }
@@ -162,7 +162,7 @@ impl LastProgress {
         Arc::new(Self { started: Instant::now(), last_ms: AtomicU64::new(0) })
     }
 
-    fn note(&self) {
+    fn record(&self) {
         self.last_ms.store(self.started.elapsed().as_millis() as u64, Ordering::Relaxed);
     }
 

@@ -95,7 +95,7 @@ async fn report_if_slow(State(node): State<NodeHandle>, request: Request, next: 
     loop {
         match timeout(SLOW_PUSH_INTERVAL, &mut call).await {
             Ok(response) => return response,
-            Err(_) => node.note_slow_push(),
+            Err(_) => node.record_slow_push(),
         }
     }
 }

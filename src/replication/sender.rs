@@ -198,7 +198,7 @@ impl Sender {
             let began = Instant::now();
             let answer = transport.push(batch?.body).await?;
             if probe {
-                handle.note_round_trip(link, began.elapsed());
+                handle.record_round_trip(link, began.elapsed());
             }
             Ok(answer)
         };
@@ -266,14 +266,14 @@ impl Sender {
             if is_new || *with != self.handle.members().own {
                 self.end_transfer();
             } else {
-                transfer.note_busy_peer();
+                transfer.record_busy_peer();
             }
             return Ok(());
         }
         if !has_moved {
             return Err(PushFailure::NotTaken);
         }
-        self.handle.transfers().note_sent(chunk.keys, chunk.body.len() as u64);
+        self.handle.transfers().record_sent(chunk.keys, chunk.body.len() as u64);
         let TransferProgress { keys, bytes, all_keys, .. } = transfer.progress;
         if is_first && (chunk.is_last || *outcome != ChunkOutcome::All) {
             tracing::info!(
@@ -364,7 +364,7 @@ impl Sender {
         contacts.tried(self.link, outcome.err().map(PushFailure::to_string));
         // This needs its own warning: if the peer is away already for another reason, no other line of the log names the cause.
         if let Err(failure @ PushFailure::Incompatible) = outcome
-            && contacts.note_incompatible(self.link)
+            && contacts.record_incompatible(self.link)
         {
             tracing::warn!("the peer at {} counts as away: {failure}", self.transport.url);
         }

@@ -113,7 +113,7 @@ impl TransferSender {
     }
 
     /// Notes that the peer is still at work on the chunk that was sent last.
-    pub(super) fn note_busy_peer(&mut self) {
+    pub(super) fn record_busy_peer(&mut self) {
         self.waits_since = self.waits_since.max(Instant::now());
     }
 

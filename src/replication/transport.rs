@@ -135,7 +135,7 @@ impl Transport {
         let wire =
             PeerConnection { client: &client, url: &self.url, progress: LastProgress::new(), traffic: &self.traffic };
         let reply = wire.progress.or_stalled(stall_timeout, self.calls.call(&wire, path, body)).await;
-        self.compression.lock().note(bytes, sent_bytes, reply.as_ref().ok().and_then(|reply| reply.network_time));
+        self.compression.lock().record(bytes, sent_bytes, reply.as_ref().ok().and_then(|reply| reply.network_time));
         reply.and_then(PeerReply::accepted).inspect_err(|_| self.forget_peer())
     }
 

@@ -58,29 +58,29 @@ impl Observer for Recorder {
     }
 
     fn incident(&self, incident: NodeIncident<'_>) {
-        let note = |kind, text, key, events| self.incidents.note(kind, text, key, events);
+        let record_event = |kind, text, key, events| self.incidents.record(kind, text, key, events);
         match incident {
             NodeIncident::DuplicateDelivery(key) => {
                 let text = "consumers got elements that another node gave out, too";
-                note(FindingKind::DuplicateDeliveries, text, Some(&**key), 1);
+                record_event(FindingKind::DuplicateDeliveries, text, Some(&**key), 1);
             }
             NodeIncident::LostUpdate(key) => {
                 let text = "updates were lost, because two nodes changed a key at once";
-                note(FindingKind::LostUpdates, text, Some(&**key), 1);
+                record_event(FindingKind::LostUpdates, text, Some(&**key), 1);
             }
             NodeIncident::ConcurrentOrderedWrite { key, cause } => {
-                note(FindingKind::ConcurrentOrderedWrites, cause, Some(&**key), 1);
+                record_event(FindingKind::ConcurrentOrderedWrites, cause, Some(&**key), 1);
             }
             NodeIncident::UnknownOverlap => {
                 let text = "it is unknown whether both sides of a partition have written the same keys";
-                note(FindingKind::WroteWithoutQuorum, text, None, 1);
+                record_event(FindingKind::WroteWithoutQuorum, text, None, 1);
             }
             NodeIncident::ForcedExpiry { keys } => {
                 let text = "the disk is low, so expired values were removed without waiting for all members";
-                note(FindingKind::ExpiryForced, text, None, keys);
+                record_event(FindingKind::ExpiryForced, text, None, keys);
             }
             NodeIncident::CacheExcess => {
-                note(FindingKind::CacheExcess, "the caches were far over their limit", None, 1)
+                record_event(FindingKind::CacheExcess, "the caches were far over their limit", None, 1)
             }
         }
     }

@@ -72,7 +72,7 @@ impl WriteTimings {
             }
         }
         let Some(interval) = intervals.back_mut() else { return };
-        taken.iter().for_each(|(count, latency)| interval.note(*count, *latency));
+        taken.iter().for_each(|(count, latency)| interval.record(*count, *latency));
     }
 
     /// How long own writes took to reach a peer in the last minute.
@@ -94,7 +94,7 @@ impl WriteTimings {
 }
 
 impl LatencyInterval {
-    fn note(&mut self, count: u64, latency: Duration) {
+    fn record(&mut self, count: u64, latency: Duration) {
         let us = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
         self.ops += count;
         self.max_us = self.max_us.max(us);

@@ -28,12 +28,12 @@ pub(super) struct LargeValue {
 
 impl CommitBatch {
     pub fn push(&mut self, append: Append) {
-        self.note_large_values(&append.op);
+        self.record_large_values(&append.op);
         self.ops.push(StoredOp::from(&append));
         self.appends.push(append);
     }
 
-    fn note_large_values(&mut self, op: &Op) {
+    fn record_large_values(&mut self, op: &Op) {
         fn large(entry: &Entry) -> Option<&[u8]> {
             entry.value.as_ref().and_then(Value::large_bytes)
         }

@@ -50,12 +50,12 @@ impl DamageTracker {
 
     /// Returns the outcome of a read, and notes it if it is damage.
     pub(super) fn track_damage<T>(&self, outcome: Result<T, StorageError>) -> Result<T, StorageError> {
-        outcome.map_err(|error| self.note(error))
+        outcome.map_err(|error| self.record(error))
     }
 
     /// Like [`track_damage`](Self::track_damage), for a read that has failed.
     #[cold]
-    pub(super) fn note(&self, error: StorageError) -> StorageError {
+    pub(super) fn record(&self, error: StorageError) -> StorageError {
         if let StorageError::Damaged { key, .. } = &error {
             if let Some(key) = key {
                 self.first_key.get_or_init(|| key.clone());

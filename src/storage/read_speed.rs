@@ -72,7 +72,7 @@ impl ReadSpeed {
     pub(crate) fn time<T>(&self, usual: Duration, work: impl FnOnce() -> T) -> T {
         let began = Instant::now();
         let result = work();
-        self.note(began, began.elapsed(), usual);
+        self.record(began, began.elapsed(), usual);
         result
     }
 
@@ -99,7 +99,7 @@ impl ReadSpeed {
         results.into_iter().filter_map(Mutex::into_inner).collect()
     }
 
-    fn note(&self, began: Instant, took: Duration, usual: Duration) {
+    fn record(&self, began: Instant, took: Duration, usual: Duration) {
         let before = self.delay_micros.load(Relaxed);
         let delay = if took > usual {
             (before + MAX_ADDED_MICROS.min(took.as_micros() as u64)).min(MAX_DELAY_MICROS)
@@ -125,7 +125,7 @@ mod tests {
     const MILLISECOND: Duration = Duration::from_millis(1);
 
     fn read_times(speed: &ReadSpeed, count: usize, began: Instant, took: Duration) -> bool {
-        (0..count).for_each(|_| speed.note(began, took, USUAL_LOOKUP));
+        (0..count).for_each(|_| speed.record(began, took, USUAL_LOOKUP));
         speed.is_slow()
     }
 

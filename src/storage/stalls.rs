@@ -62,7 +62,7 @@ impl DiskWaits {
         (now.saturating_duration_since(older.end) <= SLOW_FOR).then(|| newer.end - newer.start)
     }
 
-    fn note_ended(&self, wait: Range<Instant>) {
+    fn record_ended(&self, wait: Range<Instant>) {
         if wait.end - wait.start <= LONG_WAIT {
             return;
         }
@@ -92,7 +92,7 @@ impl Drop for DiskWait<'_> {
         drop(starts);
         // Logs the end of a stall here, because a short stall can fall between two checks for findings.
         let waited = self.start.elapsed();
-        self.waits.note_ended(self.start..self.start + waited);
+        self.waits.record_ended(self.start..self.start + waited);
         if waited > MAX_DISK_WAIT && self.waits.stall().is_none() {
             tracing::warn!("the disk has answered after {} s", waited.as_secs());
         }
@@ -123,10 +123,10 @@ mod tests {
         let at = |ms| start + Duration::from_millis(ms);
         let waits = DiskWaits::default();
         for (began, ended) in [(0, 2_001), (1_000, 4_000), (4_000, 6_000)] {
-            waits.note_ended(at(began)..at(ended));
+            waits.record_ended(at(began)..at(ended));
             assert_eq!(waits.slowness_at(at(ended)), None);
         }
-        waits.note_ended(at(6_000)..at(10_000));
+        waits.record_ended(at(6_000)..at(10_000));
         assert_eq!([22_001, 22_002].map(|ms| waits.slowness_at(at(ms))), [Some(Duration::from_secs(4)), None]);
     }
 

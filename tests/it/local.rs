@@ -96,7 +96,7 @@ impl Node {
     pub(crate) async fn on(directory: TempDir, id: u32, members: u32, setup: Setup) -> Self {
         let identity = StoreIdentity { cluster: CLUSTER.to_owned(), node: NodeId(id) };
         let (storage, recovered) = until_opened(|| DiskStorage::open(directory.path(), &identity)).await;
-        storage.note_loaded().unwrap();
+        storage.record_loaded().unwrap();
         let node = Self::start(id, members, Arc::new(storage), recovered, setup).await;
         Self { directory: Some(directory), ..node }
     }

@@ -155,7 +155,7 @@ impl Node {
         self.recovered.checkpoint = self.replica.checkpoint();
         for append in self.appended.drain(..) {
             self.recovered.ancestry.insert(append.op.dot.origin, &append.op.parents);
-            self.recovered.keyed.note(append.position, &append.op);
+            self.recovered.keyed.record(append.position, &append.op);
             for state in append.states {
                 self.store
                     .1

@@ -206,7 +206,7 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
     let unmatched = job.selection.as_ref().filter(|_| !transfer.progress.has_met_keys());
     transfer.progress.finish()?;
     if job.expected_slots.is_none() {
-        slots::note_other_pairs(&source_map, &slots);
+        slots::mention_other_pairs(&source_map, &slots);
     }
     unmatched.map_or(Ok(()), |selection| selection.report_no_match(&slots.common))
 }

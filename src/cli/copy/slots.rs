@@ -202,7 +202,7 @@ impl CopySlots {
 
 /// Tells the user if this copy covers only some slots. The other slots don't count as left out, because each pair of masters needs
 /// its own run of the command.
-pub(super) fn note_other_pairs(source: &SlotMap, slots: &CopySlots) {
+pub(super) fn mention_other_pairs(source: &SlotMap, slots: &CopySlots) {
     match source {
         SlotMap::Hidden => {
             output::note("FROM has only its own part of a Redis Cluster: copy from each other master, too");

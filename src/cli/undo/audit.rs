@@ -41,14 +41,14 @@ pub(super) async fn check(
             next += 1;
         }
         let answer = reader.node.client.ask(&RawRequest::json("POST", "/backup/lookup", &batch.into())).await?;
-        note(parse(&answer)?, reader, before, report)?;
+        record(parse(&answer)?, reader, before, report)?;
         // A client may just have deleted a missing key. Read the newest ops now, before the node drops them from its log.
         reader.read_node().await?;
     }
     Ok(())
 }
 
-fn note(
+fn record(
     LookupAnswer { time, missing, counters }: LookupAnswer,
     reader: &mut UndoReader,
     before: &dyn KeyStates,

@@ -114,26 +114,26 @@ impl MistakenKeys {
 
     /// Ends the named flushes at a gap. Their later ops do not count as the mistake, because the archive may lack the values
     /// that they delete.
-    pub(super) fn note_gap(&mut self) {
+    pub(super) fn record_gap(&mut self) {
         self.flushes.clear();
     }
 
     /// Processes the next op. `is_in_cluster` is false if a restore of the cluster has lost the op. Such an op is ignored, unless
     /// it is a part of the mistake.
-    pub(super) fn note(&mut self, op: &Op, is_in_cluster: bool) {
+    pub(super) fn record(&mut self, op: &Op, is_in_cluster: bool) {
         let flush = KeyDeletes::of_flush(op);
         let flushed = flush.as_ref().map(|flush| flush.databases);
         let dot = Arc::new(op.dot);
         let seen = self.seen.entry(op.dot.origin).or_default();
         op.deps.iter().chain(&op.parents).chain([&op.dot]).for_each(|dot| seen.raise(*dot));
         if self.is_mistake(op, flush) {
-            op.entries.iter().for_each(|entry| self.note_mistake(&dot, entry, flushed));
+            op.entries.iter().for_each(|entry| self.record_mistake(&dot, entry, flushed));
         } else if is_in_cluster {
             let is_wanted = |entry: &Entry| !self.left_out.contains_key(&database_of(&entry.key));
             if flushed.is_some() && !self.deletes.is_empty() && op.entries.iter().any(is_wanted) {
                 self.later_flush.get_or_insert(op.dot);
             }
-            op.entries.iter().for_each(|entry| self.note_later(&dot, entry, op.trace == Some(TRACE)));
+            op.entries.iter().for_each(|entry| self.record_later(&dot, entry, op.trace == Some(TRACE)));
         }
     }
 
@@ -156,7 +156,7 @@ impl MistakenKeys {
     }
 
     /// `flushed` has a bit for each database that the entry's op flushes; `None` if the op is no flush.
-    fn note_mistake(&mut self, dot: &Arc<Dot>, entry: &Entry, flushed: Option<u16>) {
+    fn record_mistake(&mut self, dot: &Arc<Dot>, entry: &Entry, flushed: Option<u16>) {
         let database = database_of(&entry.key);
         let is_beside = flushed.is_some_and(|bits| bits >> database & 1 == 1) && !entry.replaces.is_empty();
         let later_outcome = match entry.deletes_key() {
@@ -165,7 +165,7 @@ impl MistakenKeys {
             // database, none of its entries names the flush, so its bit is missing.
             true => LaterOutcome::DeletedBeside,
             false if is_beside && !entry.is_delete() => LaterOutcome::Written,
-            false => return self.note_later(dot, entry, false),
+            false => return self.record_later(dot, entry, false),
         };
         if let Some(count) = self.left_out.get_mut(&database) {
             *count += 1;
@@ -194,10 +194,10 @@ impl MistakenKeys {
         }
     }
 
-    fn note_later(&mut self, dot: &Arc<Dot>, entry: &Entry, is_of_undo: bool) {
+    fn record_later(&mut self, dot: &Arc<Dot>, entry: &Entry, is_of_undo: bool) {
         let Some(key) = self.keys.get_mut(&entry.key).filter(|_| !entry.removes_only_tombstones()) else { return };
         if is_of_undo {
-            return key.note_return(dot, entry);
+            return key.record_return(dot, entry);
         }
         key.may_expire |= entry.expiry.end().is_some();
         let is_amendment = |dot: &Dot| self.amendments.get(dot).is_some_and(|keys| keys.contains(&entry.key));
@@ -221,7 +221,7 @@ impl MistakenKeys {
                 self.rivals.insert(**dot);
             }
             _ if entry.is_touch() => {}
-            _ => key.note_change(entry, &self.seen[&dot.origin]),
+            _ => key.record_change(entry, &self.seen[&dot.origin]),
         }
     }
 }
@@ -249,7 +249,7 @@ impl MistakenKey {
             .is_some_and(|change| change.named.iter().any(|creation_dot| self.creation_dots.contains(creation_dot)))
     }
 
-    fn note_return(&mut self, written_by: &Arc<Dot>, entry: &Entry) {
+    fn record_return(&mut self, written_by: &Arc<Dot>, entry: &Entry) {
         let written_by = written_by.clone();
         let progress = entry.changes_elements().then(|| SavingProgress::after(entry).into());
         match &mut self.later_outcome {
@@ -269,7 +269,7 @@ impl MistakenKey {
     }
 
     /// Records that a client has changed the key. `seen` has the ops that the entry's origin had when it wrote the entry.
-    fn note_change(&mut self, entry: &Entry, seen: &VersionVector) {
+    fn record_change(&mut self, entry: &Entry, seen: &VersionVector) {
         let LaterOutcome::Returned(returned) = &mut self.later_outcome else {
             self.later_outcome = if entry.is_delete() { LaterOutcome::Deleted } else { LaterOutcome::Written };
             return;
@@ -313,7 +313,7 @@ mod tests {
         ];
         for (change, is_mixed) in cases {
             let mut mistaken_keys = MistakenKeys::new(&[mistake.dot], [].into_iter());
-            [&mistake, &undo, &change].into_iter().for_each(|op| mistaken_keys.note(op, true));
+            [&mistake, &undo, &change].into_iter().for_each(|op| mistaken_keys.record(op, true));
             let key = &mistaken_keys.keys["k"];
             assert!(matches!(key.later_outcome, LaterOutcome::Returned(_)) && key.is_mixed == is_mixed, "{change:?}");
         }

@@ -134,7 +134,7 @@ impl UndoReader {
                 Ok(ArchiveEvent::Batch(batch)) => {
                     walk.ops(&batch)?
                         .iter()
-                        .for_each(|op| self.mistaken_keys.note(op, is_in_cluster(walk.place(), op.dot)));
+                        .for_each(|op| self.mistaken_keys.record(op, is_in_cluster(walk.place(), op.dot)));
                     self.check_memory()?;
                     self.checked = batch.end.vector;
                     continue;
@@ -151,7 +151,7 @@ impl UndoReader {
                     "{gap}. Keys that clients have deleted in that time would come back; --allow-gaps accepts that"
                 )));
             }
-            self.mistaken_keys.note_gap();
+            self.mistaken_keys.record_gap();
         }
         self.place = walk.place();
         Ok(())
@@ -170,7 +170,7 @@ impl UndoReader {
                 }
                 OpSupply::All | OpSupply::Partial => {
                     for op in answer.ops.decoded() {
-                        self.mistaken_keys.note(&op.map_err(|error| CliError::Failed(error.to_string()))?, true);
+                        self.mistaken_keys.record(&op.map_err(|error| CliError::Failed(error.to_string()))?, true);
                     }
                     self.checked = answer.vector;
                 }

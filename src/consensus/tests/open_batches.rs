@@ -41,9 +41,9 @@ fn batch_is_declined_only_if_nothing_of_it_has_run() {
         let first_of = |sender| BatchId { sender, number: 0 };
         for event in events {
             match event {
-                Outcome(sender) => batches.note_entry(TERM, &[(first_of(*sender), LoggedOutcome::Final(OUTCOME))]),
-                HalfDone => batches.note_entry(TERM, &[(first_of(OWN), LoggedOutcome::HalfDone)]),
-                LaterTerm => batches.note_entry(TERM + 1, &[]),
+                Outcome(sender) => batches.record_entry(TERM, &[(first_of(*sender), LoggedOutcome::Final(OUTCOME))]),
+                HalfDone => batches.record_entry(TERM, &[(first_of(OWN), LoggedOutcome::HalfDone)]),
+                LaterTerm => batches.record_entry(TERM + 1, &[]),
                 Snapshot => batches.skip_to(TERM),
                 Partitioned => batches.give_up(),
             }

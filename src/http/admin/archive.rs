@@ -49,7 +49,7 @@ pub(super) async fn fetch_ops(State(state): SharedAdminState, request: Request) 
         let fetched = inspector.node().fetch_ops(after)?;
         // An archive with ops that this node lacks may belong to another cluster, or to this one before a restore.
         if let Some(horizon) = horizon.filter(|_| fetched.supply != OpSupply::Behind) {
-            inspector.note_backup_horizon(horizon);
+            inspector.record_backup_horizon(horizon);
         }
         Ok(fetched.encode())
     };

@@ -145,12 +145,12 @@ struct JsonFindings {
 const MAX_UNKNOWN_NAMED: usize = 16;
 
 impl JsonFindings {
-    fn note(&self, problem: impl FnOnce() -> Problem) {
+    fn record(&self, problem: impl FnOnce() -> Problem) {
         self.first.borrow_mut().get_or_insert_with(problem);
     }
 
     fn wrong_type(&self, what: &str, expected: &str, found: &str) {
-        self.note(|| {
+        self.record(|| {
             let detail = format!("{what} must be {expected}, not {found}");
             Problem::new(Kind::WrongType, detail).with("expected", expected).with("found", found)
         });
@@ -165,7 +165,7 @@ impl JsonFindings {
 
     fn too_many(&self, limits: &HttpLimits) {
         let limit = limits.entries;
-        self.note(|| {
+        self.record(|| {
             Problem::new(Kind::TooManyEntries, format!("a request has at most {limit} keys")).with("limit", limit)
         });
     }
@@ -223,7 +223,7 @@ impl JsonShape for &mut Fields<'_> {
         };
         if self.seen & (1 << index) != 0 {
             let detail = format!("the field '{name}' is given more than once");
-            self.findings.note(|| Problem::new(Kind::DuplicateField, detail).with("field", name));
+            self.findings.record(|| Problem::new(Kind::DuplicateField, detail).with("field", name));
             return None;
         }
         self.seen |= 1 << index;
@@ -323,11 +323,11 @@ impl JsonShape for OneKey<'_> {
 
     fn text(self, key: &str) -> Self::Out {
         if key.is_empty() {
-            self.findings.note(|| Problem::new(Kind::EmptyKey, "a key is empty").about(key));
+            self.findings.record(|| Problem::new(Kind::EmptyKey, "a key is empty").about(key));
             return None;
         }
         if counted_bytes(key) > self.max_bytes {
-            self.findings.note(|| key_too_long(key, self.max_bytes));
+            self.findings.record(|| key_too_long(key, self.max_bytes));
             return None;
         }
         Some(key.into())

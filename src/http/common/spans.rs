@@ -90,7 +90,7 @@ pub(crate) fn traced<B: 'static>(mut inner: impl RouteService<B>, tracing: Arc<T
         let parent = remote_context(request.headers());
         if is_sampled(&tracing.sampler, parent.as_ref()) {
             let span = tracing.span(&request, parent);
-            let answered = span.in_scope(|| inner.call(request)).inspect_ok(note_status);
+            let answered = span.in_scope(|| inner.call(request)).inspect_ok(record_status);
             return Either::Right(answered.instrument(span).boxed());
         }
         match parent {
@@ -101,7 +101,7 @@ pub(crate) fn traced<B: 'static>(mut inner: impl RouteService<B>, tracing: Arc<T
     })
 }
 
-fn note_status<B>(response: &Response<B>) {
+fn record_status<B>(response: &Response<B>) {
     let status = response.status();
     let span = Span::current();
     span.record("http.response.status_code", i64::from(status.as_u16()));
@@ -118,14 +118,14 @@ pub(crate) fn of_write(headers: &HeaderMap) -> Option<TraceContext> {
 }
 
 /// Records the dot of the request's write in its span.
-pub(crate) fn note_dot(dot: Dot) {
+pub(crate) fn record_dot(dot: Dot) {
     Span::current().record("causeway.dot", display(dot));
 }
 
 /// Records the first key of the request in its span, if the operator has allowed that.
-pub(crate) fn note_key(options: &HttpOptions, key: Option<&str>) {
+pub(crate) fn record_key(options: &HttpOptions, key: Option<&str>) {
     if let Some(key) = key.filter(|_| options.traces_keys) {
-        requests::note_key(&Span::current(), key.as_bytes());
+        requests::record_key(&Span::current(), key.as_bytes());
     }
 }
 

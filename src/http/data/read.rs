@@ -117,7 +117,7 @@ pub(super) async fn answer(
     query: ReadQuery,
     headers: &HeaderMap,
 ) -> Result<Response, Problem> {
-    spans::note_key(&state.options, Some(key));
+    spans::record_key(&state.options, Some(key));
     let session = RequestSession::of(headers, &state.options)?;
     session.reached(&state.node).await?;
     let are_reads_slow = state.node.disk_reads().are_slow();

@@ -84,7 +84,7 @@ pub(super) async fn read_many(State(state): SharedDataState, request: Request) -
     let text = body::json(&state.options, request).await?;
     let keys = json::keys(&text.as_str()?, &state.options.limits)?;
     keys.iter().try_for_each(|key| access.to_key(key))?;
-    spans::note_key(&state.options, keys.first().map(|key| &**key));
+    spans::record_key(&state.options, keys.first().map(|key| &**key));
     let _held = text.made_into(keys.len())?;
     session.reached(&state.node).await?;
     session::load_values(&state.node, &keys).await?;

@@ -85,7 +85,7 @@ impl RequestSession {
             }
         };
         if !node.caches().configured().is_empty() {
-            scope.note_use(node);
+            scope.record_use(node);
         }
         Ok(SessionState { catching_up, snapshot, context })
     }
@@ -141,11 +141,11 @@ impl ReadScope<'_> {
     }
 
     /// Marks the keys as recently read, which delays their eviction from a cache. A listing by prefix marks none.
-    fn note_use(self, node: &NodeHandle) {
-        let note = |key: &str| node.caches().note_use(key);
+    fn record_use(self, node: &NodeHandle) {
+        let record = |key: &str| node.caches().record_use(key);
         match self {
-            Self::Key(key) => note(key),
-            Self::Keys(keys) => keys.iter().for_each(|key| note(key)),
+            Self::Key(key) => record(key),
+            Self::Keys(keys) => keys.iter().for_each(|key| record(key)),
             Self::Prefix(_) => {}
         }
     }

@@ -90,7 +90,7 @@ impl<'a> WriteRequest<'a> {
         held: Reservation,
     ) -> Result<WriteOutcome, Problem> {
         let DataState { node, options, .. } = self.state;
-        spans::note_key(options, entries.first().map(|(key, _)| &**key));
+        spans::record_key(options, entries.first().map(|(key, _)| &**key));
         let needs_data = |(key, change): &(Key, Change)| {
             !matches!(change, Change::Set(..)) && !node.caches().configured().has_key(key)
         };
@@ -110,10 +110,10 @@ impl<'a> WriteRequest<'a> {
             options.metrics.shared().writes.observe(began.elapsed().as_secs_f64());
             for key in ordered_keys.values() {
                 let text = "clients have written over HTTP, although the database is ordered";
-                self.state.inspector.incidents().note(FindingKind::HttpWriteToOrdered, text, Some(key), 1);
+                self.state.inspector.incidents().record(FindingKind::HttpWriteToOrdered, text, Some(key), 1);
             }
         }
-        spans::note_dot(dot);
+        spans::record_dot(dot);
         drop(held);
 
         // The write is on this node's disk. With `acks=1`, there is nothing else to wait for.

@@ -24,7 +24,7 @@ impl Allowance {
     }
 
     /// Counts a commit that has left the caches so many bytes above their hard limit.
-    pub(super) fn note(&self, turnover: Turnover, above_hard_limit: u64) {
+    pub(super) fn record(&self, turnover: Turnover, above_hard_limit: u64) {
         if above_hard_limit == 0 {
             self.bytes.store(0, Relaxed);
         } else {
@@ -52,36 +52,36 @@ mod tests {
     fn each_of_three_members_adds_a_sixth_of_what_is_freed() {
         let allowance = Allowance::new(3);
         assert!(!allowance.is_left());
-        allowance.note(freed(600), FAR_ABOVE);
-        allowance.note(added(99), FAR_ABOVE);
+        allowance.record(freed(600), FAR_ABOVE);
+        allowance.record(added(99), FAR_ABOVE);
         assert!(allowance.is_left());
-        allowance.note(added(1), FAR_ABOVE);
+        allowance.record(added(1), FAR_ABOVE);
         assert!(!allowance.is_left());
     }
 
     #[test]
     fn a_write_that_crosses_the_hard_limit_owes_only_the_bytes_above_it() {
         let allowance = Allowance::new(1);
-        allowance.note(added(1_000), 10);
-        allowance.note(freed(20), FAR_ABOVE);
+        allowance.record(added(1_000), 10);
+        allowance.record(freed(20), FAR_ABOVE);
         assert!(!allowance.is_left());
-        allowance.note(freed(2), FAR_ABOVE);
+        allowance.record(freed(2), FAR_ABOVE);
         assert!(allowance.is_left());
     }
 
     #[test]
     fn a_debt_stays_until_it_is_paid_or_the_excess_ends() {
         let allowance = Allowance::new(1);
-        allowance.note(added(1_000), FAR_ABOVE);
-        allowance.note(freed(2_000), FAR_ABOVE);
+        allowance.record(added(1_000), FAR_ABOVE);
+        allowance.record(freed(2_000), FAR_ABOVE);
         assert!(!allowance.is_left());
-        allowance.note(freed(2), FAR_ABOVE);
+        allowance.record(freed(2), FAR_ABOVE);
         assert!(allowance.is_left());
 
-        allowance.note(added(1_000), FAR_ABOVE);
-        allowance.note(freed(2), 0);
+        allowance.record(added(1_000), FAR_ABOVE);
+        allowance.record(freed(2), 0);
         assert!(!allowance.is_left());
-        allowance.note(freed(2), FAR_ABOVE);
+        allowance.record(freed(2), FAR_ABOVE);
         assert!(allowance.is_left());
     }
 }

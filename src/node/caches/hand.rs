@@ -81,7 +81,7 @@ impl Hand {
             let last_use = keys.last_use(&key, &siblings);
             let has_expired = siblings.last_expiry().is_some_and(|expiry| expiry.at <= keys.now);
             if !has_expired && (keys.spares_live_keys || last_use > self.threshold) {
-                self.note_spared(last_use);
+                self.record_spared(last_use);
                 continue;
             }
             bytes += estimated_bytes(&key, &siblings, keys.snapshot.records())?.cast_unsigned();
@@ -95,7 +95,7 @@ impl Hand {
     }
 
     /// This is reservoir sampling: each spared key has the same chance to be in the sample.
-    fn note_spared(&mut self, last_use: u64) {
+    fn record_spared(&mut self, last_use: u64) {
         self.spared += 1;
         if self.sample.len() < SAMPLE_SIZE {
             self.sample.push(last_use);

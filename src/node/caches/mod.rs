@@ -143,13 +143,13 @@ impl Caches {
     }
 
     /// Notes that a client has used a key.
-    pub fn note_use(&self, key: &str) {
+    pub fn record_use(&self, key: &str) {
         if self.configured.has_key(key) {
-            self.reads.note(key, self.next_position.load(Relaxed));
+            self.reads.record(key, self.next_position.load(Relaxed));
         }
     }
 
-    pub fn note_lookups(&self, database: usize, hits: u64, misses: u64) {
+    pub fn record_lookups(&self, database: usize, hits: u64, misses: u64) {
         if self.configured.has(database) {
             self.hits.fetch_add(hits, Relaxed);
             self.misses.fetch_add(misses, Relaxed);
@@ -246,11 +246,11 @@ impl Caches {
             return commit();
         }
         let turnover = self.size.follow_commit(self.own, batch.appends(), storage, commit)?;
-        self.allowance.note(turnover, self.above_hard_limit());
+        self.allowance.record(turnover, self.above_hard_limit());
         for append in batch.appends() {
             // A touch leaves the position of its siblings as it is.
             for entry in append.op.entries.iter().filter(|entry| entry.is_touch()) {
-                self.note_use(&entry.key);
+                self.record_use(&entry.key);
             }
             self.next_position.store(append.position + 1, Relaxed);
         }
@@ -264,7 +264,7 @@ impl Caches {
         Ok(())
     }
 
-    pub(crate) fn note_installed_state(&self) {
+    pub(crate) fn record_installed_state(&self) {
         self.size.doubt();
     }
 }

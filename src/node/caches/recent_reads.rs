@@ -32,7 +32,7 @@ impl RecentReads {
         (&self.buckets[(hash & POSITION_MASK) as usize % self.buckets.len()], hash & !POSITION_MASK)
     }
 
-    pub(crate) fn note(&self, key: &str, position: u64) {
+    pub(crate) fn record(&self, key: &str, position: u64) {
         let (bucket, name) = self.bucket(key);
         let own_then_oldest = |slot: &&AtomicU64| {
             let read = slot.load(Relaxed);

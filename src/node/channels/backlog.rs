@@ -32,7 +32,7 @@ pub(crate) struct Backlog {
 }
 
 impl Backlog {
-    pub(crate) fn note_staged(&mut self, Append { op, states, .. }: &Append) {
+    pub(crate) fn record_staged(&mut self, Append { op, states, .. }: &Append) {
         let records = states.iter().map(|update| 1 + update.elements.len()).sum();
         self.has_staged_large_op |= op.weight() > ORDINARY_BYTES;
         self.staged_records += if self.has_staged_large_op { FULL_RECORDS } else { records };
@@ -49,7 +49,7 @@ impl Backlog {
     }
 
     /// Call this when the staged ops are dropped.
-    pub(crate) fn note_failure(&mut self) {
+    pub(crate) fn record_failure(&mut self) {
         (self.staged_records, self.has_staged_large_op) = (0, false);
     }
 

@@ -50,7 +50,7 @@ struct AwaitedWrites {
 }
 
 impl GroupCommit {
-    pub(crate) fn note_commit_time(&mut self, time: Duration) {
+    pub(crate) fn record_commit_time(&mut self, time: Duration) {
         self.commit_times.rotate_right(1);
         self.commit_times[0] = time;
     }
@@ -125,7 +125,7 @@ mod tests {
     /// Returns the state after 16 commits whose durations alternate between the two values of `micros`.
     fn after_commits(micros: [u64; 2]) -> GroupCommit {
         let mut group_commit = GroupCommit::default();
-        micros.repeat(8).into_iter().for_each(|time| group_commit.note_commit_time(Duration::from_micros(time)));
+        micros.repeat(8).into_iter().for_each(|time| group_commit.record_commit_time(Duration::from_micros(time)));
         group_commit
     }
 

@@ -95,7 +95,7 @@ impl Inbox {
     }
 
     /// Counts a further client's write in a transaction that is queued.
-    pub(crate) fn note_join(&self) {
+    pub(crate) fn record_join(&self) {
         // Ignores a closed inbox, because a stopping node gathers no writes.
         let _ = self.change(|state| {
             state.queued_joins += 1;
@@ -109,7 +109,7 @@ impl Inbox {
         self.change(|state| {
             let writes = writes + std::mem::take(&mut state.taken_joins);
             if let WorkOutcome::Commit(Ok(end)) = &outcome {
-                state.group_commit.note_commit_time(end.duration);
+                state.group_commit.record_commit_time(end.duration);
                 if state.commands.iter().all(|(command, _)| command.joins_group_commit()) {
                     state.group_commit.begin(Instant::now(), writes + state.writes());
                 }

@@ -29,7 +29,7 @@ impl RecentDeletes {
         Self(Mutex::new(Deletes { forgotten: stored, ..Deletes::default() }))
     }
 
-    pub(crate) fn note(&self, append: &Append) {
+    pub(crate) fn record(&self, append: &Append) {
         let mut deleted = append.states.iter().filter(|update| update.after.values == 0).peekable();
         if deleted.peek().is_none() {
             return;

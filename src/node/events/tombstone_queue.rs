@@ -33,7 +33,7 @@ fn bytes_of(Address { key, element }: &Address) -> usize {
 
 impl TombstoneQueue {
     /// Queues the tombstones of an op that this node has written.
-    pub(crate) fn note(&self, Visible { op, from, .. }: &Visible) {
+    pub(crate) fn record(&self, Visible { op, from, .. }: &Visible) {
         if from.is_some() {
             return;
         }
@@ -79,7 +79,7 @@ impl TombstoneQueue {
         self.0.lock().missed.take_if(|op| stable.has(*op))
     }
 
-    pub(crate) fn note_missed(&self, op: Dot) {
+    pub(crate) fn record_missed(&self, op: Dot) {
         self.0.lock().missed.get_or_insert(op);
     }
 }

@@ -152,7 +152,7 @@ impl UnchangedKeys {
         let mut unchanged = Self { node: node.clone(), keys, position: view.position };
         let mut supply = OpSupply::Partial;
         while supply == OpSupply::Partial {
-            supply = read_lacking(node.disk(), &view, &view.vector, &mut checked, |stored| unchanged.note(stored))?;
+            supply = read_lacking(node.disk(), &view, &view.vector, &mut checked, |stored| unchanged.record(stored))?;
         }
         if !supply.continues() {
             unchanged.keys.clear();
@@ -168,13 +168,13 @@ impl UnchangedKeys {
                 return Ok(BTreeSet::new());
             }
             self.position += ops.len() as u64;
-            ops.iter().for_each(|stored| self.note(stored));
+            ops.iter().for_each(|stored| self.record(stored));
         }
         reader.staged_keys(Bound::Unbounded).for_each(|key| _ = self.keys.remove(key));
         Ok(self.keys)
     }
 
-    fn note(&mut self, stored: &StoredOp) {
+    fn record(&mut self, stored: &StoredOp) {
         match op::outline(&stored.bytes) {
             Ok(outline) => outline.keys().for_each(|key| _ = self.keys.remove(key)),
             Err(_) => self.keys.clear(),

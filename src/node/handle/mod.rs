@@ -210,7 +210,7 @@ impl NodeHandle {
     /// Takes a peer's push. Returns once all of its ops that could be delivered are durable and visible.
     pub async fn push(&self, push: Push) -> Result<PushAnswer, PushError> {
         if self.members().removed.contains(&push.sender.node) && push.cluster == self.members().cluster {
-            self.contacts().note_removed_sender(push.sender.node);
+            self.contacts().record_removed_sender(push.sender.node);
         }
         let permit = self.shared.admission.admit(Demand::of_push(&push.ops)).await?;
         let (reply, outcome) = ReplySender::here();
@@ -221,7 +221,7 @@ impl NodeHandle {
 
     /// Passes on a peer's answer to a [`SendOrder`](causeway_protocol::replica::SendOrder).
     pub fn answered(&self, link: LinkId, carried: Vec<Dot>, answer: PushAnswer) {
-        self.contacts().note_answer(link, answer.receiver.boot);
+        self.contacts().record_answer(link, answer.receiver.boot);
         self.shared.inbox.feed(Input::Answered { link, carried, answer });
     }
 
@@ -231,7 +231,7 @@ impl NodeHandle {
     }
 
     /// Reports how long the answer to a digest took.
-    pub fn note_round_trip(&self, link: LinkId, took: Duration) {
+    pub fn record_round_trip(&self, link: LinkId, took: Duration) {
         self.shared.inbox.feed(Input::RoundTrip { link, took_ms: took.as_millis() as u64 });
     }
 
@@ -246,7 +246,7 @@ impl NodeHandle {
     }
 
     /// Reports that a push or a chunk has been under way for a while, so that its sender does not count as stalled.
-    pub fn note_slow_push(&self) {
+    pub fn record_slow_push(&self) {
         self.shared.inbox.feed(Input::SlowPush);
     }
 
@@ -275,7 +275,7 @@ impl NodeHandle {
             return Ok(false);
         }
         let storage = self.shared.storage.clone();
-        let stored = spawn_blocking(move || storage.disk().note_loaded()).await;
+        let stored = spawn_blocking(move || storage.disk().record_loaded()).await;
         stored.map_err(|error| StorageError::Engine(error.to_string()))??;
         self.shared.inbox.feed(Input::EndLoading);
         if !self.views().until(PUBLISH_TIMEOUT, |view| !view.is_loading).await {

@@ -160,8 +160,8 @@ impl NodeHandle {
     }
 
     /// Call this when a further client's write has joined a transaction that has not begun. It [counts](crate::channels::group_commit) like any other.
-    pub fn note_joined_write(&self) {
-        self.shared.inbox.note_join();
+    pub fn record_joined_write(&self) {
+        self.shared.inbox.record_join();
     }
 
     /// Like [`transact`](Self::transact), but adds one op to the tentative entry.

@@ -213,7 +213,7 @@ impl DiskReserve {
         self.refuses_peers.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn note_installed_state(&self) {
+    pub(crate) fn record_installed_state(&self) {
         self.refuses_peers.store(false, Ordering::Relaxed);
         self.asks_for_state.store(false, Ordering::Relaxed);
     }
@@ -398,7 +398,7 @@ mod tests {
         refuse_and_take();
         assert_eq!(reserve.shortage(false), DiskShortage::Low, "the transfer was dropped");
         refuse_and_take();
-        reserve.note_installed_state();
+        reserve.record_installed_state();
         assert_eq!(reserve.shortage(true), DiskShortage::Low);
     }
 

@@ -28,7 +28,7 @@ struct AcceptedGroup {
 
 impl AcceptTimes {
     /// Records when the next writes were accepted.
-    pub(crate) fn note(&mut self, ops: OpRange, at: Instant) {
+    pub(crate) fn record(&mut self, ops: OpRange, at: Instant) {
         if self.origin != Some(ops.origin) {
             *self = Self { origin: Some(ops.origin), ..Self::default() };
         }
@@ -94,9 +94,9 @@ mod tests {
             Self { accepted: AcceptTimes::default(), start: Instant::now() }
         }
 
-        fn note(&mut self, Dot { origin, counter }: Dot, at: u64) {
+        fn record(&mut self, Dot { origin, counter }: Dot, at: u64) {
             let ops = OpRange { origin, first: counter, last: counter };
-            self.accepted.note(ops, self.start + Duration::from_millis(at));
+            self.accepted.record(ops, self.start + Duration::from_millis(at));
         }
 
         fn of(&self, first: u64, last: u64) -> Vec<(u64, u64)> {
@@ -110,14 +110,14 @@ mod tests {
         let mut writes = TimedWrites::new();
         assert_eq!(writes.of(1, 9), []);
         for (counter, at) in [(1, 10), (2, 10), (3, 12), (4, 20), (5, 20)] {
-            writes.note(ORIGIN.dot(counter), at);
+            writes.record(ORIGIN.dot(counter), at);
         }
         assert_eq!(writes.of(1, 5), [(10, 2), (12, 1), (20, 2)]);
         assert_eq!(writes.of(2, 4), [(10, 1), (12, 1), (20, 1)]);
         assert_eq!(writes.of(5, 9), [(20, 1)], "not those that are still to come");
         let other = Origin { incarnation: Incarnation(8), ..ORIGIN };
         assert_eq!(writes.accepted.of(OpRange { origin: other, first: 1, last: 5 }).count(), 0);
-        writes.note(other.dot(1), 30);
+        writes.record(other.dot(1), 30);
         assert_eq!(writes.of(1, 5), []);
     }
 
@@ -125,7 +125,7 @@ mod tests {
     fn accept_times_count_all_ops_in_bounded_memory() {
         let mut writes = TimedWrites::new();
         let ops = 10 * MAX_GROUPS as u64;
-        (1..=ops).for_each(|counter| writes.note(ORIGIN.dot(counter), counter));
+        (1..=ops).for_each(|counter| writes.record(ORIGIN.dot(counter), counter));
         assert!(writes.accepted.groups.len() <= MAX_GROUPS);
         let found = writes.of(1, ops);
         assert_eq!(found.iter().map(|(_, count)| count).sum::<u64>(), ops);
@@ -140,8 +140,8 @@ mod tests {
         let start = Instant::now();
         let ms = Duration::from_millis;
         let mut times = AcceptTimes::default();
-        times.note(ops(own, 1, 90), start);
-        times.note(ops(own, 91, 100), start + ms(5));
+        times.record(ops(own, 1, 90), start);
+        times.record(ops(own, 91, 100), start + ms(5));
         let acknowledged = [ops(own, 1, 100), ops(own, 500, 600), ops(Origin { node: NodeId(9), ..own }, 1, 9)];
         assert_eq!(times.latencies(&acknowledged, start + ms(10)), [(90, ms(10)), (10, ms(5))]);
     }

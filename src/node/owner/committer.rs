@@ -110,8 +110,8 @@ impl Committer {
             IdentityChange::PeerSessions(peers) => disk.store_peer_sessions(peers),
             IdentityChange::AgreedRemovals(removals) => disk.store_agreed_removals(removals),
             IdentityChange::ClusterId(id) => disk.store_cluster_id(id),
-            IdentityChange::Loaded => disk.note_loaded(),
-            IdentityChange::Joined => disk.note_joined(),
+            IdentityChange::Loaded => disk.record_loaded(),
+            IdentityChange::Joined => disk.record_joined(),
         })
     }
 

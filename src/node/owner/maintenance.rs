@@ -42,7 +42,7 @@ impl Owner {
     }
 
     /// Passes a cluster id that this node has made to the replica, once it is stored.
-    pub(super) fn note_stored_identity(&mut self) {
+    pub(super) fn record_stored_identity(&mut self) {
         let lacks_id = self.view.borrow().cluster_id.is_none();
         if let Some(id) = self.storage.disk().cluster_id().filter(|_| lacks_id) {
             self.feed(Input::ClusterId(id));
@@ -50,7 +50,7 @@ impl Owner {
     }
 
     /// Reacts to newly found damage, and to its repair.
-    pub(super) fn note_damage(&mut self) {
+    pub(super) fn record_damage(&mut self) {
         let damage = self.storage.damage();
         let before = std::mem::replace(&mut self.state.damage, damage);
         let Damage { keys, log, .. } = damage;
@@ -72,7 +72,7 @@ impl Owner {
     }
 
     /// Tells the replica, the store and the trim policy whether the disk is short of space, so that they can free some.
-    pub(super) fn note_shortage(&mut self) {
+    pub(super) fn record_shortage(&mut self) {
         let shortage = self.disk_reserve.shortage(self.transfer_receiver.is_receiving());
         let is_low = shortage != DiskShortage::Nothing
             || self.disk_reserve.lacks_capacity_for_a_write()
@@ -92,8 +92,8 @@ impl Owner {
         if !self.trimming.is_due() {
             return None;
         }
-        self.note_damage();
-        self.note_shortage();
+        self.record_damage();
+        self.record_shortage();
         // An idle node without peers gets no inputs, but the times in its view must advance.
         self.publish();
         let view = self.view.borrow().clone();

@@ -221,7 +221,9 @@ impl Owner {
                     WorkOutcome::Trim(outcome) => self.trimmed(outcome),
                     WorkOutcome::Install(outcome) => self.installed(outcome),
                     WorkOutcome::DirectoryCheck(Err(error)) => self.stop_writing(&error),
-                    WorkOutcome::DirectoryCheck(Ok(())) | WorkOutcome::Identity(Ok(())) => self.note_stored_identity(),
+                    WorkOutcome::DirectoryCheck(Ok(())) | WorkOutcome::Identity(Ok(())) => {
+                        self.record_stored_identity()
+                    }
                     WorkOutcome::Identity(Err(error)) => {
                         tracing::warn!(%error, "can't store what the peers have told; the node goes on trying");
                     }
@@ -265,7 +267,7 @@ impl Owner {
         tracing::error!(%error, "commits fail: this node is READ-ONLY until it is restarted");
         self.state.staged = CommitBatch::default();
         self.state.staged_own = None;
-        self.state.backlog.note_failure();
+        self.state.backlog.record_failure();
         self.feed(Input::PersistFailed);
         self.lose_messages();
     }
@@ -279,10 +281,10 @@ impl Owner {
     fn take_over(&mut self, installed: Box<InstalledState>) {
         self.advance(installed.checkpoint.position);
         // This must come first, because the answers below tell peers whether this node still wants a state.
-        self.note_damage();
-        self.disk_reserve.note_installed_state();
-        self.caches.note_installed_state();
-        self.note_shortage();
+        self.record_damage();
+        self.disk_reserve.record_installed_state();
+        self.caches.record_installed_state();
+        self.record_shortage();
         self.lose_messages();
         self.warnings.state_transfer(&self.view.borrow());
         self.recent_deletes.forget_through(&installed.checkpoint.vector);
@@ -304,7 +306,7 @@ impl Owner {
             return None;
         }
         if let Some((ops, since)) = self.state.staged_own.take() {
-            self.state.accept_times.note(ops, since);
+            self.state.accept_times.record(ops, since);
         }
         let mut batch = std::mem::take(&mut self.state.staged);
         batch.skips_sync = !self.replica.needs_sync();
@@ -358,8 +360,8 @@ impl Owner {
         debug_assert!(view.position <= self.stored_position, "a view is never ahead of the disk");
         let before = self.view.send_replace(view.clone());
         debug_assert!(before.position <= view.position, "a view never goes back");
-        self.peer_versions.note(&before, &view);
-        self.catch_up.note_links(self.now().mono, &view.links);
+        self.peer_versions.record(&before, &view);
+        self.catch_up.record_links(self.now().mono, &view.links);
         self.storage
             .disk()
             .set_partitioned(!view.links.is_empty() && view.links.iter().all(|link| link.unreachable_since.is_some()));
@@ -371,11 +373,11 @@ impl Owner {
     fn carry_out(&mut self, effect: Effect) {
         match effect {
             Effect::Append(append) => {
-                self.note_own(append.op.dot);
+                self.record_own(append.op.dot);
                 // A transaction sees staged ops, so a waiter need not wait for their commit.
                 self.waiters.changed(&append.op.entries);
-                self.recent_deletes.note(&append);
-                self.state.backlog.note_staged(&append);
+                self.recent_deletes.record(&append);
+                self.state.backlog.record_staged(&append);
                 self.state.staged.push(append);
             }
             Effect::Sync => self.sync_requests.notify_one(),
@@ -409,7 +411,7 @@ impl Owner {
         }
         self.events.deliver(visible.op.dot);
         self.waiters.visible(&visible.op.entries);
-        self.tombstones.note(visible);
+        self.tombstones.record(visible);
         if let (Some(sink), messages @ [_, ..]) = (self.messages.sink(), visible.messages()) {
             sink.deliver(messages);
         }
@@ -427,7 +429,7 @@ impl Owner {
     }
 
     /// Records that an op of this node was staged.
-    fn note_own(&mut self, Dot { origin, counter }: Dot) {
+    fn record_own(&mut self, Dot { origin, counter }: Dot) {
         if origin.node != self.own {
             return;
         }

@@ -88,7 +88,7 @@ impl CatchUpTracker {
 
     /// Updates the status from the links of a view. The view must be published already, so that a node never reports that it has
     /// caught up before readers can see the ops.
-    pub(crate) fn note_links(&mut self, now: MonoMs, links: &[LinkView]) {
+    pub(crate) fn record_links(&mut self, now: MonoMs, links: &[LinkView]) {
         if self.has_reached_all() {
             return;
         }

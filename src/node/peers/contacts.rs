@@ -83,7 +83,7 @@ impl Contacts {
         }
     }
 
-    pub(crate) fn note_removed_sender(&self, node: NodeId) {
+    pub(crate) fn record_removed_sender(&self, node: NodeId) {
         self.removed_senders.lock().insert(node, Instant::now());
     }
 
@@ -93,7 +93,7 @@ impl Contacts {
         senders.iter().filter(|(_, heard)| now - **heard < REMOVED_SENDER_LIFETIME).map(|(node, _)| *node).collect()
     }
 
-    pub(crate) fn note_answer(&self, link: LinkId, boot: u64) {
+    pub(crate) fn record_answer(&self, link: LinkId, boot: u64) {
         let mut contact = self.peers[link.0].lock();
         if contact.boot.replace(BootId(boot)).is_some_and(|before| before.0 != boot) {
             contact.restarts[0] = Some(Instant::now());
@@ -108,7 +108,7 @@ impl Contacts {
     }
 
     /// Records that a peer has no version of the protocol in common with this node. Returns `true` unless that was recorded already.
-    pub fn note_incompatible(&self, link: LinkId) -> bool {
+    pub fn record_incompatible(&self, link: LinkId) -> bool {
         !std::mem::replace(&mut self.peers[link.0].lock().is_incompatible, true)
     }
 
@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn removed_sender_counts_for_ten_seconds() {
         let contacts = Contacts::new(0, 0);
-        contacts.note_removed_sender(NodeId(2));
+        contacts.record_removed_sender(NodeId(2));
         let heard = contacts.removed_senders.lock()[&NodeId(2)];
         assert_eq!(contacts.removed_senders(heard + Duration::from_millis(9_999)), [NodeId(2)]);
         assert_eq!(contacts.removed_senders(heard + Duration::from_secs(10)), []);

@@ -140,7 +140,7 @@ impl PeerVersions {
         if common < own.newest { common.max(held() as u32) } else { common }
     }
 
-    pub(crate) fn note(&mut self, before: &View, view: &View) {
+    pub(crate) fn record(&mut self, before: &View, view: &View) {
         self.have_caches_changed |=
             before.links.iter().zip(&view.links).any(|(before, link)| before.caches != link.caches);
         self.have_sessions_changed |=

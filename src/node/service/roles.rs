@@ -107,7 +107,7 @@ impl Roles {
 
     /// Returns the directory for a client that asks for these names.
     pub fn directory(&self, demand: SentinelDemand) -> Directory {
-        self.choose(|choice| choice.note_demand(demand));
+        self.choose(|choice| choice.record_demand(demand));
         self.directory.borrow().clone()
     }
 

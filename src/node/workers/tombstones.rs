@@ -37,14 +37,14 @@ impl Worker for TombstoneWorker {
         };
         while let Some((op, addresses)) = queue.take(stable) {
             if remove_spent(node, addresses).await.is_err() {
-                queue.note_missed(op);
+                queue.record_missed(op);
                 break;
             }
         }
         if let Some(op) = queue.take_missed(stable)
             && remove_all_spent(node, stable).await.is_err()
         {
-            queue.note_missed(op);
+            queue.record_missed(op);
         }
         WorkerState::Idle(CHECK_INTERVAL)
     }

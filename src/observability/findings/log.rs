@@ -13,7 +13,7 @@ impl FindingLog {
         !self.of_last_check.is_empty()
     }
 
-    pub(super) fn note(&mut self, findings: Vec<Finding>, may_warn: bool) {
+    pub(super) fn record(&mut self, findings: Vec<Finding>, may_warn: bool) {
         for ended in self.logged.extract_if(.., |logged| logged.is_over(&findings)) {
             tracing::info!(finding = ended.kind.name(), "resolved: {}", ended.message);
         }

@@ -54,7 +54,7 @@ impl Worker for FindingWorker {
         }
         // An error needs no log line here, because the store logs its own errors.
         if let Ok(Ok(findings)) = spawn_blocking(move || inspector.findings()).await {
-            self.log.note(findings, self.started.elapsed() >= START_TIMEOUT);
+            self.log.record(findings, self.started.elapsed() >= START_TIMEOUT);
         }
         WorkerState::Idle(INTERVAL)
     }

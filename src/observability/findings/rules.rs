@@ -38,7 +38,7 @@ pub(super) struct SymptomRules {
 
 impl SymptomRules {
     pub(super) fn apply(&mut self, inspector: &Inspector, sources: &SymptomSources) {
-        self.note_incidents(inspector, sources);
+        self.record_incidents(inspector, sources);
         let node = inspector.node();
         let own = node.members().own.0;
         let mut symptoms = self.lagging_voters(node);
@@ -65,22 +65,22 @@ impl SymptomRules {
         inspector.set_checked_symptoms(symptoms);
     }
 
-    fn note_incidents(&mut self, inspector: &Inspector, sources: &SymptomSources) {
-        let mut note = |kind, text: &str, count| {
+    fn record_incidents(&mut self, inspector: &Inspector, sources: &SymptomSources) {
+        let mut record = |kind, text: &str, count| {
             let events = self.increase(text, count);
             if events > 0 {
-                inspector.incidents().note(kind, text, None, events);
+                inspector.incidents().record(kind, text, None, events);
             }
         };
         for (reason, count) in counts_by_label(&sources.peer_refusals) {
             // Each peer signs with an outdated challenge once after this node's restart. That refusal is no fault.
             if reason != RejectReason::OtherChallenge.reason() {
                 let text = format!("requests to the port for peers had no valid signature ({reason})");
-                note(FindingKind::PeersRefused, &text, count);
+                record(FindingKind::PeersRefused, &text, count);
             }
         }
-        note(FindingKind::LogLinesLost, "log lines were dropped", sources.lost_log_lines.get());
-        note(FindingKind::DamageFound, "reads have found damaged records", inspector.node().damage().found);
+        record(FindingKind::LogLinesLost, "log lines were dropped", sources.lost_log_lines.get());
+        record(FindingKind::DamageFound, "reads have found damaged records", inspector.node().damage().found);
     }
 
     /// Returns by how much the count of a symptom's events has grown since the last check.

@@ -52,7 +52,7 @@ impl Worker for LimitWorker {
             let refused = (limit.refused)();
             if refused > overload.refused {
                 let text = format!("requests were refused, because too many {}", limit.what);
-                self.inspector.incidents().note(FindingKind::Overloaded, &text, None, refused - overload.refused);
+                self.inspector.incidents().record(FindingKind::Overloaded, &text, None, refused - overload.refused);
             }
             match overload.check(refused, Instant::now()) {
                 Some(LimitChange::Began) => tracing::warn!("overloaded: too many {}; some are refused", limit.what),

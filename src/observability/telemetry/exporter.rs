@@ -61,7 +61,7 @@ impl ExportHealth {
         self.failing.load(Ordering::Relaxed)
     }
 
-    fn note(&self, spans: u64, outcome: &OTelSdkResult) {
+    fn record(&self, spans: u64, outcome: &OTelSdkResult) {
         match outcome {
             Ok(()) => {
                 if self.failing.swap(false, Ordering::Relaxed) {
@@ -95,7 +95,7 @@ impl<E: SpanExporter> SpanExporter for WatchedExporter<E> {
         }
         let spans = batch.len() as u64;
         let outcome = self.inner.export(batch).await;
-        self.health.note(spans, &outcome);
+        self.health.record(spans, &outcome);
         outcome
     }
 

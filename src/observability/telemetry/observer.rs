@@ -74,7 +74,7 @@ impl TelemetryObserver {
     }
 
     /// Warns of a peer that has not answered within [`START_TIMEOUT`].
-    fn note_first_answer(&self, attempt: &PushAttempt) {
+    fn record_first_answer(&self, attempt: &PushAttempt) {
         let is_decided = attempt.error.is_none() || self.started.elapsed() >= START_TIMEOUT;
         if is_decided
             && self.known.lock().insert(attempt.link)
@@ -85,7 +85,7 @@ impl TelemetryObserver {
         }
     }
 
-    fn note_failure(&self, attempt: &PushAttempt) {
+    fn record_failure(&self, attempt: &PushAttempt) {
         let Some((error_type, message)) = &attempt.error else { return };
         tracing::debug!(address = &*attempt.address, error.type = error_type, error = message, "an attempt to reach a peer failed");
         let failure = AttemptFailure { address: attempt.address.to_string(), error_type, message: message.clone() };
@@ -93,7 +93,7 @@ impl TelemetryObserver {
     }
 
     /// Logs once that a peer refuses this node as removed, until the peer accepts a push again.
-    fn note_removed(&self, attempt: &PushAttempt) {
+    fn record_removed(&self, attempt: &PushAttempt) {
         let mut removed = self.removed.lock();
         match &attempt.error {
             None => drop(removed.remove(&attempt.link)),
@@ -111,7 +111,7 @@ impl Observer for TelemetryObserver {
     fn visible(&self, visible: &Visible) {
         let Some(span_queue) = &self.spans else { return };
         match (visible.from, SampledOp::of(&visible.op)) {
-            (None, _) => span_queue.recorded.note(&visible.op),
+            (None, _) => span_queue.recorded.record(&visible.op),
             (Some(from), Some(op)) => {
                 let Visible { received, is_late, .. } = *visible;
                 span_queue.send(SpanEvent::Applied { op, from, received, is_late, at: SystemTime::now() });
@@ -179,9 +179,9 @@ impl Observer for TelemetryObserver {
 
     fn tried(&self, attempt: &PushAttempt) {
         let _entered = attempt.span.enter();
-        self.note_failure(attempt);
-        self.note_first_answer(attempt);
-        self.note_removed(attempt);
+        self.record_failure(attempt);
+        self.record_first_answer(attempt);
+        self.record_removed(attempt);
         if let Some(span_queue) = &self.spans {
             span_queue.send(SpanEvent::Tried(Box::new(attempt.clone())));
         }

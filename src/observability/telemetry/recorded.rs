@@ -74,8 +74,8 @@ impl RecordedOps {
     }
 
     /// Remembers whether a write is recorded.
-    pub(super) fn note(&self, op: &Op) {
-        self.recent.lock().note(op);
+    pub(super) fn record(&self, op: &Op) {
+        self.recent.lock().record(op);
     }
 
     /// Returns recorded ops from the start of these ranges, at most [`MAX_LINKED`].
@@ -131,7 +131,7 @@ struct RecentOps {
 }
 
 impl RecentOps {
-    fn note(&mut self, op: &Op) {
+    fn record(&mut self, op: &Op) {
         let Dot { origin, counter } = op.dot;
         match &mut self.window {
             Some(window) if window.origin == origin && window.last + 1 == counter => window.last = counter,

@@ -85,7 +85,7 @@ impl SpanWorkerState {
             match event {
                 SpanEvent::Applied { op, from, received, is_late, at } => {
                     self.spans.apply(&op, from, received, is_late, at);
-                    self.backpressure.note();
+                    self.backpressure.record();
                 }
                 SpanEvent::Acknowledged { peer, ops, by_state, at } => self.acknowledged(peer, &ops, by_state, at),
                 SpanEvent::Tried(tried) => self.tried(&tried),
@@ -100,7 +100,7 @@ impl SpanWorkerState {
         for op in ops.iter().flat_map(|range| self.recorded.in_range(*range)) {
             let between = attempts.map(|attempts| attempts.between(time(op.accepted), at)).unwrap_or_default();
             self.spans.replicate(&op, peer, &between, by_state, at);
-            self.backpressure.note();
+            self.backpressure.record();
         }
     }
 
@@ -125,7 +125,7 @@ impl SpanWorkerState {
             true => tried.span.record("causeway.ops", ops as i64),
             false => tried.span.record(LEFT_OUT, true),
         };
-        self.backpressure.note();
+        self.backpressure.record();
     }
 }
 
@@ -139,7 +139,7 @@ struct ExportBackpressure {
 }
 
 impl ExportBackpressure {
-    fn note(&mut self) {
+    fn record(&mut self) {
         self.since += 1;
         // Without a collector, the spans are lost anyway.
         if self.since >= self.burst && !self.health.is_failing() {

@@ -48,7 +48,7 @@ impl DeferredWork {
         !self.tasks.is_empty()
     }
 
-    pub(super) fn note_oversized(&mut self, op: Dot) {
+    pub(super) fn record_oversized(&mut self, op: Dot) {
         self.oversized.insert(op);
     }
 
@@ -66,9 +66,9 @@ impl DeferredWork {
         self.tasks.iter_mut().flat_map(|(_, scans)| scans)
     }
 
-    pub(super) fn note(&mut self, update: &KeyUpdate) {
+    pub(super) fn record(&mut self, update: &KeyUpdate) {
         for scan in self.scans().filter(|scan| scan.key == update.key) {
-            scan.note(update);
+            scan.record(update);
         }
     }
 

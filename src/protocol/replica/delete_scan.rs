@@ -244,7 +244,7 @@ impl DeleteScan {
     }
 
     /// Corrects the findings after another op has changed the key.
-    pub(super) fn note(&mut self, update: &KeyUpdate) {
+    pub(super) fn record(&mut self, update: &KeyUpdate) {
         if self.progress == ScanProgress::Skipped || !update.bulk_deletes.is_empty() {
             return self.restart();
         }

@@ -29,7 +29,7 @@ pub(super) struct DuplicateDeliveries {
 
 impl DuplicateDeliveries {
     /// Notes an entry; `before` has the records of its elements. Returns an effect if the entry has a double pop.
-    pub(super) fn note(&mut self, entry: &Entry, before: &[Siblings], is_own: bool) -> Option<Effect> {
+    pub(super) fn record(&mut self, entry: &Entry, before: &[Siblings], is_own: bool) -> Option<Effect> {
         let mut pops = entry.elements.iter().zip(before).filter(|(element, _)| element.is_pop()).peekable();
         if pops.peek().is_none() && !entry.advances_group() {
             return None;

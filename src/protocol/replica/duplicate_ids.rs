@@ -127,7 +127,7 @@ impl DuplicateIds {
 
     /// Records the process that pushed. If its node id is a duplicate, returns how many milliseconds ago the other process
     /// was last proven to be alive.
-    pub(super) fn note_push(
+    pub(super) fn record_push(
         &mut self,
         now: Now,
         sender: &PeerState,
@@ -157,14 +157,14 @@ impl DuplicateIds {
     }
 
     /// An unexpected node answered a push of this node. If it has this node's id, it is another process.
-    pub(super) fn note_unexpected_answer(&mut self, now: Now, answering: &PeerState, effects: &mut Vec<Effect>) {
+    pub(super) fn record_unexpected_answer(&mut self, now: Now, answering: &PeerState, effects: &mut Vec<Effect>) {
         if self.is_duplicate(answering) {
             self.claim(now, self.node, now.mono, effects);
         }
     }
 
     /// A peer reported how long ago another process with this node's id was last proven to be alive.
-    pub(super) fn note_report(&mut self, now: Now, age_ms: u64, effects: &mut Vec<Effect>) {
+    pub(super) fn record_report(&mut self, now: Now, age_ms: u64, effects: &mut Vec<Effect>) {
         let proven = MonoMs(now.mono.0.saturating_sub(age_ms));
         // The age lacks the answer's travel time, so a slow answer makes a proof look newer. An old proof may only extend
         // a claim: it would otherwise restart the one that has just ended.

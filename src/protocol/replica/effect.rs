@@ -404,7 +404,7 @@ pub struct Checkpoint {
     pub position: u64,
     pub hlc: Hlc,
     pub totals: Totals,
-    /// The values in caches that may be stale. A store that replays ops must [note](Suspects::note_op) each op here.
+    /// The values in caches that may be stale. A store that replays ops must [note](Suspects::record_op) each op here.
     pub suspects: Suspects,
 }
 

@@ -169,7 +169,7 @@ impl PeerHorizon {
     }
 
     /// Notes the answer to a push that was sent at `sent`. After a pause, the peer gets time to begin with its own pushes.
-    pub(super) fn note_answer(&mut self, sent: MonoMs, now: MonoMs, interval_ms: u64) {
+    pub(super) fn record_answer(&mut self, sent: MonoMs, now: MonoMs, interval_ms: u64) {
         let has_paused = self.answered.is_none_or(|answered| now.since(answered) >= interval_ms + SILENCE_MS);
         if self.failed.take().is_some() || has_paused {
             self.pushed = Some(now);
@@ -183,7 +183,7 @@ impl PeerHorizon {
     }
 
     /// Notes which of this node's own ops the peer lacks, by its answer to a push that was sent at `sent`.
-    pub(super) fn note_delivery(&mut self, sent: MonoMs, lacks: &[OpRange]) {
+    pub(super) fn record_delivery(&mut self, sent: MonoMs, lacks: &[OpRange]) {
         let Some(newest) = lacks.last() else {
             (self.delivered, self.delivering) = (self.delivered.max(Some(sent)), None);
             return;
@@ -200,7 +200,7 @@ impl PeerHorizon {
     }
 
     /// Notes that a push that was sent at `sent` has failed, and that the peer is away.
-    pub(super) fn note_failure(&mut self, sent: MonoMs) {
+    pub(super) fn record_failure(&mut self, sent: MonoMs) {
         self.failed = Some(sent);
     }
 
@@ -208,7 +208,7 @@ impl PeerHorizon {
     ///
     /// The age of a push is unknown: it may have waited in the network for hours. But if it echoes an answer of this node, it is
     /// younger than that answer. Then this returns a moment that is known to lie before the push was sent.
-    pub(super) fn note_push(&mut self, now: MonoMs, echo: Option<Echo>, next: Echo) -> Option<MonoMs> {
+    pub(super) fn record_push(&mut self, now: MonoMs, echo: Option<Echo>, next: Echo) -> Option<MonoMs> {
         self.pushed = Some(now);
         self.failed = None;
         let is_echoed = |(wanted, _): &mut (Echo, MonoMs)| {
@@ -220,14 +220,14 @@ impl PeerHorizon {
     }
 
     /// Notes a push whose sender is not known yet. It may be any peer whose ops this node awaits.
-    pub(super) fn note_slow_push(&mut self, now: MonoMs) {
+    pub(super) fn record_slow_push(&mut self, now: MonoMs) {
         if self.awaited.is_some() {
             self.pushed = Some(now);
         }
     }
 
     /// Takes a statement that the peer made at the moment `asked`, or later.
-    pub(super) fn note_peer_state(&mut self, asked: MonoMs, now: MonoMs, peer_state: &PeerState, log: &LogState) {
+    pub(super) fn record_peer_state(&mut self, asked: MonoMs, now: MonoMs, peer_state: &PeerState, log: &LogState) {
         if has_all(log, peer_state) {
             self.awaited = None;
             return self.reach(asked, peer_state.clone());
@@ -241,7 +241,7 @@ impl PeerHorizon {
 
     /// Notes that ops have become visible. The node's readiness waits for the first horizon, and for the first of a peer that has loaded.
     /// Later horizons advance with the next statement, which is soon enough.
-    pub(super) fn note_ops(&mut self, log: &LogState) {
+    pub(super) fn record_ops(&mut self, log: &LogState) {
         if self.received.as_ref().is_none_or(|received| received.is_loading) {
             self.check_awaited(log);
         }

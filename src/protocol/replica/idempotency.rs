@@ -44,7 +44,7 @@ pub struct KeyedOps {
 
 impl KeyedOps {
     /// Adds the next op of the log, if it has a key.
-    pub fn note(&mut self, position: u64, op: &Op) {
+    pub fn record(&mut self, position: u64, op: &Op) {
         let Some(key) = key_of(op) else { return };
         let cached = IdempotencyEntry::of(position, op);
         self.weight += cached.weight();
@@ -112,7 +112,7 @@ impl IdempotencyCache {
     }
 
     /// Adds an op that was just staged, if it has a key.
-    pub(super) fn note(&mut self, now: Now, position: u64, op: &Op) {
+    pub(super) fn record(&mut self, now: Now, position: u64, op: &Op) {
         let Some(key) = key_of(op) else { return };
         self.forget_old(now);
         self.remember(
@@ -277,8 +277,8 @@ mod tests {
         let count = MAX_KEYS as u64 + 2;
         for counter in 1..=count {
             let op = op(&counter.to_string(), counter, START.wall);
-            idempotency.note(START, counter, &op);
-            earlier.note(counter, &op);
+            idempotency.record(START, counter, &op);
+            earlier.record(counter, &op);
         }
         for mut idempotency in [idempotency, IdempotencyCache::new(earlier)] {
             for (counter, cached) in [(1, false), (2, false), (3, true), (count, true)] {
@@ -291,15 +291,15 @@ mod tests {
     #[test]
     fn keys_are_evicted_in_arrival_order() {
         let mut idempotency = IdempotencyCache::new(KeyedOps::default());
-        idempotency.note(START, 1, &op("a", 1, START.wall));
-        idempotency.note(later(5), 2, &op("b", 2, START.wall));
+        idempotency.record(START, 1, &op("a", 1, START.wall));
+        idempotency.record(later(5), 2, &op("b", 2, START.wall));
         // The first op with a key counts, and a later one does not extend its time.
-        idempotency.note(later(7), 3, &op("a", 3, START.wall));
+        idempotency.record(later(7), 3, &op("a", 3, START.wall));
         assert_eq!(found(&mut idempotency, later(IDEMPOTENCY_TTL_MS - 1), "a"), Some(1));
         assert_eq!(found(&mut idempotency, later(IDEMPOTENCY_TTL_MS), "a"), None);
         assert_eq!(found(&mut idempotency, later(IDEMPOTENCY_TTL_MS + 4), "b"), Some(2));
         assert_eq!(found(&mut idempotency, later(IDEMPOTENCY_TTL_MS + 5), "b"), None);
-        idempotency.note(later(IDEMPOTENCY_TTL_MS + 6), 4, &op("a", 4, START.wall));
+        idempotency.record(later(IDEMPOTENCY_TTL_MS + 6), 4, &op("a", 4, START.wall));
         assert_eq!(found(&mut idempotency, later(IDEMPOTENCY_TTL_MS + 7), "a"), Some(4));
     }
 
@@ -307,10 +307,10 @@ mod tests {
     fn recovered_entries_age_by_op_timestamp() {
         let mut earlier = KeyedOps::default();
         let ago = |ms: u64| WallMs(START.wall.0 - ms);
-        earlier.note(1, &op("too old", 1, ago(IDEMPOTENCY_TTL_MS)));
-        earlier.note(2, &op("a", 2, ago(IDEMPOTENCY_TTL_MS - 10)));
-        earlier.note(3, &op("of a fast clock", 3, later(60_000).wall));
-        earlier.note(4, &op("behind it", 4, ago(IDEMPOTENCY_TTL_MS - 20)));
+        earlier.record(1, &op("too old", 1, ago(IDEMPOTENCY_TTL_MS)));
+        earlier.record(2, &op("a", 2, ago(IDEMPOTENCY_TTL_MS - 10)));
+        earlier.record(3, &op("of a fast clock", 3, later(60_000).wall));
+        earlier.record(4, &op("behind it", 4, ago(IDEMPOTENCY_TTL_MS - 20)));
         let mut idempotency = IdempotencyCache::new(earlier.clone());
         assert_eq!(found(&mut idempotency, START, "too old"), None);
         assert_eq!(found(&mut idempotency, later(9), "a"), Some(2));
@@ -321,8 +321,8 @@ mod tests {
 
         // If the logged op's key had expired at the start, the next op with that key counts.
         let mut idempotency = IdempotencyCache::new(earlier);
-        idempotency.note(START, 5, &op("too old", 5, START.wall));
-        idempotency.note(START, 6, &op("a", 6, START.wall));
+        idempotency.record(START, 5, &op("too old", 5, START.wall));
+        idempotency.record(START, 6, &op("a", 6, START.wall));
         assert_eq!(found(&mut idempotency, START, "too old"), Some(5));
         assert_eq!(found(&mut idempotency, START, "a"), Some(2));
     }
@@ -332,8 +332,8 @@ mod tests {
         let longest = "k".repeat(MAX_IDEMPOTENCY_KEY_BYTES);
         let longer = "k".repeat(MAX_IDEMPOTENCY_KEY_BYTES + 1);
         let mut idempotency = IdempotencyCache::new(KeyedOps::default());
-        idempotency.note(START, 1, &op(&longer, 1, START.wall));
-        idempotency.note(START, 2, &op(&longest, 2, START.wall));
+        idempotency.record(START, 1, &op(&longer, 1, START.wall));
+        idempotency.record(START, 2, &op(&longest, 2, START.wall));
         assert_eq!(found(&mut idempotency, START, &longer), None);
         assert_eq!(found(&mut idempotency, START, &longest), Some(2));
     }

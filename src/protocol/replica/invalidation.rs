@@ -71,7 +71,7 @@ impl Suspects {
     }
 
     /// Notes the flushes of an op. `before` has the ops that came earlier in this node's log.
-    pub fn note_op(&mut self, op: &Op, before: &VersionVector) {
+    pub fn record_op(&mut self, op: &Op, before: &VersionVector) {
         for entry in op.entries.iter().filter(|entry| entry.invalidation == Some(Invalidation::Database)) {
             self.flushed.insert(database_of(&entry.key), before.clone());
         }
@@ -203,7 +203,7 @@ impl Replica {
     }
 
     /// Notes if the key of an entry needs a clean-up. Call it before the entry is staged.
-    pub(super) fn note_stale_key(&mut self, op: &Op, entry: &Entry, before: &KeyBefore, source: &OpSource) {
+    pub(super) fn record_stale_key(&mut self, op: &Op, entry: &Entry, before: &KeyBefore, source: &OpSource) {
         if !self.options.caches.databases.has_key(&entry.key) {
             return;
         }
@@ -223,7 +223,7 @@ impl Replica {
     }
 
     /// Marks the keys that a search has found for a clean-up, unless their suspect values were overwritten meanwhile.
-    pub(super) fn note_found_keys(&mut self, mut keys: Vec<Key>, states: &dyn KeyStates) {
+    pub(super) fn record_found_keys(&mut self, mut keys: Vec<Key>, states: &dyn KeyStates) {
         let search = self.suspect_search();
         keys.retain(|key| {
             let siblings = self.keys.siblings(key, states).unwrap_or_default();

@@ -206,7 +206,7 @@ impl Link {
     }
 
     /// Notes since when the peer makes no progress on each origin. After a while, ops are forwarded or sent again.
-    fn note_lags(&mut self, now: MonoMs, lacks: &[OpRange], own: NodeId, forward_after_ms: u64) {
+    fn record_lags(&mut self, now: MonoMs, lacks: &[OpRange], own: NodeId, forward_after_ms: u64) {
         let lacked: BTreeSet<Origin> = lacks.iter().map(|range| range.origin).collect();
         self.lags.retain(|origin, _| lacked.contains(origin));
         self.forward.retain(|origin| lacked.contains(origin));
@@ -277,7 +277,7 @@ impl Link {
         LinkAction::Send(if sample_at <= now { Vec::new() } else { ops })
     }
 
-    fn note_push(&mut self, message: &InFlight, took_ops: bool) {
+    fn record_push(&mut self, message: &InFlight, took_ops: bool) {
         if message.payload == PushPayload::Ops && !message.follows_gap {
             self.refusals = if took_ops { 0 } else { self.refusals.saturating_add(1) };
         }
@@ -346,13 +346,13 @@ impl Links {
         self.links.iter().map(|link| &link.horizon)
     }
 
-    pub(super) fn note_slow_push(&mut self, now: MonoMs) {
-        self.links.iter_mut().for_each(|link| link.horizon.note_slow_push(now));
+    pub(super) fn record_slow_push(&mut self, now: MonoMs) {
+        self.links.iter_mut().for_each(|link| link.horizon.record_slow_push(now));
     }
 
     /// Advances the horizons, because ops have become visible.
-    pub(super) fn note_ops(&mut self, log: &LogState) {
-        self.links.iter_mut().for_each(|link| link.horizon.note_ops(log));
+    pub(super) fn record_ops(&mut self, log: &LogState) {
+        self.links.iter_mut().for_each(|link| link.horizon.record_ops(log));
     }
 
     /// Notes that ops of these origins are visible now and may have to be sent.
@@ -366,7 +366,7 @@ impl Links {
         }
     }
 
-    pub(super) fn note_own_keys(&mut self, count: usize) {
+    pub(super) fn record_own_keys(&mut self, count: usize) {
         self.links.iter_mut().for_each(|link| link.window.new_keys += count as u64);
     }
 
@@ -375,7 +375,7 @@ impl Links {
         self.links.iter_mut().for_each(Link::make_due);
     }
 
-    pub(super) fn note_round_trip(&mut self, id: LinkId, took_ms: u64) {
+    pub(super) fn record_round_trip(&mut self, id: LinkId, took_ms: u64) {
         let link = &mut self.links[id.0];
         link.window.add_sample(took_ms);
         link.make_due();

@@ -120,18 +120,18 @@ impl LogState {
         self.must_sync > self.applied.position
     }
 
-    pub(super) fn note_all_synced(&mut self) {
+    pub(super) fn record_all_synced(&mut self) {
         self.synced = None;
     }
 
     /// Notes that a commit has skipped its sync. Call this before the ops of that commit are applied.
-    pub(super) fn note_skipped_sync(&mut self) {
+    pub(super) fn record_skipped_sync(&mut self) {
         let LogPrefix { vector, position, .. } = &self.applied;
         self.synced.get_or_insert_with(|| SyncedOps { position: *position, vector: vector.clone() });
     }
 
     /// Notes that a sync between commits has ended. Does nothing if a commit has synced more ops meanwhile.
-    pub(super) fn note_sync(&mut self, synced: SyncedOps) {
+    pub(super) fn record_sync(&mut self, synced: SyncedOps) {
         debug_assert!(synced.position <= self.applied.position, "a sync is about the ops of a view");
         if self.synced.as_ref().is_some_and(|before| before.position < synced.position) {
             self.synced = Some(synced).filter(|synced| synced.position < self.applied.position);
@@ -192,7 +192,7 @@ impl LogState {
         if !op.parents.is_empty() {
             Arc::make_mut(&mut self.ancestry).insert(op.dot.origin, &op.parents);
         }
-        self.suspects.note_op(&op, &self.staged.vector);
+        self.suspects.record_op(&op, &self.staged.vector);
         self.ancestry.advance(&mut self.staged.vector, op.dot);
         for update in &append.states {
             self.staged.totals.remove(update.before.values);

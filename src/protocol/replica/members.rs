@@ -57,7 +57,7 @@ const MAX_UNKNOWN: usize = 16;
 pub(super) struct UnknownMembers(BTreeMap<NodeId, WallMs>);
 
 impl UnknownMembers {
-    pub(super) fn note(&mut self, now: WallMs, sender: NodeId, links: &Links, effects: &mut Vec<Effect>) {
+    pub(super) fn record(&mut self, now: WallMs, sender: NodeId, links: &Links, effects: &mut Vec<Effect>) {
         // A peer of which only the address is known may have any id.
         if links.nodes().any(|node| node.is_none_or(|node| node == sender)) {
             return;

@@ -379,23 +379,23 @@ impl Replica {
                 self.links.send_failed(now, link, rejection, self.random.next(), &mut effects)
             }
             Input::Persisted { through } => {
-                self.log.note_all_synced();
+                self.log.record_all_synced();
                 self.apply_through(through, &mut effects);
             }
             Input::Stored { through } => {
-                self.log.note_skipped_sync();
+                self.log.record_skipped_sync();
                 self.apply_through(through, &mut effects);
             }
             Input::Synced(synced) => {
-                self.log.note_sync(synced);
+                self.log.record_sync(synced);
                 self.answer_durable(&mut effects);
             }
             Input::CacheCapacity(capacity) => self.own_state.cache_capacity = capacity,
-            Input::FoundSuspects(keys) => self.note_found_keys(keys, states),
+            Input::FoundSuspects(keys) => self.record_found_keys(keys, states),
             Input::Searched(suspects) => self.log.suspects_mut().remove(&suspects),
             Input::PersistFailed => self.persist_failed(&mut effects),
             Input::ChunkAnswered { link, answer, accepted } => {
-                self.links.note_chunk(now.mono, link, accepted);
+                self.links.record_chunk(now.mono, link, accepted);
                 self.answered(link, &[], answer, &mut effects);
             }
             Input::Trimmed { log_start_vector } => {
@@ -407,11 +407,11 @@ impl Replica {
                 self.own_state.is_damaged = wants;
                 self.links.make_all_due();
             }
-            Input::RoundTrip { link, took_ms } => self.links.note_round_trip(link, took_ms),
+            Input::RoundTrip { link, took_ms } => self.links.record_round_trip(link, took_ms),
             Input::Ask { link } => self.links.ask(link),
             Input::Hurry => self.links.hurry(now.mono),
             Input::Relaying => self.links.begin_relaying(now.mono),
-            Input::SlowPush => self.links.note_slow_push(now.mono),
+            Input::SlowPush => self.links.record_slow_push(now.mono),
             Input::EndLoading => self.end_loading(),
             Input::ClusterId(id) => self.adopt_cluster_id(Some(id)),
             Input::Tick => {}
@@ -439,7 +439,7 @@ impl Replica {
             return self.links.send_failed(self.now, link, Some(rejection), self.random.next(), effects);
         }
         if !self.links.identify(link, &answer.receiver) {
-            self.duplicate_ids.note_unexpected_answer(self.now, &answer.receiver, effects);
+            self.duplicate_ids.record_unexpected_answer(self.now, &answer.receiver, effects);
             let rejection = Rejection::Misdirected { actual: answer.receiver.node };
             return self.links.send_failed(self.now, link, Some(rejection), self.random.next(), effects);
         }
@@ -453,7 +453,7 @@ impl Replica {
         self.agreed_removals.refusing_peers.remove(&link);
         self.agreed_removals.count_peers(&self.options, &self.links);
         if let Some(age_ms) = duplicate_ms {
-            self.duplicate_ids.note_report(self.now, age_ms, effects);
+            self.duplicate_ids.record_report(self.now, age_ms, effects);
         }
     }
 

@@ -28,7 +28,7 @@ impl OwnOps {
     }
 
     /// Makes the next op depend on the op `dot`, if another node has made that op.
-    pub(super) fn note_dependency(&mut self, dot: Dot) {
+    pub(super) fn record_dependency(&mut self, dot: Dot) {
         if dot.origin.node != self.node {
             self.changed.insert(dot.origin, dot.counter);
         }
@@ -36,7 +36,7 @@ impl OwnOps {
 
     /// Lets the next op name the whole version vector, and not only the entries that have changed.
     pub(super) fn depend_on_all(&mut self, log: &LogState) {
-        log.staged().vector.entries().for_each(|last| self.note_dependency(last));
+        log.staged().vector.entries().for_each(|last| self.record_dependency(last));
     }
 
     /// Describes the next op, and changes nothing.

@@ -47,7 +47,7 @@ impl Replica {
             return;
         }
         let duplicate_ms =
-            self.duplicate_ids.note_push(self.now, &push.sender, push.echo, self.own_state.count, effects);
+            self.duplicate_ids.record_push(self.now, &push.sender, push.echo, self.own_state.count, effects);
         let mut outcome = PushOutcome { sender: push.sender.vector.clone(), duplicate_ms, ..PushOutcome::default() };
         outcome.of_ops.extend(push.ops.iter().map(|op| op.dot.origin));
         outcome.of_ops.dedup();
@@ -57,10 +57,10 @@ impl Replica {
         let carries_ops = !push.ops.is_empty();
         self.statistics.received_pushes += u64::from(carries_ops);
         if sender != self.options.node {
-            self.links.note_sender(push.sender.caches);
-            self.unknown_members.note(self.now.wall, sender, &self.links, effects);
+            self.links.record_sender(push.sender.caches);
+            self.unknown_members.record(self.now.wall, sender, &self.links, effects);
         }
-        self.links.note_push_of_peer(self.now.mono, &push, self.own_state.next_echo(), &self.log);
+        self.links.record_push_of_peer(self.now.mono, &push, self.own_state.next_echo(), &self.log);
         self.links.heard_from(self.now, push.sender, &self.log, &mut self.cluster_clock, effects);
         self.agreed_removals.count_peers(&self.options, &self.links);
         // Usually one effect for each op. Without this, the growing vector would be copied repeatedly.

@@ -25,7 +25,7 @@ impl Replica {
 
     /// Notes in an update by the op `dot` how it has changed whether its key is ended, and counts the writes that have become stale.
     /// `ended_before` is the key before the update, if it was ended.
-    pub(super) fn note_ending(&mut self, dot: Dot, ended_before: Option<Siblings>, update: &mut KeyUpdate) {
+    pub(super) fn record_ending(&mut self, dot: Dot, ended_before: Option<Siblings>, update: &mut KeyUpdate) {
         let after = &update.siblings;
         let was_stale = |dot| ended_before.iter().flat_map(Siblings::stale).any(|stale| stale.dot == dot);
         self.statistics.stale_writes += after.stale().filter(|stale| !was_stale(stale.dot)).count() as u64;

@@ -92,7 +92,7 @@ impl StagedKeys {
     }
 
     /// The store has all ops up to this position.
-    pub(super) fn note_durable(&mut self, through: u64) {
+    pub(super) fn record_durable(&mut self, through: u64) {
         self.overlay.drop_through(through);
     }
 

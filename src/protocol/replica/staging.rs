@@ -69,16 +69,16 @@ impl Replica {
             // A peer that has this incarnation also has its parents, so it may lack fewer ops than this node assumed.
             self.links.make_all_due();
         }
-        self.own.note_dependency(op.dot);
+        self.own.record_dependency(op.dot);
         let mut states = Vec::with_capacity(keys.len());
         for (entry, mut key) in op.entries.iter().zip(keys) {
             key.least_packed = Some(self.options.min_packed_shards);
-            self.statistics.note_entry(entry, &key, !matches!(source, OpSource::Peer(_)), effects);
-            self.note_stale_key(&op, entry, &key, &source);
+            self.statistics.record_entry(entry, &key, !matches!(source, OpSource::Peer(_)), effects);
+            self.record_stale_key(&op, entry, &key, &source);
             let ended_before = key.siblings.is_ended().then(|| key.siblings.clone());
             let mut update = key.apply(&op, position, entry);
             if ended_before.is_some() || entry.creation_dots.is_some() {
-                self.note_ending(op.dot, ended_before, &mut update);
+                self.record_ending(op.dot, ended_before, &mut update);
             }
             if entry.may_change_sum() {
                 update.sum = update.siblings.sum(self.cluster_time());
@@ -87,17 +87,17 @@ impl Replica {
                 && is_mixture(op.dot, entry, &update, self.cluster_time())
                 && !self.options.caches.databases.has_key(&entry.key)
             {
-                self.statistics.note_lost_updates(entry, 1, effects);
+                self.statistics.record_lost_updates(entry, 1, effects);
             }
             self.keys.insert(position, &update);
-            self.deferred.note(&update);
+            self.deferred.record(&update);
             states.push(update);
         }
-        self.idempotency.note(received, position, &op);
+        self.idempotency.record(received, position, &op);
         let append = Append { position, op, states };
         self.log.stage(&append, source, received.wall, kept.used);
         if append.op.dot.counter == 1 {
-            self.links.note_incarnation(append.op.dot.origin.node, &self.log);
+            self.links.record_incarnation(append.op.dot.origin.node, &self.log);
         }
         if !self.links.common_caches().may_lose(&append.op) {
             self.log.require_sync();
@@ -146,7 +146,7 @@ impl Replica {
                     self.take_deliverable(dot, &mut ready);
                 }
                 Ok(None) => self.deferred.push(DeferredTask::Op(received), scans),
-                Err(ApplyError::KeepsTooMuch { .. }) => self.deferred.note_oversized(dot),
+                Err(ApplyError::KeepsTooMuch { .. }) => self.deferred.record_oversized(dot),
                 // This op and the `ready` ones are dropped. They were not acknowledged, so they come again.
                 Err(ApplyError::Unreadable(error)) => return Err(error),
             }
@@ -227,13 +227,13 @@ impl Replica {
             let is_late = from.is_some() && self.is_late(&op);
             self.statistics.late_messages += if is_late { op.messages().len() as u64 } else { 0 };
             let concurrent_with =
-                self.statistics.ordered_ops.note(self.now, &op, &self.log.applied().vector, self.log.ancestry());
+                self.statistics.ordered_ops.record(self.now, &op, &self.log.applied().vector, self.log.ancestry());
             effects.push(Effect::Visible(Visible { op, from, received, is_late, concurrent_with }));
         }
-        self.keys.note_durable(through);
+        self.keys.record_durable(through);
         self.idempotency.answer_repeats(self.log.applied().position, effects);
-        self.links.note_own_keys(own_keys);
-        self.links.note_ops(&self.log);
+        self.links.record_own_keys(own_keys);
+        self.links.record_ops(&self.log);
         self.links.make_due_for(self.now.mono, &origins);
         self.answer_durable(effects);
     }

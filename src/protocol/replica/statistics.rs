@@ -35,15 +35,15 @@ pub(super) struct ReplicaStatistics {
 
 impl ReplicaStatistics {
     /// Counts what an entry reveals of concurrent writes.
-    pub(super) fn note_entry(&mut self, entry: &Entry, key: &KeyBefore, is_own: bool, effects: &mut Vec<Effect>) {
-        effects.extend(self.pops.note(entry, &key.elements, is_own));
+    pub(super) fn record_entry(&mut self, entry: &Entry, key: &KeyBefore, is_own: bool, effects: &mut Vec<Effect>) {
+        effects.extend(self.pops.record(entry, &key.elements, is_own));
         if !is_own {
             self.late_entries += entry.late_ids(&key.elements);
-            self.note_lost_updates(entry, lost_updates(entry, key), effects);
+            self.record_lost_updates(entry, lost_updates(entry, key), effects);
         }
     }
 
-    pub(super) fn note_lost_updates(&mut self, entry: &Entry, count: u64, effects: &mut Vec<Effect>) {
+    pub(super) fn record_lost_updates(&mut self, entry: &Entry, count: u64, effects: &mut Vec<Effect>) {
         self.lost_updates += count;
         effects.extend((count > 0).then(|| Effect::LostUpdate { key: entry.key.clone() }));
     }

@@ -54,7 +54,7 @@ pub(super) struct OrderedOps {
 
 impl OrderedOps {
     /// Notes an op that becomes visible. If the op counts, returns an ordered op that its writer lacked.
-    pub(super) fn note(&mut self, now: Now, op: &Op, visible: &VersionVector, ancestry: &Ancestry) -> Option<Dot> {
+    pub(super) fn record(&mut self, now: Now, op: &Op, visible: &VersionVector, ancestry: &Ancestry) -> Option<Dot> {
         if !op.is_ordered {
             return None;
         }

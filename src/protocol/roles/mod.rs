@@ -202,7 +202,7 @@ impl RoleChoice {
         }
     }
 
-    pub fn note_demand(&mut self, demand: SentinelDemand) {
+    pub fn record_demand(&mut self, demand: SentinelDemand) {
         self.view.own.demand = self.view.own.demand.max(demand);
     }
 
@@ -210,7 +210,7 @@ impl RoleChoice {
     pub fn hear(&mut self, link: LinkId, answer: Option<(RoleReport, Duration)>) {
         self.view.peers[link.0] = match answer {
             Some((report, round_trip)) if report.node != self.view.own.node => {
-                self.note_demand(report.demand);
+                self.record_demand(report.demand);
                 PeerRole::Answered { report, round_trip }
             }
             _ => PeerRole::Unreachable { last: self.view.peers[link.0].last_report().cloned() },

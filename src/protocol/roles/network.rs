@@ -114,7 +114,7 @@ impl Network {
         let asked = self.random.usize(..self.nodes.len());
         match client {
             SentinelUser::Asking if !self.frozen[asked] => {
-                self.nodes[asked].note_demand(SentinelDemand::Primary);
+                self.nodes[asked].record_demand(SentinelDemand::Primary);
                 let Some(primary) = &self.nodes[asked].directory().primary else { return client };
                 SentinelUser::Connecting { node: primary.node as usize, arrival: self.now + self.random.u64(..300) }
             }

@@ -210,7 +210,7 @@ fn check_random_faults(seeds: u64) {
                     network.restart(node);
                     // No node stores the demand. If all restart between a client's question and its connection, only
                     // the next question brings it back.
-                    network.nodes[node].note_demand(SentinelDemand::Primary);
+                    network.nodes[node].record_demand(SentinelDemand::Primary);
                 }
                 1 => network.fitness[node] = network.random.choice([Serving, Serving, ReadOnly, Unfit]).unwrap(),
                 2 => network.frozen[node] ^= true,

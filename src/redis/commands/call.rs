@@ -107,7 +107,7 @@ impl<'a> Call<'a, '_> {
         let key = stored_key(database, name);
         self.check_covered(&key, "the key")?;
         if !self.session.has_no_touch || self.spec.has(Flag::Touches) {
-            self.server.node.caches().note_use(&key);
+            self.server.node.caches().record_use(&key);
         }
         Ok(key)
     }

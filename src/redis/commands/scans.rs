@@ -317,7 +317,7 @@ pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
     let mut op_bytes = 0;
     while let Some((key, item)) = walk.next(call)? {
         if let Some(stored) = walk.last_stored.take() {
-            call.keys.note_siblings(key.clone(), stored);
+            call.keys.record_siblings(key.clone(), stored);
         }
         if let KeyVisit::Live(Outline { data_type: DataType::String | DataType::Counter, .. }) = item {
             call.keys.delete_stored(&key)?;

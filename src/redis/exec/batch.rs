@@ -220,7 +220,7 @@ impl CommandBatch {
             checked.map_err(|error| self.split_at_failure(error, &finished))?;
         }
         let Lookups { hits, misses } = stats.finish();
-        server.node.caches().note_lookups(self.result.session.database, hits, misses);
+        server.node.caches().record_lookups(self.result.session.database, hits, misses);
         Ok(write.filter(|it| !it.write.is_empty()))
     }
 

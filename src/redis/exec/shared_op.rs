@@ -101,7 +101,7 @@ pub(crate) fn join(
         false
     });
     if has_joined {
-        server.node.note_joined_write();
+        server.node.record_joined_write();
     }
     async { result.await.unwrap_or_else(|_| Err(SubmitError::Stopping.into())) }
 }

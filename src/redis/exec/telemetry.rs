@@ -7,7 +7,7 @@
 
 use std::time::Instant;
 
-use causeway_observability::requests::{is_sampled, note_key, span_context, trace_context};
+use causeway_observability::requests::{is_sampled, record_key, span_context, trace_context};
 use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::TraceContext;
 use opentelemetry::Context;
@@ -56,7 +56,7 @@ impl<'a> BatchTelemetry<'a> {
         if let Some(span) = span.as_ref().filter(|_| *traces_keys)
             && let Some(key) = steps.iter().flat_map(Step::commands).find_map(|command| command.keys().next())
         {
-            note_key(span, key);
+            record_key(span, key);
         }
         Self { metrics, duration: Some(duration), span, began }
     }

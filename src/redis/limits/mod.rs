@@ -86,7 +86,7 @@ impl RefusalLog {
         count.inc();
         let key = database.zip(key.as_deref()).map(|(database, name)| stored_key(database, name));
         let text = format!("a limit has refused Redis commands ({setting})");
-        incidents.note(FindingKind::LimitRefusals, &text, key.as_deref(), 1);
+        incidents.record(FindingKind::LimitRefusals, &text, key.as_deref(), 1);
         if self.lines.allows_for(setting) {
             let refusals = count.get();
             tracing::warn!(command, database, setting, refusals, "a limit refused a Redis command: {}", error.message);

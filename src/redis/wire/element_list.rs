@@ -133,7 +133,7 @@ impl ElementList {
         let mut list = Self::new(columns);
         let mut order = RedisOrder::new(kind);
         elements.visit(|element| {
-            order.note(element);
+            order.record(element);
             list.push(supervisor, element.name, element.value).map(|()| true)
         })?;
         order.sort(&mut list.offsets);

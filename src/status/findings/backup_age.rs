@@ -41,7 +41,7 @@ impl BackupTracker {
     }
 
     /// Notes a backup that had this age at the instant `at`.
-    fn note(&self, heard: BackupProgress, at: Instant) {
+    fn record(&self, heard: BackupProgress, at: Instant) {
         let mut youngest = self.youngest.lock();
         let now = Instant::now();
         if youngest.is_none_or(|(known, known_at)| replaces(aged(heard, now - at), aged(known, now - known_at))) {
@@ -70,9 +70,9 @@ fn replaces(heard: BackupProgress, known: BackupProgress) -> bool {
 impl Inspector {
     /// Notes that a follower's archive has a whole backup, and the writes up to `horizon`. A horizon in the future comes from a wrong
     /// clock, so it counts as being that far in the past.
-    pub fn note_backup_horizon(&self, horizon: WallMs) {
+    pub fn record_backup_horizon(&self, horizon: WallMs) {
         let age_ms = self.node.cluster_time().0.abs_diff(horizon.0);
-        self.state.findings.backup.note(BackupProgress { horizon_ms: horizon.0, age_ms }, Instant::now());
+        self.state.findings.backup.record(BackupProgress { horizon_ms: horizon.0, age_ms }, Instant::now());
     }
 
     /// Returns this node's report on the backup, after it has noted the backups in the last reports of all peers.
@@ -80,7 +80,7 @@ impl Inspector {
         let tracker = &self.state.findings.backup;
         for report in self.last_reports().into_iter().flatten() {
             if let Some(progress) = report.content.backup.progress {
-                tracker.note(progress, report.at);
+                tracker.record(progress, report.at);
             }
         }
         tracker.report()

@@ -57,7 +57,7 @@ impl OpenFinding {
         }
     }
 
-    fn note(&mut self, finding: &Finding, now: WallMs) {
+    fn record(&mut self, finding: &Finding, now: WallMs) {
         if finding.message != self.latest.message {
             self.latest_since = now;
         }
@@ -78,7 +78,7 @@ pub(super) struct FindingHistory {
 }
 
 impl FindingHistory {
-    pub(super) fn note(&mut self, findings: &[Finding], primary: Option<u32>, now: WallMs) {
+    pub(super) fn record(&mut self, findings: &[Finding], primary: Option<u32>, now: WallMs) {
         for open in self.open.extract_if(.., |open| open.latest.is_over(findings)) {
             if open.last_seen.0.saturating_sub(open.began.0) >= MIN_DURATION_MS {
                 let ended = EndedFinding { finding: open.longest, began: open.began, ended: now.max(open.last_seen) };
@@ -91,7 +91,7 @@ impl FindingHistory {
             same.sort_by_key(|open| open.began);
             let new = || OpenFinding::new(finding, self.beginning(finding, now), now);
             let mut open = same.into_iter().next().unwrap_or_else(new);
-            open.note(finding, now);
+            open.record(finding, now);
             self.open.push(open);
         }
         if self.past.primaries.back().and_then(|change| change.primary) != primary {
@@ -184,7 +184,7 @@ mod tests {
             [vec![first], vec![cut(&[1]), cut(&[2])], vec![cut(&[1, 2])], vec![cut(&[1, 2])], vec![cut(&[1])], vec![]];
         for (second, findings) in (1..).zip(samples) {
             assert!(history.past.findings.is_empty());
-            history.note(&findings, None, WallMs(1_000 * second));
+            history.record(&findings, None, WallMs(1_000 * second));
         }
         assert_eq!(
             history.past.findings,
@@ -198,7 +198,7 @@ mod tests {
         for at_healing in [vec![of_other_side.clone()], vec![cut(&[0]), of_other_side]] {
             let mut history = FindingHistory::default();
             for (second, findings) in [(1, vec![cut(&[0])]), (8, vec![cut(&[0])]), (9, at_healing), (10, vec![])] {
-                history.note(&findings, None, WallMs(1_000 * second));
+                history.record(&findings, None, WallMs(1_000 * second));
             }
             assert_eq!(Vec::from_iter(history.past.findings.iter().map(|past| &past.finding)), [&cut(&[0])]);
         }
@@ -207,8 +207,8 @@ mod tests {
     #[test]
     fn lag_does_not_begin_with_its_oldest_write() {
         let mut history = FindingHistory::default();
-        history.note(&[Finding { since_ms: Some(0), ..at(1, FindingKind::ReplicationLags) }], None, WallMs(60_000));
-        history.note(&[], None, WallMs(61_000));
+        history.record(&[Finding { since_ms: Some(0), ..at(1, FindingKind::ReplicationLags) }], None, WallMs(60_000));
+        history.record(&[], None, WallMs(61_000));
         assert!(history.past.findings.is_empty());
     }
 
@@ -217,9 +217,9 @@ mod tests {
         let mut history = FindingHistory::default();
         for round in 0..=MAX_EVENTS as u64 {
             for (began, lasted_ms) in [(10_000 * round, 1_999), (10_000 * round + 5_000, 2_000)] {
-                history.note(&[cut(&[1])], None, WallMs(began));
-                history.note(&[cut(&[1])], Some(0), WallMs(began + lasted_ms));
-                history.note(&[], Some(0), WallMs(began + 3_000));
+                history.record(&[cut(&[1])], None, WallMs(began));
+                history.record(&[cut(&[1])], Some(0), WallMs(began + lasted_ms));
+                history.record(&[], Some(0), WallMs(began + 3_000));
             }
         }
         let PastEvents { findings, primaries } = history.past;

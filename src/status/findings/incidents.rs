@@ -36,7 +36,7 @@ impl Incidents {
     }
 
     /// Notes events at this node. See [`FindingKind::at`] for the text.
-    pub fn note(&self, kind: FindingKind, text: &str, key: Option<&str>, events: u64) {
+    pub fn record(&self, kind: FindingKind, text: &str, key: Option<&str>, events: u64) {
         let database = key.map(|key| database_of(key) as u32);
         let now = Instant::now();
         let mut by_kind = self.by_kind.lock();

@@ -143,7 +143,7 @@ impl Inspector {
         }
         *self.state.findings.last_kinds.lock() = findings.iter().map(|finding| finding.kind).collect();
         let primary = own.group.and_then(|group| group.primary).map(|node| node.0);
-        self.state.findings.history.lock().note(&findings, primary, wall_now());
+        self.state.findings.history.lock().record(&findings, primary, wall_now());
         Ok(findings)
     }
 

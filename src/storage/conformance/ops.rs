@@ -107,7 +107,7 @@ pub(super) fn recent_idempotency_keys_are_recovered(options: DiskOptions) {
             append
         });
         store.commit_ops(&appends);
-        appends.iter().for_each(|append| expected.note(append.position, &append.op));
+        appends.iter().for_each(|append| expected.record(append.position, &append.op));
     }
     for _ in 0..2 {
         store.reopen();

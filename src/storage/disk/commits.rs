@@ -182,7 +182,7 @@ fn change<'a>(
     let mut changes = CommitChanges { pointers, ..CommitChanges::default() };
     for Append { op, states: updates, .. } in &batch.appends {
         for update in updates {
-            changes.note(update);
+            changes.record(update);
             states.insert(&update.key, &update.siblings);
         }
         if !op.parents.is_empty() {

@@ -237,7 +237,7 @@ impl Snapshot for DiskSnapshot {
             for ((record, key), due) in listed.into_iter().zip(dues) {
                 match due? {
                     Some(due) if reap_key(due, &key) == *record => keys.push(key),
-                    _ => self.keys.stale_reap_keys.note(&record, key),
+                    _ => self.keys.stale_reap_keys.record(&record, key),
                 }
             }
         }

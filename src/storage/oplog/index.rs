@@ -63,7 +63,7 @@ impl LogIndex {
     }
 
     /// Adds an op of so many bytes at the end.
-    pub(super) fn note(&mut self, dot: Dot, position: u64, place: LogPlace, bytes: u64) -> Result<(), StorageError> {
+    pub(super) fn record(&mut self, dot: Dot, position: u64, place: LogPlace, bytes: u64) -> Result<(), StorageError> {
         let of_origin = self.continued_by(dot, place.segment)?;
         let is_same_block = |anchor: &Anchor| {
             anchor.place.segment == place.segment && anchor.place.offset / BLOCK_BYTES == place.offset / BLOCK_BYTES

@@ -229,7 +229,7 @@ impl OpLog {
     }
 
     /// Notes that a segment can't be read.
-    fn note_damage(&self, segment: &Segment) {
+    fn record_damage(&self, segment: &Segment) {
         self.damaged.fetch_max(segment.first, Ordering::SeqCst);
         self.found.count();
     }
@@ -308,7 +308,7 @@ impl Appender {
         slices.push(IoSlice::new(rest));
         (self.end, self.next) = (self.end + rest.len() as u64, position + 1);
         files::write_all_at(&self.segment.file, &mut slices, start).at(&self.segment.path)?;
-        self.syncs.note_commit(&self.segment, start, self.end);
+        self.syncs.record_commit(&self.segment, start, self.end);
         if !skips_sync {
             self.preallocate(start).at(&self.segment.path)?;
             self.syncs.sync()?;
@@ -343,7 +343,7 @@ impl Appender {
         segments.insert(self.segment.first, CommittedSegment { segment: self.segment.clone(), end: durable.end, last });
         for (op, head) in durable.ops.iter().zip(durable.heads) {
             let place = LogPlace { segment: self.segment.first, offset: head.start };
-            index.note(op.dot, op.position, place, op.bytes.len() as u64)?;
+            index.record(op.dot, op.position, place, op.bytes.len() as u64)?;
             *next = op.position + 1;
             tail.push(op.clone());
         }

@@ -142,7 +142,7 @@ fn scan(segment: &Arc<Segment>, until: u64) -> Result<SegmentScan, StorageError>
                     return Err(broken(segment, offset));
                 }
                 for (dot, position, offset, bytes) in open.drain(..) {
-                    scan.index.note(dot, position, LogPlace { segment: segment.first, offset }, bytes)?;
+                    scan.index.record(dot, position, LogPlace { segment: segment.first, offset }, bytes)?;
                 }
                 (scan.synced, scan.end, scan.next) = (commit.synced, walk.offset(), next);
             }

@@ -269,7 +269,7 @@ impl LogScan<'_> {
             Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(StorageError::File(error)),
             // A record is invalid, or the file is shorter than what was written to it.
             Ok(RecordOutcome::Broken) | Err(_) => {
-                log.note_damage(&segment);
+                log.record_damage(&segment);
                 Err(broken(&segment, offset))
             }
         }

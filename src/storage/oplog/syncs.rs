@@ -33,7 +33,7 @@ impl LogSyncs {
     }
 
     /// Notes a commit that was written. All commits of earlier segments must be synced.
-    pub(super) fn note_commit(&self, segment: &Arc<Segment>, start: u64, end: u64) {
+    pub(super) fn record_commit(&self, segment: &Arc<Segment>, start: u64, end: u64) {
         self.unsynced.lock().get_or_insert_with(|| UnsyncedCommits { segment: segment.clone(), start, end }).end = end;
     }
 

@@ -107,7 +107,7 @@ impl Budget {
     fn wake(&self) {
         self.own.wake();
         self.other.wake();
-        self.pool.note_freed();
+        self.pool.record_freed();
     }
 }
 

@@ -157,7 +157,7 @@ impl MemoryPool {
     }
 
     /// Call this when a budget has freed bytes. During a claim, any other may be waiting for them.
-    pub(super) fn note_freed(&self) {
+    pub(super) fn record_freed(&self) {
         if self.largest_reservation.load(SeqCst) > 0 {
             self.freed.notify_waiters();
             self.wake_users();

@@ -146,7 +146,7 @@ impl FollowedDatabase {
         let mut copied = Vec::new();
         let bytes = transfer.copy_batch(&lacking, &mut copied).await?;
         surplus.extend(copied.iter().filter(|copied| copied.outcome == Ok(false)).map(|copied| copied.key));
-        copied.iter().for_each(|copied| self.note(copied, transfer.source.database()));
+        copied.iter().for_each(|copied| self.record(copied, transfer.source.database()));
         let deleted = first_error(ask_each(&mut transfer.target, b"DEL", &surplus).await?.into_iter());
         deleted.map_err(|why| CliError::Failed(format!("DEL failed at TO: {why}")))?;
         Ok(bytes.max(compared_bytes))
@@ -159,7 +159,7 @@ impl FollowedDatabase {
         self.omissions.remove(key);
     }
 
-    fn note(&mut self, copied: &CopiedKey<'_>, database: u64) {
+    fn record(&mut self, copied: &CopiedKey<'_>, database: u64) {
         self.large.extend(copied.took.filter(|_| copied.outcome != Ok(false)).map(|took| (copied.key.to_vec(), took)));
         if self.samples.len() < SAMPLES && copied.took.is_none() && copied.outcome == Ok(true) {
             self.samples.push(copied.key.to_vec());

@@ -47,7 +47,7 @@ pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliEr
     let slots = servers.slots.clone();
     check_handed_over(job, &mut servers, arguments.take_over).await?;
     if job.expected_slots.is_none() {
-        slots::note_other_pairs(&servers.source_map, &slots);
+        slots::mention_other_pairs(&servers.source_map, &slots);
     }
     let watch = ReplicationIdWatch::new(&servers.source_info);
     servers.source.watch.clone_from(&watch);

@@ -145,7 +145,7 @@ impl OneChange<'_> {
     fn set(self, length: usize, value: impl FnOnce() -> Value) -> Option<Change> {
         let limit = self.limits.value_bytes;
         if length > limit {
-            self.findings.note(|| {
+            self.findings.record(|| {
                 let detail =
                     format!("the value of the key '{}' has {length} bytes, the limit is {limit}", shown(self.key));
                 Problem::new(Kind::ValueTooLong, detail).about(self.key).with("limit", limit)
@@ -160,7 +160,7 @@ impl JsonShape for OneChange<'_> {
     type Out = Option<Change>;
 
     fn other(self, found: &'static str) -> Self::Out {
-        self.findings.note(|| {
+        self.findings.record(|| {
             let key = shown(self.key);
             let detail = match self.kind {
                 EntryKind::Text => format!("the value of the key '{key}' must be a string or null, not {found}"),

@@ -21,7 +21,7 @@ impl TrackedNode {
     }
 
     fn state(&mut self) -> CatchUp {
-        self.tracker.note_links(self.now, &self.links);
+        self.tracker.record_links(self.now, &self.links);
         self.tracker.subscribe().borrow().state
     }
 

@@ -88,13 +88,13 @@ impl Transfers {
     }
 
     /// Counts a chunk of this node's state that a peer took.
-    pub fn note_sent(&self, keys: u64, bytes: u64) {
+    pub fn record_sent(&self, keys: u64, bytes: u64) {
         let mut totals = self.totals.lock();
         totals.sent_keys += keys;
         totals.sent_bytes += bytes;
     }
 
-    pub(crate) fn note_received(&self, keys: u64, bytes: u64) {
+    pub(crate) fn record_received(&self, keys: u64, bytes: u64) {
         let mut totals = self.totals.lock();
         totals.received_keys += keys;
         totals.received_bytes += bytes;

@@ -178,7 +178,7 @@ impl TransferReceiver {
         let is_last = incoming.put(chunk, bytes, node);
         *self.idle_since.lock() = matches!(is_last, Ok(false)).then(Instant::now);
         if is_last.is_ok() {
-            self.transfers.note_received(keys, bytes);
+            self.transfers.record_received(keys, bytes);
             self.transfers.set_incoming(Some(incoming.progress));
             self.transfers.set_unflushed_bytes(incoming.builder.unflushed_bytes());
         }

@@ -46,7 +46,7 @@ impl Worker for EvictionWorker {
         let node = &self.node;
         let caches = node.caches();
         self.is_failing = false;
-        self.excess_log.note(node);
+        self.excess_log.record(node);
         let expired_bytes = caches.size.expired_bytes(node.views().present());
         let limit = caches.limit.load(Relaxed);
         let own_limit = own_limit(node, limit);

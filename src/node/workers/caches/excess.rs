@@ -26,7 +26,7 @@ impl ExcessLog {
         Self { observer, warnings: Throttle::new(EXCESS_INTERVAL), evicted_before: None }
     }
 
-    pub(super) fn note(&mut self, node: &NodeHandle) {
+    pub(super) fn record(&mut self, node: &NodeHandle) {
         let caches = node.caches();
         let bytes = caches.size.bytes();
         let limit = caches.max_bytes();

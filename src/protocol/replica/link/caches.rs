@@ -33,7 +33,7 @@ impl Link {
 
 impl Links {
     /// Checks whether the report of `node` has become void. Call this when the log has got a new incarnation of that node.
-    pub(in crate::replica) fn note_incarnation(&mut self, node: NodeId, log: &LogState) {
+    pub(in crate::replica) fn record_incarnation(&mut self, node: NodeId, log: &LogState) {
         let is_known = node == self.options.node || node == NodeId::GROUP || self.nodes().any(|id| id == Some(node));
         // If `node` is not a known id, it may belong to any peer of which only the address is known. So check those links, too.
         for link in self.links.iter_mut().filter(|link| link.node.map_or(!is_known, |peer| peer == node)) {
@@ -42,7 +42,7 @@ impl Links {
     }
 
     /// Notes the caches in a push, whose sender may have no link yet.
-    pub(in crate::replica) fn note_sender(&mut self, caches: CacheSettings) {
+    pub(in crate::replica) fn record_sender(&mut self, caches: CacheSettings) {
         self.caches_of_sender = Some(caches.databases);
     }
 

@@ -25,7 +25,7 @@ impl Links {
         node != self.options.node && *link.node.get_or_insert(node) == node
     }
 
-    pub(in crate::replica) fn note_chunk(&mut self, now: MonoMs, id: LinkId, accepted: bool) {
+    pub(in crate::replica) fn record_chunk(&mut self, now: MonoMs, id: LinkId, accepted: bool) {
         let link = &mut self.links[id.0];
         if accepted {
             // A peer with a full disk refuses ops but takes chunks. The pauses after refused pushes must not delay the chunks.
@@ -48,11 +48,11 @@ impl Links {
         let period_ms = self.digest_period_ms();
         let link = &mut self.links[id.0];
         let message = link.window.answered(now.mono, carried);
-        link.horizon.note_answer(message.sent, now.mono, period_ms);
-        link.horizon.note_peer_state(message.sent, now.mono, &answer.receiver, log);
+        link.horizon.record_answer(message.sent, now.mono, period_ms);
+        link.horizon.record_peer_state(message.sent, now.mono, &answer.receiver, log);
         self.ended(id, 0);
         let link = &mut self.links[id.0];
-        link.note_push(&message, !carried.is_empty());
+        link.record_push(&message, !carried.is_empty());
         // A peer may answer digests but take no ops, so the answer to a digest does not end the pauses.
         link.retry_at = MonoMs(now.mono.0 + pause_ms(link.refusals));
         if !message.follows_gap {
@@ -83,7 +83,7 @@ impl Links {
         // A full peer takes no writes of clients. It may need a state without the expired values, so removals don't wait for it to get ops.
         let is_undelivered = |ops: &OpRange| ops.origin.node == self.options.node && !is_full;
         let undelivered = Vec::from_iter(link.lacks(log).iter().copied().filter(is_undelivered));
-        link.horizon.note_delivery(message.sent, &undelivered);
+        link.horizon.record_delivery(message.sent, &undelivered);
         link.foreign = None;
         link.forward.extend(answer.missing.iter().map(|dot| dot.origin));
         if let Some(since) = link.unreachable.take() {
@@ -106,7 +106,7 @@ impl Links {
         let message = link.window.failed();
         self.ended(id, message.failures.saturating_add(1));
         let link = &mut self.links[id.0];
-        link.note_push(&message, false);
+        link.record_push(&message, false);
         if message.payload == PushPayload::Chunk {
             link.state_at = MonoMs(now.mono.0 + TRANSFER_RETRY_MS);
         }
@@ -127,18 +127,18 @@ impl Links {
             effects.push(Effect::Peer { link: id, node: link.node, change: PeerChange::Unreachable });
         }
         if link.unreachable.is_some() {
-            link.horizon.note_failure(message.sent);
+            link.horizon.record_failure(message.sent);
         }
     }
 
     /// Notes a peer's push for its horizon. `next` names the next statement of this node. Only an answer proves which process is
     /// at the peer's address, so the statement in a push counts only while no answers come.
-    pub(in crate::replica) fn note_push_of_peer(&mut self, now: MonoMs, push: &Push, next: Echo, log: &LogState) {
+    pub(in crate::replica) fn record_push_of_peer(&mut self, now: MonoMs, push: &Push, next: Echo, log: &LogState) {
         let Some(link) = self.links.iter_mut().find(|link| link.node == Some(push.sender.node)) else { return };
-        if let Some(asked) = link.horizon.note_push(now, push.echo, next)
+        if let Some(asked) = link.horizon.record_push(now, push.echo, next)
             && link.unreachable.is_some()
         {
-            link.horizon.note_peer_state(asked, now, &push.sender, log);
+            link.horizon.record_peer_state(asked, now, &push.sender, log);
         }
     }
 
@@ -187,7 +187,7 @@ impl Links {
         link.replace_progress(peer_state, implied, log.ancestry());
         link.update_caches(log);
         let lacks = link.lacks(log);
-        link.note_lags(now.mono, &lacks, own, forward_after_ms + stagger_ms);
+        link.record_lags(now.mono, &lacks, own, forward_after_ms + stagger_ms);
         let is_clear = |progress: &PeerProgress| progress.unclear(&log.applied().vector, log.ancestry()).is_empty();
         link.stuck = !link.progress.as_ref().is_none_or(is_clear)
             || lacks.iter().any(|range| !peer_progress::has_progressed(range, &before));

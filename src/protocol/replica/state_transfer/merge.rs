@@ -65,7 +65,7 @@ impl StateMerge {
         let mut merged = Siblings::new(kept.chain(added).collect());
         merged.creation_dots = self.merge_creation_dots(&own.creation_dots, &theirs.creation_dots);
         if !own.is_ended() {
-            merged.note_if_ended(self.arrival);
+            merged.record_if_ended(self.arrival);
         }
         merged
     }

@@ -21,14 +21,14 @@ impl Replica {
     pub(super) fn installed(&mut self, installed: InstalledState, states: &dyn KeyStates, effects: &mut Vec<Effect>) {
         let InstalledState { checkpoint, ancestry, log_start_vector } = installed;
         self.own.clock.observe(checkpoint.hlc, self.now.wall);
-        checkpoint.vector.above(&self.log.staged().vector).for_each(|last| self.own.note_dependency(last));
+        checkpoint.vector.above(&self.log.staged().vector).for_each(|last| self.own.record_dependency(last));
         let is_new = |last: &Dot| self.log.ancestry().covered_up_to(&self.log.staged().vector, last.origin) == 0;
         let restarted = Vec::from_iter(checkpoint.vector.entries().filter(is_new).map(|last| last.origin.node));
         self.log.install(checkpoint, ancestry, log_start_vector);
         for node in restarted {
-            self.links.note_incarnation(node, &self.log);
+            self.links.record_incarnation(node, &self.log);
         }
-        self.links.note_ops(&self.log);
+        self.links.record_ops(&self.log);
         self.statistics.installations += 1;
         self.keys.clear();
         self.deferred.restart();

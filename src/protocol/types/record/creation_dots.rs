@@ -121,12 +121,12 @@ impl Siblings {
             let kept = self.creation_dots.iter().filter(|creation_dot| !change.ended.contains(*creation_dot));
             self.creation_dots = kept.chain(change.is_creation.then_some(dot)).collect();
         }
-        self.note_if_ended(position);
+        self.record_if_ended(position);
     }
 
     /// If the key is ended, stores `position` as the arrival of its latest sibling, so that the record tells since when it is ended.
     /// No reader sees that sibling, and the order of arrival does not change.
-    pub(crate) fn note_if_ended(&mut self, position: u64) {
+    pub(crate) fn record_if_ended(&mut self, position: u64) {
         if let Some(latest) = self.latest().filter(|latest| latest.arrival < position && self.is_ended()) {
             self.arrived(latest.dot, position);
         }

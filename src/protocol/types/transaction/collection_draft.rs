@@ -204,7 +204,7 @@ impl CollectionDraft {
     }
 
     /// Notes that an element at this end was removed.
-    pub(super) fn note_pop(&mut self, end: End, element: &Element) {
+    pub(super) fn record_pop(&mut self, end: End, element: &Element) {
         // The store does not keep long names in the order of pops, so a walk can't skip to such an element.
         if element.address.short().is_none() {
             return;

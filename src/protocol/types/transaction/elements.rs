@@ -164,7 +164,7 @@ impl Keyspace<'_> {
         let existed = self.remove_element_for(Some(Cause::Pop(end)), key, element.address.kind(), &element.name)?;
         debug_assert!(existed, "a walk and a lookup show the same elements");
         if let Some(Draft { edit: Edit::Elements(draft), .. }) = self.drafts.get_mut(key) {
-            draft.note_pop(end, element);
+            draft.record_pop(end, element);
         }
         Ok(())
     }

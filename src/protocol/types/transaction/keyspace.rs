@@ -265,11 +265,11 @@ impl<'a> Keyspace<'a> {
     }
 
     /// Notes the siblings that a key had before the transaction, right before its first change. The replica then need not read them.
-    pub fn note_siblings(&mut self, key: Key, stored: Siblings) {
+    pub fn record_siblings(&mut self, key: Key, stored: Siblings) {
         self.known_siblings.push((key, stored));
     }
 
-    /// Takes the [noted](Self::note_siblings) siblings, which belong to the write of the [changes](Self::into_changes).
+    /// Takes the [noted](Self::record_siblings) siblings, which belong to the write of the [changes](Self::into_changes).
     pub fn take_known_siblings(&mut self) -> Vec<(Key, Siblings)> {
         std::mem::take(&mut self.known_siblings)
     }

@@ -99,7 +99,7 @@ impl ListSearch<'_> {
                 self.walk = None;
                 continue;
             };
-            self.note(&element);
+            self.record(&element);
             self.distance += 1;
             if *element.value == *self.wanted {
                 return Ok(Some((self.distance - 1, element)));
@@ -108,7 +108,7 @@ impl ListSearch<'_> {
         Ok(None)
     }
 
-    fn note(&mut self, element: &Element) {
+    fn record(&mut self, element: &Element) {
         let is_new = self.index == self.segments.len();
         let noted = &self.keys.searched.segments;
         if is_new && noted.get() >= MAX_SEGMENTS {

@@ -62,7 +62,7 @@ impl RedisOrder {
 
     /// Notes the next element in the order of the names.
     #[inline]
-    pub fn note(&mut self, element: ElementRef<'_>) {
+    pub fn record(&mut self, element: ElementRef<'_>) {
         let Some(keys) = &mut self.keys else { return };
         self.bytes += bytes_of(element);
         let key = match self.kind {
@@ -94,7 +94,7 @@ pub fn sort_in_redis_order(elements: &mut Vec<Element>) {
         elements.sort_by(|one, other| one.name.cmp(&other.name));
     }
     let mut order = RedisOrder::new(kind);
-    elements.iter().for_each(|element| order.note(element.borrowed()));
+    elements.iter().for_each(|element| order.record(element.borrowed()));
     order.sort(elements);
 }
 

@@ -71,7 +71,7 @@ impl BlockCounts {
     }
 
     /// Notes a record that a walk has met in a block. Returns whether it counts.
-    pub fn note_walked(&mut self, block: usize, address: &Name, record: &Siblings) -> bool {
+    pub fn record_walked(&mut self, block: usize, address: &Name, record: &Siblings) -> bool {
         let counted = CountedAs::of(address, record, self.since);
         if self.count(block).is_none() {
             self.add_mixed(counted);

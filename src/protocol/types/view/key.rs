@@ -149,10 +149,10 @@ impl Siblings {
         &self,
         key: &str,
         records: &dyn KeyStates,
-        mut note: impl FnMut(ShownSpan),
+        mut record: impl FnMut(ShownSpan),
     ) -> Result<(), Unreadable> {
         if let Some(end) = self.shown_until() {
-            note(ShownSpan::until(end));
+            record(ShownSpan::until(end));
             return Ok(());
         }
         // What is shown changes only when a sibling expires.
@@ -162,7 +162,7 @@ impl Siblings {
         let mut from = WallMs(0);
         for until in ends.into_iter().map(Some).chain([None]) {
             if let Some(value) = values::on_redis(self, from, key, records)? {
-                note(ShownSpan { from, until, has_expiry: value.life.expiry.end().is_some() });
+                record(ShownSpan { from, until, has_expiry: value.life.expiry.end().is_some() });
             }
             from = until.unwrap_or(from);
         }

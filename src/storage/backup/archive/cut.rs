@@ -55,7 +55,7 @@ struct CutSearch<'a> {
     has_wrong_clock: bool,
     /// The origin and the writer's time of the newest op before the cut.
     newest: Option<(Origin, WallMs)>,
-    /// Set if the writer of the last op before the cut may have had a [slow clock](Self::note_included): the latest time at which
+    /// Set if the writer of the last op before the cut may have had a [slow clock](Self::record_included): the latest time at which
     /// that op can really have been written.
     slow_op_before: Option<WallMs>,
 }
@@ -64,28 +64,28 @@ impl CutSearch<'_> {
     /// Returns whether the chain goes on.
     fn advance(&mut self) -> Result<bool, BackupError> {
         match self.walk.advance()? {
-            Some(ArchiveEvent::Batch(batch)) => self.note(&batch).map(|()| true),
+            Some(ArchiveEvent::Batch(batch)) => self.record(&batch).map(|()| true),
             Some(ArchiveEvent::File { is_after_gap, .. }) => Ok(!is_after_gap),
             None => Ok(false),
         }
     }
 
-    fn note(&mut self, batch: &ArchivedBatch) -> Result<(), BackupError> {
+    fn record(&mut self, batch: &ArchivedBatch) -> Result<(), BackupError> {
         let window = self.walk.window;
         let has_new_origin = batch.ranges.iter().any(|(first, _)| !self.passed.contains(&first.origin));
         let is_vague = window.earliest <= self.moment && window.latest > window.earliest.plus(USUAL_WINDOW_MS);
         if (self.next.is_some() || window.latest > self.moment) && (has_new_origin || is_vague) {
             for op in self.walk.files.ops(batch)? {
-                self.note_op(op.dot, op.hlc.wall(), window);
+                self.record_op(op.dot, op.hlc.wall(), window);
                 self.has_wrong_clock |= is_vague && op.hlc.wall() > window.latest.plus(TOLERANCE_MS);
             }
         }
         Ok(())
     }
 
-    fn note_op(&mut self, dot: Dot, written: WallMs, window: BatchWindow) {
+    fn record_op(&mut self, dot: Dot, written: WallMs, window: BatchWindow) {
         if self.next.is_none() && window.date(written) <= self.moment {
-            return self.note_included(dot.origin, written, window);
+            return self.record_included(dot.origin, written, window);
         }
         self.slow_op_before = self.slow_op_before.map(|time| time.min(window.date(written)));
         self.next.get_or_insert(dot);
@@ -98,7 +98,7 @@ impl CutSearch<'_> {
 
     /// A node whose clock is behind gives its ops the time of the last op that it has seen. So an op with the time of another
     /// origin's op, or with a time before its window, may have been written at any later moment of that window.
-    fn note_included(&mut self, origin: Origin, written: WallMs, window: BatchWindow) {
+    fn record_included(&mut self, origin: Origin, written: WallMs, window: BatchWindow) {
         let is_borrowed = self.newest.is_some_and(|(other, time)| other != origin && time == written);
         self.slow_op_before = (is_borrowed || written <= window.earliest).then_some(window.latest);
         if self.newest.is_none_or(|(_, time)| time < written) {

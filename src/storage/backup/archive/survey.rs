@@ -55,10 +55,10 @@ impl Archive {
             let noted = event.and_then(|event| match event {
                 ArchiveEvent::File { is_after_gap, .. } => {
                     survey.is_in_chain &= !is_after_gap;
-                    if chains.contains(&number) { survey.note_backup(self, number, &timeline, depth) } else { Ok(()) }
+                    if chains.contains(&number) { survey.record_backup(self, number, &timeline, depth) } else { Ok(()) }
                 }
                 ArchiveEvent::Batch(batch) => {
-                    survey.note_batch(&walk, batch, depth).inspect_err(|_| survey.is_in_chain = false)
+                    survey.record_batch(&walk, batch, depth).inspect_err(|_| survey.is_in_chain = false)
                 }
             });
             survey.faults.extend(noted.err());
@@ -75,7 +75,7 @@ impl Archive {
 }
 
 impl ArchiveSurvey {
-    fn note_backup(
+    fn record_backup(
         &mut self,
         archive: &Archive,
         number: u64,
@@ -96,7 +96,7 @@ impl ArchiveSurvey {
         Ok(())
     }
 
-    fn note_batch(
+    fn record_batch(
         &mut self,
         walk: &DatedWalk<'_>,
         batch: ArchivedBatch,
@@ -116,7 +116,7 @@ impl ArchiveSurvey {
                 }
             }
         } else {
-            batch.flushes.into_iter().for_each(|summary| self.note_flush(listed(summary, Vec::new())));
+            batch.flushes.into_iter().for_each(|summary| self.record_flush(listed(summary, Vec::new())));
         }
         if let Some(times) = self.covered.last_mut().filter(|_| self.is_in_chain) {
             *times = *times.start()..=walk.horizon.max(*times.end());
@@ -124,7 +124,7 @@ impl ArchiveSurvey {
         Ok(())
     }
 
-    fn note_flush(&mut self, next: ListedDelete) {
+    fn record_flush(&mut self, next: ListedDelete) {
         let last = self.deletes.iter_mut().rev().find(|flush| flush.summary.dot.origin == next.summary.dot.origin);
         if !last.is_some_and(|flush| flush.summary.extend(&next.summary)) {
             self.deletes.push(next);

@@ -12,7 +12,7 @@ impl DiskStorage {
     }
 
     /// Records durably that the store is no longer [new](Self::is_new).
-    pub fn note_joined(&self) -> Result<(), StorageError> {
+    pub fn record_joined(&self) -> Result<(), StorageError> {
         self.generations.directory.set_new(false).map_err(StorageError::File)
     }
 
@@ -31,7 +31,7 @@ impl DiskStorage {
     }
 
     /// Records durably that the node is no longer [loading](Self::is_loading).
-    pub fn note_loaded(&self) -> Result<(), StorageError> {
+    pub fn record_loaded(&self) -> Result<(), StorageError> {
         Ok(self.generations.directory.update(|identity| identity.is_loading = false)?)
     }
 

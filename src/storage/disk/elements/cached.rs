@@ -8,7 +8,7 @@ use causeway_protocol::format::siblings::EncodedRecord;
 use causeway_protocol::types::{ElementRecord, ElementRecords, Name, NameRange, RecordCursor, Siblings, Unreadable};
 
 use super::layout::ElementPrefix;
-use super::read::note_damage;
+use super::read::record_damage;
 use crate::StorageError;
 use crate::disk::caches::cached_range::{Addresses, CachedRange};
 use crate::disk::caches::empty_ranges::Listing;
@@ -123,7 +123,7 @@ impl<'a> CachedWalk<'a> {
             }
             return Ok(false);
         };
-        EncodedRecord::open(encoding).map_err(|error| note_damage(&self.engine.reader, &self.prefix, error))?;
+        EncodedRecord::open(encoding).map_err(|error| record_damage(&self.engine.reader, &self.prefix, error))?;
         if encoding.len() > CachedRange::MAX_RECORD_BYTES {
             // This record is too large to cache. The walk stops caching the subrange, because each gap between two stretches
             // would cost later walks a seek.
@@ -152,8 +152,8 @@ impl<'a> CachedWalk<'a> {
         let (address, record) = self.current();
         let reader = &self.engine.reader;
         let name =
-            Name::from_bytes(address).ok_or_else(|| note_damage(reader, &self.prefix, "its address is invalid"))?;
-        Ok((name, record.siblings().map_err(|error| note_damage(reader, &self.prefix, error))?))
+            Name::from_bytes(address).ok_or_else(|| record_damage(reader, &self.prefix, "its address is invalid"))?;
+        Ok((name, record.siblings().map_err(|error| record_damage(reader, &self.prefix, error))?))
     }
 
     #[inline(never)]

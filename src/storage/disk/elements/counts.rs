@@ -233,7 +233,7 @@ impl Engine {
             }
             *budget = budget.saturating_sub(1 + (bytes.len() / BYTES_PER_RECORD) as u64);
             let decoded = must_decode.then(|| walk.decode(&stored, &bytes)).transpose()?;
-            if decoded.is_none_or(|(name, record)| counts.note_walked(block, &name, &record)) {
+            if decoded.is_none_or(|(name, record)| counts.record_walked(block, &name, &record)) {
                 before += 1;
                 since_cut += 1;
             }

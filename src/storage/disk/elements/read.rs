@@ -35,7 +35,7 @@ impl Engine {
         let record = match self.element_cache.around(&prefix, name.as_bytes(), version.seqno) {
             Some(cached_range) => {
                 let cached = cached_range.get(name.as_bytes()).map(EncodedRecord::siblings).transpose();
-                cached.map_err(|error| note_damage(&self.reader, &prefix, error))?.unwrap_or_default()
+                cached.map_err(|error| record_damage(&self.reader, &prefix, error))?.unwrap_or_default()
             }
             None => get(&self.reader, version, &prefix, &prefix.value(name))?,
         };
@@ -208,20 +208,20 @@ impl ElementWalk {
             Some(ElementPlace::Value(name) | ElementPlace::Tombstone(name) | ElementPlace::ResetIndex(name)) => {
                 Ok(name)
             }
-            None => Err(note_damage(&self.reader, &self.prefix, "its address is invalid")),
+            None => Err(record_damage(&self.reader, &self.prefix, "its address is invalid")),
         }
     }
 }
 
 pub(super) fn decode(reader: &TreeReader, prefix: &ElementPrefix, record: &[u8]) -> Result<Siblings> {
-    format::siblings::decode(record).map_err(|error| note_damage(reader, prefix, error))
+    format::siblings::decode(record).map_err(|error| record_damage(reader, prefix, error))
 }
 
 #[cold]
-pub(super) fn note_damage(
+pub(super) fn record_damage(
     reader: &TreeReader,
     prefix: &ElementPrefix,
     problem: impl std::fmt::Display,
 ) -> StorageError {
-    reader.damage.note(StorageError::damaged_key(prefix.key_text(), "an element", problem))
+    reader.damage.record(StorageError::damaged_key(prefix.key_text(), "an element", problem))
 }

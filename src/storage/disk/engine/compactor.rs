@@ -188,7 +188,7 @@ impl Compactor {
     /// Hands a sealed buffer to the flush thread. Later writes go to `next`.
     pub(crate) fn flush(&self, sealed: SealedBuffer, next: WriteBuffer) {
         let mut mass_deletion = self.shared.mass_deletion.lock();
-        mass_deletion.note_sealed(&sealed.buffer);
+        mass_deletion.record_sealed(&sealed.buffer);
         self.shared.versions.add_buffer(next);
         drop(mass_deletion);
         self.shared.state.lock().sealed.push_back(sealed);
@@ -343,12 +343,12 @@ impl CompactorShared {
         if let Err(error) = &written {
             tracing::warn!("the storage engine waits for disk space to write a table: {error}");
             self.state.lock().is_over_quota = error.kind() == io::ErrorKind::QuotaExceeded;
-            self.note_full_disk();
+            self.record_full_disk();
         }
         Ok(written.is_ok())
     }
 
-    fn note_full_disk(&self) {
+    fn record_full_disk(&self) {
         self.state.lock().full_disk_tries += 1;
         self.changed.notify_all();
     }

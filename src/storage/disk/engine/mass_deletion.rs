@@ -46,7 +46,7 @@ impl MassDeletion {
         Self { sealed_loss: 0, period_began: now, loss_before_period: 0, was_under_way: false, awaited_until: None }
     }
 
-    pub(super) fn note_sealed(&mut self, buffer: &WriteBuffer) {
+    pub(super) fn record_sealed(&mut self, buffer: &WriteBuffer) {
         self.sealed_loss += loss_of(buffer);
     }
 
@@ -106,7 +106,7 @@ mod tests {
             let start = Instant::now();
             let mut deletion = MassDeletion::new(start);
             let is_awaited = |second: &u32| {
-                deletion.note_sealed(&tombstones);
+                deletion.record_sealed(&tombstones);
                 deletion.is_awaited(&WriteBuffer::default(), TreeSize { records: 0, bytes }, start + *second * PERIOD)
             };
             assert_eq!(Vec::from_iter((1..200).filter(is_awaited)), Vec::from_iter(1..=awaited_seconds));
@@ -117,7 +117,7 @@ mod tests {
     fn mass_deletion_ends_after_a_second_without_losses() {
         let start = Instant::now();
         let mut deletion = MassDeletion::new(start);
-        deletion.note_sealed(&buffer_with(5_000, 0));
+        deletion.record_sealed(&buffer_with(5_000, 0));
         let empty = WriteBuffer::default();
         let verdicts = [2, 3, 4].map(|halves| deletion.is_under_way(&empty, 0, start + halves * PERIOD / 2));
         assert_eq!(verdicts, [true, true, false]);

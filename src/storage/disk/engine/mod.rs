@@ -107,8 +107,8 @@ pub(crate) struct CommitChanges<'a> {
 
 impl<'a> CommitChanges<'a> {
     /// Adds an update's changes of indexes and elements, and its bulk removals. The caller adds the key's siblings to `states`.
-    pub(super) fn note(&mut self, KeyUpdate { key, before, after, bulk_deletes, elements, .. }: &'a KeyUpdate) {
-        self.indexes.note(key, *before, *after);
+    pub(super) fn record(&mut self, KeyUpdate { key, before, after, bulk_deletes, elements, .. }: &'a KeyUpdate) {
+        self.indexes.record(key, *before, *after);
         self.bulk_deletes.extend(bulk_deletes.iter().map(|delete| (&**key, delete)));
         if !elements.is_empty() {
             self.elements.push((key, elements));

@@ -67,14 +67,14 @@ impl KeyCountChanges {
         for keys in Vec::from_iter(intricate).chunks(KEYS_READ_AT_ONCE) {
             let stored = before.engine().directory.read_speed.read_all(keys, |(key, _)| before.uncached_in_line(key));
             for ((key, siblings), stored) in keys.iter().zip(stored) {
-                changes.note(key, &stored?, before, -1)?;
-                changes.note(key, siblings, after, 1)?;
+                changes.record(key, &stored?, before, -1)?;
+                changes.record(key, siblings, after, 1)?;
             }
         }
         Ok(changes)
     }
 
-    fn note(&mut self, key: &str, siblings: &Siblings, state: &DiskSnapshot, sign: i64) -> Result<(), Unreadable> {
+    fn record(&mut self, key: &str, siblings: &Siblings, state: &DiskSnapshot, sign: i64) -> Result<(), Unreadable> {
         siblings.each_shown_span(key, state, |span| self.0.push((database_of(key), span, sign)))
     }
 
@@ -151,7 +151,7 @@ impl DiskStorage {
             let mut changes = KeyCountChanges::default();
             for record in keys.by_ref().take(KEYS_PER_LOCK) {
                 let (key, siblings) = record?;
-                changes.note(&key, &siblings, &snapshot, 1).map_err(|Unreadable(why)| StorageError::Engine(why))?;
+                changes.record(&key, &siblings, &snapshot, 1).map_err(|Unreadable(why)| StorageError::Engine(why))?;
             }
             match &mut self.key_counts.state.lock().timeline {
                 Some(timeline) => changes.apply(timeline),

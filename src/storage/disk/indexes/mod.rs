@@ -16,7 +16,7 @@ use super::record::RecordKey;
 pub(crate) struct IndexChanges(IndexMap<Key, (KeySummary, KeySummary), RandomState>);
 
 impl IndexChanges {
-    pub(super) fn note(&mut self, key: &Key, before: KeySummary, after: KeySummary) {
+    pub(super) fn record(&mut self, key: &Key, before: KeySummary, after: KeySummary) {
         if [before, after].iter().any(|summary| may_be_out_of_line(summary) || summary.reap_time.is_some()) {
             self.0.entry(key.clone()).or_insert((before, after)).1 = after;
         }

@@ -11,16 +11,16 @@ use crate::disk::directory::generation::KeyStore;
 use crate::disk::engine::CommitChanges;
 use crate::disk::indexes::reap_key;
 
-const MAX_NOTED_RECORDS: usize = 1_024;
+const MAX_STALE_RECORDS: usize = 1_024;
 
 /// Records in the index of removals that are earlier than their keys say.
 #[derive(Default)]
 pub(crate) struct StaleReapKeys(Mutex<BTreeMap<Vec<u8>, Key>>);
 
 impl StaleReapKeys {
-    pub(crate) fn note(&self, record: &[u8], key: Key) {
+    pub(crate) fn record(&self, record: &[u8], key: Key) {
         let mut stale = self.0.lock();
-        if stale.len() < MAX_NOTED_RECORDS {
+        if stale.len() < MAX_STALE_RECORDS {
             stale.insert(record.to_vec(), key);
         }
     }

@@ -66,7 +66,7 @@ impl Replay for Recovery<'_> {
             return Ok(());
         }
         let op = format::op::decode(bytes).map_err(unreadable)?;
-        self.recovered.keyed.note(position, &op);
+        self.recovered.keyed.record(position, &op);
         if position <= self.after {
             return Ok(());
         }
@@ -77,7 +77,7 @@ impl Replay for Recovery<'_> {
             Ok(KeyBefore::read(entry, records, ancestry, &mut kept)?.apply(&op, position, entry))
         })?;
         ancestry.insert(op.dot.origin, &op.parents);
-        checkpoint.suspects.note_op(&op, &checkpoint.vector);
+        checkpoint.suspects.record_op(&op, &checkpoint.vector);
         ancestry.advance(&mut checkpoint.vector, op.dot);
         Ok(())
     }

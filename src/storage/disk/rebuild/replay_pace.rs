@@ -18,7 +18,7 @@ impl ReplayPace {
         Self { appended_before: appended_bytes, replayed_bytes: 0 }
     }
 
-    pub(super) fn note_replayed(&mut self, bytes: usize) {
+    pub(super) fn record_replayed(&mut self, bytes: usize) {
         self.replayed_bytes += bytes as u64;
     }
 

@@ -150,7 +150,7 @@ impl<'a> ReplayedChanges<'a> {
         let mut changes =
             CommitChanges { states, records: std::mem::take(&mut self.records), ..CommitChanges::default() };
         for update in &self.updates {
-            changes.note(update);
+            changes.record(update);
         }
         self.engine.write(changes)?;
         let ahead = std::mem::take(&mut self.ahead);

@@ -131,7 +131,7 @@ impl StateBuilder {
             }
             self.incoming.reached(last);
             self.pin = self.shared.pins.pin(|| last);
-            self.pace.note_replayed(bytes);
+            self.pace.record_replayed(bytes);
             pause.take_if(|_| !self.is_outrun());
             replayed.count += count;
             replayed.bytes += bytes;
@@ -279,7 +279,7 @@ impl<'a> PendingKeys<'a> {
     fn write(&mut self) -> Result<(), StorageError> {
         let mut changes = CommitChanges::default();
         for (key, siblings) in &self.states {
-            changes.indexes.note(key, KeySummary::default(), siblings.summary());
+            changes.indexes.record(key, KeySummary::default(), siblings.summary());
             changes.states.push((key, siblings));
         }
         changes.elements.extend(self.elements.iter().map(|(key, change)| (&**key, std::slice::from_ref(change))));

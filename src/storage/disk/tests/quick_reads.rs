@@ -156,11 +156,11 @@ fn check_reads(snapshot: &dyn Snapshot, kind: CollectionType, now: Now, random: 
             let [mut visited, expected] = [&quick, &plain]
                 .map(|keys| keys.span_after(KEY, &Span::all(kind), from, offset).unwrap().at_most(most));
             let mut found = Vec::new();
-            let note = |element: ElementRef<'_>| {
+            let record = |element: ElementRef<'_>| {
                 found.push(Ok(element.to_element(kind)));
                 Ok::<_, KeyspaceError>(found.len() < 5)
             };
-            visited.visit(note).unwrap();
+            visited.visit(record).unwrap();
             found.extend(visited);
             assert_eq!(found, Vec::from_iter(expected));
         }

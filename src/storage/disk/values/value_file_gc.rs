@@ -63,7 +63,7 @@ impl ValueFileGc {
                     if let Err(error) = ended {
                         tracing::warn!("can't free a file of large values: {error}");
                     }
-                    engine.files.note_searched(file);
+                    engine.files.record_searched(file);
                     self.queue.retain(|queued| *queued != file);
                     self.current = None;
                 }

@@ -199,7 +199,7 @@ impl ValueFiles {
         self.state.lock().files.get(&file).is_some_and(|usage| usage.used > 0)
     }
 
-    pub(crate) fn note_searched(&self, file: u64) {
+    pub(crate) fn record_searched(&self, file: u64) {
         self.state.lock().files.entry(file).and_modify(|usage| usage.is_searched = true);
     }
 

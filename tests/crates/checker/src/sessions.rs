@@ -41,7 +41,7 @@ pub struct SessionOracle {
 }
 
 impl SessionOracle {
-    pub fn note(&mut self, op: usize, change: SessionChange) {
+    pub fn record(&mut self, op: usize, change: SessionChange) {
         if let Some(token) = change.written {
             let continued = if change.deletes { 0 } else { self.sessions_of(&change.read) };
             self.sessions.insert(token, continued | OpMask::from(change.protects) << op);

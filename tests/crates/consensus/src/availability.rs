@@ -56,7 +56,7 @@ pub(crate) struct Availability {
 }
 
 impl Availability {
-    pub(crate) fn note_fault(&mut self) {
+    pub(crate) fn record_fault(&mut self) {
         self.changed = now();
     }
 }

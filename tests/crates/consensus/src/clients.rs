@@ -59,7 +59,7 @@ pub(crate) async fn write(process: Arc<Process>, kind: ClientKind) {
                 violate("available", format!("node{} refuses request {}", process.node, request.number));
             }
             count("write refused");
-            process.history.lock().note_replies(&request, &[Reply::Refused; 2], |_| None);
+            process.history.lock().record_replies(&request, &[Reply::Refused; 2], |_| None);
         }
     }
 }
@@ -71,7 +71,7 @@ pub(crate) async fn write_at_primary(process: Arc<Process>) {
     process.history.lock().begin_run(request.number, &process, &RunMode::Proposed(proposal.clone()));
     if let Ok((reply, _)) = commands::on_entry(&process, &proposal, &request, Command::TakeId).await {
         count("write without a client");
-        process.history.lock().note_replies(&request, &[reply], |_| None);
+        process.history.lock().record_replies(&request, &[reply], |_| None);
     }
 }
 
@@ -115,8 +115,8 @@ fn take_replies(process: &Process, request: &Request, result: usize) {
     if commands::read_local_sum(&volume) < result.local_sum {
         violate("causal", format!("node{} answers request {} without all that it read", process.node, request.number));
     }
-    edges::note_replies(process, request.key_set, &result.replies);
-    history.note_replies(request, &result.replies, |key_set| Some(commands::read(&volume, key_set)));
+    edges::record_replies(process, request.key_set, &result.replies);
+    history.record_replies(request, &result.replies, |key_set| Some(commands::read(&volume, key_set)));
 }
 
 /// Checks the property `no-doubt`: a node may leave a write in doubt only for one of the four reasons below. The simulation knows

@@ -181,10 +181,10 @@ impl Cluster {
         let begin = now();
         self.network.cuts.lock().retain(|cut| begin < cut.until);
         (0..MACHINES).for_each(|node| self.operate(node));
-        self.note_edges();
-        self.note_reachability();
+        self.record_edges();
+        self.record_reachability();
         if begin.is_multiple_of(JUDGE_MS) {
-            self.note_voters();
+            self.record_voters();
             if self.judge_availability() {
                 self.send_probes();
             }
@@ -236,7 +236,7 @@ impl Cluster {
         groups.iter().flatten().map(members).max_by_key(|members: &NodeSet| members.len()).unwrap_or_default()
     }
 
-    fn note_voters(&mut self) {
+    fn record_voters(&mut self) {
         let voters = self.established_voters();
         // A lost disk counts as replaced only when a majority are voters, because a founder is a voter before any other node has its ops.
         if 2 * voters.len() > self.list.len() {

@@ -121,7 +121,7 @@ pub(crate) async fn on_entry(
             return (Err(BatchOutcome::Declined), None);
         }
         say(|| format!("proposes request {}: {command:?} {reply:?}", request.number));
-        process.history.lock().note_proposal(request.number);
+        process.history.lock().record_proposal(request.number);
         let result = RunResult { replies: vec![reply], local_sum };
         (Ok((reply, local_sum)), (request.commands.len() == 1).then(|| outcome_of(&process, &request, result)))
     };

@@ -54,13 +54,13 @@ pub(crate) struct AnsweredId {
 }
 
 impl Edges {
-    pub(crate) fn note_fault(&mut self) {
+    pub(crate) fn record_fault(&mut self) {
         self.has_early_fault |= now() < CALM_MS;
     }
 }
 
 impl Cluster {
-    pub(crate) fn note_edges(&mut self) {
+    pub(crate) fn record_edges(&mut self) {
         let now = now();
         for (node, machine) in self.machines.iter().enumerate() {
             let running = machine.running.as_ref();
@@ -80,8 +80,8 @@ impl Cluster {
                 self.edges.last_parted[peer][node] = now;
             }
         }
-        self.note_lost_group(&self.edges.last_parted);
-        self.note_lost_pushes();
+        self.record_lost_group(&self.edges.last_parted);
+        self.record_lost_pushes();
         let mut history = self.history.lock();
         let is_in_touch = |parted: Millis| now >= parted.max(self.edges.last_overdue) + IN_TOUCH_AFTER_MS;
         history.in_touch =
@@ -93,7 +93,7 @@ impl Cluster {
             && self.edges.restarted.len() <= self.list.len() / 2;
     }
 
-    fn note_lost_pushes(&mut self) {
+    fn record_lost_pushes(&mut self) {
         let cuts = self.network.cuts.lock();
         if cuts.is_empty() && self.is_formed {
             self.edges.last_without_cuts = now();
@@ -141,7 +141,7 @@ impl Cluster {
     }
 }
 
-pub(crate) fn note_replies(process: &Process, key_set: usize, replies: &[Reply]) {
+pub(crate) fn record_replies(process: &Process, key_set: usize, replies: &[Reply]) {
     if let [Reply::Id(id) | Reply::IdAndLength(id, _), ..] = *replies {
         process.disk.files.lock().answered_ids.push(AnsweredId { at: now(), key_set, id });
     }

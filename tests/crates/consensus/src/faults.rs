@@ -83,8 +83,8 @@ impl Cluster {
                 self.history.lock().is_uncovered = true;
             }
         }
-        self.edges.note_fault();
-        self.availability.note_fault();
+        self.edges.record_fault();
+        self.availability.record_fault();
     }
 
     /// Returns how many more disks may be lost. The lost disks and the nodes that the operator removes may together be at most half

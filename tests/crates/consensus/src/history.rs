@@ -190,7 +190,7 @@ impl History {
         request.clone()
     }
 
-    pub(crate) fn note_proposal(&mut self, number: usize) {
+    pub(crate) fn record_proposal(&mut self, number: usize) {
         self.requests[number].is_proposed = true;
     }
 
@@ -200,7 +200,7 @@ impl History {
     }
 
     /// `read` returns what the client's node shows of a key set right after the replies.
-    pub(crate) fn note_replies(
+    pub(crate) fn record_replies(
         &mut self,
         request: &Request,
         replies: &[Reply],

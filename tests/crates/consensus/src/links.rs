@@ -136,7 +136,7 @@ impl Cluster {
     }
 
     /// Tells the history whether the nodes are connected, and checks that no write waits for ever. Call it in each round.
-    pub(crate) fn note_reachability(&mut self) {
+    pub(crate) fn record_reachability(&mut self) {
         let Some(mut state) = self.reachability.take() else { return };
         for (one, other) in self.list.iter().flat_map(|one| self.list.iter().map(move |other| (one, other))) {
             if !self.network.is_link_sound(one, other, MAX_ROUND_TRIP_MS) {

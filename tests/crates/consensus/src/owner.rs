@@ -204,13 +204,13 @@ impl Owner {
             let dots = || Vec::from_iter(view.vector.entries().map(|dot| dot.to_string()));
             say(|| format!("has the ops {}", dots().join(" ")));
         }
-        self.note_catch_up(&view);
+        self.record_catch_up(&view);
         self.process.disk.files.lock().store_removals(&view.agreed_removals, &self.process.peers);
         self.views.send_replace(view.into());
     }
 
     /// A short form of the node's `catch_up.rs`.
-    fn note_catch_up(&mut self, view: &View) {
+    fn record_catch_up(&mut self, view: &View) {
         let lacks = |(awaited, link): (&Option<VersionVector>, &LinkView)| {
             link.unreachable_since.is_none() && awaited.as_ref().is_none_or(|ops| !view.includes(ops))
         };

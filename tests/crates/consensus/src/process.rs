@@ -217,20 +217,20 @@ impl Process {
     async fn answer(self: Arc<Self>, request: Bytes) -> Option<(Vec<u8>, usize)> {
         let group = self.group.get()?;
         let decoded = calls::decode_request(&request).expect("as it was encoded");
-        let note_snapshot = || {
+        let record_snapshot = || {
             if matches!(decoded.call, GroupCall::Snapshot(..)) {
                 self.last_snapshot.store(now(), Ordering::Relaxed);
             }
         };
-        note_snapshot();
+        record_snapshot();
         let encoded = group.answer(request.to_vec()).await.expect("as it was encoded");
-        note_snapshot();
+        record_snapshot();
         let answer = calls::decode_answer(&encoded).expect("as it was encoded");
         // A call can be held until its receiver has left the group.
         if group.report().voter == decoded.to {
             self.check_promise(&decoded.call, &answer);
         }
-        self.note_call(decoded.from.node, &decoded.call, &answer);
+        self.record_call(decoded.from.node, &decoded.call, &answer);
         let bytes = encoded.len();
         Some((encoded, bytes))
     }
@@ -269,7 +269,7 @@ impl Process {
         }
     }
 
-    fn note_call(&self, from: NodeId, call: &GroupCall, answer: &GroupAnswer) {
+    fn record_call(&self, from: NodeId, call: &GroupCall, answer: &GroupAnswer) {
         say(|| format!("answers node{from}: {} with {:.100}", describe(call), format!("{answer:x?}")));
         match (call, answer) {
             (GroupCall::Append(call), GroupAnswer::Appended(last)) => {

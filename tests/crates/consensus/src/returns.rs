@@ -245,7 +245,7 @@ impl Cluster {
 
     /// Updates which nodes must know of the new group by now. `last_parted` has, for each pair of nodes, the last time at which one
     /// of them could not call the other.
-    pub(crate) fn note_lost_group(&self, last_parted: &[[Millis; MACHINES]; MACHINES]) {
+    pub(crate) fn record_lost_group(&self, last_parted: &[[Millis; MACHINES]; MACHINES]) {
         let Some(lost) = &mut self.history.lock().lost_group else { return };
         let has_noticed = |node: usize, peer: usize| now() >= last_parted[node][peer] + NOTICED_MS;
         let has_started_beside = |node: usize, peer: usize| {

@@ -171,7 +171,7 @@ impl TestNode {
         self.recovered.checkpoint = self.replica.checkpoint();
         for Append { position, op, states } in self.staged.drain(..) {
             self.recovered.ancestry.insert(op.dot.origin, &op.parents);
-            self.recovered.keyed.note(position, &op);
+            self.recovered.keyed.record(position, &op);
             states.into_iter().for_each(|update| self.records.update(update));
             self.log.push(op);
         }

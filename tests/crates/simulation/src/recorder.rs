@@ -47,7 +47,7 @@ impl Record {
         }
     }
 
-    pub fn note_node(&mut self, at: Micros, machine: usize, what: What) {
+    pub fn record_node(&mut self, at: Micros, machine: usize, what: What) {
         self.history.push(Event::Node(NodeEvent { at, node: machine as u32, what }));
     }
 }

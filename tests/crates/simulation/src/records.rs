@@ -66,7 +66,7 @@ impl RecordStore {
             if index > 0 && index % 2 == 0 {
                 cuts.push(BlockCut { before, fence: name.clone() });
             }
-            before += u64::from(counts.note_walked(0, &name, &record));
+            before += u64::from(counts.record_walked(0, &name, &record));
         }
         counts.set(0, Some(before));
         counts.split(0, &cuts);

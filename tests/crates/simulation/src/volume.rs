@@ -104,7 +104,7 @@ impl Volume {
             ..Recovered::default()
         };
         for (position, _, bytes) in self.log_after(0) {
-            recovered.keyed.note(position, &format::op::decode(bytes).expect("as it was encoded"));
+            recovered.keyed.record(position, &format::op::decode(bytes).expect("as it was encoded"));
         }
         recovered
     }

@@ -95,7 +95,7 @@ impl Setup {
         let (storage, recovered) = until_opened(|| DiskStorage::open_with(&self.directory, &identity, self.disk)).await;
         // Some nodes list no peers, and would found clusters of their own.
         storage.store_cluster_id(ClusterId(1)).unwrap();
-        storage.note_loaded().unwrap();
+        storage.record_loaded().unwrap();
         let storage = Arc::new(storage);
         let mut running = self.start_on(storage.clone(), recovered, observer.clone());
         let handle = running.handle.clone();

@@ -129,7 +129,7 @@ impl FaultRun {
         let side_effects = workload.stop(&self.bed).await;
         self.bed.until_all_vote().await;
         self.judge(without_quorum_before).await;
-        self.element_counts.note(kinds, side_effects);
+        self.element_counts.record(kinds, side_effects);
     }
 
     /// Returns all nodes of the round, and its faults. No node is the victim of two, unless one of them hits links.
@@ -185,7 +185,7 @@ fn untouched_majority(members: &[u32], faults: &[Fault]) -> Option<Vec<u32>> {
 }
 
 impl ElementCounts {
-    fn note(&mut self, kinds: &[FaultKind], side_effects: SideEffects) {
+    fn record(&mut self, kinds: &[FaultKind], side_effects: SideEffects) {
         eprintln!("  {side_effects:?}");
         kinds.iter().for_each(|kind| *self.faults.entry(*kind).or_default() += 1);
         self.pairs += kinds.len() - 1;

@@ -75,7 +75,7 @@ impl Testbed {
         self.spawn(ids);
         for id in ids {
             self.processes.get_mut(id).unwrap().until_ready().await;
-            self.note_up(*id);
+            self.record_up(*id);
         }
     }
 
@@ -103,7 +103,7 @@ impl Testbed {
     }
 
     pub(super) async fn stop(&mut self, id: u32) {
-        self.note_down(id);
+        self.record_down(id);
         let process = self.processes.get_mut(&id).unwrap();
         process.signal(Signal::TERM);
         let code = process.ended().await.code();
@@ -125,7 +125,7 @@ impl Testbed {
 
     /// Kills the nodes at the same moment.
     pub(super) fn kill(&mut self, ids: &[u32]) {
-        ids.iter().for_each(|id| self.note_down(*id));
+        ids.iter().for_each(|id| self.record_down(*id));
         ids.iter().for_each(|id| self.node(*id).signal(Signal::KILL));
         ids.iter().for_each(|id| self.processes.get_mut(id).unwrap().crash());
     }
@@ -138,7 +138,7 @@ impl Testbed {
 
     /// Takes a node off the list for good. It still runs, but refuses all writes once it learns of that.
     pub(super) fn remove(&mut self, id: u32) {
-        self.note_down(id);
+        self.record_down(id);
         self.list.retain(|listed| *listed != id);
         self.removed.push(id);
     }
@@ -149,28 +149,28 @@ impl Testbed {
     }
 
     pub(super) async fn freeze(&mut self, id: u32) {
-        self.note_down(id);
+        self.record_down(id);
         self.node(id).freeze().await;
     }
 
     pub(super) fn thaw(&mut self, id: u32) {
         self.node(id).signal(Signal::CONT);
-        self.note_up(id);
+        self.record_up(id);
     }
 
     pub(super) fn hang_disk(&mut self, id: u32) {
-        self.note_down(id);
+        self.record_down(id);
         self.hung.insert(id, self.volume(id).hang());
     }
 
     pub(super) fn release_disk(&mut self, id: u32) {
         self.hung.remove(&id).unwrap();
-        self.note_up(id);
+        self.record_up(id);
     }
 
     /// Waits until the node has noticed.
     pub(super) async fn fill_disk(&mut self, id: u32) {
-        self.note_down(id);
+        self.record_down(id);
         self.volume(id).fill();
         let is_full = async || (!self.api(id).is_ready().await).then_some(());
         until(is_full, async || format!("node {id} does not notice its full disk")).await;
@@ -187,7 +187,7 @@ impl Testbed {
         if until(is_read_only, async || format!("node {id} does not notice its free disk")).await {
             self.restart(id).await;
         } else {
-            self.note_up(id);
+            self.record_up(id);
         }
     }
 
@@ -203,12 +203,12 @@ impl Testbed {
     }
 
     /// Notes that the node may fail all writes.
-    pub(super) fn note_down(&self, id: u32) {
+    pub(super) fn record_down(&self, id: u32) {
         self.disturb(&[id]);
         self.uptimes.lock().remove(&id);
     }
 
-    fn note_up(&mut self, id: u32) {
+    fn record_up(&mut self, id: u32) {
         self.last_uptime += 1;
         self.uptimes.lock().insert(id, self.last_uptime);
     }

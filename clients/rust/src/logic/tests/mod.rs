@@ -70,7 +70,7 @@ impl Io for Script<'_> {
 
     async fn open(&self, request: Request) -> Result<(Answer, Option<()>), Failure> {
         let action = self.next().await;
-        self.world.borrow_mut().note(request);
+        self.world.borrow_mut().record(request);
         match action {
             Action::Answers(outcome) => Ok((outcome?, None)),
             Action::Opens => Ok((answer(200, &[("content-type", "text/event-stream")], ""), Some(()))),
@@ -151,7 +151,7 @@ impl World {
         found.map(|mut found| found.remove("k").unwrap())
     }
 
-    fn note(&mut self, request: Request) {
+    fn record(&mut self, request: Request) {
         let after = u64::try_from((self.now - self.began).as_millis()).unwrap();
         self.asked.push((request.url[..A.len()].to_owned(), after));
         self.requests.push(request);

@@ -55,7 +55,7 @@ impl CompactorShared {
             if bytes < self.free_bytes() {
                 return;
             }
-            self.note_full_disk();
+            self.record_full_disk();
         }
     }
 

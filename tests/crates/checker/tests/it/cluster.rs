@@ -112,7 +112,7 @@ impl Cluster {
         cluster.finish()
     }
 
-    fn note(&mut self, node: usize, what: What) {
+    fn record(&mut self, node: usize, what: What) {
         let event = NodeEvent { at: self.now, node: node as NodeId, what };
         self.events.push((self.now, Event::Node(event)));
     }
@@ -120,7 +120,7 @@ impl Cluster {
     fn up(&mut self, node: usize, volume: Volume) {
         self.nodes[node].is_up = true;
         self.nodes[node].origin = None;
-        self.note(node, What::Up(volume));
+        self.record(node, What::Up(volume));
         self.now += 1;
     }
 
@@ -139,7 +139,7 @@ impl Cluster {
                 self.lost_request(node);
             }
             self.nodes[node].is_up = false;
-            return self.note(node, What::Down);
+            return self.record(node, What::Down);
         }
         match self.random.usize(..10) {
             0 => {

@@ -25,7 +25,7 @@ impl World {
     }
 
     /// Must be called before a process ends: if its id is a duplicate, notes the time.
-    pub(super) fn note_end_of_duplicate(&mut self, machine: usize) {
+    pub(super) fn record_end_of_duplicate(&mut self, machine: usize) {
         let node = self.machines[machine].node;
         if self.live(node) > 1 {
             self.duplicate_until.insert(node, self.now);

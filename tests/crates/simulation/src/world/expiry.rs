@@ -32,7 +32,7 @@ impl World {
     }
 
     /// Notes that the sender of a push got an answer from `peer`.
-    pub(super) fn note_clock_heard(&mut self, packet: &Packet, peer: NodeId) {
+    pub(super) fn record_clock_heard(&mut self, packet: &Packet, peer: NodeId) {
         let Packet { sender: (machine, _), link, sent_ms, .. } = *packet;
         if peers(self.machines[machine].node, self.settings.nodes).nth(link.0) != Some(peer.0 as usize) {
             return;

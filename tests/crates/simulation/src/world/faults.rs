@@ -85,7 +85,7 @@ impl World {
     }
 
     pub(super) fn kill(&mut self, machine: usize, what: &'static str) {
-        self.note_end_of_duplicate(machine);
+        self.record_end_of_duplicate(machine);
         let now = self.now;
         let Machine { process, volume, unsure, paused, disk_fault, rng, .. } = &mut self.machines[machine];
         let Some(mut process) = process.take() else { return };
@@ -112,7 +112,7 @@ impl World {
             }
         }
         self.crash_while_installing(machine, process.installation.take());
-        self.record.note_node(self.now, machine, What::Down);
+        self.record.record_node(self.now, machine, What::Down);
         let held_back = process.held_back.into_iter().filter_map(|event| match event {
             WorldEvent::Asked(index) => Some(index),
             _ => None,
@@ -132,14 +132,14 @@ impl World {
         if process.is_some() && paused.is_none() {
             *paused = Some(Vec::new());
             self.record.coverage.count("pause");
-            self.record.note_node(self.now, machine, What::Down);
+            self.record.record_node(self.now, machine, What::Down);
         }
     }
 
     pub(super) fn resume(&mut self, machine: usize) {
         let Some(backlog) = self.machines[machine].paused.take() else { return };
         if self.machines[machine].is_well() {
-            self.record.note_node(self.now, machine, What::Up(VolumeOf::Kept));
+            self.record.record_node(self.now, machine, What::Up(VolumeOf::Kept));
         }
         for event in backlog {
             self.after(0, event);
@@ -160,7 +160,7 @@ impl World {
         if self.machines[machine].is_well() {
             self.record.coverage.count(what);
             self.machines[machine].disk_fault = Some(fault);
-            self.record.note_node(self.now, machine, What::Down);
+            self.record.record_node(self.now, machine, What::Down);
         }
     }
 

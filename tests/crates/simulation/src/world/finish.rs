@@ -56,13 +56,13 @@ impl World {
         self.is_over = true;
         assert!(self.are_duplicates_detected(), "two processes have one id, and one of them does not know it");
         for machine in 0..self.machines.len() {
-            self.note_bounds(machine);
+            self.record_bounds(machine);
         }
         for node in 0..self.settings.nodes {
             if self.settings.is_extended {
                 self.journal_settled(node);
             } else {
-                self.note_final(node);
+                self.record_final(node);
             }
         }
     }
@@ -92,7 +92,7 @@ impl World {
         })
     }
 
-    fn note_bounds(&mut self, machine: usize) {
+    fn record_bounds(&mut self, machine: usize) {
         let Some(process) = &self.machines[machine].process else { return };
         let bounds = [
             ("ops in the delivery buffer", process.most_waiting as u64, self.settings.waiting_ops as u64),
@@ -104,7 +104,7 @@ impl World {
         }
     }
 
-    fn note_final(&mut self, node: usize) {
+    fn record_final(&mut self, node: usize) {
         let volume = &self.machines[node].volume;
         let recovered = volume.recover();
         let keys = volume.states().map(|(key, siblings)| (key.clone(), requests::state(siblings, Resolve::All).shown));

@@ -274,7 +274,7 @@ impl World {
         let volume = self.settle_volume(machine, volume);
         self.machines[machine].start(machine, &settings, now);
         self.record.coverage.count_if(self.machines[machine].volume.is_trimmed(), "start with a trimmed log");
-        self.record.note_node(now, machine, What::Up(volume));
+        self.record.record_node(now, machine, What::Up(volume));
         let vector = self.machines[machine].volume.vector();
         self.record.say(now, || format!("node{machine} starts on {}", short_dots(vector.entries())));
         self.wake_after(machine as Micros * 1_000, machine, ProcessEvent::Tick);

@@ -232,7 +232,7 @@ impl World {
             if let Input::Answered { answer, .. } = &input
                 && self.settings.is_extended
             {
-                self.note_clock_heard(&oldest.packet, answer.receiver.node);
+                self.record_clock_heard(&oldest.packet, answer.receiver.node);
             }
             self.feed(packet.sender.0, input);
         }

@@ -201,7 +201,7 @@ impl Process {
         self.waiting.is_empty()
     }
 
-    fn note(&mut self, dot: Dot) {
+    fn record(&mut self, dot: Dot) {
         // Without an incarnation, the next write names all entries anyway.
         if dot.origin.node != self.node && self.origin.is_some() {
             self.changed.insert(dot.origin, dot.counter);
@@ -213,7 +213,7 @@ impl Process {
     pub(crate) fn deliver(&mut self, id: usize, op: &Op, variant: Variant) {
         Arc::make_mut(&mut self.durable).deliver(id, op, variant);
         self.staged = self.durable.clone();
-        self.note(op.dot);
+        self.record(op.dot);
     }
 
     /// The dot, parents and dependencies of the next op. `name` is used if the op must open an incarnation.

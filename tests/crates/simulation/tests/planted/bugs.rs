@@ -200,7 +200,7 @@ pub(crate) const BUGS: &[Bug] = &[
         "«update.siblings.arrived(op.dot, position)»;",
         "if !self.merge.covers(op.dot) { update.siblings.arrived(op.dot, position) }",
     ),
-    bug("no-dependency-on-a-state", STATE_TRANSFER).replace("«self.own.note_dependency(last)»", "()"),
+    bug("no-dependency-on-a-state", STATE_TRANSFER).replace("«self.own.record_dependency(last)»", "()"),
     bug("waiting-ops-forgotten-at-an-installation", STATE_TRANSFER)
         .replace("«self.retry_buffered_ops(states, effects)»;", "{ let _ = states; }"),
     bug("installed-in-the-middle-of-staged-ops", COMMITS).replace(

@@ -114,8 +114,8 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     bug("double-pop-not-counted", DUPLICATE_DELIVERIES).replace("self.count += «duplicates as u64»", "0"),
     bug("every-pop-of-a-peer-is-double", DUPLICATE_DELIVERIES).replace("«record.get(*dot).is_none()»", "true"),
     bug("pop-of-a-peer-counts-as-own", STATISTICS).replace(
-        "«self.pops.note(entry, &key.elements, is_own)»",
-        "self.pops.note(entry, &key.elements, true).or_else(|| self.pops.note(entry, &key.elements, false).and(None))",
+        "«self.pops.record(entry, &key.elements, is_own)»",
+        "self.pops.record(entry, &key.elements, true).or_else(|| self.pops.record(entry, &key.elements, false).and(None))",
     ),
     // State transfer.
     bug("merge-forgets-the-score-index", INCOMING_STATE).replace("(name, &none, «&merged»)", "&none"),
@@ -151,7 +151,7 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
         .replace("«delete.mask.apply(name, std::mem::take(record))»", "record.clone()"),
     // Scans.
     bug("scan-skipped-despite-an-unseen-head", SCAN).replace("«self.mask.has_seen(sibling)»", "true"),
-    bug("scan-ignores-concurrent-changes", DEFERRED).replace("«scan.note(update)»", "()"),
+    bug("scan-ignores-concurrent-changes", DEFERRED).replace("«scan.record(update)»", "()"),
     bug("scan-ignores-another-removal", SCAN).replace("«!update.bulk_deletes.is_empty()»", "false"),
     bug("skipped-scan-ignores-changes", SCAN).replace("«self.progress == ScanProgress::Skipped» ||", "false"),
     bug("gap-not-split", SCAN).replace("«self.split_gap(name)»", "()"),

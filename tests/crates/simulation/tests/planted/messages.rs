@@ -10,9 +10,9 @@ const MADE_VISIBLE: &str = "«effects.push(Effect::Visible(Visible { op, from, r
 pub(crate) const MESSAGE_BUGS: &[Bug] = &[
     // Delivery.
     bug("message-heard-before-it-is-durable", STAGING).replace(
-        "«self.idempotency.note(received, position, &op)»;",
+        "«self.idempotency.record(received, position, &op)»;",
         "{
-            self.idempotency.note(received, position, &op);
+            self.idempotency.record(received, position, &op);
             let early = Visible { op: op.clone(), from: None, received: received.wall, is_late: false,
                 concurrent_with: None };
             effects.push(Effect::Visible(early));

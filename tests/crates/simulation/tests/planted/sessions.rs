@@ -12,7 +12,7 @@ const SESSION: &str = "src/protocol/types/write/session.rs";
 
 pub(crate) const SESSION_BUGS: &[Bug] = &[
     bug("birth-is-a-sibling", CREATION_DOTS).replace(
-        "        «self.note_if_ended(position)»;",
+        "        «self.record_if_ended(position)»;",
         "self.creation_dots = self.creation_dots.iter().filter(|creation_dot| self.get(*creation_dot).is_some()).collect()",
     ),
     bug("only-stale-siblings-are-hidden", CREATION_DOTS).replace(

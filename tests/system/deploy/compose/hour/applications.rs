@@ -138,7 +138,7 @@ struct IncrementAccount {
 }
 
 impl IncrementAccounts {
-    fn note(&self, names: BTreeSet<String>, outcome: RedisResult<()>) -> RedisResult<()> {
+    fn record(&self, names: BTreeSet<String>, outcome: RedisResult<()>) -> RedisResult<()> {
         let mut accounts = self.0.lock();
         for name in names {
             let account = accounts.entry(name).or_default();
@@ -174,7 +174,7 @@ impl Application for Limiters {
         for customer in &customers {
             scripts.cmd("EVAL").arg((SCRIPT, 2, customer, "bills"));
         }
-        self.0.note(customers, client.send(&scripts))
+        self.0.record(customers, client.send(&scripts))
     }
 
     fn audit(&self, client: &mut SiteClient) -> RedisResult<()> {
@@ -194,7 +194,7 @@ impl Application for Leaderboard {
         for player in &players {
             increments.zincr("board", player, 1);
         }
-        self.0.note(players, client.send(&increments))
+        self.0.record(players, client.send(&increments))
     }
 
     fn audit(&self, client: &mut SiteClient) -> RedisResult<()> {

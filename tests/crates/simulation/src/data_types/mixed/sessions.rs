@@ -93,7 +93,7 @@ pub(super) struct SessionRun {
     pub(super) oracles: [SessionOracle; 2],
     next_token: Token,
     /// How many ops of the cluster the oracles have got.
-    noted_ops: usize,
+    recorded_ops: usize,
     /// For each node, the ops with which it was last judged.
     judged: BTreeMap<usize, OpMask>,
     has_toggled: bool,
@@ -108,7 +108,7 @@ impl SessionRun {
             usage,
             oracles: Default::default(),
             next_token: 0,
-            noted_ops: 0,
+            recorded_ops: 0,
             judged: BTreeMap::new(),
             has_toggled: false,
             has_begun: [false; 2],
@@ -125,7 +125,7 @@ impl SessionRun {
         request: SessionRequest,
     ) -> Judgement {
         cluster.finish_deferred(node)?;
-        self.note_deletes(cluster);
+        self.record_deletes(cluster);
         let member = &mut cluster.nodes[node];
         let is_shown = member.transact(cluster.time, |keys| has_value(&keys, KEYS[key]));
         let is_late = matches!(self.usage, SessionUse::Renewals(_)) && self.has_begun[key] && !is_shown;
@@ -162,7 +162,7 @@ impl SessionRun {
         };
         cluster.record.requests += 1;
         cluster.submit(node, submission)?;
-        if cluster.ops.len() == self.noted_ops {
+        if cluster.ops.len() == self.recorded_ops {
             return Ok(());
         }
         let is_written = changes[key].written.is_some();
@@ -172,10 +172,10 @@ impl SessionRun {
         self.next_token += 1;
         for (index, change) in changes.into_iter().enumerate() {
             if index == key || matches!(request, SessionRequest::Rename) {
-                self.oracles[index].note(self.noted_ops, change);
+                self.oracles[index].record(self.recorded_ops, change);
             }
         }
-        self.noted_ops += 1;
+        self.recorded_ops += 1;
         Ok(())
     }
 
@@ -185,11 +185,11 @@ impl SessionRun {
     }
 
     /// Gives the oracles the ops that no request for a session has made.
-    fn note_deletes(&mut self, cluster: &mut SmallCluster) {
-        for (number, (op, past)) in cluster.ops.iter().enumerate().skip(self.noted_ops) {
+    fn record_deletes(&mut self, cluster: &mut SmallCluster) {
+        for (number, (op, past)) in cluster.ops.iter().enumerate().skip(self.recorded_ops) {
             for entry in op.entries.iter().filter(|entry| !entry.removes_only_tombstones()) {
                 let Some(key) = KEYS.iter().position(|key| **key == *entry.key) else { continue };
-                self.oracles[key].note(number, SessionChange { past: *past, deletes: true, ..Default::default() });
+                self.oracles[key].record(number, SessionChange { past: *past, deletes: true, ..Default::default() });
                 let coverage = &mut cluster.record.coverage;
                 coverage.count(if entry.ends_creation_dots() {
                     "expired session removed"
@@ -199,12 +199,12 @@ impl SessionRun {
                 coverage.count_if(!entry.bulk_deletes.is_empty(), "session deleted in bulk");
             }
         }
-        self.noted_ops = cluster.ops.len();
+        self.recorded_ops = cluster.ops.len();
     }
 
     /// Judges each node whose volume has changed.
     pub(super) fn judge(&mut self, cluster: &mut SmallCluster) -> Judgement {
-        self.note_deletes(cluster);
+        self.record_deletes(cluster);
         for node in 0..cluster.nodes.len() {
             let ops = cluster.nodes[node].durable;
             if self.judged.insert(node, ops) == Some(ops) {
