@@ -121,10 +121,7 @@ impl Forwarder {
         let mut opening = pin!(server.node.ordering().open());
         // Without `unconstrained`, a task that has used up its tokio budget would get `Pending`, as if there were no primary.
         let at_once = if *was_declined { None } else { unconstrained(&mut opening).now_or_never() };
-        let opened = match at_once {
-            Some(opened) => Ok(opened),
-            None => cancellation.wait_for(opening, socket).await?,
-        };
+        let opened = if let Some(write) = at_once { Ok(write) } else { cancellation.wait_for(opening, socket).await? };
         let write = match opened {
             Ok(Ok(write)) => write,
             Ok(Err(refusal)) => return Ok(refused(refusal.into())),
