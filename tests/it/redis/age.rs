@@ -1,5 +1,7 @@
-//! What old clusters keep of their counters: the parts of earlier starts, and the resets of deletes.
+//! What old clusters keep of their counters: the counter shards of earlier starts, and the resets of deletes.
 
+use causeway_protocol::causality::NodeId;
+use causeway_storage::{DiskStorage, Storage, StoreIdentity};
 use causeway_testkit::redis::caches::CACHE;
 use causeway_testkit::redis::ordered::{MAJORITY, ORDERED, OrderedNodes, until_named};
 use causeway_testkit::redis::{Client, RedisNode, SHORT_LOG, cluster, expect_everywhere, heal_by_state_transfer};
@@ -22,6 +24,14 @@ async fn until_stored(cluster: &Cluster, expected: &Value) {
     }
 }
 
+/// No interface shows the packing, so this reads the node's store.
+async fn stop_and_assert_packed(cluster: &mut Cluster, node: usize, key: &str) {
+    cluster.nodes.remove(node).terminate().await;
+    let identity = StoreIdentity { cluster: "causeway".to_owned(), node: NodeId(node as u32) };
+    let (storage, _) = DiskStorage::open(&cluster.launches[node].data_dir(node as u32), &identity).unwrap();
+    assert!(storage.snapshot().unwrap().siblings(key).unwrap().is_packed());
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn numbers_of_many_starts_stay_exact_through_deletes_transfers_and_backups() {
     let (mut cluster, ports) = cluster(&[SHORT_LOG]).await;
@@ -29,17 +39,18 @@ async fn numbers_of_many_starts_stay_exact_through_deletes_transfers_and_backups
         Client::connect(ports[round % 2]).call(&format!("{INCREMENTS}; WAIT 2 0"));
         cluster.restart(round % 2).await;
     }
-    let [mut here, _, mut there] = ports.map(Client::connect);
+    let mut here = Client::connect(ports[0]);
     here.call(&format!("{INCREMENTS}; EXPIRE n 10000; {INCREMENTS}"));
     cluster.until_converged().await;
-    assert_eq!(cluster.nodes[2].times_logged(r#""to":11"#), 1, "the node has packed parts");
+    stop_and_assert_packed(&mut cluster, 2, "n").await;
+    cluster.put_back(2).await;
     RedisNode::restored_copy_of(&cluster.launches[0], &[])
         .await
         .client()
         .expect(READS, json!(["12", "1.2", "12", "12"]));
 
     cluster.isolate(2);
-    there.call("DEL n f h z");
+    Client::connect(ports[2]).call("DEL n f h z");
     here.call(INCREMENTS);
     heal_by_state_transfer(&cluster).await;
     expect_everywhere(&cluster, ports, READS, json!(["1", "0.1", "1", "1"])).await;
@@ -110,11 +121,12 @@ async fn watch_of_an_ordered_counter_does_not_depend_on_how_nodes_pack() {
         nodes.find_primary().await;
         nodes.follower().call("INCR n; WAIT 2 0");
     }
-    nodes.cluster.nodes[nodes.primary].until_logged(r#""to":11"#).await;
-    // A backup stores the parts of a counter unpacked, so a restored node starts with another packing than its peers.
+    // A backup stores counter shards unpacked, so a restored node starts with another packing than its peers.
     let restored = (nodes.primary + 1) % 3;
     let backup = nodes.cluster.directory.path().join("backup");
     back_up(nodes.cluster.launches[nodes.primary].port, &backup);
+    stop_and_assert_packed(&mut nodes.cluster, restored, "n").await;
+    nodes.cluster.put_back(restored).await;
     nodes.cluster.wipe(restored);
     restore(&backup, &nodes.cluster.launches[restored].data_dir(restored as u32), restored as u32).printed();
     nodes.cluster.restart(restored).await;
