@@ -115,7 +115,7 @@ async fn check_directories(release: Release, fixture: &TempDir) {
     expect_everywhere(&cluster, ports, &reads, replies.into()).await;
 }
 
-/// Checks that a release's watch cursor still works. The node's peers are away, so its log keeps all ops.
+/// Checks that a release's watch cursor still works. The node's peers are unreachable, so its log keeps all ops.
 async fn check_cursor(fixture: &TempDir) {
     let [launch, _absent] = Launch::pair();
     let node = launch.with_path("CAUSEWAY_DATA_DIR", &fixture.path().join("0")).start_ready().await;

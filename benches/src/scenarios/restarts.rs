@@ -1,4 +1,4 @@
-//! Old nodes beside new ones. Each process that adds to a number leaves a part in its record, and so does each primary of an
+//! Old nodes beside new ones. Each process that adds to a number leaves a counter shard in its record, and so does each primary of an
 //! ordered database.
 
 use std::time::Duration;

@@ -87,7 +87,7 @@ async fn stalled_backup_client_is_disconnected() {
     let slow = [backup(&node).await, backup(&node).await];
     let capacity = async || (backup(&node).await.status() == 200).then_some(());
     until(capacity, async || "who takes nothing is waited for".to_owned()).await;
-    // A free place shows only that one of the two was cut off.
+    // A free place shows only that one of the two was disconnected.
     let bodies = futures_util::future::join_all(slow.map(|response| response.bytes())).await;
     assert!(bodies.iter().any(Result::is_err), "a backup that was cut off must not look complete");
 }

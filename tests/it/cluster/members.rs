@@ -62,7 +62,7 @@ async fn drain_lists_peers_with_missing_ops() {
     assert_eq!(ask(port, &["drain", "--undo"]).printed(), "node 0 takes writes\n");
     group.api(0).set("after", "value").await;
 
-    // A drain also waits for a peer that had all writes and then went away, because that peer may have lost its disk.
+    // A drain also waits for a peer that had all writes and then became unreachable, because that peer may have lost its disk.
     group.until_equal(&BTreeSet::from(["after".to_owned()])).await;
     group.stop(1).await;
     let unreachable = async || {

@@ -192,7 +192,7 @@ async fn bytes_expiries_and_counters_of_both_sides_are_merged() {
         }
     }
 
-    // Drained nodes remove nothing, so the receiver must find `short` and `rate` in the state that it got.
+    // Drained nodes reap nothing, so the receiver must find `short` and `rate` in the state that it got.
     for node in &cluster.nodes[..2] {
         node.drain();
     }

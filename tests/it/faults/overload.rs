@@ -75,7 +75,7 @@ async fn unsent_large_bodies_do_not_block_writes() {
     assert!(is_wanted(&mut begin(&node, 8 << 20, true).await).await);
 }
 
-/// A write of the largest size gets its turn among many small ones.
+/// A write of the largest size is admitted among many small ones.
 #[tokio::test(flavor = "multi_thread")]
 async fn large_write_is_admitted_among_many_small_ones() {
     let (node, storage) = Node::with_faults(Setup::default()).await;
@@ -136,7 +136,7 @@ async fn small_entries_count_by_their_memory_use() {
     node.put("small", "value").await;
 }
 
-/// If bodies that hardly arrive take more than half of the room for bodies, the node gives up those, and no others.
+/// If bodies that hardly arrive take more than half of the budget for bodies, the node gives up those, and no others.
 #[tokio::test]
 async fn stalled_bodies_are_evicted_for_others() {
     let node = Node::alone_with(|setup| setup.http.bodies = Budget::new(4 << 20)).await;
@@ -197,7 +197,7 @@ async fn unread_answers_are_bounded_and_spare_small_reads() {
         node.put("small", &round.to_string()).await;
         assert_eq!(node.get("/read?key=small").await.body, round.to_string());
     }
-    // When a slow client disconnects, there is room again.
+    // When a slow client disconnects, the node has capacity again.
     slow.pop();
     until_answers(200, async || node.read_many("", keys.clone()).await).await;
 }

@@ -1,4 +1,4 @@
-//! The nodes show how far the continuous backup has come, and a dead follower is a finding.
+//! The nodes show how far the continuous backup has come, and a dead backup agent is a finding.
 
 use std::fs;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -28,7 +28,7 @@ async fn fetch_with_horizon(api: &Api, horizon: &str) -> Answer {
     send(api.request(Method::GET, "/backup/ops").header("causeway-backup-horizon", horizon)).await.unwrap()
 }
 
-/// Asks for ops as a follower does whose archive has this horizon. Returns the horizon as the nodes show it.
+/// Asks for ops as a backup agent does whose archive has this horizon. Returns the horizon as the nodes show it.
 async fn report(api: &Api, horizon: SystemTime) -> String {
     let ms = horizon.duration_since(UNIX_EPOCH).unwrap().as_millis();
     assert_eq!(fetch_with_horizon(api, &ms.to_string()).await.status, 200);
@@ -43,7 +43,7 @@ async fn status_shows_the_time_that_max_age_checks() {
     let mut agent = BackupAgent::start(&[launch.port], &[]).await;
     node.api.until_shows("/cluster", |cluster| cluster["backup"]["horizon"].is_string()).await;
 
-    // A follower that can't write still asks its node. It can't begin a file either, because a file has its directory's name.
+    // A backup agent that can't write still asks its node. It can't begin a file either, because a file has its directory's name.
     let moved = agent.archive.with_file_name("moved");
     fs::rename(&agent.archive, &moved).unwrap();
     fs::write(&agent.archive, "").unwrap();

@@ -1,4 +1,4 @@
-//! Three processes, one of which is cut off for a while.
+//! Three processes, one of which is partitioned for a while.
 
 mod messages;
 mod readiness;

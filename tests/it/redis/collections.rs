@@ -8,7 +8,7 @@ use serde_json::json;
 
 /// The most that a write of one short element may add to the log.
 const MAX_OP_BYTES: usize = 300;
-/// One op names at most 10,000 removed elements.
+/// One op names at most 10,000 deleted elements.
 const MORE_THAN_ONE_OP: usize = 12_000;
 
 fn names(count: usize) -> impl Iterator<Item = String> {

@@ -66,7 +66,7 @@ async fn what_needs_no_value_reads_none() {
     check_reads_no_value(&with_tables).await;
 }
 
-/// Returns a node whose cache of keys has no room for the value of `bitmap`, and that value. It is all zeros but for its
+/// Returns a node whose cache of keys is too small for the value of `bitmap`, and that value. It is all zeros but for its
 /// `MARKS`, and its last page is short.
 async fn with_bitmap() -> (RedisNode, Vec<u8>) {
     let node = RedisNode::start(&[]).await;

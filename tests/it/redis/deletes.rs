@@ -1,6 +1,6 @@
-//! A removal takes what its node had seen, and nothing else, at any size.
+//! A delete takes what its node had seen, and nothing else, at any size.
 //!
-//! In these tests, node 0 removes while it is cut off. So it has not seen the writes of node 1, although they are older.
+//! In these tests, node 0 deletes while it is partitioned. So it has not seen the writes of node 1, although they are older.
 
 use causeway_testkit::redis::{Client, cluster, expect_everywhere, names, write_unseen};
 use serde_json::json;

@@ -151,10 +151,10 @@ impl ExampleRun {
         }
     }
 
-    /// Sets all clocks ahead, and lets the nodes remove what has expired.
+    /// Sets all clocks ahead, and lets the nodes reap what has expired.
     ///
     /// The monotonic clocks don't jump. So a running node would think that it has heard B a moment ago, after the jump.
-    /// If B is cut off, the others are therefore down meanwhile.
+    /// If B is partitioned, the others are therefore down meanwhile.
     async fn pass_minutes(&mut self, minutes: u64, is_b_partitioned: bool) {
         let now = self.clients.iter_mut().map(Client::time_ms).max().unwrap();
         let (restarted, connected) = if is_b_partitioned { (0..B, 0..B) } else { (0..0, 0..3) };

@@ -55,7 +55,7 @@ async fn pipeline_resumes_when_memory_is_freed() {
     holder.write_all(&encode(&format!("ECHO {}", "x".repeat(250_000)))[..240_000]).await.unwrap();
     let commands = encode(&format!("ECHO {}", "x".repeat(1_000))).repeat(100);
     let written = tokio::spawn(async move { writer.write_all(&commands).await });
-    // All tasks share this thread, and each turn moves a buffer of bytes.
+    // All tasks share this thread, and each yield moves a buffer of bytes.
     for _ in 0..1_000 {
         tokio::task::yield_now().await;
     }

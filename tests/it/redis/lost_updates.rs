@@ -11,7 +11,7 @@ async fn noticed(cluster: &Cluster, node: usize) -> f64 {
     cluster.api(node).metric("causeway_lost_updates_total").await.unwrap()
 }
 
-/// Runs commands at the nodes 0 and 2 while node 2 is cut off.
+/// Runs commands at the nodes 0 and 2 while node 2 is partitioned.
 async fn run_concurrently(cluster: &Cluster, ports: [u16; 3], at_first: &str, at_last: &str) {
     cluster.until_converged().await;
     cluster.isolate(2);
@@ -73,7 +73,7 @@ async fn collections_that_two_nodes_replace_are_counted() {
     let writes = "RPUSH l# a b c; SORT l# ALPHA STORE key:sorted; RENAME l# key:list; HSET h# f #; COPY h# key:hash REPLACE; \
         SADD s# a #; SUNIONSTORE key:set s#; ZADD z# # a; ZUNIONSTORE key:scores 1 z#; \
         MULTI; DEL key:renewed; ZRANGESTORE key:renewed z# 0 -1; EXPIRE key:renewed 3600; EXEC";
-    // In the first round, only the destination `key:set` exists. It is so large that replacing it takes a bulk removal.
+    // In the first round, only the destination `key:set` exists. It is so large that replacing it takes a bulk delete.
     Client::connect(ports[0]).call_in_batches("SADD key:set", (0..2_000).map(|member| member.to_string()));
     for count in [6.0, 12.0] {
         run_concurrently(&cluster, ports, &writes.replace('#', "1"), &writes.replace('#', "2")).await;

@@ -7,7 +7,7 @@ use causeway_testkit::redis::{Client, RedisNode, cluster, expect_everywhere, str
 use causeway_testkit::sized;
 use serde_json::json;
 
-/// With this limit, one op removes about 400 elements.
+/// With this limit, one op deletes about 400 elements.
 const SMALL_OPS: [(&str, &str); 2] = [("CAUSEWAY_MAX_RESULT_BYTES", "327680"), ("CAUSEWAY_MAX_VALUE_BYTES", "4096")];
 const DUPLICATE_DELIVERIES: &str = "causeway_double_pops_total";
 

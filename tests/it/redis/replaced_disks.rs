@@ -1,4 +1,4 @@
-//! A node whose disk is wiped or restored while another member is away.
+//! A node whose disk is wiped or restored while another member is unreachable.
 
 use causeway_testkit::redis::caches::{CACHE, connect};
 use causeway_testkit::redis::{Client, SHORT_LOG, SHORT_LOG_BYTES, cluster, cluster_with, expect_everywhere, with_all};
@@ -12,7 +12,7 @@ async fn meet(cluster: &Cluster, one: usize, other: usize) {
     until_equal(&[cluster.api(one), cluster.api(other)], 1).await;
 }
 
-/// Wipes node 0 while node 2 is away, and lets it catch up from node 1.
+/// Wipes node 0 while node 2 is unreachable, and lets it catch up from node 1.
 async fn wipe_beside_an_absent_member(cluster: &mut Cluster) {
     cluster.isolate(2);
     cluster.wipe(0);

@@ -1,4 +1,5 @@
-//! Session databases: a delete wins against concurrent writes. `tests/system/cluster/outages/sessions.rs` tests their removal.
+//! Session databases: a delete wins against concurrent writes.
+//! `tests/system/cluster/outages/sessions.rs` tests the reaping of expired sessions.
 
 use causeway_testkit::redis::events::Listener;
 use causeway_testkit::redis::{
@@ -40,7 +41,7 @@ async fn protected(settings: &[(&str, &str)]) -> (Cluster, [u16; 3]) {
     (cluster, ports)
 }
 
-/// Runs `log_in` at node 0, and cuts node 2 off once it has these writes.
+/// Runs `log_in` at node 0, and isolates node 2 once it has these writes.
 async fn log_in_and_cut(cluster: &Cluster, ports: [u16; 3], log_in: &str) -> [Client; 3] {
     let mut clients = ports.map(Client::connect);
     clients[0].call(log_in);

@@ -15,7 +15,7 @@ async fn until_status_prints(cluster: &Cluster, node: usize, text: &str) {
     until(async || status().contains(text).then_some(()), async || status()).await;
 }
 
-/// Waits until a node shows this standing and these lagging members, and returns its view of the group.
+/// Waits until a node shows this group state (`standing`) and these lagging members, and returns its view of the group.
 async fn until_group(cluster: &Cluster, node: usize, standing: &str, lagging: &[usize]) -> Value {
     let is_wanted = |group: &Value| group["standing"] == standing && group["lagging"] == json!(lagging);
     cluster.api(node).until_status(|status| is_wanted(&status["ordered"]["group"])).await["ordered"]["group"].take()

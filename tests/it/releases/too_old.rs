@@ -1,4 +1,4 @@
-//! A peer of release 0.7.0 counts as away. No test builds that release, so a server here gives its answers.
+//! A peer of release 0.7.0 counts as unreachable. No test builds that release, so a server here gives its answers.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! Values that expire, on three processes whose clocks jump. With a time to live of an hour, a value is hidden after one
-//! hour and removed after two.
+//! hour and reaped after two.
 
 use std::time::{Duration, SystemTime};
 

@@ -90,7 +90,7 @@ impl Outage {
         self.cluster.heal();
     }
 
-    /// Waits until the returned nodes know the time, and have looked for values to remove.
+    /// Waits until the returned nodes know the time, and have looked for expired values to reap.
     async fn until_majority_has_acted(&self) {
         for node in RETURNING {
             let api = self.cluster.api(node);
@@ -101,7 +101,7 @@ impl Outage {
         until_reaping_ran(self.cluster.api(0)).await;
     }
 
-    /// Heals all links, and checks that the nodes remove the abandoned key, and no other.
+    /// Heals all links, and checks that the nodes reap the abandoned key, and no other.
     async fn expect_renewed_keys(&self) {
         self.heal();
         self.cluster.until_converged().await;

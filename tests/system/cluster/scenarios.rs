@@ -56,7 +56,7 @@ async fn partition_different_keys() {
     }
     let directory = TempDir::new().unwrap();
     let [node0, node1] = pair(|id| launch(&directory, id, &[8000, 8001])).await;
-    // A blocked port also blocks the test's requests, so write to each node while the other one is cut off.
+    // A blocked port also blocks the test's requests, so write to each node while the other one is partitioned.
     block(8000);
     node1.api.set("key0", "value0").await;
     heal();

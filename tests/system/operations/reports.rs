@@ -1,4 +1,4 @@
-//! Reports about a backlog. Monitors and peers ask for them all the time, and their memory is outside the node's account.
+//! Reports about a backlog. Monitors and peers ask for them all the time, and their memory is outside the node's memory pool.
 
 use causeway_testkit::redis::{Client, cluster, fill};
 use causeway_testkit::usage::memory;

@@ -1,6 +1,6 @@
-//! A removal takes what its node had seen, and nothing else, at any size.
+//! A delete takes what its node had seen, and nothing else, at any size.
 //!
-//! In these tests, node 0 removes while it is cut off. So it has not seen the writes of node 1, although they are older.
+//! In these tests, node 0 deletes while it is partitioned. So it has not seen the writes of node 1, although they are older.
 
 mod capped;
 mod costs;
@@ -53,8 +53,8 @@ async fn delete_with_context(api: &Api, key: &str, context: &str) {
     send_ok(request).await;
 }
 
-/// Lets the keys that node 0 writes expire while it is cut off, and begins them anew at node 1. Afterwards node 2 is cut off, so no
-/// node may remove the hidden elements.
+/// Lets the keys that node 0 writes expire while it is partitioned, and begins them anew at node 1.
+/// Afterwards node 2 is partitioned, so no node may reap the hidden elements.
 async fn hide_elements(
     cluster: &Cluster,
     ports: [u16; 3],
@@ -174,7 +174,7 @@ async fn survivors_of_a_sorted_set_are_ordered_by_their_new_scores() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
 async fn trim_is_one_write_beside_a_hidden_element() {
-    // A write has room for fewer elements than the trims remove.
+    // A write has capacity for fewer elements than the trims remove.
     let (cluster, ports) = cluster(&[("CAUSEWAY_MAX_RESULT_BYTES", "1MiB")]).await;
     let expired = |client: &mut Client| drop(client.call("XADD s * f old; RPUSH l old"));
     let anew = |client: &mut Client| {

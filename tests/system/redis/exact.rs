@@ -26,7 +26,7 @@ const EXACT: [(&str, &str); 2] = [ORDERED, MAJORITY];
 const THREE: [u32; 3] = [0, 1, 2];
 const FIVE: [u32; 5] = [0, 1, 2, 3, 4];
 
-/// Begins the line that a node logs when it begins to write apart, and then once a minute.
+/// Begins the line that a node logs when it begins to write without a quorum, and then once a minute.
 const WROTE_WITHOUT_QUORUM: &str = "this node has written apart";
 
 fn without(ids: &[u32], excluded: &[u32]) -> Vec<u32> {

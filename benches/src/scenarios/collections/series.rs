@@ -15,7 +15,7 @@ use crate::waiting::with_cpu_time;
 
 const READS_PER_PIPELINE: usize = 16;
 const WRITERS: usize = 32;
-/// After this time, a node has begun to free the elements of a removed key.
+/// After this time, a node has begun to free the elements of a deleted key.
 const GC_PASS_DELAY: Duration = Duration::from_millis(400);
 
 pub(super) struct UseSeries<'a> {

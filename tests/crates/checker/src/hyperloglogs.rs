@@ -31,7 +31,7 @@ pub enum HllCommand {
     Del,
 }
 
-/// The commands of one op. The removal of expired values has none.
+/// The commands of one op. An op that reaps expired values has none.
 pub struct HllRequest<'a> {
     pub commands: &'a [HllCommand],
     /// 0 if the node made no op.
@@ -49,7 +49,7 @@ struct HllEvent {
     now: Millis,
     after: Option<HllReading>,
     is_reaping: bool,
-    /// Whether it takes the place of all that it had seen, as all but renewals and removals do.
+    /// Whether it takes the place of all that it had seen, as all ops do except those that renew or reap.
     overwrites: bool,
     /// Whether it deletes the key, or begins it anew.
     resets: bool,
@@ -109,7 +109,7 @@ pub struct HllOracle {
 }
 
 impl HllOracle {
-    /// Judges what a node shows after a request, and notes its op.
+    /// Judges what a node shows after a request, and records its op.
     pub fn execute(&mut self, request: &HllRequest<'_>, read: HllProbe<'_>) -> Result<(), Violation> {
         let event = HllEvent::of(request);
         let shown = read(request.now);
@@ -159,7 +159,7 @@ impl HllState<'_> {
         self.writes.iter().filter(|write| write.now >= time).fold(0, |elements, write| elements | write.written())
     }
 
-    /// Whether an end after the write had passed when a node removed values, or began the key anew.
+    /// Whether an end after the write had passed when a node reaped values, or began the key anew.
     fn may_have_expired(&self, write: &HllEvent) -> bool {
         let mut ends = self.all.iter().filter(|it| !write.has_seen(it)).filter_map(|it| it.end());
         ends.any(|end| end > write.now && self.all.iter().any(|it| (it.resets || it.is_reaping) && it.now >= end))

@@ -126,7 +126,7 @@ impl Origins {
         }
     }
 
-    /// Notes for which origins the parents are unknown. This does not matter if they could imply nothing: the node has
+    /// Records for which origins the parents are unknown. This does not matter if they could imply nothing: the node has
     /// no other origin in the history, and none can be hidden.
     pub(crate) fn set_known(&mut self, known: &[bool], hides: &[bool]) {
         for (origin, (first, end)) in self.siblings.iter().enumerate() {

@@ -21,7 +21,7 @@ pub struct SessionChange {
     pub past: OpMask,
     /// The tokens that its node showed before.
     pub read: BTreeSet<Token>,
-    /// Whether the key disappeared, even if the op then writes it. A node's removal counts, too.
+    /// Whether the key disappeared, even if the op then writes it. Reaping by a node counts, too.
     pub deletes: bool,
     /// The token of the value, if the op has written one.
     pub written: Option<Token>,

@@ -1,4 +1,4 @@
-//! Judges whether a majority gets a primary in time, and notes which nodes stay with the majority.
+//! Judges whether a majority gets a primary in time, and records which nodes stay with the majority.
 //!
 //! A node is *sound* if it runs, has no fault of its own, and its journal shows it as a voter. A *majority* is more than half of
 //! the list, all sound, in one group, and with no fault on the links among them. While there is one, some node must answer a large write
@@ -129,7 +129,7 @@ impl Cluster {
         let mut history = self.history.lock();
         history.with_majority = state.in_majority.iter().filter(|node| conditions.reaches_any_primary(*node)).collect();
         for node in NodeSet::ALL.without(history.with_majority).iter() {
-            // A node that returns may still be cut off before it has a primary. Its first answer ends this time.
+            // A node that returns may still be partitioned before it has a primary. Its first answer ends this time.
             history.without_majority_until[node] = now() + PRIMARY_WITHIN_MS;
         }
         if state.in_majority.len() == 0 || self.list.len() == 1 {

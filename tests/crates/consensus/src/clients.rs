@@ -64,7 +64,7 @@ pub(crate) async fn write(process: Arc<Process>, kind: ClientKind) {
     }
 }
 
-/// A write that has no client, like the removal of expired values. It takes an id, so that the history shows what it has read.
+/// A write that has no client, like the reaping of expired values. It takes an id, so that the history shows what it has read.
 pub(crate) async fn write_at_primary(process: Arc<Process>) {
     let Some(proposal) = process.group().proposal() else { return };
     let request = process.history.lock().begin_write(Some(Command::TakeId), 0);

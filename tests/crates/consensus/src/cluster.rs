@@ -1,4 +1,4 @@
-//! Plays a schedule: gives the processes their turns, sends clients, and judges the end.
+//! Plays a schedule: runs the processes in turn, sends clients, and judges the end.
 //!
 //! In each round, one process after the other runs for the same few milliseconds of its own clock. A message to a process that has
 //! had its turn arrives in the next round at the earliest. Faults begin and end between rounds.

@@ -1,10 +1,10 @@
-//! Judges the rules for removed nodes, for writes apart at stale nodes, and for wrong clocks.
+//! Judges the rules for removed nodes, for writes without a quorum at stale nodes, and for wrong clocks.
 //! The simulation derives the required behaviour of a node from the injected faults, and not from what the node reports.
 //!
 //! | property | what holds |
 //! |---|---|
-//! | `removed` | A removed node that returns runs no ordered write. No other node leaves the service, or is cut off by one wrong setting. |
-//! | `side` | A node that writes apart has all ids that the peers in touch with it had given to clients until a moment before, unless it is overdue. |
+//! | `removed` | A removed node that returns runs no ordered write. No other node leaves the service, or is partitioned by one wrong setting. |
+//! | `side` | A node that writes without a quorum has all ids that the peers in touch with it had given to clients until a moment before, unless it is overdue. |
 //! | `time` | While each majority has a node that has run since a start without faults, one wrong clock does not move the primary's time. |
 
 use causeway_checker::linearizability::Reply;
@@ -29,7 +29,7 @@ const OVERDUE_MS: Millis = 8_000;
 /// The greatest age of a peer's report on a link without a fault.
 const REPORT_MS: Millis = 700;
 const TIME_ERROR_MS: u64 = 1_000;
-/// How long the simulation plays after removed nodes return: enough for an election, and for a node to be cut off.
+/// How long the simulation plays after removed nodes return: enough for an election, and for a node to count as partitioned.
 const RETURN_MS: Millis = 6_500;
 
 #[derive(Default)]

@@ -80,7 +80,7 @@ pub(crate) struct History {
     pub(crate) with_majority: NodeSet,
     /// The nodes that were removed, and have been started again.
     pub(crate) returned: NodeSet,
-    /// The nodes that must neither refuse a write nor run it apart.
+    /// The nodes that must neither reject a write nor run it without a quorum.
     pub(crate) never_partitioned: NodeSet,
     /// For each node, the peers with which it has been in touch for a while.
     pub(crate) in_touch: [NodeSet; MACHINES],

@@ -4,7 +4,7 @@
 //! - [`schedule`] and [`episodes`] generate the faults, [`cluster`] plays them, and [`faults`] carries them out.
 //! - A [`machine`] has a [`disk`] and a [`process`], whose [`owner`] feeds the replica. Processes meet on the [`network`].
 //! - [`clients`] send [`commands`], and the [`history`] of their replies must be linearizable.
-//! - [`availability`] judges how soon there is a primary, and [`edges`] judges removed nodes, writes apart and clocks.
+//! - [`availability`] judges how soon there is a primary, and [`edges`] judges removed nodes, writes without a quorum and clocks.
 //! - [`links`] has the schedules for the default settings, and their oracle.
 //! - [`returns`] has the schedules in which removed nodes are listed again.
 //! - The [`recorder`] has the trace, the violation and the [`coverage`].
@@ -17,7 +17,7 @@
 //! | `linearizable` | the checker explains all replies, each client's read at its own node, and the final state |
 //! | `one-line` | each op of the group follows all earlier ones, also where no reply would show a fork |
 //! | `causal` | a command can read all local writes that its client has read. After the reply, the client's node shows all that the command could read |
-//! | `ordered` | with the majority setting, no batch runs apart. None runs as a local write once a group has answered |
+//! | `ordered` | if the settings require a quorum, no batch runs without one. None runs as a local write once a group has answered |
 //! | `durable` | a node grants a vote or takes an entry only when its journal has it, and its store has all that the journal depends on |
 //! | `primary` | while a majority of [sound](availability) voters reach each other, a write is answered within 5.5 s of the last change of a fault |
 //! | `no-doubt` | a node that stays with the majority leaves a write in doubt only after a snapshot, a lost large reply, or half of a command |
@@ -26,8 +26,9 @@
 //!
 //! The simulation decides from its own faults, calls and disks which promises apply:
 //!
-//! - `linearizable` skips the keys of a batch that ran apart, or before the last node had the setting. Like `one-line`, it skips a
-//!   whole schedule that rolls a directory back, or that loses or removes most nodes at once. Such a cluster must still recover and converge.
+//! - `linearizable` skips the keys of a batch that ran without a quorum, or before the last node had the setting. Like `one-line`,
+//!   it skips a whole schedule that rolls a directory back, or that loses or removes most nodes at once. Such a cluster must still
+//!   recover and converge.
 //! - After a directory is rolled back, `durable` is not checked, and Raft may end at a node. The operator then removes that
 //!   node's journal.
 //! - `no-doubt` is not checked while the members change, and while a replica is busy or its store stalls.

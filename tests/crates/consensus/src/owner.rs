@@ -209,7 +209,7 @@ impl Owner {
         self.views.send_replace(view.into());
     }
 
-    /// A short form of the node's `catch_up.rs`.
+    /// A simplified form of `src/node/peers/catch_up.rs`.
     fn record_catch_up(&mut self, view: &View) {
         let lacks = |(awaited, link): (&Option<VersionVector>, &LinkView)| {
             link.unreachable_since.is_none() && awaited.as_ref().is_none_or(|ops| !view.includes(ops))

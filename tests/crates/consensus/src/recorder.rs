@@ -120,7 +120,7 @@ fn violation_now(property: &'static str, message: impl fmt::Display) -> Violatio
     Violation { property, events: Vec::new(), message: format!("at {} ms, {message}", now()) }
 }
 
-/// Notes a violation that a long run tolerates in a few schedules. The schedule goes on, so its other properties are still checked.
+/// Records a violation that a long run tolerates in a few schedules. The schedule goes on, so its other properties are still checked.
 pub(crate) fn miss_deadline(property: &'static str, message: &str) {
     let violation = violation_now(property, message);
     RECORD.with_borrow_mut(|record| _ = record.lateness.get_or_insert(violation));

@@ -318,7 +318,8 @@ fn faults(rng: &mut Rng, list: NodeSet) -> Vec<Step> {
     steps
 }
 
-/// Draws the duration of a fault from three ranges: the fault ends before an election, before a node is cut off, or after that.
+/// Draws the duration of a fault from three ranges: the fault ends before an election, before a node counts as partitioned,
+/// or after that.
 fn length(rng: &mut Rng) -> Millis {
     let [least, most] = pick(rng, &[[20, 800], [20, 800], [1_000, 4_000], [1_000, 4_000], [5_500, 8_000]]);
     rng.u64(least..most)

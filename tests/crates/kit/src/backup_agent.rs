@@ -20,14 +20,14 @@ pub struct BackupAgent {
 }
 
 impl BackupAgent {
-    /// Starts a follower of the nodes at these ports, and waits for its first backup.
+    /// Starts a backup agent for the nodes at these ports, and waits for its first backup.
     pub async fn start(ports: &[u16], options: &[&str]) -> Self {
         let agent = Self::spawn(Path::new("archive"), ports, options);
         agent.until_current().await;
         agent
     }
 
-    /// Starts a follower without waiting for it. A relative `archive` path is resolved in a temporary directory.
+    /// Starts a backup agent without waiting for it. A relative `archive` path is resolved in a temporary directory.
     pub fn spawn(archive: &Path, ports: &[u16], options: &[&str]) -> Self {
         let directory = TempDir::new().unwrap();
         let archive = directory.path().join(archive);
@@ -43,7 +43,7 @@ impl BackupAgent {
         }
     }
 
-    /// Kills the follower if it runs, and starts it again.
+    /// Kills the backup agent if it runs, and starts it again.
     pub fn restart(&mut self) {
         self.command.kill();
         self.command = RunningCommand::start(&Vec::from_iter(self.arguments.iter().map(String::as_str)));

@@ -61,7 +61,7 @@ pub async fn until_cluster_time(api: &Api, time: SystemTime) {
     until(reached, async || api.status().await.to_string()).await;
 }
 
-/// Waits until a node has had time to look twice for values to remove.
+/// Waits until a node has had time to look twice for expired values to reap.
 pub async fn until_reaping_ran(api: &Api) {
     until_cluster_time(api, cluster_time(api).await + Duration::from_millis(2_500)).await;
 }

@@ -151,7 +151,7 @@ impl Cluster {
         );
     }
 
-    /// Returns how often a node has found a peer away.
+    /// Returns how often a node has found a peer unreachable.
     pub fn times_unreachable(&self) -> usize {
         self.nodes.iter().map(|node| node.times_logged(" is away")).sum()
     }

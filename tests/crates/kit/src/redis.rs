@@ -191,7 +191,7 @@ pub async fn until_newer(later: &mut Client, earlier: &mut Client) {
     later.until_after(now + MARGIN_MS).await;
 }
 
-/// Cuts node 0 off once it has all ops, and runs `commands` at node 1. Then waits until a write at node 0 would get a later timestamp.
+/// Isolates node 0 once it has all ops, and runs `commands` at node 1. Then waits until a write at node 0 would get a later timestamp.
 pub async fn write_unseen(cluster: &Cluster, ports: [u16; 3], commands: &str) {
     let [mut here, mut there, _] = ports.map(Client::connect);
     cluster.until_equal(1).await;

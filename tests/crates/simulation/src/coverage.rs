@@ -112,7 +112,7 @@ pub const EXTENDED: &[&str] = &[
     "wrong clock outvoted",
     "cluster time wrong with the own clock",
     "cluster time wrong despite the own clock",
-    // Removal.
+    // Reaping.
     "removal by the writer",
     "removal by another node",
     "removal from several keys",

@@ -199,7 +199,7 @@ impl Process {
     }
 }
 
-/// Returns the options for one node in a cluster of `nodes`. The replica packs the parts of counters as early as it can.
+/// Returns the options for one node in a cluster of `nodes`. The replica packs counter shards as early as it can.
 pub fn replica_options(node: NodeId, nodes: usize) -> ReplicaOptions {
     let peers = peers(node, nodes).map(|peer| Some(NodeId(peer as u32))).collect();
     ReplicaOptions { min_packed_shards: 2, ..ReplicaOptions::new("simulated", node, peers) }

@@ -83,12 +83,12 @@ fn trace_of_data_types_is_deterministic_per_seed() {
 /// Seeds that refuted a rule of the data types, in schedules without sorted sets and lists:
 /// - 555: an end that a plain number had passed hid a later increment of it.
 /// - 986: a touch moved the beginning of a plain number past the end of a concurrent counter.
-/// - 936, 4161, 1323: the two ports did not agree on the lives of a counter, so a renewal or a removal changed it.
-/// - 4687: the removal of an expired hash uncovered fields of the old map beneath it.
+/// - 936, 4161, 1323: the two ports did not agree on the lives of a counter, so a renewal or reaping changed it.
+/// - 4687: reaping an expired hash uncovered fields of the old map beneath it.
 /// - 10949: an increment that took a newer base left the older one as a sibling.
 /// - 11184: with a clock that was behind, a renewal parted a counter from its base.
 /// - 27348, 37991: an end that a write had replaced held again.
-/// - 150975: the removal of an old map took the end of its hash with it.
+/// - 150975: when a node dropped an old map, the hash lost its end, too.
 /// - 166013: a renewal moved the beginning of a number that had kept an earlier end.
 #[test]
 fn seeds_of_data_types_that_failed_once_pass() {

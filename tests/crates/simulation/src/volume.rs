@@ -139,7 +139,7 @@ impl Volume {
         self.records.is_empty()
     }
 
-    /// Returns the removals that are the turn of a node, with the elements that are garbage.
+    /// Returns a change for each key that `node` is due to reap. The change names the elements that are garbage.
     pub fn due_reap_times(&self, view: &View, node: NodeId) -> Vec<(Key, Change)> {
         let Some(horizon) = view.reap_horizon else { return Vec::new() };
         let due = view.due_reap_times(node);
@@ -154,7 +154,8 @@ impl Volume {
         self.states().filter(|(_, siblings)| siblings.summary().reap_time.is_some_and(is_due)).map(reaping).collect()
     }
 
-    /// Returns a removal for each key that has a spent tombstone, with all its elements. The replica must take no others.
+    /// Returns a change for each key that has a spent tombstone. The change names all elements of the key, and the replica must
+    /// reap only the spent ones.
     pub fn spent_tombstones(&self, view: &View) -> Vec<(Key, Change)> {
         let Some(stable) = &view.stable_ops else { return Vec::new() };
         let has_spent = |record: &Siblings| record.iter().any(|sibling| stable.is_spent(record, sibling));
@@ -202,7 +203,7 @@ impl Volume {
         !self.log_start_vector.is_empty()
     }
 
-    /// Drops the sections that end at or before a position. Returns the new floor, and when the last dropped section was
+    /// Drops the sections that end at or before a position. Returns the new log start, and when the last dropped section was
     /// written.
     pub fn trim(&mut self, through: u64) -> (VersionVector, Option<Micros>) {
         let ancestry = self.ancestry();

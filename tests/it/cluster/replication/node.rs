@@ -259,8 +259,8 @@ impl Plan {
         self.ways.iter().filter(|((from, to), _)| *from == node || *to == node).for_each(|(_, link)| link.cut());
     }
 
-    /// Starts all nodes, writes the key `first`, and waits until all links work. The first node finds the others away at
-    /// its start, which a test must not take for a cut.
+    /// Starts all nodes, writes the key `first`, and waits until all links work. The first node finds the others unreachable at
+    /// its start, which a test must not take for a partition.
     pub(super) async fn start_linked(&self) -> Vec<Node> {
         let nodes = self.start().await;
         nodes[0].api.set("first", "1").await;

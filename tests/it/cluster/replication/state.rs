@@ -174,7 +174,7 @@ async fn declined_state_transfer_does_not_block_trimming() {
     let collector = Collector::bind("127.0.0.1:0").await;
     let mut plan = plan().await;
     plan.setups[0].collector = Some(collector.endpoint());
-    // No disk has this much room.
+    // No disk has this much free space.
     plan.setups[1].min_free_bytes = 1 << 44;
     let nodes = plan.start().await;
     // The status shows such a transfer only for a moment.

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::assert_about;
 
-/// Cuts node 2 off, and runs commands at node 0 and at node 2.
+/// Isolates node 2, and runs commands at node 0 and at node 2.
 async fn write_on_both_sides(cluster: &Cluster, ports: [u16; 3], at_majority: &str, apart: &str) {
     for node in &cluster.nodes {
         node.api.until_status(|status| status["ordered"]["group"]["voters"] == json!([0, 1, 2])).await;

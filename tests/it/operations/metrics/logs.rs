@@ -142,7 +142,7 @@ async fn incompatible_peer_is_refused_and_logged_once() {
     assert_eq!(lines(&node, "another version").len(), 2, "one line each:\n{}", node.log());
 }
 
-/// A node logs one line when a peer is away, however often it tries, and one when the peer is back.
+/// A node logs one line when a peer is unreachable, however often it tries, and one when the peer is back.
 #[tokio::test(flavor = "multi_thread")]
 async fn unreachable_peer_is_logged_once() {
     let [first, second] = Launch::pair();

@@ -25,7 +25,7 @@ async fn flushed_sessions_come_back_with_their_stale_writes_unless_their_users_l
     there.call("SET viewed page; SET removed page; HSET hash page 1; SET left page");
     there.call("DEL left; HDEL emptied user");
     expect_everywhere(&cluster, ports, "DBSIZE", json!([0])).await;
-    // The delete of an ended key is the op with which a node removes it.
+    // The delete of an ended key is the op with which a node reaps it.
     here.call("DEL removed; SET anew bob");
     cluster.until_converged().await;
     agent.undo(&[&agent.last_flush().await]).printed();

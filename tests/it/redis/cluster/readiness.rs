@@ -1,4 +1,4 @@
-//! What a node says of itself while it is behind, cut off, draining or read-only, and which writes it takes alone.
+//! What a node says of itself while it is behind, partitioned, draining or read-only, and which writes it takes alone.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -50,7 +50,7 @@ async fn queued_write_is_dropped_only_if_its_client_gives_up() {
     observer.call("RPUSH jobs a b");
     link.hold(GROUP_CALL);
     nodes.cluster.links[&(nodes.followers[0], nodes.followers[1])].hold(GROUP_CALL);
-    // A node has at most 48 bundles under way. Writes that arrive apart have one each.
+    // A node has at most 48 bundles in flight. Writes that arrive at different times have one each.
     let mut earlier = Vec::new();
     for _ in 0..80 {
         earlier.push(send_at_follower(&nodes, "INCR n"));

@@ -97,7 +97,7 @@ async fn ordered_database_gives_each_entry_to_one_consumer_of_any_node() {
     }
 }
 
-/// While a member is away, no node removes an expired stream.
+/// While a member is unreachable, no node reaps an expired stream.
 #[tokio::test(flavor = "multi_thread")]
 async fn consumers_stop_waiting_at_an_expiry_and_at_the_delete_by_a_peer() {
     const CONSUME: &str = "XREADGROUP GROUP g c BLOCK 0 STREAMS lasting s > >";

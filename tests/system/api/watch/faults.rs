@@ -1,4 +1,4 @@
-//! A hundred watches of a node under load, while nodes are cut off, killed and stopped. All events of a watch, over all
+//! A hundred watches of a node under load, while nodes are partitioned, killed and stopped. All events of a watch, over all
 //! its connections, must equal the node's log for its prefix: no duplicates, no gaps, in the log's order. That order
 //! must be causal, and the log must contain every acknowledged write.
 //!

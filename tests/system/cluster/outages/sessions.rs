@@ -1,4 +1,4 @@
-//! The removal of an expired session is a delete, so it waits for all members. Node 2 renews the sessions, and nobody may be logged out.
+//! Reaping an expired session is a delete, so it waits for all members. Node 2 renews the sessions, and nobody may be logged out.
 
 use std::time::{Duration, SystemTime};
 
@@ -89,12 +89,13 @@ async fn expired_sessions_go_when_the_absent_member_is_removed() {
     outage.cluster.api(1).until_metric("causeway_keys", |keys| keys == 0.0).await;
 }
 
-/// A removal of node 0 would reach the others only after the repair, and end the sessions that have begun since.
+/// If node 0 reaped the sessions, its op would reach the others only after the repair, and end the sessions that have begun since.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
 async fn node_that_cannot_call_logs_out_no_user_who_has_returned() {
     let outage = Outage::with_sessions(&[SHORT_WAIT]).await;
-    // The time of a node that reaches no peer can't jump. The sessions are due after 120 s, and node 0 has the first turn.
+    // The time of a node that reaches no peer can't jump.
+    // The sessions are due after 120 s, and node 0 is the first that may reap them.
     let (api, now) = (outage.cluster.api(0), SystemTime::now());
     outage.clocks.set_all(105);
     until_cluster_time(api, now + Duration::from_secs(105)).await;
@@ -107,7 +108,7 @@ async fn node_that_cannot_call_logs_out_no_user_who_has_returned() {
     api.until_no_finding("expiry-waits").await;
 }
 
-/// The records of ended sessions stay for longer than other values, and are more than one batch of a removal has.
+/// The records of ended sessions stay for longer than other values, and are too many to reap in one batch.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
 async fn ended_sessions_hold_back_no_other_reaping() {

@@ -17,7 +17,7 @@ pub(super) const REDIS_PORTS: [u16; 3] = [6390, 6391, 6392];
 pub(super) const SHORT_LOGS: (&str, &str) =
     ("COMPOSE_FILE", "docker-compose.yml:tests/system/deploy/compose/short-logs.yml");
 
-/// Waits for this test's turn. A machine can have only one cluster, because its names and ports are fixed.
+/// Waits until no other test uses the cluster. A machine can have only one cluster, because its names and ports are fixed.
 fn alone() -> MutexGuard<'static, ()> {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     // Only `tests/run` sets these. With their defaults, the tests would delete the data of a user's cluster.
@@ -206,7 +206,7 @@ pub(super) fn volume_at(container: &str, path: &str) -> String {
     docker(&["inspect", "-f", &format, container])
 }
 
-/// A container's address on the replication network; empty if the container is cut off.
+/// A container's address on the replication network; empty if the container is disconnected from it.
 pub(super) fn address(container: &str) -> String {
     let format = "{{with .NetworkSettings.Networks.replication}}{{.IPAddress}}{{end}}";
     docker(&["inspect", "-f", format, container])

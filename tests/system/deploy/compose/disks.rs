@@ -53,7 +53,7 @@ struct Disks {
 }
 
 impl Disks {
-    /// Cuts off node0 while the others write more than their logs can hold, and replaces its container with one on this
+    /// Isolates node0 while the others write more than their logs can hold, and replaces its container with one on this
     /// volume. With `cut`, the new one writes before it hears from the others.
     async fn comes_back(&mut self, volume: Volume, cut: bool) {
         let name = format!("{volume:?}-{cut}");

@@ -1,5 +1,5 @@
-//! The load of [`crate::cluster::histories`], on containers: the checker judges what clients see while a node is cut
-//! off, killed or paused.
+//! The load of [`crate::cluster::histories`], on containers: the checker judges what clients see while a node is
+//! partitioned, killed or paused.
 
 use std::time::Duration;
 

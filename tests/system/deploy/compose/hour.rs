@@ -1,5 +1,5 @@
 //! An hour in the shape of production. Applications at three sites work at a fixed rate, in an active-active and an ordered database.
-//! They keep their own account of what was acknowledged, and in the end every node must agree with it.
+//! They keep their own record of what was acknowledged, and in the end every node must agree with it.
 //!
 //! Each quarter has the same faults, so the last can be compared with the second; in the first, caches fill. Node 0 is never
 //! restarted, because that would hide a leak. `CAUSEWAY_TEST_PERCENT` shortens the run.

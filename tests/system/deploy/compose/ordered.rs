@@ -1,4 +1,4 @@
-//! The default databases in containers: every site writes on while any node is cut off.
+//! The default databases in containers: every site writes on while any node is partitioned.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};

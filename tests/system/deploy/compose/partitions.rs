@@ -9,7 +9,7 @@ use serde_json::json;
 use super::cluster::{ALL, Cluster, NODES, address, iptables, median};
 use super::unique;
 
-/// Cuts off node0 ten times. Every node keeps answering, and the other two get each other's writes. After the heal, all
+/// Isolates node0 ten times. Every node keeps answering, and the other two get each other's writes. After the heal, all
 /// nodes have everything, also if node0 comes back with another address.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
@@ -101,7 +101,7 @@ async fn equal_keys_become_siblings_that_a_context_settles() {
     }
 }
 
-/// Cuts off all three nodes, writes a thousand times on each, half of it to shared keys, and heals the network.
+/// Isolates all three nodes, writes a thousand times on each, half of it to shared keys, and heals the network.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
 async fn three_islands_with_a_thousand_writes_each_come_together() {
@@ -130,7 +130,7 @@ async fn three_islands_with_a_thousand_writes_each_come_together() {
     }
 }
 
-/// Kills a node while clients write. Restarted while still cut off, it has every write that it acknowledged.
+/// Kills a node while clients write. Restarted while still partitioned, it has every write that it acknowledged.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
 async fn killed_node_recovers_acknowledged_writes_alone() {

@@ -1,4 +1,4 @@
-//! The soak test: clients read and write while nodes are cut off, paused, killed, stopped, replaced and wiped, logs are
+//! The soak test: clients read and write while nodes are partitioned, paused, killed, stopped, replaced and wiped, logs are
 //! trimmed and states are transferred. The checker judges what clients see, and no node may use more and more
 //! resources.
 //!
@@ -31,8 +31,8 @@ struct Taken {
     unit: f64,
     /// The median in the last third of a soak may exceed that in the second third by `more`, plus a quarter of it.
     more: f64,
-    /// Whether a node needs more of it while a peer is away: requests wait, and each look-up of the peer's name has a thread and a
-    /// socket. One fault can fill most of a third, so the median after the faults takes the place of the last third's.
+    /// Whether a node needs more of it while a peer is unreachable: requests wait, and each look-up of the peer's name has a thread
+    /// and a socket. One fault can fill most of a third, so the median after the faults takes the place of the last third's.
     follows_faults: bool,
 }
 
@@ -45,7 +45,7 @@ const TAKEN: [Taken; 6] = [
     Taken { name: "log MiB", metric: "causeway_log_bytes", unit: MIB, more: 8.0, follows_faults: false },
 ];
 
-/// The longest time that a node is cut off, in a soak of several minutes.
+/// The longest time that a node is partitioned, in a soak of several minutes.
 const LONGEST: Duration = Duration::from_secs(30);
 
 /// For this long after the last fault, the clients go on and samples are taken.

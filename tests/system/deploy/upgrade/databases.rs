@@ -94,7 +94,7 @@ async fn previous_release_reads_removed_tombstones_and_a_postponed_clean_up() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of a release"]
 async fn watch_of_a_packed_counter_works_with_a_primary_of_either_release() {
-    /// From so many terms on, the nodes pack the parts of a counter.
+    /// From so many terms on, the nodes pack the counter shards of a key.
     const PACKED_TERMS: usize = 5;
     let (mut cluster, ports) = old_cluster(&[ORDERED, MAJORITY]).await;
     switch(&mut cluster, 0, None).await;

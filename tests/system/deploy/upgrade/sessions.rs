@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{NODES, old_cluster, previous, switch};
 
-/// Node 0 logs a user out, while node 2 is cut off and serves a page. All nodes must then show `expected` for the session.
+/// Node 0 logs a user out, while node 2 is partitioned and serves a page. All nodes must then show `expected` for the session.
 async fn log_out_during_a_page_view(cluster: &Cluster, ports: [u16; 3], key: &str, expected: Value) {
     Client::connect(ports[0]).call(&format!("SET {key} ann"));
     cluster.until_converged().await;

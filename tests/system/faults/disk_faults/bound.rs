@@ -51,7 +51,7 @@ async fn until_bounded(api: &Api, keys: u64, value_bytes: u64, log_bytes: u64) {
 async fn space_comes_back_however_the_values_came() {
     const KEYS: u64 = 120;
     let (mut cluster, ports) = cluster(&[("CAUSEWAY_LOG_MAX_BYTES", &SHORT_LOG_BYTES.to_string())]).await;
-    // Node 0 writes them while it is cut off, and the others get them by state transfer.
+    // Node 0 writes them while it is partitioned, and the others get them by state transfer.
     cluster.isolate(0);
     for peer in [1, 2] {
         cluster.api(0).until_peer(peer, |peer| !peer["away_since"].is_null()).await;

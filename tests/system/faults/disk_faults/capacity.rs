@@ -35,7 +35,7 @@ async fn full_disk_refuses_writes_and_recovers_without_restart() {
 
     small.leave(&ballast, MIN_FREE + (8 << 20));
     let written = write_until_refused(full).await;
-    // Now there is no room for a smaller write, either. Once the log is trimmed, there is none for one from a peer.
+    // Now there is no free space for a smaller write, either. Once the log is trimmed, there is none for one from a peer.
     small.leave(&ballast, MIN_FREE * 7 / 8);
     full.until_metric("causeway_log_bytes", |bytes| bytes < 2e6).await;
     small.leave(&ballast, MIN_FREE * 3 / 8);
@@ -51,7 +51,7 @@ async fn full_disk_refuses_writes_and_recovers_without_restart() {
     let value = full.read(&last).await.unwrap();
     third.until_reads(&last, &value).await;
 
-    // The other nodes keep their writes for this node, and do not report it as away.
+    // The other nodes keep their writes for this node, and do not report it as unreachable.
     other.set("meanwhile", "value").await;
     third.until_reads("meanwhile", "value").await;
     until(async || peer_refused_a_push(other).await.then_some(()), async || other.get("/metrics").await.body).await;
@@ -93,7 +93,7 @@ async fn write_until_refused(api: &Api) -> u64 {
     panic!("nothing is refused");
 }
 
-/// Checks that a write was refused for lack of room, as documented.
+/// Checks that a write was refused for lack of free space, as documented.
 fn refused(answer: &Answer) {
     let problem = answer.json();
     answer.assert_problem(507, "insufficient-storage");

@@ -18,7 +18,7 @@ async fn node_recovers_from_full_disk_at_commit() {
     }
 }
 
-/// The engine writes tables beside the commits. Each needs as much room as a write buffer.
+/// The engine writes tables beside the commits. Each needs as much free space as a write buffer.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a mount namespace"]
 async fn node_recovers_from_full_disk_at_flush() {

@@ -65,7 +65,7 @@ impl SmallCluster {
         until(has_noticed, async || api.get("/readyz").await.body).await;
     }
 
-    /// Writes a batch of new keys with these options of `SET`. Returns `false` if the disk has no room.
+    /// Writes a batch of new keys with these options of `SET`. Returns `false` if the disk has no free space.
     fn write(&mut self, client: &mut Client, options: &str) -> bool {
         let (first, value) = (self.batches * BATCH, "v".repeat(VALUE_BYTES as usize));
         let sets: String = (first..first + BATCH).map(|key| format!("SET {key:07} {value}{options}; ")).collect();
@@ -204,7 +204,7 @@ async fn exempt_writes_reach_full_peers_and_leave_capacity_for_deletes() {
     small.cluster.until_converged().await;
     peer.expect("KEYS *", json!([["done", "new", "to"]]));
 
-    // A sixteenth of the reserve has room for four of these.
+    // A sixteenth of the reserve is enough for four of these.
     let grow = |key| format!("EVAL redis.call('DEL','none')redis.call('SET',{key},('v'):rep(9e5)) 0");
     for key in 0..4 {
         client.call(&grow(key));
@@ -303,7 +303,7 @@ fn with_short_wait(launch: Launch) -> Launch {
     launch.with("CAUSEWAY_EXPIRY_WAIT_MS", "1000")
 }
 
-/// All nodes write sessions during a partition, and the `full` ones then have no room for the writes of another.
+/// All nodes write sessions during a partition, and the `full` ones then have no free space for the writes of another.
 async fn sites_recover_after_their_sessions_expire(full: &[usize]) {
     let clocks = Clocks::install();
     let with_sessions = |node, launch| with_short_wait(clocks.attach(node, with_all(launch, &[SESSIONS])));

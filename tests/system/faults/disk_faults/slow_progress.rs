@@ -77,7 +77,7 @@ async fn requests_that_wait_for_the_read_pool_stay_within_the_memory() {
 
 /// A key is due 61 s after its write. The test first measures the top rate, and then paces the client.
 ///
-/// The write of a new key reads no file, but its removal does. So removal reaches only about a third of the top rate.
+/// The write of a new key reads no file, but reaping the key does. So reaping reaches only about a third of the top rate.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a C compiler; takes minutes"]
 async fn endurance_expiring_keys_level_off_at_a_fifth_of_the_top_rate() {

@@ -81,7 +81,7 @@ async fn bodies_that_do_not_end_cost_bounded_memory() {
     // Other clients get through, at the latest when the node has given up the slow ones.
     let write = async || send(process.api.patch("", &json!({"key": "value"}))).await.ok();
     until(async || write().await.filter(|answer| answer.status == 200), async || process.log()).await;
-    // A client whose body still has room has no answer yet.
+    // A client whose body still fits into the budget has no answer yet.
     let status_of = |stream: &TcpStream| {
         let mut status = [0; 12];
         (stream.try_read(&mut status).ok()? == status.len()).then(|| String::from_utf8_lossy(&status[9..]).into_owned())

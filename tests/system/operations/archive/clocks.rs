@@ -95,7 +95,7 @@ async fn flush_at_a_node_whose_clock_is_ahead_is_listed_at_its_true_time() {
     assert_eq!(agent.restored(&["--until", &text(listed)]).await.client().call("DBSIZE"), 0);
 }
 
-/// The follower is away, so the archive can't tell on which side of the moment a write with a wrong time lies.
+/// The backup agent is not running, so the archive can't tell on which side of the moment a write with a wrong time lies.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
 async fn restore_warns_if_a_wrong_clock_has_written_in_the_window_of_its_moment() {
@@ -125,7 +125,7 @@ struct TimedWrite {
     confirmed: SystemTime,
 }
 
-/// Three nodes and their follower, through random faults.
+/// Three nodes and their backup agent, through random faults.
 struct FaultyRun {
     cluster: Cluster,
     ports: [u16; 3],
@@ -228,7 +228,7 @@ async fn restore_without_a_warning_has_the_writes_of_its_moment() {
     assert!(silent_restores > 0);
 }
 
-/// A minute after the flush, a node removes what the other site's writes have left of the keys.
+/// A minute after the flush, a node reaps what the other site's writes have left of the keys.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
 async fn late_undo_brings_back_what_another_site_has_changed_during_the_flush() {

@@ -75,7 +75,7 @@ async fn write_under_faults(cluster: &mut Cluster, ports: [u16; 3], agent: &mut 
     steps.phase(ports).await;
     agent.restart();
     steps.phase(ports).await;
-    // The follower's node is cut off. It has writes that the others lack, so the follower moves on after a gap.
+    // The backup agent's node is partitioned. It has writes that the others lack, so the agent moves on after a gap.
     cluster.isolate(2);
     steps.phase(ports).await;
     agent.until_current().await;

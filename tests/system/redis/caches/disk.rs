@@ -1,4 +1,4 @@
-//! What caches do with the disk: when they sync, and how they leave room for others.
+//! What caches do with the disk: when they sync, and how they leave free space for others.
 
 use std::fs;
 

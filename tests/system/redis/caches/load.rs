@@ -114,7 +114,7 @@ async fn check_cache(limit: usize) {
     assert!(ours >= 0.95 * theirs);
 }
 
-/// Node 0 evicts, so each eviction leaves a reset for the part of node 1.
+/// Node 0 evicts, so each eviction leaves a reset for the counter shard of node 1.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "writes a million counters to three nodes"]
 async fn long_stream_of_counters_leaves_disk_and_memory_flat() {
@@ -144,7 +144,7 @@ async fn long_stream_of_counters_leaves_disk_and_memory_flat() {
     // disk at rest. Resets that stayed would take twenty times the limit.
     until_done(async || disk(), |mib| *mib <= (2 * (limit as u64 + SHORT_LOG_BYTES)) >> 20).await;
     client.expect("FLUSHDB; DBSIZE", serde_json::json!(["+OK", 0]));
-    // The fingerprint covers tombstones, so it changes for as long as the node removes them.
+    // The fingerprint covers tombstones, so it changes for as long as the node reaps them.
     let fingerprint = async || cluster.api(0).get("/fingerprint").await.json()["fingerprint"].clone();
     until_done(fingerprint, |fingerprint| *fingerprint == empty).await;
 }

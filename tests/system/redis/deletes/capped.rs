@@ -1,4 +1,4 @@
-//! Three nodes with 1 GiB of memory each remove 2 GB of elements. `memory` tests the same removals with less data.
+//! Three nodes with 1 GiB of memory each delete 2 GB of elements. `memory` tests the same deletes with less data.
 
 use causeway_testkit::scaled;
 

@@ -1,4 +1,4 @@
-//! No command walks over removed or hidden elements. The measure is the bytes that a node reads from its tables.
+//! No command walks over deleted or hidden elements. The measure is the bytes that a node reads from its tables.
 
 use causeway_testkit::redis::{Client, SMALL_CACHE, cluster, is_error, measured};
 use causeway_testkit::{Process, until};
@@ -9,7 +9,7 @@ use super::{MANY, hide_elements, increment_fields};
 const ROUNDS: usize = 40;
 /// About what one walk over the records of [`long_names`] reads.
 const WALK_BYTES: usize = 200 * MANY;
-/// A node may read the removed elements a few times to free their space, but not in each round.
+/// A node may read the deleted elements a few times to free their space, but not in each round.
 const MAX_READ_BYTES: usize = 10 * WALK_BYTES;
 
 /// Returns more names than the cache holds.

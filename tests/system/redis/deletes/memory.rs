@@ -8,7 +8,7 @@ use super::delete_with_context;
 
 const REPLACED_MIB: usize = 128;
 
-/// How the elements are written, how they are removed, a read, and its reply after that.
+/// How the elements are written, how they are deleted, a read, and its reply after that.
 const DELETES: [(&str, &str, &str, usize); 5] = [
     ("RPUSH k", "DEL k", "LLEN k", 0),
     ("HSET k", "SET k v", "STRLEN k", 1),
@@ -64,7 +64,7 @@ async fn check_memory(write: &str, count: usize, delete: &str, read: &str, expec
     check_memory_of(write, count, async |client, _| drop(client.call(delete)), read, expected).await;
 }
 
-/// Writes `count` large elements and removes them at node 0. After that, `read` must return `expected`.
+/// Writes `count` large elements and deletes them at node 0. After that, `read` must return `expected`.
 async fn check_memory_of(
     write: &str,
     count: usize,

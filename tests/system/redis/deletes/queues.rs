@@ -1,4 +1,4 @@
-//! Node 0 removes a queue of a million jobs while node 1 pushes. The tests print waits and costs, but don't judge them.
+//! Node 0 deletes a queue of a million jobs while node 1 pushes. The tests print waits and costs, but don't judge them.
 
 use std::time::{Duration, Instant};
 

@@ -110,7 +110,7 @@ async fn waiting_workers_lose_no_job_when_the_primary_is_partitioned() {
     bed.until_partitioned(primary).await;
 
     bed.settle().await;
-    // The node that was cut off may have refused its workers. Their jobs must then be in the queue.
+    // The partitioned node may have refused its workers. Their jobs must then be in the queue.
     let (mut jobs, _) = partitioned.stop(&mut producer);
     let left = strings(&producer.call("DEL nothing; LRANGE far 0 -1"));
     jobs.extend(left.iter().filter_map(|job| job.parse::<usize>().ok()));

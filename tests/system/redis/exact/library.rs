@@ -83,7 +83,7 @@ async fn follower_at_its_disk_reserve_counts_for_thousands_of_entries() {
     let Some(mut bed) = Testbed::start(&THREE, &EXACT).await else { return };
     let primary = bed.primary_among(&THREE).await;
     let followers = without(&THREE, &[primary]);
-    // The reserve is larger than the disk, which still has room for the journal.
+    // The reserve is larger than the disk, which still has free space for the journal.
     bed.settings.push(("CAUSEWAY_MIN_FREE_BYTES", "4Gi"));
     bed.stop(followers[0]).await;
     bed.run_unready(&followers[..1]).await;

@@ -130,7 +130,7 @@ async fn three_nodes_shrink_to_two_without_their_primary() {
     bed.stop(primary).await;
     bed.remove(primary);
     bed.settings = vec![ORDERED];
-    // Under load, a slow restart would let the other node write apart.
+    // Under load, a slow restart would let the other node write without a quorum.
     for id in bed.list.clone() {
         bed.roll(&[id]).await;
         bed.histories.client(redis_port(id)).take_ids(history, 5).await;
@@ -187,7 +187,7 @@ async fn one_node_of_two_writes_without_quorum_until_the_other_has_a_new_disk() 
 
     let (history, primary) = (bed.histories.begin(), bed.primary_among(&[0, 1]).await);
     bed.histories.client(redis_port(primary)).take_ids(history, 5).await;
-    // A node that writes apart repeats an id of whose commit it has not heard.
+    // A node that writes without a quorum repeats an id of whose commit it has not heard.
     bed.until_converged().await;
     bed.wipe(&[primary]);
     bed.histories.client(redis_port(1 - primary)).take_ids(history, 5).await;

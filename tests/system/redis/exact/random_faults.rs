@@ -1,6 +1,6 @@
 //! Random faults under load. A *round* has one fault or two at once, and histories of its own. After each round:
 //!
-//! - The histories are linearizable. Without the majority setting, a node may instead have logged that it wrote apart.
+//! - The histories are linearizable. If no quorum is required, a node may instead have logged that it wrote without one.
 //! - Each node has accepted all writes over HTTP and to a local database, while it ran on a working disk.
 //! - All nodes take ordered writes again, and have the same ops.
 //!
@@ -21,7 +21,7 @@ use super::{EXACT, FIVE, ORDERED, THREE, WROTE_WITHOUT_QUORUM, without};
 
 const LONG_RUN_FAULTS: usize = 200;
 
-/// Longer than a node searches for a primary before it refuses, or writes apart.
+/// Longer than a node searches for a primary before it refuses, or writes without a quorum.
 const LONG_FAULT: Duration = Duration::from_millis(6_500);
 /// Faults up to this length end before, during and after an election.
 const BRIEF_FAULT_MS: u64 = 3_000;

@@ -1,4 +1,4 @@
-//! Writes apart, the removal of expired keys, and commands that don't fit into one entry of the log.
+//! Writes without a quorum, the reaping of expired keys, and commands that don't fit into one entry of the log.
 
 use std::thread;
 
@@ -65,7 +65,7 @@ async fn only_the_primary_removes_expired_keys_and_persist_survives() {
     let [follower, unaware] = [(primary + 1) % 3, (primary + 2) % 3];
     let mut client = Client::connect(ports[follower]);
     client.call(&format!("SET gone v EX {HOUR}; SET kept v EX {HOUR}"));
-    // In a local database, the writer would have the first turn to remove this key.
+    // In an active-active database, the writer would be the first node that may reap this key.
     cluster.api(follower).write(json!({"values": {"by-http": "v"}, "ttl": HOUR})).await;
     cluster.until_converged().await;
 

@@ -1,6 +1,6 @@
 //! Nodes on volumes of their own, and all that an operator or an accident can do to one of them.
 //!
-//! The testbed notes each fault that it causes. So it knows, without asking the product, which nodes owe their clients what.
+//! The testbed records each fault that it causes. So it knows, without asking the product, which nodes owe their clients what.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -197,12 +197,12 @@ impl Testbed {
         network::damage(&network::links_between(side, &without(&self.list, side)), Damage::Silence).await;
     }
 
-    /// Notes that these nodes may fail their ordered writes, until the cluster [settles](Self::settle).
+    /// Records that these nodes may fail their ordered writes, until the cluster [settles](Self::settle).
     pub(super) fn disturb(&self, ids: &[u32]) {
         ids.iter().for_each(|id| self.histories.disturb(redis_port(*id)));
     }
 
-    /// Notes that the node may fail all writes.
+    /// Records that the node may fail all writes.
     pub(super) fn record_down(&self, id: u32) {
         self.disturb(&[id]);
         self.uptimes.lock().remove(&id);

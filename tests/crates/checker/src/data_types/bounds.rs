@@ -1,5 +1,5 @@
 //! Which facts a node with a set of ops *must* show, and which it *may* show. The two are equal, unless an end, the
-//! removal of expired values, a clearing or a partition of a week has a part in the result.
+//! reaping of expired values, a clearing or a partition of a week affects the result.
 
 use super::event::{KEY, KeyEvent, SLOTS, mask, slots_of};
 use super::reading::{KINDS, Millis, ValueKind};
@@ -72,7 +72,7 @@ impl<'a> FactBounds<'a> {
         }
     }
 
-    /// Returns the removed increments whose removal was forgotten while their origin went on counting.
+    /// Returns the deleted increments whose delete was forgotten while their origin went on counting.
     /// Only the exceptions `expired-key`, `week` and `old-forms` let an event forget.
     fn returning(&self, slot: usize) -> OpMask {
         let adds = self.adds(slot);
@@ -151,7 +151,7 @@ impl<'a> FactBounds<'a> {
     }
 
     /// Exception `old-forms`: whether ops of release 0.2.0 met concurrent ops or contexts. The five rules then don't
-    /// hold, until a removal has seen them all.
+    /// hold, until a delete has seen them all.
     pub(super) fn is_inexact(&self) -> bool {
         let is_unordered = |old: &KeyEvent, other: &KeyEvent| {
             let is_ordered = old.has_seen(other) || other.has_seen(old) || old.bit == other.bit;

@@ -29,7 +29,7 @@ pub(super) fn element_slot(kind: ValueKind, name: usize) -> usize {
 /// The net effect of a request.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Intent {
-    /// Whether it removes the whole key, perhaps to begin it anew.
+    /// Whether it deletes the whole key, perhaps to begin it anew.
     pub(super) resets: bool,
     pub(super) sets_end: bool,
     /// Whether it changes more than the end of the value that it leaves.
@@ -113,7 +113,7 @@ pub(super) struct Consequences {
     pub(super) renews_listed: OpMask,
     /// The increments that may return with a concurrent increment of their origin.
     pub(super) forgets: [OpMask; SLOTS],
-    /// The increments that its context left standing.
+    /// The increments that its context did not cover, and that therefore stay.
     pub(super) spares: OpMask,
     /// The slots in which it may take earlier facts that it had not seen, because it may be a clearing.
     pub(super) clears: [bool; SLOTS],

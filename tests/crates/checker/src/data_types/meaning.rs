@@ -14,7 +14,7 @@ pub(super) struct Interpreter<'a> {
     pub(super) execution: &'a Execution,
     pub(super) op: OpIdentity,
     pub(super) past: &'a FactBounds<'a>,
-    /// The values that the request worked on. For a removal, those that it must leave.
+    /// The values that the request worked on. For reaping, the values that must stay.
     pub(super) shown: &'a PortReadings,
     /// The values that HTTP showed before the request.
     pub(super) listed: &'a [ValueReading],
@@ -84,7 +84,7 @@ impl Interpreter<'_> {
         }
     }
 
-    /// A removal of the whole key takes what its client had seen.
+    /// A delete of the whole key takes what its client had seen.
     fn reset(&self, context: Option<OpMask>) -> Consequences {
         let Execution { past, release, .. } = *self.execution;
         let seen = context.unwrap_or(past) & past;
@@ -96,7 +96,7 @@ impl Interpreter<'_> {
                 let shard = self.past.among(adds & (unseen.past | unseen.bit));
                 let shard = mask(shard.filter(|add| add.op.dot.origin == unseen.op.dot.origin));
                 reach.takes[slot] &= !shard;
-                // A part that began after these increments were removed or hidden does not contain them.
+                // A counter shard that began after these increments were removed or hidden does not contain them.
                 reach.may_take[slot] |= shard & seen & !self.past.certain(slot);
                 reach.spares |= if slot == KEY { shard & self.past.may[KEY] } else { 0 };
             }
@@ -109,7 +109,7 @@ impl Interpreter<'_> {
         reach
     }
 
-    /// Exception `old-forms`: the removal of a whole collection may go by time, and may forget the increments that it had
+    /// Exception `old-forms`: the delete of a whole collection may go by time, and may forget the increments that it had
     /// seen. With a context, it may also leave elements that its client had seen.
     fn allow_clearing(&self, kind: ValueKind, context: Option<OpMask>, reach: &mut Consequences) {
         for slot in slots_of(kind) {
@@ -161,7 +161,7 @@ impl Interpreter<'_> {
             }
         }
         reach.may_take_ends |= reach.may_take[KEY];
-        // Exception `expired-key`: a part returns whole if its origin continues it.
+        // Exception `expired-key`: a counter shard returns whole if its origin continues it.
         for slot in (0..SLOTS).filter(|_| is_reaping) {
             reach.forgets[slot] = reach.may_take[slot] & self.past.may[slot];
         }

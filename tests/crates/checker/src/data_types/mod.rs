@@ -1,12 +1,12 @@
 //! Judges what nodes *show* of strings, counters and collections, by the five rules of the data types:
 //!
-//! 1. A removal takes what its node had seen: all of that, and nothing else.
+//! 1. A delete takes what its node had seen: all of that, and nothing else.
 //! 2. Of concurrent values the newest is shown, and every increment counts on top of it.
 //! 3. A key has one end, and lives or expires as a whole.
 //! 4. An end does not reach past its time.
 //! 5. Time alone never changes a key, except that all of it expires.
 //!
-//! The oracle knows requests, their times, and who had seen which. It knows no sibling, part, head or tombstone. It
+//! The oracle knows requests, their times, and who had seen which. It knows no sibling, counter shard, head or tombstone. It
 //! checks rule 5 by reading a node at several moments. That leaves one value and one end to judge by the other rules:
 //! those that the node shows before any end has passed.
 //!
@@ -15,8 +15,8 @@
 //! | `redis-replies` | A command answers as Redis would, given what its node showed. |
 //! | `http-answers` | So do an add and a touch, by the rules of HTTP. |
 //! | `own-writes` | After a write, its node shows what a single server would. |
-//! | `removed-stays-away` | Nothing is shown that a removal had seen. |
-//! | `nothing-lost` | All is shown that no removal had seen, that no newer value beats, and that no end can have taken. |
+//! | `removed-stays-away` | Nothing is shown that a delete had seen. |
+//! | `nothing-lost` | All is shown that no delete had seen, that no newer value beats, and that no end can have taken. |
 //! | `exact-numbers` | A number is one written value and whole increments, each counted once. |
 //! | `newest-wins` | Of values of different types, Redis shows the newest. |
 //! | `length` | The length of a collection is the number of its elements. An empty collection is no value. |
@@ -24,11 +24,11 @@
 //! | `end-within-its-time` | A value does not end before one of its writes. |
 //! | `expired-stays-away` | Nothing is shown that had expired before another node began the key anew. |
 //! | `time-alone` | A value stays the same until its end, and then nothing takes its place. |
-//! | `invisible-removal` | The removal of expired values changes nothing that clients see, and keeps a grace period. |
-//! | `removal-waits-for-all` | Unless its disk is low, only a node that has all ops from before a collection's end removes it. |
+//! | `invisible-removal` | The reaping of expired values changes nothing that clients see, and keeps a grace period. |
+//! | `removal-waits-for-all` | Unless its disk is low, only a node that has all ops from before a collection's end reaps it. |
 //! | `same-ops-same-values` | Nodes with the same ops of a key show the same. |
 //! | `one-order` | The elements of a list have one order, on all nodes and at all times. |
-//! | `pushes-by-time` | Of two pushes at one side, the later lies further out, unless a wrong clock had a part in the earlier. |
+//! | `pushes-by-time` | Of two pushes at one side, the later lies further out, unless a wrong clock affected the earlier. |
 //! | `pushes-together` | No other push lies between those that one op made at one side. |
 //! | `double-pops` | A node counts the elements that it and a peer have popped, and only if both have popped from the key. |
 //!
@@ -41,11 +41,11 @@
 //! | `same-bytes` | A `SET … EX` of unchanged bytes is a renewal, so it loses against any write elsewhere. |
 //! | `copies` | `RENAME`, `COPY` and `LMOVE` write what their node shows. Two nodes that move the same element leave it twice. |
 //! | `old-end` | A key that is deleted and made anew without an end can get the old end back from a concurrent writer. |
-//! | `expired-key` | The removal of an expired key is a removal by rule 1. A key that the other side of a partition renewed keeps only what that side wrote, and a counter that side's whole part. |
+//! | `expired-key` | Reaping an expired key is a delete by rule 1. A key that the other side of a partition renewed keeps only what that side wrote, and a counter keeps that side's whole counter shard. |
 //! | `week` | After a partition of more than a week, increments that a reset had seen may return. |
 //! | `text-or-sum` | Of text and a concurrent increment, the newer is shown. |
 //! | `losing-values` | HTTP lists the values that lose as siblings, but only until the next write. |
-//! | `whole-part` | A write whose context does not cover a part leaves that part whole, and the two are never added up. |
+//! | `whole-part` | A write whose context does not cover a counter shard leaves that shard whole, and the two are never added up. |
 //! | `touch-of-several` | A touch of a key with several counters or collections may be lost to a concurrent write. |
 //! | `wrong-clock` | Times can contradict the order in which nodes saw the writes. |
 //! | `old-forms` | The forms of an earlier [`Release`] keep their faults. |
@@ -57,9 +57,9 @@
 //! |---|---|
 //! | replies, and what a node shows after its own write | exact: those of a model of one Redis server |
 //! | numbers and elements without ends | exact, at any size |
-//! | ends, the removal of expired values, partitions of a week | it computes what a node *must* show and what it *may* show |
+//! | ends, the reaping of expired values, partitions of a week | it computes what a node *must* show and what it *may* show |
 //! | `EXPIRE` of a counter and a concurrent plain number, on a node whose clock is behind one of them | only these bounds, because the sum may change |
-//! | the removal of a whole collection, at a node that writes old forms | it may be a clearing: it may take earlier writes that it had not seen, and increments that it had seen may return |
+//! | the delete of a whole collection, at a node that writes old forms | it may be a clearing: it may take earlier writes that it had not seen, and increments that it had seen may return |
 //! | a key on which forms of 0.2.0 met concurrent writes or contexts | only replies, and that nodes with the same ops show the same |
 
 mod bounds;
@@ -112,7 +112,7 @@ pub struct KeyOracle {
     /// How many states were judged by all five rules, and how many only by those that hold for release 0.2.0.
     pub exact_states: u64,
     pub inexact_states: u64,
-    /// Whether the node that makes the next removal has a low disk.
+    /// Whether the node that reaps next has a low disk.
     pub has_low_disk: bool,
 }
 
@@ -143,7 +143,7 @@ impl KeyOracle {
         self.judge(held, read).map_err(violation)
     }
 
-    /// Judges a request and notes its op. The node showed `before` when the request arrived.
+    /// Judges a request and records its op. The node showed `before` when the request arrived.
     ///
     /// `durable` has, from each moment on, the ops that were durable on some member. It is empty if a clock was wrong
     /// or a volume was replaced.

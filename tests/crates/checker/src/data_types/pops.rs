@@ -1,4 +1,4 @@
-//! Double pops: how many a process must count, and how many it may, when the ops of its peers arrive.
+//! Duplicate deliveries: how many a process must count, and how many it may, when the ops of its peers arrive.
 
 use super::KeyOracle;
 use super::event::{KeyEvent, mask};
@@ -20,12 +20,12 @@ pub struct OpArrival {
     pub held: OpMask,
     pub own: OpMask,
     pub arrived: OpMask,
-    /// By how much its count of double pops has grown.
+    /// By how much its count of duplicate deliveries has grown.
     pub duplicate_deliveries: u64,
 }
 
 impl OpArrival {
-    /// Judges the count by the oracles of all keys. Returns how many double pops were certain.
+    /// Judges the count by the oracles of all keys. Returns how many duplicate deliveries were certain.
     pub fn judge(&self, oracles: &[KeyOracle]) -> Result<u64, Violation> {
         let (mut least, mut most) = (0, 0);
         for oracle in oracles {

@@ -1,4 +1,4 @@
-//! One key of a single Redis server. It gives the replies, and notes what the commands mean for other nodes.
+//! One key of a single Redis server. It gives the replies, and records what the commands mean for other nodes.
 
 use super::event::{Intent, KEY, element_slot, slots_of};
 use super::list_order::Placement;

@@ -119,7 +119,7 @@ pub enum KeyRequest {
         ttl: Option<Millis>,
         sum: Option<i64>,
     },
-    /// The node itself removed what is expired or hidden.
+    /// The node itself reaped what is expired or hidden.
     Reaping,
 }
 
@@ -157,7 +157,7 @@ pub struct ClockBounds {
 pub enum Release {
     /// A hash is one value, and a delete of a counter does not record which increments it had seen.
     V0_2,
-    /// The removal of a whole collection may be a *clearing*, which hides elements by their time.
+    /// The delete of a whole collection may be a *clearing*, which hides elements by their time.
     V0_3,
     Current,
 }

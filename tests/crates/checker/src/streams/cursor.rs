@@ -45,7 +45,7 @@ fn skips(fact: &StreamFact, id: EntryId, tag: EntryTag) -> bool {
 }
 
 impl HeldFacts<'_> {
-    /// Returns the cursors of a group that may count, each with whether it certainly does. That of a removed group does not.
+    /// Returns the cursors of a group that may count, each with whether it certainly does. That of a deleted group does not.
     fn cursors(self, group: u8) -> Vec<(GroupCursor, bool)> {
         let mut cursors = Vec::from_iter(self.possible().filter_map(|it| match &it.fact {
             StreamFact::InGroup(name, GroupFact::Cursor(cursor)) if *name == group => {

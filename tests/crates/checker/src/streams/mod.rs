@@ -4,7 +4,7 @@
 //!
 //! | property | what must hold |
 //! |---|---|
-//! | `ids-grow` | An id from `*` has the time of its node, or is just after the last id. Only a removal of the stream lowers that. |
+//! | `ids-grow` | An id from `*` has the time of its node, or is just after the last id. Only a delete of the stream lowers that. |
 //! | `ids-differ` | Two nodes never choose the same id. |
 //! | `newest-wins` | Of concurrent entries or pending entries with one id, the newest is shown. |
 //! | `all-delivered` | In every state, a group would deliver each entry that it has not delivered and was not told to skip. |
@@ -16,7 +16,7 @@
 //! |---|---|
 //! | `same-id` | A group may pass an entry while a newer one with the same id hides it. |
 //! | `empty-stream` | `XDEL`, `XGROUP` and reads of a group may leave an empty stream after a concurrent `DEL`. |
-//! | `merged-groups` | Concurrent creations are one group. If a removal had seen only some of them, the group stays. It may then repeat deliveries, or skip what a removed group skips. |
+//! | `merged-groups` | Concurrent creations are one group. If a delete had seen only some of them, the group stays. It may then repeat deliveries, or skip what a deleted group skips. |
 
 mod cursor;
 mod facts;
@@ -97,7 +97,7 @@ impl StreamOracle {
         require(found == expected.as_ref(), "own-writes", (found, "expected", &expected))
     }
 
-    /// Like [`execute`](Self::execute), for a node's removal of expired records.
+    /// Like [`execute`](Self::execute), for an op with which a node reaps expired records.
     pub fn remove_expired(&mut self, execution: StreamExecution, read: StreamProbe<'_>) -> StreamVerdict {
         let before = self.shown(execution.past, execution.now).cloned();
         self.log.remove_garbage(execution, before.is_some());

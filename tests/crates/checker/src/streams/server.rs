@@ -1,4 +1,4 @@
-//! Runs commands as a single server would, on what their node showed, and notes their facts.
+//! Runs commands as a single server would, on what their node showed, and records their facts.
 
 use super::cursor::GroupCursor;
 use super::facts::{FactLog, GroupFact, HeldFacts, StreamFact};
@@ -217,7 +217,7 @@ impl StreamServer<'_> {
             cursor.skip(self.state_in(group, GroupFact::Passed(*tag)));
         }
         if batch.entries.is_empty() {
-            // The read may have passed removed entries, and so have written the group.
+            // The read may have passed deleted entries, and so have written the group.
             if self.facts().has_several_creations(group) {
                 let is_cursor =
                     |it: &_| matches!(it, StreamFact::InGroup(name, GroupFact::Cursor(_)) if *name == group);

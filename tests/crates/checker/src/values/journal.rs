@@ -92,7 +92,7 @@ pub enum Change {
     Touch(Millis),
     /// Its key gets no other change.
     Add(i128),
-    /// The node itself removes these siblings as expired.
+    /// The node itself reaps these siblings as expired.
     Remove(Vec<Dot>),
 }
 

@@ -1,4 +1,4 @@
-//! Checks bytes, expiries, messages, and counters that get only adds. Clients see neither removals nor hidden values, so
+//! Checks bytes, expiries, messages, and counters that get only adds. Clients see neither reaping nor hidden values, so
 //! the input is a [`journal`] of the nodes. An oracle derives from the requests what each node must store, show and answer.
 //!
 //! | property | what must hold |
@@ -6,13 +6,13 @@
 //! | `stored-values` | A node stores exactly the values that none of its ops replaced. A touch adds or replaces none. |
 //! | `newest-expiry` | Each stored value has the expiry with the highest stamp. |
 //! | `totals` | The counts of keys, conflicts and values are right. A counter is one value. |
-//! | `live-reads` | A read shows exactly the values that have not ended, and a counter as the sum of its parts. |
+//! | `live-reads` | A read shows exactly the values that have not ended, and a counter as the sum of its counter shards. |
 //! | `exact-sums` | A counter shows the sum of all amounts. |
 //! | `write-results` | Sums, missing keys and ends in answers are right, also for repeated requests. |
 //! | `idempotency` | A repeated request makes no second op on a node that has the first. |
-//! | `cluster-time` | Cluster time stays near the true time, so no value is hidden or removed early. |
-//! | `grace-period` | A removal names only values whose grace period is over, and changes nothing that clients see. |
-//! | `horizon` | The remover has every op, renewals included, that a majority has had since the grace period ended. |
+//! | `cluster-time` | Cluster time stays near the true time, so no value is hidden or reaped early. |
+//! | `grace-period` | An op that reaps names only values whose grace period is over, and changes nothing that clients see. |
+//! | `horizon` | The node that reaps has every op, renewals included, that a majority has had since the grace period ended. |
 //! | `settled` | In the end all nodes have the same ops, and no expired value but a newest string beside a live one. |
 //! | `messages-once` | A process delivers a message at most once, and none of an op that it found on its disk or in a state. |
 //! | `messages-readable` | When a message is heard, readers there see its op and all ops that its publisher had. |
@@ -26,7 +26,7 @@
 //! |---|---|---|
 //! | its clock is right, and at most one member's is wrong | none | see the next rows |
 //! | knows right clocks of a majority, from answers or as its own | 70 s | 70 s |
-//! | its clock is right or it removes a value, and a majority's clocks are right | 70 s | any |
+//! | its clock is right or it reaps a value, and a majority's clocks are right | 70 s | any |
 //! | at rest, after all clocks were corrected | 1 s | 1 s |
 
 pub mod journal;

@@ -96,7 +96,7 @@ impl<'a> Oracle<'a> {
         visible
     }
 
-    /// Returns the sum of all amounts, if a key is a counter. This needs no notion of parts.
+    /// Returns the sum of all amounts, if a key is a counter. This needs no notion of counter shards.
     pub(super) fn sum_of_adds(&self, key: &Key, held: &OpSet) -> Option<i128> {
         let amounts = self.effects(key).iter().filter(|effect| held.has(effect.op)).map(|effect| match effect.change {
             Change::Add(amount) => Some(*amount),

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::process::Process;
 
-/// No cache has room for a large value, or for many keys.
+/// No cache is large enough for a large value, or for many keys.
 pub const SMALL_CACHE: (&str, &str) = ("CAUSEWAY_CACHE_BYTES", "1048576");
 
 /// Returns the bytes that a node has read, without those of compactions.

@@ -103,7 +103,7 @@ pub async fn until_primary_among(cluster: &Cluster, nodes: &[usize]) -> usize {
     until(agreed, async || format!("no primary among {nodes:?}")).await
 }
 
-/// Cuts node 2 off, and waits until each side has a primary. Returns that of the other side.
+/// Isolates node 2, and waits until each side has a primary. Returns the primary of the side without node 2.
 pub async fn split(cluster: &Cluster) -> usize {
     cluster.isolate(2);
     until_primary_among(cluster, &[2]).await;

@@ -151,7 +151,7 @@ pub(super) fn push_with_ops() -> Push {
     Push { ops: vec![Arc::new(op()), Arc::new(plain_op())], ..push() }
 }
 
-/// A push whose sender has received a statement of the receiver.
+/// A push whose sender has received a peer state from the receiver.
 pub(super) fn push_with_echo() -> Push {
     Push { echo: Some(Echo { boot: 0xb007_b007_0000_0001, number: 299 }), ..push() }
 }

@@ -1,4 +1,4 @@
-//! The examples of what protocol 5 adds: to metas, entries and role reports, and decimal parts and bulk removals.
+//! The examples of what protocol 5 adds: to metas, entries and role reports, and decimal counter shards and bulk deletes.
 
 use causeway_protocol::causality::{Hlc, MAX_SEEN_DOTS, SeenOps, WallMs};
 use causeway_protocol::format::bulk_delete::GcPass;

@@ -136,7 +136,7 @@ pub(super) fn journal_record() -> JournalRecord {
     JournalRecord { group: 42, own: voter(0), inviter: voter(1), ballot, applied, first: 10, entries: entries() }
 }
 
-/// Returns a role report for each standing of a voter.
+/// Returns a role report for each group state that a voter can have.
 pub(super) fn role_reports_with_voter() -> Vec<RoleReport> {
     let voter = |group_state| VoterReport {
         voter: voter(1),

@@ -101,7 +101,8 @@ pub(super) fn checkpoint_with_suspects() -> Checkpoint {
     }
 }
 
-/// A counter with a part from each of five incarnations of one node. The totals include a small, a large and a decimal number.
+/// A record with a counter shard from each of five incarnations of one node.
+/// The totals include a small, a large and a decimal number.
 pub(super) fn counter_with_many_shards() -> Siblings {
     let amounts =
         [Number::Whole(-7), Number::Whole(1 << 100), Number::Decimal(Decimal { units: 5 }), 1.into(), 2.into()];

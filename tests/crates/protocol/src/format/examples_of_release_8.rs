@@ -1,4 +1,4 @@
-//! The examples of what release 0.8.0 adds: births, and fields that release 0.7.0 skips.
+//! The examples of what release 0.8.0 adds: creation dots, and fields that release 0.7.0 skips.
 
 use causeway_protocol::causality::{Dot, Hlc, Incarnation, NodeId, Origin};
 use causeway_protocol::format::identity::StoredIdentity;

@@ -1,5 +1,5 @@
 //! Golden bytes, in `src/protocol/format/fixtures`. Each directory has what one version of the protocol or of the data directory
-//! adds. The fixtures of stored formats never change. The fixtures of messages that carry a statement are of protocol 8, the oldest
+//! adds. The fixtures of stored formats never change. The fixtures of messages that carry a peer state are of protocol 8, the oldest
 //! that a peer may speak.
 
 use std::fmt::Debug;

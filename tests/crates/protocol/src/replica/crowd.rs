@@ -1,4 +1,4 @@
-//! One replica with many peers, which the test plays: how often the replica asks each for a statement.
+//! One replica with many peers, which the test plays: how often the replica asks each for its peer state.
 
 use causeway_protocol::causality::{Dot, NodeId};
 use causeway_protocol::replica::*;
@@ -81,13 +81,13 @@ fn stalled_peer_is_detected_quickly_among_many() {
     let mut crowd = Crowd::of(40);
     crowd.single.takes(op(of_another_node(1), &[]));
     crowd.peers[1..].iter_mut().for_each(|peer| peer.holds.push(of_another_node(1)));
-    // The first statement shows that ops are missing. Half a second later, the next shows that none arrived.
+    // The first peer state shows that ops are missing. Half a second later, the next shows that none arrived.
     crowd.asked_in(2_500 + 500);
     assert!(crowd.peers[0].offered > 0);
     assert!(crowd.peers[1..].iter().all(|peer| peer.offered == 0));
 }
 
-/// Under load, a peer's statement always lacks the ops that are still on their way.
+/// Under load, a peer state always lacks the ops that are still on their way.
 #[test]
 fn progressing_peer_gets_no_extra_digests() {
     let mut crowd = Crowd::of(40);

@@ -48,7 +48,7 @@ fn duplicate_id_is_reported_everywhere_and_loses_no_writes() {
         assert_eq!(world.nodes[node].records.of("b").latest().unwrap().value, "of the copy".into());
     }
 
-    // While both processes live, the claim holds and is not reported again.
+    // While both processes live, the id still counts as a duplicate, but is not reported again.
     world.pass(2 * PROOF_MS);
     assert_eq!(said(&mut world), BTreeSet::new());
     for peer in 0..3 {
@@ -140,7 +140,7 @@ struct Restarts {
     under_way: Vec<Push>,
     boot: u64,
     numbers: u64,
-    /// The peer's last statement that the current process got.
+    /// The last peer state that the current process got from the peer.
     echo: Option<Echo>,
 }
 
@@ -155,7 +155,7 @@ enum Step {
     },
     /// The current process ends, and the next begins.
     Restart,
-    /// The peer restarts and counts its statements from 1 again.
+    /// The peer restarts and counts its peer states from 1 again.
     PeerRestart,
     Pass {
         ms: u64,
@@ -230,7 +230,7 @@ fn late_push_of_an_ended_process_is_no_duplicate() {
     }
 }
 
-/// Neither a restart of one of the two processes nor one of a peer ends the claim for long.
+/// The duplicate id is soon detected again after one of the two processes restarts, or after a peer restarts.
 #[test]
 fn duplicate_id_is_detected_again_after_restart() {
     let mut world = World::new(3, |_| ());

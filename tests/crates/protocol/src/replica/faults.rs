@@ -93,7 +93,7 @@ fn lag_resets_when_an_address_changes_nodes() {
     assert!(!sends_ops(&effects), "forwarded at the first statement");
 }
 
-/// The peer took an op but can't deliver it yet, so its statement does not include the op.
+/// The peer took an op but can't deliver it yet, so its peer state does not include the op.
 #[test]
 fn buffered_op_is_not_resent_at_once() {
     let mut single = with_empty_peer();
@@ -271,7 +271,7 @@ fn restarted_peer_gets_old_incarnations_only_if_missing() {
     }
 }
 
-/// A late copy of a push repeats a known statement. That does not show a lack of progress.
+/// A late copy of a push repeats a known peer state. That does not show a lack of progress.
 #[test]
 fn repeated_peer_state_is_not_a_stall() {
     let mut single = TestNode::with_peer(Some(PEER));

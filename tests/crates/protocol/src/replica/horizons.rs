@@ -1,4 +1,4 @@
-//! When a node may be behind, and how long its removals wait for a member.
+//! When a node may be behind, and how long it waits for a member before it reaps.
 
 use causeway_protocol::causality::{Dot, NodeId, WallMs};
 use causeway_protocol::replica::{
@@ -19,7 +19,7 @@ enum ThirdNode {
     Silent,
     /// It answers, and names an op that does not arrive.
     Stalled,
-    /// It answers, but its disk has no room for ops.
+    /// It answers, but its disk has no free space for ops.
     Full,
 }
 

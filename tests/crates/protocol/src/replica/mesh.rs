@@ -22,7 +22,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Room for one waiting op. Only addresses are configured, and peers are asked in turn as in a large cluster.
+/// A node has capacity for one waiting op. Only addresses are configured, and peers are asked in turn as in a large cluster.
 fn addresses_only(options: &mut ReplicaOptions) {
     options.max_waiting_ops = 1;
     options.digests_per_interval = 1;

@@ -131,7 +131,7 @@ fn in_causal_order(world: &World, node: usize) -> bool {
     })
 }
 
-/// A peer with room for three waiting ops gets the backlogs of two origins that depend on each other. Refusals must
+/// A peer with capacity for three waiting ops gets the backlogs of two origins that depend on each other. Refusals must
 /// lead to progress, not to a standstill.
 #[test]
 fn a_full_buffer_delays_but_never_blocks() {

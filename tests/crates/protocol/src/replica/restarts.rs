@@ -1,4 +1,4 @@
-//! Nodes that restart many times, with a write each time, while another node is away.
+//! Nodes that restart many times, with a write each time, while another node is unreachable.
 
 use causeway_protocol::causality::{CausalContext, NodeId, Origin};
 use causeway_protocol::format;
@@ -26,7 +26,7 @@ fn restart_and_write(world: &mut World, node: usize, value: usize) {
     panic!("the two don't tell each other: {:?}", world.vectors());
 }
 
-/// Three nodes. The last one is away while the others restart `restarts` times. If `met`, it has their first writes.
+/// Three nodes. The last one is unreachable while the others restart `restarts` times. If `met`, it has their first writes.
 fn check_catch_up_after_restarts(restarts: usize, met: bool) {
     let mut world = World::new(3, |_| {});
     if met {
@@ -50,7 +50,7 @@ fn check_catch_up_after_restarts(restarts: usize, met: bool) {
             assert_eq!(texts, [restarts.to_string()], "{key}");
         }
     }
-    // Once all nodes have sent statements, none seems to lack anything.
+    // Once all nodes have sent their peer states, none seems to lack anything.
     for _ in 0..200 {
         while world.deliver(0).is_some() {}
         world.tick(TICK_MS);
@@ -108,7 +108,7 @@ fn values(node: &TestNode, key: &str) -> Vec<(Origin, String)> {
     node.records.of(key).iter().map(|sibling| (sibling.dot.origin, sibling.value.text().unwrap().to_owned())).collect()
 }
 
-/// All three nodes restart and write, and the last one is cut off meanwhile. Vectors and contexts stay as small as after
+/// All three nodes restart and write, and the last one is partitioned meanwhile. Vectors and contexts stay as small as after
 /// the first restart, and each node knows all incarnations and no more.
 fn check_sizes_after_restarts(restarts: usize) {
     const KEYS: [&str; 3] = ["a", "b", "c"];

@@ -23,7 +23,7 @@ fn scripts() {
 }
 
 /// Commands:
-/// - `cluster N [tune=tiny]`: starts N nodes; tiny ones have room for one waiting op and two siblings.
+/// - `cluster N [tune=tiny]`: starts N nodes; tiny ones have capacity for one waiting op and two siblings.
 /// - `write NODE key=value… [context=NAME] [once=KEY]`: a client's write; without a value (`key=`) it deletes.
 /// - `persist NODE`, `fail NODE`: the commit of all staged ops succeeds or fails.
 /// - `deliver [N]`: the oldest message (or the oldest N) arrives, or is lost if its connection is cut.

@@ -1,4 +1,4 @@
-//! Nodes that want the state of a peer: their stored keys are damaged, or their disk has no room for its ops.
+//! Nodes that want the state of a peer: their stored keys are damaged, or their disk has no free space for its ops.
 
 use causeway_protocol::replica::{Effect, Input, PeerState, RequestId, TICK_MS, Write};
 
@@ -54,7 +54,7 @@ fn damaged_node_requests_state_and_sends_none() {
     assert!(sent(&effects).is_some_and(|send| send.state && !send.push.sender.wants_state), "{effects:?}");
 }
 
-/// The peer answers digests, so it is not away. Without a pause, it would get chunks as fast as it refuses them.
+/// The peer answers digests, so it does not count as unreachable. Without a pause, it would get chunks as fast as it refuses them.
 #[test]
 fn failed_state_transfer_is_retried_after_a_pause() {
     let mut single = TestNode::with_peer(Some(PEER));

@@ -78,7 +78,7 @@ impl DelayedLink {
         self.send(effects);
     }
 
-    /// Answers the oldest order, whose push had room for `batch_ops`.
+    /// Answers the oldest order, whose push had capacity for `batch_ops`.
     fn answer(&mut self, batch_ops: u64) {
         let (_, order) = self.open.pop_front().unwrap();
         let mut carried = Vec::new();
@@ -224,7 +224,7 @@ fn horizon_is_the_send_time_of_the_answered_push() {
     }
 }
 
-/// The second push has overtaken the first, so its answer has the older statement.
+/// The second push has overtaken the first, so its answer has the older peer state.
 #[test]
 fn op_stays_stable_until_a_later_process_lacks_it() {
     let mut link = DelayedLink::new(40);

@@ -1,4 +1,4 @@
-//! The removal of whole collections.
+//! Deletes of whole collections.
 
 use causeway_protocol::causality::{CausalContext, Dot, Incarnation, NodeId, Origin, SeenOps, VersionVector};
 use causeway_protocol::replica::{Replaces, Write};

@@ -212,10 +212,10 @@ fn reaping_of_an_expired_float_changes_nothing() {
     assert_eq!(cluster.converge(), "1");
 }
 
-/// What a node knows of the commands so far: each by its index, with whether a removal has taken it.
+/// What a node knows of the commands so far: each by its index, with whether a delete has taken it.
 type CommandHistory = BTreeMap<usize, (NumberCommand, bool)>;
 
-/// Applies rules 1 and 2: of all that no removal had seen, the newest value counts, and every increment.
+/// Applies rules 1 and 2: of all that no delete had seen, the newest value counts, and every increment.
 fn expected_units(history: &CommandHistory) -> Option<i128> {
     let mut base = None;
     let mut added = Vec::new();

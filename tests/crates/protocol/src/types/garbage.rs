@@ -1,4 +1,4 @@
-//! What the removal of expired values must leave.
+//! The data that must stay when a node reaps expired values.
 
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::replica::{Input, Replaces, RequestId, Write};
@@ -12,7 +12,7 @@ const SHORT: Ttl = Ttl::Millis(10);
 /// A time at which the grace period of `SHORT` has ended, and resets are still kept.
 const LATER: WallMs = WallMs(3_600_000);
 
-/// Returns the entry that removes the node's garbage, if it has any.
+/// Returns the entry that reaps the node's garbage, if it has any.
 fn reaping(node: &TestNode) -> Option<Entry> {
     reaping_among(node, node.records.elements.keys().cloned().collect())
 }
@@ -21,7 +21,7 @@ fn reaping_among(node: &TestNode, found: Vec<Name>) -> Option<Entry> {
     reaping_at(LATER, node, found)
 }
 
-/// Returns the entry that removes garbage at the horizon `time`. It runs on a copy of the node without peers, because the horizon
+/// Returns the entry that reaps garbage at the horizon `time`. It runs on a copy of the node without peers, because the horizon
 /// of a node without peers is its own time.
 fn reaping_at(time: WallMs, node: &TestNode, found: Vec<Name>) -> Option<Entry> {
     let mut copy = TestNode { now: at(time.0), ..TestNode::on(node.image(), options(2, 0), 0) };

@@ -49,7 +49,7 @@ impl TestNode {
         });
     }
 
-    /// Runs commands that remove a large collection, as release 0.3.0 did.
+    /// Runs commands that delete a large collection, as release 0.3.0 did.
     pub(super) fn run_with_clearing<T>(
         &mut self,
         commands: impl FnOnce(&mut Keyspace<'_>) -> Result<T, KeyspaceError>,

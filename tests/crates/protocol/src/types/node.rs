@@ -14,7 +14,7 @@ pub(super) const KEY: &str = "k";
 pub(super) const LIMITS: KeyspaceLimits =
     KeyspaceLimits { key_bytes: 10, value_bytes: 1 << 16, op_keys: 10, op_bytes: 1 << 20 };
 
-/// Returns two nodes that remove more than two elements in bulk. The clock of the second is ahead, so its writes are newer.
+/// Returns two nodes that delete more than two elements in bulk. The clock of the second is ahead, so its writes are newer.
 pub(super) fn pair() -> [TestNode; 2] {
     [0, 1].map(|id| {
         let mut options = options(id, 2);

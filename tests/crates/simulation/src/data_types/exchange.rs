@@ -21,7 +21,7 @@ impl SmallCluster {
         }
         let chosen = choice.and_then(|choice| bits(lacks).nth(choice % lacks.count_ones() as usize));
         self.push(from, to, chosen.map_or(lacks, |number| (self.ops[number].1 | 1 << number) & lacks))?;
-        // Sometimes the next writes meet an op whose bulk removal the node is still scanning.
+        // Sometimes the next writes meet an op whose bulk delete the node is still scanning.
         if choice.is_none() || self.rng.bool() {
             self.finish_deferred(to)?;
         }
@@ -133,7 +133,7 @@ impl SmallCluster {
         }
     }
 
-    /// Lets two nodes exchange their ops and statements, and remove what is due.
+    /// Lets two nodes exchange their ops and peer states, and reap what is due.
     pub(super) fn meet(&mut self, one: usize, other: usize) -> Judgement {
         let directions = [(one, other), (other, one)];
         for (from, to) in directions {
@@ -158,7 +158,7 @@ impl SmallCluster {
             if gets_ops {
                 self.deliver(peer, node, None)?;
             }
-            // Without a low disk, a removal also waits until the peers have the node's own ops.
+            // Without a low disk, reaping also waits until the peers have the node's own ops.
             if gets_ops && unreachable.is_none() {
                 self.commit(node)?;
                 self.deliver(node, peer, None)?;
@@ -178,7 +178,7 @@ impl SmallCluster {
         Ok(())
     }
 
-    /// Removes what is due at a node whose disk is short of space only meanwhile.
+    /// Reaps what is due at a node whose disk is short of space only meanwhile.
     pub(super) fn remove_with_disk(&mut self, node: usize, shortage: DiskShortage) -> Judgement {
         self.oracles.iter_mut().for_each(|oracle| oracle.has_low_disk = shortage != DiskShortage::Nothing);
         let member = &mut self.nodes[node];

@@ -78,7 +78,7 @@ impl HllRun {
         Ok(())
     }
 
-    /// Without commands, the node removes what is due.
+    /// Without commands, the node reaps what is due.
     fn request(&mut self, node: usize, commands: &[HllCommand]) -> Judgement {
         let Self { cluster, oracle } = self;
         let past = cluster.nodes[node].held;

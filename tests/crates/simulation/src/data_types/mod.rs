@@ -2,7 +2,7 @@
 //! There is no network: a [`TypesScenario`] says which node gets which op, and when. So a run is short and full of conflicts.
 //!
 //! After every change of a node, the checker's oracle judges what the node shows. At the end, every key is deleted or
-//! expires, and the nodes must remove all of its records.
+//! expires, and the nodes must reap all of its records.
 
 mod clients;
 mod exchange;
@@ -37,7 +37,7 @@ use crate::recorder::Record;
 const BEGIN_MS: Millis = 1_800_000_000_000;
 /// Longer than every time to live of a scenario, with its grace period.
 const MONTH_MS: Millis = 30 * 86_400_000;
-/// How often a node may have to remove records until none is left.
+/// How often a node may have to reap records until none is left.
 const LAST_REAP_ROUNDS: usize = 48;
 
 type Judgement = Result<(), Violation>;
@@ -48,7 +48,7 @@ struct SmallCluster {
     nodes: Vec<SimulatedMember>,
     keys: Vec<Key>,
     oracles: Vec<KeyOracle>,
-    /// The keys whose garbage no node removes.
+    /// The keys whose garbage no node reaps.
     spared_keys: &'static [&'static str],
     /// All ops in the order of their bits, each with the ops that its node had.
     ops: Vec<(Arc<Op>, OpMask)>,
@@ -224,7 +224,7 @@ impl SmallCluster {
         })
     }
 
-    /// Heals everything, deletes the keys without an expiry, and lets one node remove the rest once it has expired.
+    /// Heals everything, deletes the keys without an expiry, and lets one node reap the rest once it has expired.
     fn finish(&mut self) -> Judgement {
         self.say(|| "--- everything is healed".to_owned());
         for node in &mut self.nodes {
@@ -238,7 +238,7 @@ impl SmallCluster {
         for key in 0..self.keys.len() {
             let (volume, name) = (&self.nodes[last].volume, &self.keys[key]);
             let values = ports::read(volume, name, 0).http;
-            // If concurrent removals took all fields of an old map, it stays until the next write or delete of its key.
+            // If concurrent deletes took all fields of an old map, it stays until the next write or delete of its key.
             let has_old_map = volume
                 .siblings(name)
                 .is_ok_and(|all| all.iter().any(|it| matches!(it.value, Value::Legacy(LegacyValue::Map(_)))));

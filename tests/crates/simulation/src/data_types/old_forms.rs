@@ -5,9 +5,9 @@
 //!
 //! | today's entry | release | becomes |
 //! |---|---|---|
-//! | a part of a counter | 0.2.0 | an old part; a string if the increment began with a plain number |
+//! | a counter shard | 0.2.0 | an old counter shard; a string if the increment began with a plain number |
 //! | fields of a hash | 0.2.0 | an old map with all fields, and a mark for each removed one |
-//! | a bulk removal of a whole collection | 0.3.0 | a clearing |
+//! | a bulk delete of a whole collection | 0.3.0 | a clearing |
 
 use std::sync::Arc;
 
@@ -85,7 +85,7 @@ impl OldWrite {
         Entry { expiry, ..Entry::new(key.clone(), Some(value), replaced) }
     }
 
-    /// The node starts again after each such op, so it has no part of its own to continue.
+    /// The node starts again after each such op, so it has no counter shard of its own to continue.
     fn with_old_shard(&self, entry: &Entry, shard: &CounterShard, after: &Volume) -> Entry {
         if shard.base.is_none() && shard.continues.is_none() {
             let value = LegacyValue::CounterShard(shard.total.truncated().into()).into();

@@ -1,6 +1,6 @@
 //! Scenarios: the schedules for data types. Each has only some kinds of requests and faults, so that these meet often.
 //!
-//! In most schedules, a removal counts as large above one, two or three elements. Scores are quarters, so their sums are exact.
+//! In most schedules, a delete counts as large above one, two or three elements. Scores are quarters, so their sums are exact.
 //! The schedules have no rounding and no infinite scores.
 
 mod bulk;
@@ -48,7 +48,7 @@ pub struct Layout {
     pub has_sessions: bool,
     /// Whether each node has other limits: they grow with its id.
     pub has_uneven_limits: bool,
-    /// Whether disks get low, so that nodes remove expired values while a member is away.
+    /// Whether disks get low, so that nodes reap expired values while a member is unreachable.
     pub has_low_disks: bool,
     pub expiry_wait_ms: Millis,
 }
@@ -64,7 +64,7 @@ impl Default for Layout {
             has_sessions: false,
             has_uneven_limits: false,
             has_low_disks: true,
-            // Lets removals meet renewals as often as a schedule allows.
+            // Lets reaping meet renewals as often as a schedule allows.
             expiry_wait_ms: 0,
         }
     }
@@ -108,7 +108,7 @@ pub enum Types {
     Unranked,
     /// Sorted sets and lists, and on some keys all types.
     Ranked,
-    /// Collections that clients fill, trim and remove as a whole, also several in one op.
+    /// Collections that clients fill, trim and delete as a whole, also several in one op.
     Bulk,
     /// Like `Bulk`, but with all types, which clients also copy and rename.
     Copied,
@@ -164,7 +164,7 @@ pub fn generate(seed: u64) -> TypesScenario {
     scenario
 }
 
-/// Restarts a node after most of its requests. Counters and scores then have many parts, as in an old cluster.
+/// Restarts a node after most of its requests. Counters and scores then have many counter shards, as in an old cluster.
 fn add_restarts(scenario: &mut TypesScenario) {
     let mut rng = Rng::with_seed(scenario.seed);
     for (pause, next) in std::mem::take(&mut scenario.moves) {

@@ -1,4 +1,4 @@
-//! The commands of one op. An oracle knows one key, so a command on two keys is noted as what it does to each.
+//! The commands of one op. An oracle knows one key, so a command on two keys is recorded as what it does to each.
 
 use causeway_checker::data_types::{KeyRequest, RankedCommand, RedisCommand, RedisReply, Side, ValueKind};
 use causeway_protocol::replica::Replaces;

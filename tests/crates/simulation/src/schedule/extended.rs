@@ -1,7 +1,7 @@
 //! Extended schedules: clients use bytes, times to live, touches, counters and transactions, clocks are wrong, and much
 //! time passes. In schedules with messages, clients also publish.
 //!
-//! Wall clocks jump by up to a day. At the end ten years pass, and every expired value must be removed. Counters get only adds here.
+//! Wall clocks jump by up to a day. At the end ten years pass, and every expired value must be reaped. Counters get only adds here.
 
 use causeway_protocol::types::{Add, Change, ExpiryChange, Ttl, Value};
 use fastrand::Rng;

@@ -97,7 +97,7 @@ fn fault_of_kind(kind: usize, rng: &mut Rng, nodes: usize, from: Micros, to: Mic
         ],
         2 => vec![(from, Fault::Wipe(node))],
         3 => vec![(from, Fault::Copy(node)), (to, Fault::Restore(node))],
-        // The node is restored while it is cut off.
+        // The node is restored while it is partitioned.
         4 => {
             let (cut, healed) = (to - SECOND / 2, to + SECOND);
             vec![(from, Fault::Copy(node)), (cut, partitioned), (to, Fault::Restore(node)), (healed, Fault::HealAll)]

@@ -24,7 +24,7 @@ impl World {
         self.record.coverage.count_if(self.machines[machine].node == node, "duplicate id detected");
     }
 
-    /// Must be called before a process ends: if its id is a duplicate, notes the time.
+    /// Must be called before a process ends: if its id is a duplicate, records the time.
     pub(super) fn record_end_of_duplicate(&mut self, machine: usize) {
         let node = self.machines[machine].node;
         if self.live(node) > 1 {

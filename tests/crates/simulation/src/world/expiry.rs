@@ -1,4 +1,4 @@
-//! Time in extended schedules: skips it, says how wrong cluster time may be, and removes expired values as a node does.
+//! Time in extended schedules: skips it, says how wrong cluster time may be, and reaps expired values as a node does.
 
 use causeway_checker::values::journal::Clock;
 use causeway_protocol::causality::NodeId;
@@ -31,7 +31,7 @@ impl World {
         }
     }
 
-    /// Notes that the sender of a push got an answer from `peer`.
+    /// Records that the sender of a push got an answer from `peer`.
     pub(super) fn record_clock_heard(&mut self, packet: &Packet, peer: NodeId) {
         let Packet { sender: (machine, _), link, sent_ms, .. } = *packet;
         if peers(self.machines[machine].node, self.settings.nodes).nth(link.0) != Some(peer.0 as usize) {
@@ -90,7 +90,7 @@ impl World {
         self.feed(machine, Input::Write { request, write });
     }
 
-    /// Whether every node knows the true time and has nothing left to remove.
+    /// Whether every node knows the true time and has nothing left to reap.
     pub(super) fn is_expiry_settled(&self) -> bool {
         self.machines[..self.settings.nodes].iter().enumerate().all(|(node, machine)| {
             self.clock(node).now.abs_diff(machine.true_ms(self.now)) <= SETTLED_ERROR_MS

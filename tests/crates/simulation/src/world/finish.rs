@@ -37,7 +37,7 @@ impl World {
     }
 
     pub(super) fn poll(&mut self) {
-        // Clients may have a long backlog. A value that is written after the last skip would not be removed in time.
+        // Clients may have a long backlog. A value that is written after the last skip would not be reaped in time.
         if self.needs_last_skip && !self.are_clients_idle() {
             self.rest_by = self.now + REST;
         }

@@ -19,14 +19,14 @@ impl World {
         self.record.journal.push(Observation { machine, node, at, vector: vector.entries().map(dot).collect(), fact });
     }
 
-    /// Notes the outcome of a write. `before` is the staged vector that the write met.
+    /// Records the outcome of a write. `before` is the staged vector that the write met.
     pub(super) fn journal_write(&mut self, machine: usize, write: &Write, before: &VersionVector, effects: &[Effect]) {
         let mut clock = self.clock(machine);
         for effect in effects {
             match effect {
                 Effect::Append(append) => {
                     if write.entries.iter().any(|(_, change)| matches!(change, Change::RemoveExpired(_))) {
-                        // A node may hide values by its own wrong clock, but it must never remove them by it.
+                        // A node may hide values by its own wrong clock, but it must never reap them by it.
                         clock.max_ahead = clock.max_ahead.or(self.minority_error_ms());
                         self.count_reaping(machine, &append.op);
                     }
@@ -73,7 +73,7 @@ impl World {
         self.observe(machine, &volume.vector(), Fact::Committed { keys });
     }
 
-    /// Notes the contents of a volume. Does nothing in a plain schedule.
+    /// Records the contents of a volume. Does nothing in a plain schedule.
     pub(super) fn journal_volume(&mut self, machine: usize) {
         if !self.settings.is_extended {
             return;
@@ -95,7 +95,7 @@ impl World {
     }
 }
 
-/// Converts a request. Of the op's entries, the checker learns only which siblings a removal names.
+/// Converts a request. Of the op's entries, the checker learns only which siblings the op reaps.
 fn accepted(write: &Write, op: &Op) -> journal::Write {
     let millis = |ttl: Ttl| if let Ttl::Millis(ms) = ttl { ms } else { FOREVER };
     let life = |life: ExpiryChange| match life {

@@ -1,4 +1,4 @@
-//! Messages: notes in the journal what the subscribers of each process hear. Each message has a number as its payload.
+//! Messages: records in the journal what the subscribers of each process hear. Each message has a number as its payload.
 
 use causeway_checker::values::journal::{Fact, MessageId};
 use causeway_protocol::replica::{Effect, Visible};
@@ -15,14 +15,14 @@ pub(super) fn id_of(message: &Message) -> MessageId {
 }
 
 impl World {
-    /// Notes that subscribers begin to listen, or are told of a loss. Does nothing in a schedule without messages.
+    /// Records that subscribers begin to listen, or are told of a loss. Does nothing in a schedule without messages.
     pub(super) fn journal_listener(&mut self, machine: usize, fact: Fact) {
         if self.settings.has_messages {
             self.observe(machine, &self.machines[machine].volume.vector(), fact);
         }
     }
 
-    /// Notes the messages that an input delivered; after a commit, also if there are none.
+    /// Records the messages that an input delivered; after a commit, also if there are none.
     pub(super) fn journal_messages(&mut self, machine: usize, is_commit: bool, effects: &[Effect]) {
         let mut messages = Vec::new();
         for effect in effects {

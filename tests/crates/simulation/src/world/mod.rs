@@ -51,7 +51,7 @@ pub enum ProcessEvent {
     LogSynced(SyncedOps),
     /// A client begins to wait for peers.
     Hurry,
-    /// The process learns the new floor of its log, which was trimmed.
+    /// The process learns the new log start, after its log was trimmed.
     Trimmed(VersionVector),
     /// The disk has written a chunk of a state transfer. The replica has already answered the push in it.
     ChunkWritten(Packet, Rc<TransferChunk>, Box<PushAnswer>),
@@ -59,7 +59,7 @@ pub enum ProcessEvent {
     Switched,
     /// The process learns whether that succeeded.
     Installed(Result<Box<InstalledState>, ()>),
-    /// The node looks for values that are due for removal.
+    /// The node looks for values that are due for reaping.
     FindExpired,
     /// The keys that it found reach the replica.
     RemoveExpired(Vec<(Key, Change)>),

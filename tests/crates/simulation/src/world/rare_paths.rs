@@ -60,7 +60,7 @@ impl World {
         }
     }
 
-    /// Counts a removal, unless it is part of the clean-up at the end.
+    /// Counts an op that reaps, unless it is part of the clean-up at the end.
     pub(super) fn count_reaping(&mut self, machine: usize, op: &Op) {
         if self.healed {
             return;

@@ -216,7 +216,7 @@ impl World {
         tries.iter().any(|attempt| attempt.packet.number == packet.number && attempt.outcome.is_none())
     }
 
-    /// Notes an outcome, and gives the replica those whose turn has come.
+    /// Records an outcome, and gives the replica those whose turn has come.
     fn end_try(&mut self, packet: &Packet, outcome: Input) {
         let Some(tries) = self.tries_of(packet) else { return };
         let place = tries.iter().position(|attempt| attempt.packet.number == packet.number).expect("it is awaited");

@@ -38,7 +38,7 @@ pub(crate) enum Variant {
     DependenciesAreIgnored,
     /// A touch writes the value again.
     RenewalWritesAgain,
-    /// An add takes over the parts of its node's earlier incarnations.
+    /// An add takes over the counter shards of its node's earlier incarnations.
     SumIsTakenOver,
 }
 

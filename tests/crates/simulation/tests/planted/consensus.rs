@@ -89,7 +89,7 @@ const FAULTS_BUGS: &[Bug] = &[
     bug("removal-forgotten-at-a-start", REMOVALS).replace("«options.agreed_removals.clone()»", "Self::default()"),
     bug("primary-ignores-a-voter", MEMBERSHIP)
         .replace("«holds_for_majority(&self.living_voters(), may_have_it)»", "true"),
-    // Writes apart.
+    // Writes without a quorum.
     bug("writer-has-not-caught-up", SIDE).replace("= «has_caught_up && is_fit_enough» &&", "true"),
     // Clocks.
     bug("primary-keeps-its-own-clock", CLUSTER_CLOCK).replace("«own.unwrap_or(offset_ms)»", "self.time.offset_ms"),

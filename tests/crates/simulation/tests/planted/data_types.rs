@@ -132,11 +132,11 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
         "|sibling| «!has(own, sibling)» &&",
         "!has(own, sibling) && sibling.value != crate::types::Value::Tombstone",
     ),
-    // Removal.
+    // Reaping.
     bug("newest-value-removed-first", GARBAGE).replace("if «is_newest» ||", "false"),
     bug("collection-removed-at-once", GARBAGE).replace("value.life.expiry.at.plus(«MIN_GRACE_MS»)", "0"),
     bug("tombstones-of-elements-stay", GARBAGE).replace("&& «!legacy::needs_tombstones(key)»", "false"),
-    // Writing bulk removals.
+    // Writing bulk deletes.
     bug("bulk-removal-records-no-resets", DELETE_WRITE).replace("«self.remover == Remover::Client»", "false"),
     bug("bulk-removal-carries-no-resets", DELETE_WRITE)
         .replace("«self.name_with(ResetNeed::Carried, entry)?»", "false"),

@@ -18,7 +18,7 @@ pub(crate) const EXTENDED_BUGS: &[Bug] = &[
     bug("end-by-the-own-clock", OWN_OPS).replace("now: «cluster_time»", "wall"),
     bug("removal-by-the-own-clock", REAPING)
         .replace("at: «shared?»,", "WallMs((self.now.wall.0 + shared?.0).saturating_sub(self.cluster_time().0))"),
-    // Removal.
+    // Reaping.
     bug("removal-at-once", EXPIRY).replace("«self.ttl_ms.clamp(MIN_GRACE_MS, MAX_GRACE_MS)»", "0"),
     bug("removal-by-a-node-that-is-cut-off", REAPING)
         .replace("«time.of_past(peer.shared()?)»", "peer.shared().map(|_| self.cluster_time())"),

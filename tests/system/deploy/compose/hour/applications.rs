@@ -18,7 +18,7 @@ pub(super) trait Application: Send + Sync {
 
     fn step(&self, client: &mut SiteClient, random: &mut Random) -> RedisResult<()>;
 
-    /// Compares a node that has all writes with the account.
+    /// Compares a node that has all writes with the application's own record of acknowledged writes.
     fn audit(&self, client: &mut SiteClient) -> RedisResult<()>;
 }
 

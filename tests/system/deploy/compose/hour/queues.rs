@@ -12,7 +12,7 @@ use super::site::SiteClient;
 
 /// In a local database, all workers may take the same jobs. So each must take more than all sites produce.
 const TAKEN_PER_STEP: usize = (ALL.len() + 1) * USERS_PER_STEP;
-/// The stream has room for the jobs of five minutes.
+/// The stream has capacity for the jobs of five minutes.
 const STREAM_CAP: usize = 45_000;
 const AUDITED_PER_READ: usize = 5_000;
 

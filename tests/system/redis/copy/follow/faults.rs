@@ -136,7 +136,8 @@ impl FaultyMove {
                 drop(Client::connect(self.address.port).call("CLIENT KILL TYPE normal"))
             }
             MoveFault::Failover => {
-                // `INFO` names only the history before the last failover. So the command must see each one, or it can't rule out a loss.
+                // `INFO` names only the replication id from before the last failover.
+                // So the command must see each failover, or it can't rule out a loss.
                 if std::mem::replace(&mut self.has_failed_over, true) {
                     self.mark().await;
                 }

@@ -88,7 +88,7 @@ impl Histories {
         self.0.lock().histories.concat()
     }
 
-    /// Notes that the clients of this port may be refused or closed, until the next call of [`calm`](Self::calm).
+    /// Records that the clients of this port may be refused or closed, until the next call of [`calm`](Self::calm).
     pub fn disturb(&self, port: u16) {
         self.0.lock().calm_since.insert(port, Tick::MAX);
     }

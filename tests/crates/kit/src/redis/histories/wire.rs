@@ -97,7 +97,7 @@ impl KeyNames {
     }
 }
 
-/// Takes the replies to [`KeyNames::write`], and notes the id of a delivered entry.
+/// Takes the replies to [`KeyNames::write`], and records the id of a delivered entry.
 pub(super) fn reply(command: Command, replies: &[Value], entry_ids: &mut BTreeMap<u64, String>) -> Reply {
     let last = replies.last().unwrap();
     let has_error = |code: &str| replies.iter().any(|reply| is_error(reply) && reply.to_string().contains(code));

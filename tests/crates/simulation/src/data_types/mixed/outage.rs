@@ -1,6 +1,6 @@
 //! An outage of all nodes but one, the *survivor*. The survivor renews three keys, and the others return with their old state.
 //!
-//! Here time passes in small steps, in which nodes call each other and remove what is due. So the wait on a low disk runs as in a
+//! Here time passes in small steps, in which nodes call each other and reap what is due. So the wait on a low disk runs as in a
 //! real cluster.
 
 use std::collections::BTreeSet;

@@ -38,7 +38,7 @@ pub(super) enum MixedMove {
         commands: Vec<CacheCommand>,
         commits: bool,
     },
-    /// Two nodes exchange their ops and statements. Each then does its background work.
+    /// Two nodes exchange their ops and peer states. Each then does its background work.
     Meet(usize, usize),
     /// Ends the node's search for suspect cache values, or begins a search if none is running.
     Search(usize),
@@ -59,7 +59,7 @@ struct Features {
     has_power_cuts: bool,
     /// Whether a node searches after each request that it has not committed.
     has_early_searches: bool,
-    /// How many disks are replaced while another member is away.
+    /// How many disks are replaced while another member is unreachable.
     replaced_disks: usize,
 }
 
@@ -79,7 +79,7 @@ pub fn generate(seed: u64) -> MixedScenario {
     let mut scenario = Mixer::new(features, rng).mix(seed);
     if seed % 4 >= 2 {
         sessions::mix_in(&mut scenario, &mut Rng::with_seed(seed ^ 0x7365_7373));
-        // The oracle of sessions allows no log-out by a removal.
+        // The oracle of sessions does not allow reaping to log a user out.
         scenario.layout.has_low_disks = false;
     }
     // With a wrong clock, the oracle could not tell whether a renewal was made in time.

@@ -55,7 +55,7 @@ pub(super) enum SessionWrite {
     Set,
     Increment,
     SetField(usize),
-    /// Makes a hash that needs a bulk removal.
+    /// Makes a hash that needs a bulk delete.
     SetAllFields,
     IncrementField(usize),
 }

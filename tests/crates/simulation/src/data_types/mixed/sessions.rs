@@ -1,12 +1,13 @@
-//! Two keys of a session database. Each request also goes to a *twin* of its key, in the same op. The twins lie in a local database,
-//! and no node removes their garbage. Besides those of the [oracle](SessionOracle), these properties hold:
+//! Two keys of a session database. Each request also goes to a *reference key* (see `TWINS`), in the same op.
+//! The reference keys are in an active-active database, and no node reaps their garbage.
+//! Besides those of the [oracle](SessionOracle), these properties hold:
 //!
 //! | property | what holds |
 //! |---|---|
-//! | `as-redis` | Without concurrent ops, a session shows the same as its twin. |
+//! | `as-redis` | Without concurrent ops, a session shows the same as its reference key. |
 //! | `no-log-out` | So it does if no client deletes it, and all requests go to nodes that show it. |
-//! | `sessions-converge` | Nodes with the same ops have the same siblings and births. |
-//! | `no-leftover-births` | A sibling names each birth, unless a node has lacked the setting. |
+//! | `sessions-converge` | Nodes with the same ops have the same siblings and creation dots. |
+//! | `no-leftover-births` | A sibling names each creation dot, unless a node has lacked the setting. |
 
 use std::collections::BTreeMap;
 
@@ -98,7 +99,7 @@ pub(super) struct SessionRun {
     judged: BTreeMap<usize, OpMask>,
     has_toggled: bool,
     has_begun: [bool; 2],
-    /// Whether a delete with a context has taken more from a session than from its twin.
+    /// Whether a delete with a context has taken more from a session than from its reference key.
     may_differ: [bool; 2],
 }
 
@@ -229,7 +230,7 @@ impl SessionRun {
         let volume = &cluster.nodes[node].volume;
         let ops = cluster.nodes[node].durable;
         let oracle = &mut self.oracles[key];
-        // A node without the setting names no births, so its writes continue a session without protection.
+        // A node without the setting names no creation dots, so its writes continue a session without protection.
         if !self.has_toggled {
             let shown = tokens(volume, KEYS[key], WallMs(0));
             oracle.judge_log_outs(ops, &shown)?;
@@ -269,7 +270,7 @@ impl SessionRun {
     }
 }
 
-/// Runs a request of a Redis client on `names`, and notes its effects in `changes`.
+/// Runs a request of a Redis client on `names`, and records its effects in `changes`.
 fn execute(
     keys: &mut Keyspace<'_>,
     names: [&str; 2],
@@ -290,7 +291,7 @@ fn execute(
     }
 }
 
-/// Returns the deletes of the twins, and of the sessions that never expire. The nodes must remove all else by themselves.
+/// Returns the deletes of the reference keys, and of the sessions that never expire. The nodes must reap all else by themselves.
 pub(super) fn last_deletes(records: &dyn KeyStates) -> Vec<(Key, Change)> {
     let lasting = KEYS.into_iter().filter(|key| !tokens(records, key, WallMs(FOREVER - 1)).is_empty());
     lasting.chain(TWINS).map(|key| (key.into(), Change::Delete)).collect()

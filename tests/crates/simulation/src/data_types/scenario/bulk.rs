@@ -22,7 +22,7 @@ impl ScenarioGenerator {
         }
     }
 
-    /// Returns moves in which a key changes while a node scans it for a peer's bulk removal. Random moves seldom do that.
+    /// Returns moves in which a key changes while a node scans it for a peer's bulk delete. Random moves seldom do that.
     pub(super) fn race_with_a_scan(&mut self) -> Vec<Move> {
         if self.layout.forms != Forms::New || self.types == Types::Unranked {
             return Vec::new();

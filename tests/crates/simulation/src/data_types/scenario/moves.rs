@@ -21,13 +21,13 @@ pub enum Move {
         to: usize,
         choice: Option<usize>,
     },
-    /// The receiver gets all ops that it lacks, but scans only the first slice of a bulk removal, and does not commit.
+    /// The receiver gets all ops that it lacks, but scans only the first slice of a bulk delete, and does not commit.
     BeginDelivery {
         from: usize,
         to: usize,
     },
     DeliverEverywhere,
-    /// The node asks its peers, but for the one that is `unreachable`, for their clocks and ops. Then it removes what is due.
+    /// The node asks its peers, but for the one that is `unreachable`, for their clocks and ops. Then it reaps what is due.
     Remove {
         node: usize,
         unreachable: Option<usize>,

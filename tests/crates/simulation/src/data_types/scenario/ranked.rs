@@ -60,7 +60,7 @@ impl ScenarioGenerator {
     }
 
     pub(super) fn on_list(&mut self, key: usize) -> RedisCommand {
-        // Repeated commands make runs of pushes, inserts into the same gap, and double pops.
+        // Repeated commands make runs of pushes, inserts into the same gap, and duplicate deliveries.
         if self.rng.bool() {
             self.ranked.list_choice = (self.rng.u8(0..24), self.side(), self.rng.usize(0..LIST_NAMES));
         }

@@ -76,7 +76,7 @@ impl StreamCluster {
     }
 
     fn make(&mut self, next: &Move) -> Judgement {
-        // The ops of the peers are delivered before the move, so that the oracle sees the state from which the node removes.
+        // The ops of the peers are delivered before the move, so that the oracle sees the state from which the node reaps.
         if let Move::Remove { node, unreachable, .. } = *next {
             for peer in (0..self.judged.len()).filter(|peer| *peer != node && Some(*peer) != unreachable) {
                 self.cluster.commit(peer)?;

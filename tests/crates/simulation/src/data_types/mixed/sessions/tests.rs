@@ -1,4 +1,4 @@
-//! The rules that random scenarios can't judge: when a node removes an ended key, and what a node without the setting does.
+//! The rules that random scenarios can't judge: when a node reaps an ended key, and what a node without the setting does.
 
 #![allow(clippy::unwrap_used)]
 
@@ -40,7 +40,7 @@ impl Sites {
         self.0.judge_sessions().unwrap();
     }
 
-    /// Lets time pass. Then a node hears all peers that are not `unreachable`, and removes what is due. Returns its record.
+    /// Lets time pass. Then a node hears all peers that are not `unreachable`, and reaps what is due. Returns its record.
     fn remove_after(&mut self, ms: u64, node: usize, unreachable: Option<usize>) -> Siblings {
         self.0.cluster.time += ms;
         self.make(Move::Remove { node, unreachable, gets_ops: true });
