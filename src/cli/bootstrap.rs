@@ -1,4 +1,5 @@
-//! `causeway bootstrap` and `causeway reset-cluster-id`: they override the checks that keep empty and foreign nodes out of service.
+//! `causeway bootstrap` and `causeway reset-cluster-id`. They override the checks that keep a node out of service if it has no data
+//! yet, or has the data of another cluster.
 
 use std::path::PathBuf;
 

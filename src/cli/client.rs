@@ -1,6 +1,6 @@
-//! Sends the requests of commands with `causeway_client`, and turns refusals into errors.
+//! Sends the HTTP requests of commands with `causeway_client`, and turns error responses into errors.
 //!
-//! Commands use single requests, not the crate's sessions: they report a refusal at once, and print the node's JSON
+//! Commands use single requests, not that crate's sessions, because they report a rejection at once and print the node's JSON
 //! unchanged. A command tries the next node only if the request never reached the previous one, so that no request runs twice.
 
 use std::path::Path;
@@ -17,12 +17,12 @@ use super::nodes::{EnvironmentNode, NodeAddresses};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The time limit for an answer, if the node need not wait for anything.
+/// The timeout for a request that does not make the node wait for anything.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 
-/// How many keys or elements a page has: the most that a node allows.
+/// The page size for listings of keys or elements: the maximum that a node allows.
 pub(super) const PAGE: &str = "1000";
 
 /// The media type of server-sent events.
@@ -57,7 +57,7 @@ impl NodeClient {
         Self { client: self.client.clone(), nodes: vec![node.to_owned()] }
     }
 
-    /// Returns the answer of the first node that accepts a connection, even if it is a refusal.
+    /// Returns the response of the first node that accepts a connection, even if it has an error status.
     pub(super) async fn send(&self, request: &RawRequest) -> Result<RawResponse, NoAnswer> {
         let mut failures = Vec::new();
         let mut connected = false;
@@ -78,14 +78,14 @@ impl NodeClient {
         Err(NoAnswer { tried: failures.join(", ") + hint, sent: false })
     }
 
-    /// Like [`send`](Self::send), but a refusal is an error.
+    /// Like [`send`](Self::send), but an error status becomes an error.
     pub(super) async fn ask(&self, request: &RawRequest) -> Result<RawResponse, CliError> {
         let answer = self.send(request).await?;
         check_status(&answer, None)?;
         Ok(answer)
     }
 
-    /// Like [`ask`](Self::ask), and parses the answer.
+    /// Like [`ask`](Self::ask), and parses the response.
     pub(super) async fn fetch<T: DeserializeOwned>(&self, request: &RawRequest) -> Result<T, CliError> {
         parse(&self.ask(request).await?)
     }
@@ -136,12 +136,12 @@ pub(super) fn empty_token_file() -> Option<String> {
 /// `causeway token` prints for the nodes' tokens file.
 fn bare_token(saved: &[u8]) -> String {
     let text = text::decode(saved).unwrap_or_default();
-    // If the user has saved only the line for the tokens file, send that line: the node's refusal explains the mistake.
+    // If the user has saved only the line for the tokens file, send that line: the node's rejection explains the mistake.
     let line_for_nodes = || text.lines().find(|line| auth::ends_with_hash(line));
     auth::token_in(&text).or_else(line_for_nodes).unwrap_or(&text).to_owned()
 }
 
-/// Checks the media type of an answer.
+/// Checks the media type of a response.
 pub(super) fn of_type(answer: RawResponse, media_type: &str) -> Result<RawResponse, CliError> {
     match answer.header("content-type") {
         Some(actual) if actual.starts_with(media_type) => Ok(answer),
@@ -149,12 +149,12 @@ pub(super) fn of_type(answer: RawResponse, media_type: &str) -> Result<RawRespon
     }
 }
 
-/// Parses the JSON body of an answer.
+/// Parses the JSON body of a response.
 pub(super) fn parse<T: DeserializeOwned>(answer: &RawResponse) -> Result<T, CliError> {
     serde_json::from_slice(answer.body()).map_err(|error| CliError::bad_answer(answer, error))
 }
 
-/// Turns a refusal into an error with the node's reason, followed by `hint`.
+/// Turns a rejection into an error with the node's reason, followed by `hint`.
 pub(super) fn check_status(answer: &RawResponse, hint: Option<String>) -> Result<(), CliError> {
     let Some(problem) = answer.problem() else { return Ok(()) };
     let mut why = match problem.detail.is_empty() {

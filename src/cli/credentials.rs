@@ -58,7 +58,8 @@ pub(super) fn issue_token(name: &str, scopes: &[String], prefixes: &[String]) ->
     auth::issue(random, name, scopes, prefixes).map_err(|wrong| CliError::Usage(format!("that {wrong}")))
 }
 
-/// Whether the output is appended to a file for nodes. Scripts may collect both lines in any other file.
+/// Whether standard output is appended (`>>`) to a file that looks like the nodes' tokens file. Appending to any other file is
+/// allowed, because scripts may collect both output lines there.
 fn appends_to_tokens(output_file: &Path) -> bool {
     let appends = fcntl_getfl(io::stdout()).is_ok_and(|flags| flags.contains(OFlags::APPEND));
     let configured = std::env::var_os("CAUSEWAY_TOKENS_FILE").and_then(|path| fs::canonicalize(path).ok());
@@ -66,12 +67,12 @@ fn appends_to_tokens(output_file: &Path) -> bool {
     appends && (is_named_so || secrets::read_tokens(output_file).is_ok())
 }
 
-/// Checks all files before it adds to any. It writes into them, since a container does not see a replaced file.
+/// Appends `line` to each file, after checking all files. It writes in place, because a container does not see a replaced file.
 fn add_line(paths: &[PathBuf], line: &str) -> Result<(), CliError> {
     paths.iter().try_for_each(|path| open_tokens(path).map(drop))?;
     for path in paths {
         let (mut file, text) = open_tokens(path)?;
-        // Several paths may lead to one file, and nodes refuse a repeated line.
+        // Several paths may lead to one file, and nodes reject a repeated line.
         if !text.contains(line) {
             let separator = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
             let written = file.write_all(format!("{separator}{line}\n").as_bytes());

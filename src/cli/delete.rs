@@ -68,7 +68,7 @@ async fn delete_batches(write: &WriteArgs, client: &NodeClient, request: &RawReq
         let DeleteBatchAnswer { deleted, more, spared_databases } = parse(&answer)?;
         total += deleted;
         acknowledged = acknowledged.and(check_acks(&answer));
-        // Collect the answers and print them at the end, so that a closed standard output does not stop the deletes.
+        // Collect the responses and print them at the end, so that a closed standard output does not stop the deletes.
         answers.extend(answer.body().trim_ascii_end().iter().chain(b"\n"));
         if !more {
             for number in spared_databases {
@@ -87,8 +87,8 @@ async fn delete_batches(write: &WriteArgs, client: &NodeClient, request: &RawReq
     acknowledged
 }
 
-/// Warns if the node may lack keys of its peers, because a delete removes only the keys that its node has. Ignores errors, because
-/// the token may lack the scope `status`.
+/// Warns if the node may lack keys of its peers, because a delete covers only the keys that its node has. Ignores errors, because the
+/// token may lack the scope `status`.
 async fn warn_of_unseen_keys(node: &NodeClient) {
     let status = node.fetch::<Value>(&RawRequest::get("/status")).await.unwrap_or_default();
     let lacks_peer =

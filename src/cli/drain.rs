@@ -1,4 +1,4 @@
-//! `causeway drain`: makes a node refuse writes, and waits until every other configured node has all its data.
+//! `causeway drain`: makes a node reject writes, and waits until every other configured node has all its data.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use super::nodes::NodeAddresses;
 use super::output::{self, counted, shown};
 use super::session::seconds;
 
-/// The pause between two requests for the state of the draining.
+/// The pause between two polls of the drain's progress.
 const PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug, Args)]
@@ -82,7 +82,7 @@ pub(super) async fn run(drain: &DrainArgs) -> Result<(), CliError> {
     }
 }
 
-/// Asks the node until it is drained, the deadline has passed, or waiting can't help.
+/// Polls the node until it is drained, the deadline has passed, or waiting can't help.
 async fn wait(
     client: &NodeClient,
     mut answer: RawResponse,

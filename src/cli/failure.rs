@@ -1,4 +1,4 @@
-//! The errors of commands: one sentence for people, and one exit code for programs.
+//! The errors of commands. Each has one sentence for people, and an exit code for scripts.
 
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
@@ -19,7 +19,7 @@ pub(super) enum CliError {
     Failed(String),
     #[error(transparent)]
     NoAnswer(#[from] NoAnswer),
-    /// A node refused the request.
+    /// A node rejected the request.
     #[error("{url} answered {status}: {why}")]
     Refused { url: String, status: u16, why: String },
     /// A file named by the command line can't be used.
@@ -32,18 +32,18 @@ pub(super) enum CliError {
     Closed,
 }
 
-/// No node answered the request.
+/// No node responded to the request.
 #[derive(Debug, thiserror::Error)]
 #[error("no answer from {tried}")]
 pub(super) struct NoAnswer {
-    /// The nodes that were tried, each with the reason why it did not answer.
+    /// The nodes that were tried, each with the reason why it did not respond.
     pub(super) tried: String,
     /// Whether the request may have reached a node.
     pub(super) sent: bool,
 }
 
 impl CliError {
-    /// Returns the error for an answer that no node would send.
+    /// Returns the error for a response that no node would send.
     pub(super) fn bad_answer(answer: &RawResponse, why: impl fmt::Display) -> Self {
         Self::Failed(format!("{}: not the answer of a node: {why}", answer.url))
     }

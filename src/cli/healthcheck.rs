@@ -1,8 +1,8 @@
 //! `causeway healthcheck`: checks whether a node is ready.
 //!
-//! The check trusts any server at the node's address, with any certificate. This is safe: the request has no secrets,
-//! and the answer only says that the server is ready. So the check does not depend on the names in the certificate, and
-//! works while its file is being replaced.
+//! The check trusts any server at the node's address, with any certificate. This is safe: the request has no secrets, and the response
+//! only says that the server is ready. So the check does not depend on the names in the certificate, and works while the certificate
+//! file is being replaced.
 
 use std::error::Error;
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use super::failure::CliError;
 use super::nodes::{EnvironmentNode, url_of};
 use super::session::seconds;
 
-/// The time limit for the node's answer.
+/// The timeout for the node's response.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The time between two checks, with `--wait`.

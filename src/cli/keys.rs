@@ -90,7 +90,7 @@ fn show_conflicts(page: &[Value]) -> Result<(), CliError> {
     output::line(table)
 }
 
-/// Requests and shows all pages, one after the other. Each page is from a different instant.
+/// Requests and prints all pages, one after the other. Each page is a snapshot of a different moment.
 async fn pages(
     keys: &KeysArgs,
     request: RawRequest,

@@ -320,7 +320,7 @@ fn unknown_command(command: &clap::Command, mut arguments: impl Iterator<Item = 
     (is_word && !is_known && !arguments.next().as_ref().is_some_and(is_number)).then_some(first)
 }
 
-/// Returns what the user probably wants, if `word` is a command of other programs, or one of ours with a typing error.
+/// Returns a tip for an unknown command, if `word` is a usual command of other tools, or a typo for one of this tool's commands.
 fn tip_for(command: &clap::Command, word: &str) -> Option<String> {
     let word = word.to_lowercase();
     let names = || command.get_subcommands().map(clap::Command::get_name);

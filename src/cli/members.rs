@@ -1,4 +1,4 @@
-//! `causeway members`: compares the nodes' lists of members in the answer of `GET /cluster`.
+//! `causeway members`: compares the nodes' member lists in the response of `GET /cluster`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,8 +15,8 @@ use super::nodes::NodeAddresses;
 use super::output::{self, BAD, Cell, Table, counted, escaped, shown, styled};
 use super::status::age;
 
-/// The pause before the command asks again, if the first answer shows a problem. A node asks a peer for its report at most
-/// every 400 ms, so the first answer may be from before that peer's restart.
+/// The pause before the command asks again, if the first response shows a problem. A node asks a peer for its report at most
+/// every 400 ms, so the first response may be from before that peer's restart.
 const SECOND_LOOK_AFTER: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, Args)]
@@ -48,7 +48,7 @@ pub(super) async fn run(members: &MembersArgs) -> Result<(), CliError> {
     if problems.is_empty() { Ok(()) } else { Err(CliError::Negative(problems.join("; "))) }
 }
 
-/// The fields of the answer that are about members.
+/// The fields of the response that are about members.
 #[derive(Clone, Debug, Deserialize)]
 struct MembersAnswer {
     node: u32,
@@ -123,7 +123,7 @@ impl MemberNode {
         Some(self.facts.as_ref()?.unknown_members.iter().map(|unknown| unknown.node).collect())
     }
 
-    /// Returns what keeps the node out of the group of its ordered databases.
+    /// Returns why the node can't join the Raft group of its ordered databases, if it reports a reason.
     fn obstacle(&self) -> Option<String> {
         let group = self.facts.as_ref()?.ordered.group.as_ref()?;
         Some(format!("node {}: {}", self.node?, escaped(group.obstacle.as_ref()?)))
@@ -144,7 +144,7 @@ impl MemberNode {
 }
 
 impl MembersAnswer {
-    /// Returns one row for each node in the list of the asked node, then one for each node that only others know.
+    /// Returns one row for each node that the queried node lists, then one for each node that only other nodes know.
     fn rows(&self) -> Vec<MemberNode> {
         let mut rows = self.nodes.clone();
         let mut others: BTreeMap<u32, Option<String>> = BTreeMap::new();
@@ -168,7 +168,7 @@ impl MembersAnswer {
         found
     }
 
-    /// Returns the nodes in the asked node's list from which it has no report, by id or else by address.
+    /// Returns the members from which the queried node has no report. Each is named by its id, or else by its address.
     fn never_answered(&self) -> Vec<String> {
         let name = |node: &MemberNode| match node.node {
             Some(id) => format!("node {id}"),

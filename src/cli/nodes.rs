@@ -35,7 +35,7 @@ pub(super) struct NodeAddresses {
     nodes: Vec<String>,
     /// A PEM file with the authorities that certify nodes at https://; the authorities of the system are not trusted
     #[arg(long, env = "CAUSEWAY_TLS_CA_FILE", hide_env_values = true, value_name = "FILE")]
-    // A `String`, because clap refuses an empty `PathBuf`, and an empty variable must count as not set.
+    // A `String`, because clap rejects an empty `PathBuf`, and an empty variable must count as not set.
     ca_file: Option<String>,
 }
 
@@ -77,8 +77,8 @@ impl EnvironmentNode {
         format!("{scheme}://{}", reachable(self.listen))
     }
 
-    /// Returns a TLS configuration that trusts only the node's configured certificate. This certificate need not be
-    /// valid for the local address.
+    /// Returns a TLS configuration that trusts only the node's configured certificate. That certificate need not
+    /// list the local address.
     fn tls_config(&self) -> Result<ClientConfig, CliError> {
         let Some(path) = &self.certificate else { return tls_config(ServerTrust::Authorities(None), None) };
         let certificates = tls::certificates(&read_pem(path)?).map_err(|why| unusable(path, &why))?;

@@ -51,7 +51,7 @@ pub(super) fn is_terminal() -> bool {
     io::stdout().is_terminal()
 }
 
-/// Returns a key or a value for a line or a table: with control characters escaped, and cut if it is long.
+/// Formats a key or a value for a line or a table: control characters are escaped, and a long text is truncated.
 pub(super) fn shown(text: &str) -> String {
     match text.char_indices().nth(MAX_SHOWN) {
         Some((end, _)) => escaped(&text[..end]) + "…",
@@ -67,7 +67,7 @@ pub(super) fn shown_bytes(value: &[u8]) -> String {
     }
 }
 
-/// Like [`shown_bytes`], but nothing is cut.
+/// Like [`shown_bytes`], but without truncation.
 pub(super) fn escaped_bytes(value: &[u8]) -> String {
     str::from_utf8(value).map_or_else(|_| value.escape_ascii().to_string(), escaped)
 }
@@ -112,7 +112,7 @@ pub(super) fn styled(text: impl ToString, style: Style) -> Cell {
     }
 }
 
-/// A table with a header. Each column is as wide as its widest cell, so texts of any length belong in the last one.
+/// A table with a header. Each column is as wide as its widest cell, so put texts of unlimited length in the last column.
 pub(super) struct Table(comfy_table::Table);
 
 impl Table {

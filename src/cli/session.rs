@@ -1,4 +1,4 @@
-//! Sessions: the causal context that a command sends, and the file that keeps it for the next command.
+//! Causal sessions: the causal context that a command sends, and the file that keeps it for the next command.
 
 use std::fs;
 use std::io;
@@ -42,7 +42,7 @@ pub(super) fn seconds(text: &str) -> Result<f64, String> {
 }
 
 impl SavedSession {
-    /// Adds the context and the time limit for it to a request.
+    /// Adds the causal context to a request, and how long the node may wait for the ops of that context.
     pub(super) fn apply(&self, mut request: RawRequest) -> Result<RawRequest, CliError> {
         if let Some(context) = self.context()? {
             request = request.header("causal-context", context);
@@ -69,7 +69,8 @@ impl SavedSession {
         Ok(Some(text.to_owned()).filter(|text| !text.is_empty()))
     }
 
-    /// Saves the context of a successful answer. Turns a refusal into an error, with a hint if it is about the context.
+    /// Saves the context of a successful response. Turns an error response into an error, with a hint if the problem
+    /// concerns the context.
     pub(super) fn accept(&self, answer: &RawResponse) -> Result<(), CliError> {
         check_status(answer, answer.problem().and_then(|problem| self.hint(&problem)))?;
         self.save(answer)
@@ -96,8 +97,8 @@ impl SavedSession {
         }
     }
 
-    /// Writes the context of the answer to the context file, if there is one. An answer without a context is an error:
-    /// it is not from a node.
+    /// Writes the response's context to the context file, if there is one. A response without a context is an error, because it
+    /// can't be from a node.
     pub(super) fn save(&self, answer: &RawResponse) -> Result<(), CliError> {
         let context = answer.header("causal-context");
         let context = context.ok_or_else(|| CliError::bad_answer(answer, "it has no Causal-Context"))?;

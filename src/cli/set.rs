@@ -1,5 +1,5 @@
-//! `causeway set` writes and deletes keys, all or none. With the same request, `causeway touch` changes the expiry of keys,
-//! and `causeway add` adds to a counter.
+//! `causeway set` writes and deletes keys atomically. `causeway touch`, which changes the expiry of keys, and `causeway add`, which
+//! adds to a counter, use the same route.
 
 use std::io::{self, Read};
 
@@ -12,7 +12,7 @@ use super::failure::CliError;
 use super::output;
 use super::write::{ReplacesArg, WriteArgs, check_keys, set_request, ttl};
 
-/// The highest limit that a node can have for a value.
+/// The limit for a value from standard input. No node can be configured to accept a longer value.
 const MAX_STDIN_BYTES: usize = 32 << 20;
 
 #[derive(Clone, Debug, Args)]

@@ -7,7 +7,8 @@ use tokio::time::{Instant, timeout_at};
 
 use super::failure::CliError;
 
-/// Signals within this time are one request. GNU `timeout` sends its signal twice: to the command, and to its process group.
+/// Signals within this time count as one request to stop. GNU `timeout` sends its signal twice: to the command,
+/// and to its process group.
 const REPEAT_TIME: Duration = Duration::from_secs(1);
 
 /// Receives SIGINT and SIGTERM. Once a `StopSignals` has been created, these signals no longer end the process.

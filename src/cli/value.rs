@@ -7,10 +7,10 @@ use rmp::decode::{read_array_len, read_bin_len, read_f64, read_map_len, read_str
 
 use super::output::{self, Cell};
 
-/// A preview ends after so many elements, or earlier if they are long.
+/// A preview shows at most this many elements, and fewer if they are long.
 const MAX_ELEMENTS: usize = 60;
 
-/// A value as a node's answer describes it.
+/// A value as a node's response describes it.
 pub(super) struct PrintedValue<'a> {
     bytes: &'a [u8],
     counter: bool,
@@ -53,7 +53,7 @@ impl<'a> PrintedValue<'a> {
         }
     }
 
-    /// Returns the value with control characters escaped, and cut if it is long.
+    /// Returns the value with control characters escaped, and truncated if it is long.
     pub(super) fn preview(&self) -> String {
         if self.too_large {
             return "(too large for this list: use `causeway get`)".to_owned();
@@ -90,7 +90,7 @@ impl<'a> PrintedValue<'a> {
     }
 }
 
-/// Takes a `str` or a `bin` from the front of MessagePack.
+/// Reads a MessagePack `str` or `bin` from the start of `rest`, and advances `rest`.
 fn next_string<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let start = *rest;
     let length = read_str_len(rest).or_else(|_| {

@@ -46,7 +46,7 @@ pub(super) async fn run(watch: &WatchArgs) -> Result<(), CliError> {
 async fn follow(watch: &WatchArgs, client: &NodeClient, cursor: &mut Option<String>) -> Result<(), CliError> {
     let request = RawRequest::get("/watch").query("prefix", watch.prefix.as_deref()).query("key", watch.key.as_deref());
     let mut events = client.stream(&request.clone().query("after", cursor.as_deref()), EVENTS).await?;
-    // A cursor is valid at one node only, so the command stays with the first node that answered.
+    // A cursor is valid at one node only, so the command stays with the first node that responded.
     let node = events.node.clone();
     loop {
         let why = print(watch, events, cursor).await?;
@@ -71,7 +71,7 @@ async fn print(watch: &WatchArgs, mut events: RawResponse, cursor: &mut Option<S
                 });
             }
             "reset" => {
-                // Nothing can continue from the old cursor.
+                // The old cursor is useless after a reset, so don't offer it to the user.
                 *cursor = None;
                 let why = "the watch missed changes because of a state transfer: read the keys, then watch again";
                 return Err(CliError::Failed(why.to_owned()));
@@ -89,7 +89,7 @@ fn lines(Change { dot, written_at, entries, .. }: &Change) -> String {
     entries.iter().map(|entry| format!("{time}  {dot}  {}", describe(entry))).collect::<Vec<_>>().join("\n")
 }
 
-/// Returns the change of one key. Kind and expiry stand before the `=`, where no value can imitate them.
+/// Formats the change of one key. The kind and the expiry come before the `=`, so they can't be confused with a part of the value.
 fn describe(entry: &Entry) -> String {
     let key = output::shown(&entry.key);
     let Some(value) = PrintedValue::of_entry(entry) else { return format!("{key} deleted") };

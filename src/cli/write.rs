@@ -54,7 +54,7 @@ impl ReplacesArg {
     }
 }
 
-/// The answer of `PATCH /set`.
+/// The response of `PATCH /set`.
 #[derive(Deserialize)]
 pub(super) struct SetAnswer {
     dot: String,
@@ -89,7 +89,7 @@ impl WriteArgs {
         Ok(written)
     }
 
-    /// Sends a write with these options. If the answer is lost, the error ends with `remedy`.
+    /// Sends a write with these options. If the response is lost, the error ends with `remedy`.
     pub(super) async fn send(
         &self,
         client: &NodeClient,
@@ -135,7 +135,7 @@ pub(super) fn check_acks(answer: &RawResponse) -> Result<(), CliError> {
     )))
 }
 
-/// Refuses an empty key, and a key that is given twice.
+/// Rejects an empty key, and a key that is given twice.
 pub(super) fn check_keys<K: AsRef<str>>(keys: &[K]) -> Result<(), CliError> {
     let mut seen = BTreeSet::new();
     match keys.iter().map(K::as_ref).find(|key| key.is_empty() || !seen.insert(*key)) {

@@ -96,7 +96,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Limits the time in which a node must answer (default: 3 seconds). If it may wait, it has at least a second more.
+    /// Limits the time in which a node must answer (default: 3 seconds). If a request lets the node wait, the limit is at least that
+    /// wait plus one second.
     #[must_use]
     pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.attempt_timeout = timeout;
@@ -110,7 +111,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Limits how long a node may wait for what the session has seen (default: 2 seconds). Then others are asked.
+    /// Limits how long a node may wait for writes that the session has seen (default: 2 seconds). Then the client asks other nodes.
     #[must_use]
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = wait;
@@ -159,7 +160,7 @@ impl ClientBuilder {
     }
 }
 
-/// Returns a random number between 0 and 1: clients that failed together must not retry together.
+/// Returns a random number between 0 and 1 for the backoff, so that clients that failed together don't retry together.
 fn jitter() -> f64 {
     getrandom::u32().map_or(1.0, |bits| f64::from(bits) / f64::from(u32::MAX))
 }

@@ -21,7 +21,8 @@ pub(crate) fn optional_base64<'de, D: Deserializer<'de>>(deserializer: D) -> Res
     text.map(|text| BASE64_STANDARD.decode(text).map_err(Error::custom)).transpose()
 }
 
-/// Parses a number, `"Infinity"` or `"-Infinity"`. The parser of `serde_json` can be wrong in the last digit.
+/// Parses a number, `"Infinity"` or `"-Infinity"`. Uses the standard library's parser, because that of `serde_json` can be
+/// wrong in the last digit.
 pub(crate) fn optional_score<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<f64>, D::Error> {
     let parse = |json: Box<RawValue>| {
         let score = json.get().trim_matches('"').parse().ok().filter(|score: &f64| !score.is_nan());

@@ -26,8 +26,8 @@ pub enum Error {
     /// The answer does not come from a Causeway node, or this crate does not understand it.
     #[error("an answer is not as a node's: {0}")]
     BadAnswer(String),
-    /// The node left out some siblings of a key: they are not text, or too large for one answer. Merging the others
-    /// would delete these.
+    /// The node left out some siblings of a key: they are not text, or too large for one answer. Writing a merge of the other siblings
+    /// would delete the omitted ones.
     #[error("{left_out} siblings of the key {key:?} are not text, or too large to be read with the others")]
     SiblingsLeftOut {
         /// The key.

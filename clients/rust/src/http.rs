@@ -18,7 +18,7 @@ use tokio::time::{timeout, timeout_at};
 use crate::error::Error;
 use crate::logic::io::{Answer, Failure, Io, MAX_ANSWER_BYTES, Outcome, Request};
 
-/// How long an idle connection is kept. This is less than the default of any release of the node.
+/// How long an idle connection is kept. This is less than the default idle timeout of any release of the node.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The trusted certificates: by default those that the system trusts.
@@ -31,7 +31,8 @@ pub(crate) struct Tls {
 }
 
 impl Tls {
-    /// If no node uses TLS, the system's certificates are not loaded: there may be none.
+    /// Applies the TLS settings to `builder`. If no node uses TLS, the system's certificates are not loaded,
+    /// because there may be none.
     #[cfg(feature = "rustls")]
     fn apply(&self, builder: ClientBuilder, is_spoken: bool) -> Result<ClientBuilder, Error> {
         use reqwest::Certificate;
@@ -39,7 +40,7 @@ impl Tls {
         if let Some(config) = &self.config {
             return Ok(builder.tls_backend_preconfigured(config.clone()));
         }
-        // An error means that the program has installed a provider meanwhile, which works as well.
+        // An error means that the application has installed a crypto provider meanwhile, which works as well.
         if CryptoProvider::get_default().is_none() {
             let _ = ring::default_provider().install_default();
         }
@@ -66,8 +67,8 @@ pub(crate) struct Wire {
 }
 
 impl Wire {
-    /// Ignores proxies of the environment, because the client chooses the node. Disables reqwest's retries,
-    /// because this crate must know what is sent.
+    /// Creates the HTTP client. It ignores proxy settings in the environment, because this crate chooses the node. It disables
+    /// reqwest's retries, because this crate must know which requests were sent.
     pub(crate) fn new(
         connect_timeout: Duration,
         tls: &Tls,
@@ -92,7 +93,8 @@ impl Wire {
             method.map_err(|error| Failure { sent: false, silent: false, reason: error.to_string(), cause: None })?;
         let is_taken = Arc::new(AtomicBool::new(request.body.is_empty() || self.follows_redirects));
         let body = match self.follows_redirects {
-            // reqwest can repeat only a plain body, so the request counts as sent from the start.
+            // To follow a redirect, reqwest needs a plain body that it can send again. Such a body can't record when sending begins,
+            // so the request counts as sent from the start.
             true => Body::from(request.body),
             false => Body::wrap(Sending { body: request.body.into(), is_taken: is_taken.clone() }),
         };
@@ -142,7 +144,7 @@ impl Io for Wire {
     }
 }
 
-/// A request body that records whether reqwest began to send it, which needs a connection.
+/// A request body that records whether reqwest has begun to send it. If not, the node can't have received the request.
 struct Sending {
     body: Bytes,
     is_taken: Arc<AtomicBool>,
@@ -189,7 +191,7 @@ fn head(response: &Response) -> Answer {
     Answer { status: response.status().as_u16(), headers, body: Vec::new() }
 }
 
-/// Nothing was sent if there was no connection or the request could not be built.
+/// Converts an error of reqwest. The request counts as not sent only if the connection failed or the request could not be built.
 pub(crate) fn failure(error: reqwest::Error) -> Failure {
     Failure {
         sent: !error.is_connect() && !error.is_builder(),

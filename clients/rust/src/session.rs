@@ -53,8 +53,8 @@ impl Session {
     /// Lets the session continue with the state that nodes have, after
     /// [`ProblemKind::ContextNotReached`](crate::ProblemKind::ContextNotReached).
     ///
-    /// The session keeps the deferred context. [`context`](Session::context) still includes it, in a form that only
-    /// sessions accept, not the HTTP API. It applies again as soon as a node that the session reads from has it.
+    /// The session keeps the deferred context. [`context`](Session::context) still includes it, in a form that only sessions accept,
+    /// not the HTTP API. The deferred context applies again as soon as the session reads from a node that has its writes.
     pub fn defer_context(&mut self) {
         self.state.defer();
     }

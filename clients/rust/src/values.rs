@@ -94,7 +94,7 @@ impl<'a> IntoIterator for &'a Siblings {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Values {
     changes: BTreeMap<String, KeyChange>,
-    /// Copied from the options of the write, so that a repeat of `OutcomeUnknown::values` is the same request.
+    /// Copied from the write's options, so that sending `OutcomeUnknown::values` again makes the same request.
     pub(crate) ttl: Option<Ttl>,
 }
 
@@ -282,7 +282,7 @@ impl WriteOptions {
         self
     }
 
-    /// Sets the idempotency key: that of an earlier write to repeat it safely. By default, each write gets a new one.
+    /// Sets the idempotency key. Use the key of an earlier write to repeat that write safely. By default, each write gets a new key.
     #[must_use]
     pub fn idempotency_key(mut self, key: impl Into<String>) -> Self {
         self.idempotency_key = Some(key.into());

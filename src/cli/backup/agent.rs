@@ -1,8 +1,9 @@
-//! `causeway backup --follow`: fetches ops into an archive. This file chooses the node; [`chains`](super::chains) takes the backups.
+//! `causeway backup --follow`, the *backup agent*: it fetches ops from a node and appends them to an archive. This file chooses the
+//! node; [`chains`](super::chains) takes the backups.
 //!
-//! A node *continues* the archive if it has all archived ops, and its log still has the ops after them. The follower stays at a
-//! node that continues the archive and is not cut off. Otherwise it asks the other nodes. If the best node can't continue the
-//! archive, the follower waits for `--patience`, and then leaves a gap and follows that node.
+//! A node *continues* the archive if it has all archived ops, and its log still has the ops after them. The agent stays with a node
+//! that continues the archive and is not partitioned. Otherwise it asks the other nodes. If the best node can't continue the archive,
+//! the agent waits for `--patience`. Then it leaves a gap in the archive, and fetches from that node.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -28,13 +29,13 @@ use crate::failure::CliError;
 use crate::output;
 use crate::stop::StopSignals;
 
-/// How long the follower may take to fetch the last writes after a signal. Docker kills a process 10 s after its signal.
+/// How long the backup agent may take to fetch the last writes after a stop signal. Docker kills a process 10 s after its signal.
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The pause after a failure, and between two searches for a better node.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const DROP_INTERVAL: Duration = Duration::from_secs(10);
-/// A lasting problem is reported again after this time.
+/// If a problem persists, the agent reports it again after this time.
 const REPORT_INTERVAL: Duration = Duration::from_secs(600);
 
 struct BackupAgent<'a> {
@@ -43,14 +44,14 @@ struct BackupAgent<'a> {
     archive: ArchiveWriter,
     chains: ChainMaker,
     node: String,
-    /// The cluster time of the last answer; 0 before the first.
+    /// The cluster time of the last response; 0 before the first.
     time: Arc<AtomicU64>,
     /// Since when the best node has been unable to continue the archive. `--patience` counts from this time.
     stuck_since: Option<Instant>,
     next_search: Instant,
 }
 
-/// The answer of a node.
+/// A node's response to a request for ops, and whether that node is a good source for the archive.
 struct NodeOffer {
     node: String,
     answer: FetchedOps,
@@ -79,7 +80,7 @@ impl NodeOffer {
     }
 }
 
-/// Runs until a signal, unless the archive can't be opened, or all nodes refuse the first request.
+/// Runs the backup agent until a stop signal. Fails at once if the archive can't be opened, or if all nodes reject the first request.
 pub(super) async fn run(arguments: &BackupArgs) -> Result<(), CliError> {
     let mut stop = StopSignals::new()?;
     let client = NodeClient::new(&arguments.nodes)?;
@@ -119,7 +120,7 @@ fn is_refusal(error: &CliError) -> bool {
 }
 
 impl BackupAgent<'_> {
-    /// Returns only if all nodes refuse the first request.
+    /// Fetches ops in an endless loop. Returns only if all nodes reject the first request.
     async fn keep_following(&mut self) -> CliError {
         let mut reported = String::new();
         let mut reported_at = Instant::now();
@@ -138,7 +139,8 @@ impl BackupAgent<'_> {
         }
     }
 
-    /// Returns when the archive has all writes that the nodes have acknowledged so far. If a member is away, a majority is enough.
+    /// Returns when the archive has all writes that the nodes have acknowledged so far. If a member is unreachable, the writes of a
+    /// majority of the members are enough.
     async fn fetch_last_writes(&mut self) {
         let mut stopped = None;
         loop {
@@ -161,7 +163,7 @@ impl BackupAgent<'_> {
         }
     }
 
-    /// Fetches the next ops, appends them to the archive, and returns the node's answer. Also begins and finishes chains.
+    /// Fetches the next ops, appends them to the archive, and returns the node's response. Also begins and finishes chains.
     async fn run_round(&mut self) -> Result<NodeOffer, CliError> {
         self.chains.tend(&mut self.archive);
         let offer = match self.ask(&self.node).await {
@@ -188,7 +190,7 @@ impl BackupAgent<'_> {
         Ok(NodeOffer { node, continues, is_partitioned: answer.horizon.plus(PARTITIONED_MS) < answer.time, answer })
     }
 
-    /// Returns the answers of the other nodes, up to the first good one.
+    /// Asks all other nodes concurrently, and returns their responses up to the first good one.
     async fn ask_others(&self) -> Vec<Result<NodeOffer, CliError>> {
         let others = self.client.nodes.iter().filter(|node| **node != self.node);
         let mut asked: FuturesUnordered<_> = others.map(|node| self.ask(node)).collect();
@@ -201,7 +203,8 @@ impl BackupAgent<'_> {
         outcomes
     }
 
-    /// Returns the best answer that continues the archive, if need be after a gap. `first` is from the present node.
+    /// Asks the other nodes, and returns the best response that continues the archive. If none does, this may leave a gap in the
+    /// archive. `first` is the response of the current node.
     async fn search(&mut self, first: Result<NodeOffer, CliError>) -> Result<NodeOffer, CliError> {
         let (mut offers, mut errors): (Vec<_>, Vec<_>) =
             [first].into_iter().chain(self.ask_others().await).partition_result();
@@ -237,7 +240,8 @@ impl BackupAgent<'_> {
     }
 }
 
-/// Starts a thread that drops old files. `time` has the cluster time of the last answer, or 0.
+/// Starts a thread that deletes the archive's files once `keep` no longer needs them. `time` has the cluster time of the
+/// last response, or 0.
 fn keep_dropping(directory: PathBuf, keep: Duration, time: Arc<AtomicU64>) {
     thread::spawn(move || {
         loop {

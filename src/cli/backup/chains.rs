@@ -1,4 +1,5 @@
-//! Takes the backups with which the chains of an archive begin. A thread downloads each, while the follower goes on fetching ops.
+//! Takes the full backups of an archive. A *chain* is one such backup and the ops after it. A thread downloads each backup, while the
+//! backup agent keeps fetching ops.
 
 use std::time::{Duration, Instant};
 
@@ -12,8 +13,8 @@ use super::BackupSource;
 use crate::client::NodeClient;
 use crate::output::{self, counted};
 
-/// The pause before the next backup doubles after each failure or gap, between these limits. It is reset once the last pause
-/// has been over for `LONGEST_PAUSE`.
+/// The limits of the exponential backoff between backups. The pause doubles after each failure or gap. It is reset to `FIRST_PAUSE` if
+/// the last pause ended more than `LONGEST_PAUSE` ago.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 
@@ -33,9 +34,9 @@ pub(super) struct ChainMaker {
 enum ChainStage {
     #[default]
     Idle,
-    /// Dropping the receiver ends the download.
+    /// A thread is downloading the backup. Dropping the receiver cancels the download.
     Downloading(oneshot::Receiver<Result<ChainDownload, String>>),
-    /// The backup stays unfinished until the op files have all ops that the backup includes.
+    /// The download is complete. The backup stays unfinished until the archive's op files have all ops that the backup includes.
     Downloaded(ChainDownload),
 }
 
@@ -48,8 +49,8 @@ impl ChainMaker {
         matches!(self.stage, ChainStage::Idle) && self.next_attempt <= Instant::now()
     }
 
-    /// Starts to download a backup from `node` if the archive needs a new chain. The archive must just have stored an answer of
-    /// `node`, so that the backup includes all archived ops.
+    /// Starts to download a backup from `node` if the archive needs a new chain. Call this right after appending a response of `node`
+    /// to the archive, so that the backup includes all archived ops.
     pub(super) fn begin_if_needed(&mut self, archive: &mut ArchiveWriter, node: &NodeClient) {
         if !self.may_begin() || !archive.needs_chain() {
             return;
@@ -70,13 +71,13 @@ impl ChainMaker {
                 () = sender.closed() => return,
             };
             let head = read.and_then(|()| chain.sync());
-            // If the follower has stopped, the send fails and drops the chain, which deletes the unfinished file.
+            // If the backup agent has stopped, the send fails and drops the chain, which deletes the unfinished file.
             let _ = sender.send(head.map(|head| (chain, head).into()));
         };
         spawn_blocking(|| Handle::current().block_on(download));
     }
 
-    /// Finishes a chain whose backup is ready.
+    /// Polls the download. Finishes the chain once the archive has all ops of its backup, or abandons it if those ops are lost.
     pub(super) fn tend(&mut self, archive: &mut ArchiveWriter) {
         let download = match std::mem::take(&mut self.stage) {
             ChainStage::Idle => return,
@@ -101,8 +102,8 @@ impl ChainMaker {
         }
     }
 
-    /// Prepares for a gap in the archive. A downloaded backup is finished now, because the op files before the gap will never
-    /// get the ops that it waits for. Returns whether a new chain may begin.
+    /// Prepares for a gap in the archive. If a downloaded backup is waiting for ops, this finishes it now, because the op files before
+    /// the gap will never get those ops. Returns whether a new chain may begin.
     pub(super) fn prepare_gap(&mut self, archive: &mut ArchiveWriter) -> bool {
         match std::mem::take(&mut self.stage) {
             ChainStage::Downloaded(download) => self.finish(archive, download.0),

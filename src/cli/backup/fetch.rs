@@ -1,4 +1,4 @@
-//! Asks one node for the ops that follow a version vector.
+//! Asks one node for the ops that a version vector does not include yet.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::client::{NodeClient, TIMEOUT, of_type};
 use crate::failure::CliError;
 
-/// Returns the answer of the first node that accepts a connection, and that node's URL. The node must belong to `cluster`.
+/// Returns the response of the first node that accepts a connection, and that node's URL. The node must belong to `cluster`.
 pub(crate) async fn fetch_ops(
     client: &NodeClient,
     cluster: Option<&str>,
@@ -21,8 +21,9 @@ pub(crate) async fn fetch_ops(
     fetch(client, cluster, &ops_request(after)).await
 }
 
-/// Like [`fetch_ops`], for the ops after the end of an archive. The request also reports the archive's horizon to the node, if the
-/// archive has a horizon and a whole backup. That horizon is durable, because the writer's end covers only what is on the disk.
+/// Like [`fetch_ops`], for the ops after the end of an archive. The request also reports the archive's *horizon* to the node: the time
+/// up to which the archive has the writes of a majority of the members. It does so only if the archive has a horizon and a complete
+/// backup. The reported horizon is durable, because `ArchiveWriter::end` covers only data that is on the disk.
 pub(super) async fn fetch_ops_as_agent(
     client: &NodeClient,
     archive: &ArchiveWriter,
@@ -65,6 +66,6 @@ async fn fetch(
     }
 }
 
-/// The pause before the next request, after a node has sent all its ops. Each answer becomes one batch of the archive, so this
+/// The pause before the next request, after a node has sent all its ops. Each response becomes one batch of the archive, so this
 /// is also the precision of `restore --until`.
 pub(crate) const FETCH_PAUSE: Duration = Duration::from_millis(250);

@@ -16,15 +16,15 @@ use crate::clock;
 use crate::failure::CliError;
 use crate::output::{self, Table, counted};
 
-/// Some file systems store their times only in steps of two seconds.
+/// The tolerance for a file's modification time. Some file systems store that time only in steps of two seconds.
 const FILE_TIME_ERROR_MS: u64 = 2_000;
 
 pub(super) fn check_age(directory: &Path, max_age: Duration) -> Result<(), CliError> {
     let archive = Archive::open(directory)?;
     let end = archive.end()?;
     let directory = directory.display();
-    // If the follower has stopped while the cluster's clocks were ahead, the stored horizon is too late. So the time at which the
-    // file was last modified caps it.
+    // If the backup agent stopped while the cluster's clocks were ahead, the stored horizon is too late. So cap the horizon at the
+    // time of the archive's last modification.
     let horizon = end.start.horizon.min(clock::of_system(archive.modified()?).plus(FILE_TIME_ERROR_MS));
     let why = if end.backup.is_none() {
         "has no whole backup for its newest writes".to_owned()

@@ -169,7 +169,7 @@ enum BackupSource<'a> {
 }
 
 impl BackupSource<'_> {
-    /// Passes the bytes to `take` as they arrive.
+    /// Reads the backup, and passes its bytes to `take` as they arrive.
     async fn read(&self, mut take: impl FnMut(&[u8]) -> Result<(), BackupError>) -> Result<(), CliError> {
         let mut answer = match self {
             Self::Node { client, allow_behind } => request(client, *allow_behind).await?,
@@ -239,8 +239,8 @@ fn list_files(directory: &Path) -> Result<(), CliError> {
     output::line(table)
 }
 
-/// Opens the stream of a backup. The parameter `allow_behind` is sent only after a node has refused the request because it is
-/// catching up, so that the user gets a warning.
+/// Requests a backup, and returns the response as a stream. Even with `allow_behind`, the first request goes without that parameter.
+/// So if the node is catching up, it rejects the request, and this function warns the user before it retries.
 async fn request(client: &NodeClient, allow_behind: bool) -> Result<RawResponse, CliError> {
     let request = RawRequest::get("/backup").stream();
     let answer = client.send(&request).await?;

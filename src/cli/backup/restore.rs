@@ -101,7 +101,7 @@ fn restore_point(
     Ok(restored)
 }
 
-/// `next` is the first write that the restore has left out.
+/// Returns the warning that explains `doubt` to the user. `next` is the first write that the restore has left out.
 fn warning(doubt: &RestoreDoubt, next: Option<Dot>) -> String {
     let stop = next.map(|dot| format!(" It has stopped before the write {dot}.")).unwrap_or_default();
     let remedy = format!("{stop} To choose the write at which it stops, use --before DOT");

@@ -1,4 +1,4 @@
-//! Tells clusters apart by their first ops. Their names are not enough, because most clusters have the default name.
+//! Distinguishes clusters of the same name by their first ops. The name is not enough, because most clusters have the default name.
 
 use std::path::Path;
 
@@ -11,9 +11,10 @@ use super::fetch::fetch_ops;
 use crate::client::NodeClient;
 use crate::failure::CliError;
 
-/// Fails if the node has none of the archive's first ops, unless the archive has no ops. `client` must have only that one node.
+/// Checks that the node belongs to the archive's cluster: it must have at least one of the archive's first ops. An archive without ops
+/// always passes. `client` must have only that one node.
 pub(crate) async fn check_same_cluster(client: &NodeClient, archive: &Path) -> Result<(), CliError> {
-    // Errors are ignored, because a damaged archive must not keep the follower from beginning a new chain.
+    // Ignore errors of `first_ops`: a damaged archive must not prevent the backup agent from beginning a new chain.
     let first_ops = Archive::open(archive)?.first_ops().unwrap_or_default();
     for dot in &first_ops {
         let (answer, _) = fetch_ops(client, None, Some(&[*dot].into_iter().collect())).await?;

@@ -41,11 +41,11 @@ pub(super) fn moment(text: &str) -> Result<WallMs, String> {
     }
 }
 
-/// Returns the zone of this machine. Fails if `TZ` names an unknown zone, and warns if the machine has no zone at all.
+/// Returns this machine's time zone. Fails if `TZ` names an unknown zone. If the machine has no zone at all, warns and returns UTC.
 fn local_zone() -> Result<TimeZone, String> {
     const REMEDY: &str = "add the zone to the time, as in 14:05+01:00 or 13:05Z";
     TimeZone::try_system().or_else(|_| match std::env::var("TZ") {
-        // The container image has no files of zones.
+        // The container image has no time zone database, so these names for UTC need a special case.
         Ok(zone) if ["GMT", "Etc/UTC"].contains(&zone.trim_start_matches(':')) => Ok(TimeZone::UTC),
         Ok(zone) => Err(format!("this machine lacks the zone TZ={}: {REMEDY}", output::escaped(&zone))),
         Err(_) => {

@@ -1,4 +1,5 @@
-//! Notices changes of the configuration file. A node takes its settings only at its start, so it must not ignore one in silence.
+//! Detects changes of the configuration file. A node reads its settings only at startup, so it must report a change instead of
+//! ignoring it silently.
 
 use std::fs;
 use std::future::pending;
@@ -18,12 +19,13 @@ pub struct ConfigWatch {
 }
 
 impl ConfigWatch {
-    /// Call this before [`load`], so that no change falls between the two.
+    /// Records the file's current content. Call this before [`load`], so that the watch also detects a change between the two calls.
     pub fn new(sources: ConfigSources) -> Self {
         Self { at_start: content(&sources), sources: sources.into() }
     }
 
-    /// Logs each change of the file. With `stops`, returns at the first one that is valid; otherwise never.
+    /// Polls the file, and logs each change. If `stops` is set, returns at the first change that leaves a valid configuration.
+    /// Otherwise it never returns.
     pub async fn run(self, stops: bool) {
         if self.at_start.is_none() {
             return pending().await;
@@ -33,7 +35,7 @@ impl ConfigWatch {
         loop {
             tokio::time::sleep(INTERVAL).await;
             let now = self.off_thread(content).await.flatten();
-            // A file that is being written differs between two reads.
+            // Wait until two consecutive reads are equal, because the file may be half written.
             let is_settled = now == std::mem::replace(&mut seen, now.clone());
             if !is_settled || now == reported {
                 continue;
@@ -52,14 +54,16 @@ impl ConfigWatch {
         }
     }
 
-    /// The file may be on a network file system that hangs. Returns `None` if the runtime is shutting down.
+    /// Runs `read` on a blocking thread, because the file may be on a network file system that hangs. Returns `None` if the
+    /// runtime is shutting down.
     async fn off_thread<T: Send + 'static>(&self, read: fn(&ConfigSources) -> T) -> Option<T> {
         let sources = self.sources.clone();
         spawn_blocking(move || read(&sources)).await.ok()
     }
 }
 
-/// Returns `None` unless there is a regular file. A pipe can be read only once, and [`load`] needs it.
+/// Returns the content of the configuration file, or `None` unless it is a readable regular file. A pipe is not read here: it can be
+/// read only once, and [`load`] needs its content.
 fn content(sources: &ConfigSources) -> Option<Vec<u8>> {
     let path = sources.file().filter(|path| fs::metadata(path).is_ok_and(|found| found.is_file()))?;
     fs::read(path).ok()

@@ -1,4 +1,4 @@
-//! The layers that the values of the settings come from.
+//! Reads and merges the layers of the configuration: defaults, file, environment and command line.
 
 use std::ffi::OsString;
 use std::fs;
@@ -15,7 +15,7 @@ use super::settings::SETTINGS;
 use super::system_memory::SystemMemory;
 use crate::{NodeArguments, comma_separated};
 
-/// The prefix of all variables. In the file, the names have no prefix and are in lower case.
+/// The prefix of all environment variables. In the file, the names have no prefix and are in lower case.
 const PREFIX: &str = "CAUSEWAY_";
 
 /// The variable that names the configuration file.
@@ -77,7 +77,7 @@ impl ConfigSources {
 /// The unparsed values of all layers, and the problems found so far. If a value is invalid, the method that parses it
 /// records a problem and returns `None`.
 pub(super) struct MergedValues {
-    /// The `origin` of a value is the setting's name as the user wrote it. Defaults have none.
+    /// The values by their keys. The `origin` of a value is the setting's name as the user wrote it. Defaults have no `origin`.
     merged: Map<String, Value>,
     problems: Vec<ConfigProblem>,
     /// Problems that do not prevent the start.
@@ -122,7 +122,7 @@ impl MergedValues {
         let Some(value) = self.merged.get(key) else { return Some(None) };
         let parsed = match &value.kind {
             ValueKind::String(text) => parse(text),
-            // Only the TOML file can supply a value that is not a string. A number or a list is refused, not converted to text.
+            // Only the TOML file can supply a value that is not a string. A number or a list is rejected, not converted to text.
             _ => Err("a text in quotes".to_owned()),
         };
         match parsed {
@@ -168,7 +168,7 @@ impl MergedValues {
         self.merged.contains_key(key).then(|| self.limit(key, range))
     }
 
-    /// Parses a switch that has a default.
+    /// Parses a boolean setting that has a default.
     pub(super) fn switch(&mut self, key: &str) -> Option<bool> {
         const EXPECTED: &str = "1, true, yes or on; or 0, false, no or off";
         match self.required(key, EXPECTED)?.kind.to_string().to_ascii_lowercase().as_str() {
@@ -202,7 +202,7 @@ impl MergedValues {
         Some(items.filter(|item| !item.is_empty()).collect())
     }
 
-    /// Records a problem for each item of a list that `check` rejects. The error of `check` says what it expected.
+    /// Records a problem for each item of a list that `check` rejects. The error of `check` describes the valid values.
     pub(super) fn check_each(
         &mut self,
         key: &str,
@@ -265,7 +265,7 @@ fn known_settings(values: Layer, name: impl Fn(&str) -> String, problems: &mut V
             unknown.push(ConfigProblem::Unknown { name: name(&key), nearest });
         }
     }
-    // The map has a random order. Sorting makes the output the same at every start.
+    // The map iterates in random order. Sorting makes the output the same at every start.
     unknown.sort_by_key(ToString::to_string);
     problems.extend(unknown);
     known
@@ -308,8 +308,8 @@ fn environment(
     known_settings(values, variable, problems)
 }
 
-/// Removes the blanks, the carriage return and the quotes that `docker run --env-file` and other tools leave around a
-/// value. A path that exists exactly as written stays unchanged: it may be a directory that has the node's data.
+/// Removes the spaces, the carriage return and the quotes that `docker run --env-file` and other tools leave around a value. A path
+/// that exists exactly as written stays unchanged: it may be a directory that has the node's data.
 fn without_wrapping<'t>(name: &str, text: &'t str) -> &'t str {
     let is_path = name.ends_with("_DIR") || name.ends_with("_FILE");
     if is_path && Path::new(text).exists() {
@@ -336,7 +336,7 @@ fn is_service_link(name: &str, service: &str) -> bool {
 fn file_layer(path: &OsString, problems: &mut Vec<ConfigProblem>) -> Option<Layer> {
     let shown = shown_path(&path.to_string_lossy()).to_owned();
     let file = fs::read(path).map_err(|error| error.to_string());
-    // Pass the text to the `config` crate. Given the path of a missing file, the crate would try similar names.
+    // Pass the file's text to the `config` crate, not its path. For a missing file, the crate would try similar file names.
     let values = file.and_then(|bytes| {
         let text = text::decode(&bytes).map_err(|error| format!("it {error}"))?;
         File::from_str(&text, FileFormat::Toml).collect().map_err(|error| text::toml_fault(&text, &error.to_string()))

@@ -1,10 +1,10 @@
 //! The memory of a node, and the settings that derive from it. Their defaults in [`SETTINGS`](super::SETTINGS) are those for 1 GiB.
 //!
-//! The [account](causeway_util::budget::Account) has half of the memory. The caches, the write buffers and the program take most of
-//! the other half. Each budget also lets one command, reply or push stay outside of its limit. The allocator adds about 40 % if open
-//! transactions fill the budget for bodies.
+//! The [memory pool](causeway_util::budget::MemoryPool) gets half of the memory. The caches, the write buffers and the executable take
+//! most of the other half. Each budget also lets one command, reply or push go beyond its limit. The allocator's overhead adds about
+//! 40 % if open transactions fill the budget for request bodies.
 //!
-//! docs/operating/limits.md lists what comes on top. Two of its rows are sums:
+//! docs/operating/limits.md lists the memory that a node needs in addition. Two rows of that list are sums:
 //!
 //! - The bytes per key are the filters of the store's tables (one to two bytes, and twice that in a sorted set), and less than a
 //!   byte per element of a large list, stream or sorted set. `DBSIZE` needs the four bytes for each millisecond in which keys expire.
@@ -21,7 +21,7 @@ use super::layers::MergedValues;
 use super::system_memory::SystemMemory;
 
 const USUAL_BYTES: u64 = 1 << 30;
-/// With less memory, the longest request would not fit.
+/// The smallest memory that a node can plan with. With less, the longest request would not fit.
 const MIN_BYTES: u64 = 256 << 20;
 const MAX_BYTES: u64 = 1 << 40;
 
@@ -52,19 +52,20 @@ impl Memory {
         (u128::from(usual) * u128::from(self.0) / u128::from(USUAL_BYTES)) as u64
     }
 
-    /// Reads the size of a cache or a budget. Its default is in proportion to the memory.
+    /// Reads the size of a cache or a budget. Its default scales in proportion to the node's memory.
     pub(super) fn share(self, values: &mut MergedValues, key: &str, range: RangeInclusive<u64>) -> usize {
         let value = values.limit(key, range);
         (if values.is_default(key) { self.scale(value) } else { value }) as usize
     }
 
-    /// Like [`share`](Self::share), for a limit on writes. More memory does not raise it, because peers may have less.
+    /// Like [`share`](Self::share), for a limit on writes. The default does not grow above 1 GiB of memory, because
+    /// peers may have less.
     pub(super) fn limit(self, values: &mut MergedValues, key: &str, range: RangeInclusive<u64>) -> usize {
         self.at_most_usual().share(values, key, range)
     }
 
-    /// Like [`share`](Self::share), for a buffer that only saves time. The program, the allocator and single large values don't
-    /// shrink with the memory, so these buffers must shrink faster.
+    /// Like [`share`](Self::share), for a buffer that only improves speed. Below 1 GiB of memory, its default shrinks quadratically.
+    /// That compensates for the executable, the allocator and single large values, which don't shrink with the memory.
     pub(super) fn spare(self, values: &mut MergedValues, key: &str, range: RangeInclusive<u64>) -> usize {
         self.for_spares().share(values, key, range)
     }
@@ -77,8 +78,8 @@ impl Memory {
         Self(self.0.min(USUAL_BYTES))
     }
 
-    /// Reads the limit for the write or the reply of a Redis command. The default has room for all that a request can ask to
-    /// write, unless the memory is small.
+    /// Reads the size limit for the write or the reply of a Redis command. The default is large enough for any write that a request
+    /// can ask for, unless the node has little memory.
     pub(super) fn result_bytes(self, values: &mut MergedValues, request_bytes: usize) -> usize {
         match values.optional_limit("max_result_bytes", 1 << 16..=640 << 20) {
             Some(configured) => configured as usize,
@@ -93,11 +94,11 @@ impl Memory {
         self.for_spares().at_most_usual().scale(USUAL_WRITE_BUFFER_BYTES)
     }
 
-    /// Returns the size of the [account](causeway_util::budget::Account): half of the memory, and more if settings ask for more.
-    /// `port_bytes` is the sum of the limits for bodies and answers.
+    /// Returns the size of the [memory pool](causeway_util::budget::MemoryPool): half of the node's memory, or more if the configured
+    /// limits need more. `port_bytes` is the sum of the limits for request bodies and for responses.
     pub(super) fn memory_pool_bytes(self, limits: Limits, result_bytes: usize, port_bytes: usize) -> usize {
         let largest_request = OpSize { bytes: limits.request_bytes, keys: limits.entries, elements: 0 }.weight();
-        // The ops of a peer with the same limits must fit, and a node adds a little to what a command writes.
+        // The pool must fit the largest op of a peer with the same limits. A node adds a little overhead to what a command writes.
         let largest_write = largest_request.max(result_bytes + result_bytes / 4);
         let raised = port_bytes.saturating_sub(self.scale(USUAL_PORT_BYTES) as usize);
         (WRITE_FACTOR * largest_write).max(self.0 as usize / 2) + raised

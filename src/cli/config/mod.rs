@@ -55,7 +55,7 @@ pub struct Config {
     pub peers: Vec<PeerAddress>,
     /// This node's own URL in the setting `peers`.
     pub own_url: String,
-    /// Nodes that were removed from the cluster for good.
+    /// Nodes that were permanently removed from the cluster.
     pub removed: BTreeSet<NodeId>,
     /// The address at which this node serves clients.
     pub listen: SocketAddr,
@@ -68,7 +68,7 @@ pub struct Config {
     /// Whether the user has set `redis_ordered` explicitly, even if to `none`.
     pub has_ordered_setting: bool,
     pub kinds: redis::DatabaseKinds,
-    /// `None` if the cluster is no shard.
+    /// `None` if the cluster is not a shard.
     pub sharding: Option<Arc<Sharding>>,
     /// The limit for the keys and values of all cache databases.
     pub redis_cache_max_bytes: u64,
@@ -77,7 +77,7 @@ pub struct Config {
     /// The host and the port by which clients reach the Sentinel port.
     pub sentinel_advertise: Option<(String, u16)>,
     pub sentinel_aliases: SentinelAliases,
-    /// The keyspace notifications at the start.
+    /// The keyspace notifications that are enabled at startup.
     pub event_flags: EventFlags,
     pub peer_listen: PeerListen,
     pub data_dir: PathBuf,
@@ -103,7 +103,7 @@ pub struct Config {
     pub max_script_bytes: usize,
     /// How many bytes the bodies of all requests in progress may have together.
     pub max_bodies_bytes: usize,
-    /// How many bytes of large answers may wait for clients to read them.
+    /// How many bytes of large responses may wait for clients to read them.
     pub max_answers_bytes: usize,
     /// How many bytes subscriptions and unread messages may take.
     pub max_pubsub_bytes: usize,
@@ -112,7 +112,7 @@ pub struct Config {
     pub secrets: Option<(PathBuf, Secrets)>,
     /// The file with the clients' tokens, and its content at the start.
     pub tokens: Option<(PathBuf, Tokens)>,
-    /// Whether only a token with the scope `admin` may empty a database that is no cache.
+    /// Whether a token needs the scope `admin` to flush a database, unless that database is a cache.
     pub flush_needs_admin: bool,
     pub allows_anonymous: bool,
     /// The configured files for TLS, and their content at the start.
@@ -124,8 +124,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// Returns the settings that should be equal at all nodes, by the names of their variables: some limits, and the map of the
-    /// shards.
+    /// Returns the settings that should be equal at all nodes: some limits, and the shard map. The keys are the names of their
+    /// environment variables.
     pub fn shared_settings(&self) -> BTreeMap<String, String> {
         let mut limits = vec![
             ("max_key_bytes", self.limits.key_bytes),
@@ -144,7 +144,7 @@ impl Config {
         settings.map(|(key, value)| (layers::variable(key), value)).collect()
     }
 
-    /// Returns how much of the node's memory all requests, replies and ops in progress may use together.
+    /// Returns the size of the memory pool: how many bytes all requests, replies and ops in flight may use together.
     pub fn memory_pool_bytes(&self) -> usize {
         self.memory.memory_pool_bytes(
             self.limits,
@@ -174,7 +174,7 @@ pub struct TelemetrySettings {
 
 #[derive(Clone, Copy, Debug)]
 pub struct DiskSettings {
-    /// The disk reserve: if fewer bytes of the disk are free, the node refuses writes. 0 disables this.
+    /// The disk reserve: if fewer bytes of the disk are free, the node rejects writes. 0 disables this.
     pub min_free_bytes: u64,
     /// About how many bytes the log may take on disk.
     pub max_log_bytes: u64,
@@ -186,9 +186,9 @@ pub struct DiskSettings {
 
 #[derive(Clone, Copy, Debug)]
 pub struct FindingSettings {
-    /// How long `GET /findings` lists an incident, such as a double pop.
+    /// How long `GET /findings` lists an incident, such as a duplicate delivery.
     pub incident_ms: u64,
-    /// The age above which the continuous backup is a finding; `None` if no backup is expected.
+    /// If the continuous backup is older than this, the node reports a finding. `None` if no backup is expected.
     pub backup_max_age_ms: Option<u64>,
 }
 
@@ -203,8 +203,8 @@ pub enum PeerListen {
         /// If set, the node drops connections whose local address is outside this subnet.
         subnet: Option<IpNet>,
     },
-    /// At the addresses of a host name. The node listens on all addresses, and drops a connection unless the name
-    /// resolves to its local address. So peers can use only the name's network, even if addresses change.
+    /// At the addresses of a host name. The node listens on all interfaces, but drops a connection unless the name resolves to the
+    /// connection's local address. So peers can use only the network of that name, even if the addresses change.
     Name { host: String, port: u16 },
 }
 
@@ -241,13 +241,13 @@ pub struct AdmissionBounds {
     pub requests: usize,
     /// How many bytes of keys and values the waiting requests may have together.
     pub bytes: usize,
-    /// While all writes wait longer than this many milliseconds, the node lets fewer of them wait.
+    /// While every write waits longer than this many milliseconds for the disk, the node admits fewer writes to the queue.
     pub ms: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replication {
-    /// If a peer receives no ops of a third node for this long, this node forwards them.
+    /// If a peer has received no ops of a third node for this long, this node forwards those ops to the peer.
     pub forward_after_ms: u64,
     pub expiry_wait_ms: u64,
     /// How often this node asks an idle peer which ops it has.
@@ -365,7 +365,7 @@ fn default_data_dir(node: u32) -> PathBuf {
     PathBuf::from("causeway-data").join(node.to_string())
 }
 
-/// The settings that say where a node's data directory is, and whose it is.
+/// The settings that say where a node's data directory is, and to which node and cluster it belongs.
 #[derive(Default)]
 pub(crate) struct DirectorySettings {
     pub(crate) data_dir: Option<PathBuf>,
@@ -413,9 +413,9 @@ fn take_telemetry(values: &mut MergedValues, input: &ConfigSources) -> Telemetry
     }
 }
 
-/// Returns whether spans name their first key. The setting is a switch, or a collector's URL, which means "only if spans go to
-/// this collector, and the node has no tokens". docker-compose.yml uses the URL form: its users can send the spans elsewhere, and
-/// Compose 1.29 has no conditional expression that could then turn a switch off.
+/// Returns whether a request's span names its first key. The setting is a boolean, or a collector's URL, which means "only if spans go
+/// to this collector, and the node has no tokens". docker-compose.yml uses the URL form. Its users can send the spans elsewhere, and
+/// Compose 1.29 has no conditional expression that could then turn a boolean off.
 fn take_trace_keys(values: &mut MergedValues, input: &ConfigSources) -> bool {
     let Some(url) = values.peek_text("trace_keys").filter(|text| text.contains("://")) else {
         return values.switch("trace_keys").unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Parsers for the values of settings. The error of each parser says what it expected.
+//! Parsers for the values of settings. The error of each parser describes the valid values.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -46,7 +46,7 @@ pub(super) fn address(text: &str) -> ParseResult<SocketAddr> {
     text.parse().map_err(|_| "an IP address and a port, such as 127.0.0.1:8000 or [::]:8000".to_owned())
 }
 
-/// Parses a port at the loopback address, which other machines can't reach.
+/// Parses a port, and returns it with the loopback address, which other machines can't reach.
 pub(super) fn port_argument(text: &str) -> ParseResult<SocketAddr> {
     let expected = || "a port from 1 to 65535".to_owned();
     port_number(text).map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port))).ok_or_else(expected)
@@ -79,7 +79,7 @@ fn name_and_port(text: &str) -> Option<(String, u16)> {
     Some((host.to_owned(), port_number(port)?)).filter(|_| named)
 }
 
-/// Parses a port that clients can connect to, so not 0.
+/// Parses a port number. Rejects 0, because clients can't connect to that port.
 pub(super) fn port_number(text: &str) -> Option<u16> {
     number(text).filter(|port| *port != 0)
 }

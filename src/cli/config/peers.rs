@@ -54,8 +54,8 @@ pub(super) fn take(
     Some(peers)
 }
 
-/// Says why peers can't reach this node at its own URL. This is no error: a proxy may add or end TLS, and the peers may
-/// have other lists.
+/// Returns a warning if this node's TLS settings don't match its own URL, so that peers can't reach it there. This is not an error: a
+/// proxy may add or terminate TLS, and the peers may list the node with another URL.
 fn tls_mismatch(own: &Uri, (_, material): &TlsSettings) -> Option<String> {
     let is_https = own.scheme_str() == Some("https");
     let why = match (&material.identity, is_https) {
@@ -153,7 +153,8 @@ fn take_ports(values: &mut MergedValues, own_port: Option<u16>, tls: Option<&Tls
     Some(ports.into_iter().map(|port| PeerAddress { id: None, url: local_url(port, tls) }).collect())
 }
 
-/// `PEER_PORTS` has no schemes. If this node uses TLS, the other nodes on this machine are expected to use it, too.
+/// Returns the URL for a port in `PEER_PORTS`, which has no schemes. If this node uses TLS, the other nodes on this machine are
+/// expected to use it, too.
 fn local_url(port: u16, tls: Option<&TlsSettings>) -> String {
     let scheme = if tls.is_some_and(|(files, _)| files.identity.is_some()) { "https" } else { "http" };
     format!("{scheme}://127.0.0.1:{port}")

@@ -56,8 +56,8 @@ impl fmt::Display for ConfigProblems {
 
 impl std::error::Error for ConfigProblems {}
 
-/// Returns the most similar of `names` if `name` may be a mistyped form of it: with at most three wrong letters, and at
-/// most one in three.
+/// Returns the most similar of `names`, if `name` may be a typo for it. The edit distance must be at most three, and at most a third
+/// of the length of `name`.
 pub(crate) fn nearest<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let (distance, nearest) = names.map(|known| (strsim::levenshtein(name, known), known)).min()?;
     (distance <= (name.len() / 3).min(3)).then_some(nearest)

@@ -1,5 +1,5 @@
-//! The files that protect a node: secrets, tokens, and those for TLS. A node without protection listens only on its own
-//! machine, unless the user sets `CAUSEWAY_INSECURE`. A secret keeps only false peers out, so a client port also needs tokens, or
+//! The files that protect a node: secrets, tokens, and TLS files. A node without protection listens only on loopback addresses, unless
+//! the user sets `CAUSEWAY_INSECURE`. A secret authenticates only peers, so a client port also needs tokens, or
 //! `CAUSEWAY_ALLOW_ANONYMOUS`.
 
 use std::io::ErrorKind;
@@ -36,7 +36,7 @@ pub(super) struct Protection {
 const SECRETS: &str = "a file with a secret of at least 32 characters, or several, one per line";
 const TOKENS: &str = "a file with tokens, NAME SCOPES PREFIXES HASH per line, as 'causeway token' makes them";
 
-/// Reads both files. Returns `None` after recording a problem.
+/// Reads the files with the secrets and the tokens. Returns `None` after recording a problem.
 pub(super) fn take(values: &mut MergedValues) -> Option<Protection> {
     // All settings are read before the first `?`, so that every problem is reported.
     let insecure = values.switch("insecure");
@@ -170,7 +170,7 @@ fn is_local(address: SocketAddr) -> bool {
 
 fn are_local(peers: &PeerListen) -> bool {
     match peers {
-        // The check of the clients' address covers this case.
+        // Peers use the clients' listener, whose address is checked separately.
         PeerListen::WithClients => true,
         PeerListen::Address { address, .. } => is_local(*address),
         // Only `localhost` is local. For any other name, the node listens on all addresses, and the name may later resolve to an

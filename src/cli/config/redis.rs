@@ -54,7 +54,8 @@ pub(super) fn take_sentinel_addresses(
     Some((listen, advertise.unwrap_or_else(|| (host.clone(), listen.port()))))
 }
 
-/// Returns `None` if no database is ordered. The majority setting does not apply to the default, because it makes databases refuse writes.
+/// Returns the settings of the ordered databases, or `None` if no database is ordered. `redis_ordered_majority` needs an explicit
+/// `redis_ordered`, because a database that requires a quorum can reject writes.
 pub(super) fn take_ordered(
     values: &mut MergedValues,
     own: Option<NodeId>,
@@ -81,7 +82,7 @@ pub(super) fn take_ordered(
     if needs_majority && peers.is_some_and(|peers| peers.len() < 2) {
         return values.invalid(MAJORITY_KEY, "0 in a cluster of fewer than three nodes");
     }
-    // `causeway init` spells the default out, which is no mistake at a node that only serves HTTP.
+    // `causeway init` writes the default, `all`, explicitly. So don't warn about that value at a node that only serves HTTP.
     if named == u16::MAX && !needs_majority && !has_port {
         return None;
     }
@@ -98,17 +99,17 @@ pub(super) fn take_ordered(
     (databases != 0 && has_port).then_some(OrderedSettings { databases, needs_majority })
 }
 
-/// The databases that are neither local nor ordered.
+/// The databases that are neither plain active-active databases nor ordered ones.
 #[derive(Clone, Copy, Debug)]
 pub struct DatabaseKinds {
     pub caches: DatabaseSet,
     pub sessions: DatabaseSet,
 }
 
-/// These settings also apply to a node without a Redis port, because its peers evict keys and protect sessions only in the
-/// databases that all members name.
+/// Reads the lists of cache databases and session databases. These settings also apply to a node without a Redis port, because its
+/// peers evict keys and protect sessions only in the databases that all members list.
 ///
-/// Without its setting, the list of session databases is that of the last start. A lost `.env` must not let log-outs come undone.
+/// If `redis_sessions` is not set, the node keeps the list from its last start. Otherwise a lost `.env` file could undo logouts.
 pub(super) fn take_kinds(values: &mut MergedValues, data_dir: Option<&Path>) -> DatabaseKinds {
     let [caches, mut sessions] = [CACHES_KEY, SESSIONS_KEY].map(|key| take_databases(values, key).unwrap_or(0));
     if let Some(data_dir) = data_dir.filter(|_| values.is_default(SESSIONS_KEY)) {
@@ -147,7 +148,7 @@ pub struct SentinelAliases {
     pub local: Vec<String>,
 }
 
-/// Returns `None` after recording a problem.
+/// Reads `sentinel_names`. Returns `None` after recording a problem.
 pub(super) fn take_aliases(values: &mut MergedValues) -> Option<SentinelAliases> {
     let entries = values.optional_list(NAMES_KEY, EXPECTED_NAMES)?;
     let mut aliases = SentinelAliases::default();

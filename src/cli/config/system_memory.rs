@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use procfs_core::{FromRead, ProcessCGroup, ProcessCGroups};
 
-/// Version 1 of control groups shows no limit as a number near 2⁶³, and version 2 as `max`.
+/// A limit of this size or more means "unlimited". cgroups v1 show that as a number near 2⁶³, and cgroups v2 as `max`.
 const UNLIMITED: u64 = 1 << 60;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,7 +35,8 @@ pub(crate) fn usable_bytes() -> Option<u64> {
     SystemMemory::read(Path::new("/")).least
 }
 
-/// `procfs::Meminfo` rejects a file that lacks any of the usual lines, as that of the sandbox gVisor does.
+/// Returns the host's total memory. This parses the file itself, because `procfs::Meminfo` rejects a file that lacks any of the usual
+/// lines, and the file in the gVisor sandbox lacks some.
 fn host_bytes(root: &Path) -> Option<u64> {
     let lines = fs::read_to_string(root.join("proc/meminfo")).ok()?;
     let total = lines.lines().find_map(|line| line.strip_prefix("MemTotal:")?.strip_suffix("kB"))?;
@@ -60,7 +61,7 @@ impl ControlGroup {
             _ => return None,
         };
         let mount = root.join(mount);
-        // A container may have its own group at the mount point, and still see the host's name for it.
+        // In a container, the mount point may be the container's own group, although the entry has the host's path for that group.
         let directory = if mount.join(group).is_dir() { mount.join(group) } else { mount.clone() };
         Some(Self { mount, directory, files })
     }

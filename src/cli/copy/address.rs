@@ -24,12 +24,12 @@ pub(super) struct ServerAddress {
     pub(super) user: Option<Vec<u8>>,
     pub(super) password: Option<Vec<u8>>,
     pub(super) database: Option<u64>,
-    /// The only authorities that may certify this server.
+    /// A file with the only CAs that are trusted for this server.
     pub(super) ca_file: Option<PathBuf>,
 }
 
 impl ServerAddress {
-    /// `argument` is the name of the URL in messages. The files override the URL.
+    /// Parses a URL. `argument` is the name of the URL in messages. `password_file` and `ca_file` override the values in the URL.
     pub(super) fn parse(
         argument: &'static str,
         url: &str,
@@ -65,7 +65,7 @@ impl ServerAddress {
         let (user, password) = match credentials.split_once(':') {
             Some(both) => both,
             None if address.password.is_some() => (credentials, ""),
-            // Like redis-cli, this takes a lone word for the password.
+            // As in redis-cli, credentials without a colon are the password.
             None => ("", credentials),
         };
         address.user = non_empty(percent_decode_str(user).collect());

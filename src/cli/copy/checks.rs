@@ -1,5 +1,5 @@
-//! Checks the servers of a transfer: whether the source has all writes of its peers or its master, and whether the target has
-//! kept what it got.
+//! Checks the servers of a transfer: whether the source has all writes of its peers or its master, and whether the target still has
+//! the keys that were copied to it.
 
 use std::time::{Duration, Instant};
 
@@ -20,19 +20,21 @@ const MASTER_WAIT: Duration = MASTER_PING_INTERVAL.saturating_mul(2);
 const POLL_PAUSE: Duration = Duration::from_millis(50);
 
 impl Transfer {
-    /// Waits until the source has heard from its peers or its master, if it has any. Returns why the source may lack writes.
+    /// Waits until the source has caught up with its peers or its master, if it has any. If the source may still lack
+    /// writes, returns the reason.
     pub(super) async fn wait_for_upstream(&mut self) -> Result<Option<&'static str>, CliError> {
         if self.source_is_node { self.wait_for_peers().await } else { self.wait_for_master().await }
     }
 
-    /// If the source is a node, waits until it has the writes that its peers have at this moment. Returns why the source may lack writes.
+    /// If the source is a Causeway node, waits until it has the writes that its peers have at this moment. If the source may still
+    /// lack writes, returns the reason.
     pub(super) async fn wait_for_peers(&mut self) -> Result<Option<&'static str>, CliError> {
         let began = Instant::now();
         let mut info = ServerInfo::of(&mut self.source).await?;
         let moment = info.time_ms();
         let mut waited = Duration::ZERO;
-        // The node has all writes of its peers up to its horizon. Its clock may jump forward or back, so the wait ends only if the
-        // horizon has reached `moment`, and is also no older than the time that this loop has waited.
+        // The node's *horizon* is the time up to which it has all writes of its peers. The node's clock may jump forward or back. So
+        // the wait ends only if the horizon has reached `moment`, and is also no older than the time that this loop has waited.
         while let Some(horizon) = info.number("causeway_complete_ms").filter(|_| info.peers() > 0)
             && (Some(horizon) < moment || Some(horizon + waited.as_millis() as u64) < info.time_ms())
         {
@@ -48,8 +50,8 @@ impl Transfer {
         Ok(staleness(&info))
     }
 
-    /// If the source is a Redis replica, waits until it gets a write or a ping of its master. Returns why the source may lack writes.
-    /// A replica reports a silent link as `up` for a minute, so only a growing offset shows that the link works.
+    /// If the source is a Redis replica, waits until it gets a write or a ping from its master. If the source may still lack writes,
+    /// returns the reason. A replica reports a silent link as `up` for a minute, so only a growing offset shows that the link works.
     async fn wait_for_master(&mut self) -> Result<Option<&'static str>, CliError> {
         let began = Instant::now();
         let mut info = ServerInfo::of(&mut self.source).await?;
@@ -68,14 +70,14 @@ impl Transfer {
     pub(super) async fn pause(&mut self) -> Result<(), CliError> {
         sleep(POLL_PAUSE).await;
         for side in [&mut self.source, &mut self.target] {
-            // Any answer will do, also a refusal.
+            // Any reply is fine, even an error.
             let _ = side.try_command(&[b"PING"]).await?;
         }
         Ok(())
     }
 
-    /// Fails if the target may have lost writes since the last check. Returns whether its clock has jumped against that of the
-    /// source, so that keys may have expired too early.
+    /// Fails if the target may have lost writes since the last check. Returns whether the target's clock has jumped relative to the
+    /// source's clock, in which case keys may have expired too early.
     pub(super) async fn check_target(&mut self) -> Result<bool, CliError> {
         let began = Instant::now();
         let info = ServerInfo::of(&mut self.target).await?;
@@ -88,8 +90,8 @@ impl Transfer {
                 "TO has had a restart or a failover, and may have lost keys of the copy".to_owned(),
             ));
         }
-        // If the source lacks `PEXPIRETIME`, the command adds each key's remaining time to its own clock. So that is the clock to
-        // compare.
+        // If the source lacks `PEXPIRETIME`, the copy computes each expiry from the key's TTL and this machine's clock. So in that
+        // case, compare the target's clock with this machine's.
         let source_ms = match self.source.tells_expiry_time {
             true => ServerInfo::of(&mut self.source).await?.time_ms(),
             false => Some(clock::now().0),

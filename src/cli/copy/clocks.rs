@@ -1,4 +1,5 @@
-//! Compares the clocks of both sides. Expiries are points in time, so a target whose clock is ahead drops keys that the source has.
+//! Compares the clocks of the source and the target. Expiries are absolute times, so a target whose clock is ahead drops keys
+//! that the source still has.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
-//! A client of RESP2 that sends pipelines. Libraries hold each reply in memory, whatever its size; this one skips what
-//! exceeds a budget. Of RESP3, it reads what `HELLO` and `CLIENT TRACKING` send.
+//! A RESP2 client that sends pipelines. Redis libraries hold each reply in memory, whatever its size; this client skips a reply that
+//! exceeds a memory budget. It reads only the RESP3 types that `HELLO` and `CLIENT TRACKING` send.
 
 use std::io;
 use std::time::Duration;
@@ -18,7 +18,7 @@ const PIPELINE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The usual budget for the replies of a pipeline.
 pub(super) const REPLY_BYTES: usize = 16 << 20;
-/// The memory of an item of a reply, without its bytes.
+/// The memory overhead of one item of a reply, in addition to the item's bytes.
 const ITEM_BYTES: usize = 48;
 const MAX_LINE_BYTES: u64 = 64 << 10;
 
@@ -64,7 +64,7 @@ impl Commands {
         self.count += 1;
     }
 
-    /// Adds commands as one transaction, unless there is only one.
+    /// Appends the commands in `other`, wrapped in `MULTI` and `EXEC` if there are several.
     pub(super) fn append_atomically(&mut self, other: Self) {
         if other.count == 1 {
             return self.append(other);
@@ -93,9 +93,9 @@ pub(super) struct RedisClient {
     writer: Box<dyn AsyncWrite + Unpin>,
     /// The size of the replies of the last pipeline, including the skipped ones.
     pub(super) reply_bytes: usize,
-    /// The likely cause if the first command gets no answer.
+    /// A hint for the error message if the connection's first command gets no reply. It names the likely cause.
     first_hint: &'static str,
-    /// If set, a pipeline fails unless the watch accepts the server's `INFO` after it.
+    /// If set, each pipeline ends with `INFO`, and fails unless the watch accepts the state in that reply.
     pub(super) watch: Option<ReplicationIdWatch>,
 }
 
@@ -121,7 +121,8 @@ impl RedisClient {
         reply.map_err(|why| failed(&self.name, format_args!("{} failed: {why}", shown_bytes(words[0]))))
     }
 
-    /// Sends one command that may fail. If a master of a Redis Cluster lacks the slot of its key, the reply is empty.
+    /// Sends one command, and returns any error reply to the caller, even one of the `FATAL_CODES`. A Redis Cluster redirect (`ASK` or
+    /// `MOVED`) becomes an empty reply.
     pub(super) async fn probe(&mut self, words: &[&[u8]]) -> Result<Reply, CliError> {
         Ok(self.probe_all(Commands::of(words)).await?.remove(0))
     }
@@ -133,12 +134,12 @@ impl RedisClient {
         Ok(replies.into_iter().map(|reply| flatten(reply).or_else(elsewhere)).collect())
     }
 
-    /// Returns a further reply or a push of the server.
+    /// Sends nothing, and returns the server's next reply or push message.
     pub(super) async fn receive(&mut self) -> Result<Reply, CliError> {
         Ok(self.call(Commands { bytes: Vec::new(), count: 1 }).await?.remove(0))
     }
 
-    /// Returns one reply for each command.
+    /// Sends a pipeline, and returns one reply for each command.
     pub(super) async fn call(&mut self, commands: Commands) -> Result<Vec<Reply>, CliError> {
         self.call_within(commands, REPLY_BYTES).await
     }
@@ -214,7 +215,7 @@ fn flatten(reply: RawReply) -> Reply {
     Ok(reply?.into_iter().filter_map(word).collect())
 }
 
-/// Returns a reply and its size in memory. A reply of more than `capacity` is skipped.
+/// Reads one reply, and returns it with its size in memory. A reply of more than `capacity` bytes is skipped, and becomes an error.
 async fn read_reply(reader: &mut (impl AsyncBufReadExt + Unpin), capacity: usize) -> io::Result<(RawReply, usize)> {
     let foreign = || io::Error::other("the server does not speak the Redis protocol");
     let mut items = Vec::new();

@@ -11,7 +11,7 @@ impl ServerInfo {
         Self(String::from_utf8_lossy(reply).into_owned())
     }
 
-    /// Sends `INFO`. If the server refuses the command, the result has no fields.
+    /// Sends `INFO`. If the server rejects the command, the result has no fields.
     pub(super) async fn of(server: &mut CopySide) -> Result<Self, CliError> {
         Ok(Self::new(&server.try_command(&[b"INFO"]).await?.unwrap_or_default().concat()))
     }
@@ -28,7 +28,7 @@ impl ServerInfo {
         self.get(name) == Some(value)
     }
 
-    /// Returns how many keys the server has evicted, if it evicts from the selected database.
+    /// Returns how many keys the server has evicted; `None` if it does not evict from the selected database.
     pub(super) fn evicted_keys(&self) -> Option<u64> {
         self.get("evicted_keys").filter(|_| !self.has("maxmemory_policy", "noeviction"))?.parse().ok()
     }
@@ -47,12 +47,12 @@ impl ServerInfo {
         self.get("run_id")
     }
 
-    /// Returns the id of the [history](super::replication_id) of the server's data.
+    /// Returns the [replication id](super::replication_id) of the server's data.
     pub(super) fn replication_id(&self) -> Option<&str> {
         self.get("master_replid")
     }
 
-    /// Returns how far the server has come in its history.
+    /// Returns the server's replication offset.
     pub(super) fn offset(&self) -> Option<u64> {
         self.number("master_repl_offset")
     }
@@ -66,7 +66,7 @@ impl ServerInfo {
         self.has("server_name", "causeway")
     }
 
-    /// Whether the server is a Redis replica. False for a Causeway node, although a node calls itself a replica while it takes no writes.
+    /// Whether the server is a Redis replica. False for a Causeway node, which calls itself a replica while it takes no writes.
     pub(super) fn is_replica(&self) -> bool {
         !self.is_node() && self.get("master_link_status").is_some()
     }

@@ -18,13 +18,14 @@ use crate::failure::CliError;
 use crate::nodes::{read_authorities, tls_config};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// A plain port may take a handshake for an unfinished command, and never answer. After this time, it gets a plain `PING`.
+/// A port without TLS may treat the handshake as an incomplete command, and never reply. So after this time, the client tests for such
+/// a port with a plaintext `PING` on a second connection.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The settings of TLS that both sides share.
 #[derive(Clone)]
 pub(super) struct SharedTls {
-    /// Authorities in addition to those of the system, which may certify the other side.
+    /// A file with CAs to trust in addition to the system's CAs. Those stay trusted, because the other side may need them.
     pub(super) ca_file: Option<PathBuf>,
     pub(super) identity: Option<Arc<CertifiedIdentity>>,
 }
@@ -89,7 +90,8 @@ async fn open_tls(address: &ServerAddress, connector: TlsConnector) -> Result<Re
     })
 }
 
-/// Sends no password. A node's port with TLS answers, too, but with `ERR`.
+/// Whether the port replies to a plaintext `PING`. Sends no password. A Causeway node's TLS port replies, too, but with `ERR`,
+/// which does not count.
 async fn answers_without_tls(address: &ServerAddress) -> bool {
     let Ok(stream) = open_tcp(address).await else { return false };
     match RedisClient::over(address, stream).probe(&[b"PING"]).await {
@@ -99,18 +101,19 @@ async fn answers_without_tls(address: &ServerAddress) -> bool {
     }
 }
 
-/// The token of the environment goes only to a server that demands a password and was given none.
+/// Logs in with the credentials of `address`. The token from the environment is sent only if the server demands a password and the
+/// user has given none for that server.
 async fn authenticate(client: &mut RedisClient, address: &ServerAddress) -> Result<(), CliError> {
     let greeting: Vec<&[u8]> = match (address.user.as_deref(), address.password.as_deref()) {
         (Some(user), Some(password)) => vec![b"AUTH", user, password],
         (None, Some(password)) => vec![b"AUTH", password],
-        // Every connection begins as this user.
+        // Every connection starts as the user `default`, so no `AUTH` is needed.
         (None | Some(b"default"), None) => vec![b"PING"],
         (Some(user), None) => vec![b"AUTH", user, b""],
     };
     let Err(why) = client.probe(&greeting).await? else { return Ok(()) };
     if address.password.is_some() || !has_code(&why, &["NOAUTH", "WRONGPASS"]) {
-        // A server without `AUTH` repeats the password after these words.
+        // A server that lacks `AUTH` echoes the password after ", with args", so cut the message there.
         return Err(failed(address, why.split(", with args").next().unwrap_or_default()));
     }
     let remedy = "give its password in the URL, --from-password-file or --to-password-file";

@@ -1,7 +1,7 @@
 //! `causeway copy`: copies keys from one server of the Redis protocol to another. docs/redis/moving.md describes it for users.
 //!
-//! It uses only ordinary commands, so either side can be Redis, Valkey or a node. It replaces each key at the target, so
-//! a second run doubles nothing. It never writes to the source.
+//! The command uses only ordinary Redis commands, so either side can be Redis, Valkey or a Causeway node. It replaces each key at the
+//! target, so a second run duplicates nothing. It never writes to the source.
 
 mod address;
 mod checks;
@@ -82,7 +82,7 @@ pub struct CopyArgs {
     to_password_file: Option<PathBuf>,
     /// A PEM file with authorities that may certify either side, in addition to those of the system
     #[arg(long, env = "CAUSEWAY_TLS_CA_FILE", hide_env_values = true, value_name = "FILE")]
-    // A `String`, because clap refuses an empty `PathBuf`, and an empty variable must count as not set.
+    // A `String`, because clap rejects an empty `PathBuf`, and an empty variable must count as not set.
     ca_file: Option<String>,
     /// A PEM file with the only authorities that may certify the source
     #[arg(long, value_name = "FILE")]
@@ -107,7 +107,7 @@ struct CopyPlan {
     target_is_node: bool,
 }
 
-/// What the command line asks for.
+/// The validated options of the command line.
 struct CopyJob {
     from: ServerAddress,
     to: ServerAddress,
@@ -116,7 +116,7 @@ struct CopyJob {
     expected_slots: Option<SlotSet>,
 }
 
-/// The connections to the source and the target, and what they say of themselves.
+/// The connections to the source and the target, and what each server reports about itself.
 struct CopyServers {
     source: CopySide,
     target: CopySide,

@@ -1,4 +1,4 @@
-//! Replies with their nesting, which only streams need.
+//! Replies that keep their nested arrays. Only the copy of streams needs them.
 
 use std::str::FromStr;
 

@@ -1,12 +1,12 @@
-//! The commands that read and write each type but streams. A collection is read in *pages*.
+//! The commands that read and write each data type except streams. A collection is read in *pages*.
 //!
-//! For `LRANGE`, the source walks to each page from an end of the list, so lists of many millions of items are slow.
+//! For `LRANGE`, the source walks from one end of the list to each page, so lists of many millions of items are slow.
 
 use super::connection::Commands;
 
 /// The approximate limit for the bytes of the elements in one transaction. A larger element gets a transaction of its own.
 pub(super) const TRANSACTION_BYTES: usize = 1 << 20;
-/// The overhead that is counted for each word (argument) of a command at a node, in addition to the word's bytes.
+/// The overhead that a Causeway node counts for each word (argument) of a command, in addition to the word's bytes.
 pub(super) const WORD_BYTES: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -138,9 +138,9 @@ impl Page {
         chunks
     }
 
-    /// Returns the commands that write one chunk of the page. The first chunk of a key `replaces` what the target has. Each
-    /// chunk sets the expiry `end`, in Unix milliseconds. Otherwise a later chunk would recreate a key that has expired
-    /// meanwhile, without an expiry.
+    /// Returns the commands that write one chunk of the page. Set `replaces` for the first chunk of a key, to delete the target's old
+    /// value. Each chunk sets the expiry `end`, in Unix milliseconds. Otherwise a later chunk could recreate a key that has expired
+    /// meanwhile, and leave it without an expiry.
     pub(super) fn write(&self, key: &[u8], chunk: &[Vec<u8>], replaces: bool, end: Option<u64>) -> Commands {
         let mut commands = Commands::default();
         if replaces && self.key_type != KeyType::String {

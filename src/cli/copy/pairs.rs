@@ -37,7 +37,8 @@ pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliEr
     Ok(())
 }
 
-/// Returns the address and the slots of each master. Together, they have all slots. `info` and `map` are those of the `named` server.
+/// Returns the address and the slots of each master. Fails unless the masters together have all slots. `info` and `map` come from
+/// the server at `named`.
 async fn masters(
     job: &CopyJob,
     named: &ServerAddress,
@@ -66,8 +67,8 @@ async fn masters(
     Ok(masters)
 }
 
-/// Fails unless the address that a server has in its own slot map leads to that server or its cluster. Two sets of shards may have
-/// the same map. The printed commands could then write to a set that the user has not named.
+/// Checks that the address which a server lists for itself in its slot map leads to that server or its cluster. Two sets of shards may
+/// have the same map. Without this check, the printed commands could write to a set that the user has not named.
 async fn check_leads_back(job: &CopyJob, address: &ServerAddress, named: &ServerInfo) -> Result<(), CliError> {
     let found = ServerInfo::of(&mut CopySide::connect(address.clone(), job.tls.clone()).await?).await?;
     if found.process() == named.process() || ServerRelation::of(named, &found) == ServerRelation::OneCluster {
@@ -128,7 +129,7 @@ fn options(job: &CopyJob, arguments: &CopyArgs) -> Result<String, CliError> {
     Ok(text)
 }
 
-/// Quotes a word for a shell. Refuses control characters, so that each command stays on one line.
+/// Quotes a word for a shell. Rejects control characters, so that each command stays on one line.
 fn word(text: &OsStr) -> Result<String, CliError> {
     let plain = text.to_str().filter(|text| !text.contains(char::is_control));
     let plain = plain.ok_or_else(|| CliError::Usage(format!("--pairs can't print {text:?} as a line of text")))?;

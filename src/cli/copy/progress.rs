@@ -19,11 +19,12 @@ pub(super) struct Progress {
     omissions: u64,
     /// How many keys the target has evicted during the copy into its caches.
     evicted: u64,
-    /// Only `--follow` works in rounds.
+    /// `None` except with `--follow`, which works in rounds.
     round: Option<RoundProgress>,
 }
 
-/// `--follow` reports its state between two rounds. A large key can make a round take minutes, so a long round reports itself.
+/// The progress within one round of `--follow`. The command normally prints its state between rounds. But a large key can make a round
+/// take minutes, so a long round also prints its progress.
 struct RoundProgress {
     bytes: u64,
     next_report: Instant,
@@ -66,7 +67,7 @@ impl Progress {
 
     pub(super) fn count_key(&mut self, is_copied: bool) {
         self.copied += u64::from(is_copied);
-        // The source may have got more keys since the start.
+        // The source may have more keys now than at the start.
         if self.bar.length() == Some(self.bar.position()) {
             self.bar.inc_length(1);
         }

@@ -1,22 +1,22 @@
 //! Decides whether a server still has the data that the command has seen there.
 //!
-//! `INFO` has the id of the process (`run_id`), the id of the *history* of its data (`master_replid`), and the server's offset in
-//! that history (`master_repl_offset`). A Redis whose history has branched off an earlier one also reports the id of the earlier
-//! history, and the first offset of it that the server lacks. For a Causeway node, the history is its log.
+//! `INFO` has the id of the process (`run_id`), the *replication id* of its data (`master_replid`), and the server's replication
+//! offset (`master_repl_offset`). If a Redis has branched off from an earlier replication id, it also reports that id, and the first
+//! offset under that id that it lacks. For a Causeway node, the replication id identifies its log.
 //!
 //! | before | now | cause | verdict |
 //! |---|---|---|---|
-//! | history a, at 70 | a, at 90 | writes; a node has restarted with its directory | whole |
+//! | id a, at offset 70 | a, at 90 | writes; a node has restarted with its directory | whole |
 //! | a, at 70 | b, which left a at 71 | a failover | whole |
-//! | a, at 70 | b, which left a at 51 | a master has loaded an old snapshot, or a late replica was promoted | broken |
+//! | a, at 70 | b, which left a at 51 | a master has loaded an old snapshot, or a lagging replica was promoted | broken |
 //! | a, at 70 | b | the server, or its master, has restarted empty | broken |
 //! | a master, in a | the same process, a master in b | Redis has got its first replica, or has long had none | whole |
-//! | a, at 70 | a replica, in a at 50 | the address leads to a late replica | pending |
+//! | a, at 70 | a replica, in a at 50 | the address leads to a lagging replica | pending |
 //! | a node | another log of the same cluster | a failover, or a new disk | whole, because peers pass on all writes |
 //!
-//! After some failovers, such as `SENTINEL FAILOVER`, the other servers load all keys from the new master, and `INFO` then names
-//! no earlier history. The same happens when a master restarts empty. [`SourceState::suggests_failover`] tries to tell the two
-//! cases apart.
+//! After some failovers, such as `SENTINEL FAILOVER`, the other servers do a full sync from the new master, and `INFO` then
+//! names no earlier replication id. The same happens when a master restarts empty. [`SourceState::suggests_failover`] tries
+//! to tell the two cases apart.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -67,7 +67,8 @@ impl Continuity {
 
     fn of_redis(before: &ServerInfo, now: &ServerInfo) -> Self {
         let is_same_process = before.process() == now.process();
-        // A replica frees its backlog when it drops its keys for a full sync. It keeps its old history until the sync has succeeded.
+        // A replica frees its backlog when it drops its keys for a full sync. It keeps its old replication id
+        // until the sync has succeeded.
         let may_be_emptied =
             |info: &ServerInfo| info.has("master_link_status", "down") && info.has("repl_backlog_active", "0");
         if may_be_emptied(now) && !may_be_emptied(before) {
@@ -104,9 +105,9 @@ impl SourceState {
         self.info = info;
     }
 
-    /// Whether the source now follows another master, and still has at least half of its earlier keys and of its earlier offset.
-    /// That suggests a failover, because a promoted replica has about as many keys as its old master, and continues its offset. It
-    /// is no proof.
+    /// Whether the source now replicates from another master, and still has at least half of its earlier key count and offset. That
+    /// suggests a failover, because a promoted replica has about as many keys as its old master, and continues the master's offset.
+    /// This is only a heuristic.
     fn suggests_failover(&self, now: &ServerInfo) -> bool {
         let keys = |info| listed(info).iter().filter_map(|database| database.keys).sum::<u64>();
         self.info.process() == now.process()
@@ -139,7 +140,7 @@ fn master_of(info: &ServerInfo) -> Option<String> {
     Some(format!("{}:{}", info.get("master_host")?, info.get("master_port")?))
 }
 
-/// Checks each new state of the source against the last one. Clones share that state, so it outlasts a connection.
+/// Checks each new state of the source against the last accepted one. Clones share that state, so it survives a reconnect.
 ///
 /// A replica can load other data at any moment without closing its connections. So a [client](super::connection::RedisClient) with
 /// a watch ends each pipeline with `INFO`, and returns the replies only if the watch accepts the state in that `INFO`. Replies

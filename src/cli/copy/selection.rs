@@ -9,7 +9,7 @@ use super::slots::SlotSet;
 use crate::failure::CliError;
 use crate::output::{self, shown_bytes};
 
-/// The characters that stand for others in a pattern.
+/// The wildcard characters of a Redis pattern.
 const WILDCARDS: &[u8] = b"*?[";
 
 pub(super) enum KeySelection {
@@ -22,7 +22,8 @@ impl KeySelection {
     pub(super) fn of(prefix: Option<&OsString>, pattern: Option<&OsString>) -> Result<Option<Self>, CliError> {
         let bytes = |text: &OsString| text.as_encoded_bytes().to_vec();
         let selection = prefix.map(bytes).map(Self::Prefix).or(pattern.map(bytes).map(Self::Pattern));
-        // An unset variable in a script must not turn the repair of one prefix into a copy of all keys.
+        // Reject an empty selection. Otherwise an unset variable in a script would turn the copy of one prefix
+        // into a copy of all keys.
         if selection.as_ref().is_some_and(|selection| selection.text().is_empty()) {
             return Err(CliError::Usage("--prefix or --pattern is empty: leave it out to copy all keys".to_owned()));
         }

@@ -1,21 +1,21 @@
-//! Refuses to copy a database onto itself. The copy deletes each collection at the target before it writes it. If that
-//! delete reached the source, the elements that were not read yet would be lost.
+//! Prevents the copy of a database onto itself. The copy deletes each collection at the target before it writes that collection. If
+//! that delete reached the source, the elements that were not read yet would be lost.
 //!
-//! Two clusters can have the same name and node ids, and after a restore the same origins. So nodes are identified by their
-//! *boots*, the random ids of their processes. `INFO` has a node's own boot, and the last one that it heard from each peer:
+//! Two clusters can have the same name and node ids, and after a restore the same origins. So nodes are identified by their *boots*,
+//! the random ids of their processes. `INFO` has a node's own boot, and the last boot that it has heard from each peer:
 //!
 //! ```text
 //! source: node 0, boot a    target: node 1, boot b
-//! peers 1=b,2=c             peers 0=a,2=c            one cluster: both know a boot, even if they are cut off now
+//! peers 1=b,2=c             peers 0=a,2=c            one cluster: both know one boot, even if they are partitioned now
 //! peers 1=x,2=y             peers 0=v,2=w            two clusters: each knows another process in the other's place
-//! peers 1=?,2=?             peers 0=v,2=w            undecided: the source may be the successor of v
+//! peers 1=?,2=?             peers 0=v,2=w            undecided: the source may be v after a restart
 //! ```
 //!
-//! In the second row, neither can be a successor: each would have started after the other. In the third row, the copy
-//! needs a proof: a key that all peers of the target have and the source lacks.
+//! In the second row, restarts can't explain the different boots: each node would have had to start after the other. In the third row,
+//! the copy needs a proof of two clusters: a test key that all peers of the target have and the source lacks.
 //!
-//! If `INFO` shows no relation, a test key at the target gets half a second to appear at the source. That is the only check behind
-//! a proxy, and between nodes that don't list each other and have heard from no common peer.
+//! If `INFO` shows no relation, the copy writes a test key at the target, and waits half a second for it to appear at the source. That
+//! is the only check behind a proxy, and between nodes that don't list each other and have heard from no common peer.
 
 use std::time::Duration;
 
@@ -27,11 +27,11 @@ use super::slots::SlotSet;
 use super::transfer::first_error;
 use crate::failure::CliError;
 
-/// Stands for a peer's id or boot before its first answer.
+/// The placeholder in `INFO` for a peer's id or boot, until that peer first responds.
 const UNKNOWN: &str = "?";
 
-/// The number of test keys for a target that may be a proxy. A proxy may spread keys over many servers, of which the source is
-/// one. If the source is one of 50 equal shards, all test keys miss it less than once in 500 million runs.
+/// The number of test keys for a target that may be a proxy. A proxy may spread keys over many servers, and the source may be one of
+/// them. If the source is one of 50 equal shards, all test keys miss it less than once in 500 million runs.
 const PROXY_PROBES: usize = 1_000;
 
 /// What `INFO` proves about the source and the target.
@@ -85,7 +85,7 @@ struct NodeIdentity<'a> {
 }
 
 impl<'a> NodeIdentity<'a> {
-    /// Returns `None` for a server that is no Causeway node.
+    /// Returns `None` for a server that is not a Causeway node.
     fn of(info: &'a ServerInfo) -> Option<Self> {
         Some(Self {
             cluster: info.get("causeway_cluster")?,
@@ -99,14 +99,14 @@ impl<'a> NodeIdentity<'a> {
         self.peers.iter().map(|(_, boot)| *boot).filter(|boot| *boot != UNKNOWN).chain([self.boot])
     }
 
-    /// Whether a peer may have this id, and none has answered with it.
+    /// Whether this node may have a peer with this id, but has not heard from that peer yet.
     fn awaits(&self, id: &str) -> bool {
         let may_list = id != self.id && self.peers.iter().any(|(peer, _)| *peer == id || *peer == UNKNOWN);
         may_list && !self.peers.iter().any(|(peer, boot)| *peer == id && *boot != UNKNOWN)
     }
 }
 
-/// Fails if writes to the selected database of the target may reach that of the source.
+/// Fails if writes to the target's selected database may reach the source's selected database.
 pub(super) async fn check(
     relation: ServerRelation,
     source: &mut CopySide,
@@ -120,7 +120,8 @@ pub(super) async fn check(
         }
         ServerRelation::ReplicaOfTarget => return same("FROM is a replica of TO, or of its master"),
         ServerRelation::Undecided { peers } => (peers, peers, 2_000),
-        // The number of replicas behind a proxy is unknown, so this waits for more than there are.
+        // The number of replicas behind a proxy is unknown, so ask `WAIT` for more than any server has. It then
+        // waits until its timeout.
         ServerRelation::Unrelated => (0, 1_000, 500),
     };
     let probes = if target_is_node { 1 } else { PROXY_PROBES };

@@ -52,9 +52,9 @@ impl CopySide {
         self.database
     }
 
-    /// Sends a command that the server may lack. A proxy may refuse a command by closing the connection. If the command closes a
-    /// second connection, too, this function reconnects and returns a refusal. Any other loss of the connection is an error,
-    /// because the server may have restarted.
+    /// Sends a command that the server may lack. A proxy may reject a command by closing the connection. So if the connection closes,
+    /// this function repeats the command on a second connection. If that one closes, too, it reconnects and returns an error reply.
+    /// Any other loss of the connection is an error, because the server may have restarted.
     pub(super) async fn try_command(&mut self, words: &[&[u8]]) -> Result<Reply, CliError> {
         let loss = match self.client.probe(words).await {
             Err(loss @ CliError::Failed(_)) => loss,
@@ -72,8 +72,8 @@ impl CopySide {
         Ok(Err(format!("the server closes the connection at {}", words[0].escape_ascii())))
     }
 
-    /// Selects a database, unless it is selected already, as database 0 is on a new connection. The inner error is the server's
-    /// refusal.
+    /// Selects a database, unless it is selected already. A new connection starts in database 0. The inner error is the
+    /// server's error reply.
     pub(super) async fn select(&mut self, database: u64) -> Result<Result<(), String>, CliError> {
         if database != self.database {
             if let Err(why) = self.try_command(&[b"SELECT", database.to_string().as_bytes()]).await? {
@@ -91,7 +91,7 @@ impl CopySide {
         self.client.require(&[b"EXEC"]).await.map(|_| true)
     }
 
-    /// Selects a database, and fails if the server refuses it.
+    /// Selects a database, and fails if the server rejects it.
     pub(super) async fn require_database(&mut self, index: u64) -> Result<(), CliError> {
         let selected = self.select(index).await?;
         selected.map_err(|why| CliError::Failed(format!("{} refuses database {index}: {why}", self.name())))

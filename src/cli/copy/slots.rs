@@ -103,7 +103,7 @@ pub(super) struct ClusterMember {
     pub(super) slots: SlotSet,
     /// Whether this is the server that has sent the line.
     pub(super) is_myself: bool,
-    /// Whether the server is giving a slot away, or taking one.
+    /// Whether the server is migrating or importing a slot.
     is_moving: bool,
 }
 
@@ -128,11 +128,11 @@ impl ClusterMember {
     }
 }
 
-/// What a server says of its slots.
+/// What a server reports about its slots.
 pub(super) enum SlotMap {
     /// The server is neither a shard nor a part of a Redis Cluster.
     None,
-    /// The server refuses `CLUSTER NODES`.
+    /// The server rejects `CLUSTER NODES`.
     Hidden,
     Members(Vec<ClusterMember>),
 }
@@ -154,8 +154,8 @@ impl SlotMap {
         Ok(Self::Members(members))
     }
 
-    /// Returns the server's own slots, or all slots if it hides them. That is safe: such a server still lists only its own keys,
-    /// and refuses all others.
+    /// Returns the server's own slots, or all slots if it hides them. That is safe: such a server still lists only its own keys, and
+    /// rejects all other keys.
     pub(super) fn own(&self) -> SlotSet {
         let Self::Members(members) = self else { return SlotSet::all() };
         members.iter().filter(|member| member.is_myself).flat_map(|member| member.slots.iter()).collect()

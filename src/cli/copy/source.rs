@@ -1,5 +1,5 @@
-//! Inspects the source: which databases it has, whether it may lack writes, and which features that its clients use are missing at
-//! a node.
+//! Inspects the source: which databases it has, whether it may lack writes, and whether its clients use features that a
+//! Causeway node lacks.
 
 use std::collections::BTreeSet;
 
@@ -12,20 +12,20 @@ use crate::output::{self, counted};
 /// No Redis has a database with this number.
 const NO_DATABASE: u64 = i32::MAX as u64;
 
-/// Commands that give no warning although a node lacks them, because replicas, monitors and operators send them to any Redis.
+/// Commands that a Causeway node may lack, but that cause no warning: replicas, monitors and operators send them to any Redis.
 const ADMINISTRATION: &str = "acl bgrewriteaof bgsave cluster commandlog debug failover lastsave latency module monitor \
     psync replconf replicaof save slaveof sync";
 
 /// A database of the source that has keys.
 pub(super) struct Database {
     pub(super) index: u64,
-    /// `None` if the source does not tell.
+    /// The number of keys; `None` if the source does not report it.
     pub(super) keys: Option<u64>,
     /// How many hashes have fields with an expiry of their own.
     pub(super) with_field_expiry: u64,
 }
 
-/// Returns the databases of a server that have keys. If the URL has `named` a database, all others are left out. `--follow` also
+/// Returns the databases of a server that have keys. If the URL names a database (`named`), all others are left out. `--follow` also
 /// calls this function for the target.
 pub(super) async fn databases(
     source: &mut CopySide,
@@ -45,7 +45,7 @@ pub(super) async fn databases(
     }
     // Proxies and some other servers list no databases, though they have keys.
     found.extend(first);
-    // A server that accepts every database number shows the same keys in each database.
+    // Don't probe further if the server accepts every database number: such a server shows the same keys in each database.
     if named.is_some() || has_database(source, NO_DATABASE).await? {
         return Ok(found);
     }
@@ -58,7 +58,7 @@ pub(super) async fn databases(
     Ok(found)
 }
 
-/// Returns the omission and its reason if any hashes have fields with expiries, which the copy drops.
+/// The copy drops the expiries of single hash fields. If any `hashes` have such fields, returns what is left out, and why.
 pub(super) fn field_expiries(database: u64, hashes: u64) -> Option<(String, String)> {
     let what = format!("the expiries of single fields in database {database}");
     (hashes > 0).then(|| (what, format!("copied {} without them", counted(hashes, "key"))))
@@ -69,7 +69,7 @@ pub(super) fn listed(info: &ServerInfo) -> Vec<Database> {
     let database = |(name, value): (&str, &str)| {
         let index = name.strip_prefix("db")?.parse().ok()?;
         let count = |wanted: &str| pairs(value).find(|(name, _)| *name == wanted)?.1.parse::<u64>().ok();
-        // The first name is that of Redis, the second that of Valkey.
+        // Redis uses the first field name, and Valkey the second.
         let with_field_expiry = count("subexpiry").or_else(|| count("keys_with_volatile_items")).unwrap_or(0);
         Some(Database { index, keys: Some(count("keys")?), with_field_expiry })
     };

@@ -1,8 +1,8 @@
 //! Copies the keys of one database.
 //!
-//! Keys come in *batches*. Three pipelines read their types, read their first pages, and write each key that fits one
-//! transaction. Every other key is copied alone, page by page. Batches and pages grow while their replies are small, and
-//! shrink otherwise, so that the source does not hold much for this client either.
+//! Keys are copied in *batches*, with three pipelines for each. The first reads their types, the second reads their first pages, and
+//! the third writes each key that fits one transaction. Every other key is copied alone, page by page. Batches and pages grow while
+//! their replies are small, and shrink otherwise. That also limits the output that the source buffers for this client.
 
 use std::time::{Duration, Instant};
 
@@ -40,12 +40,12 @@ pub(super) struct Transfer {
     pub(super) skew: ClockSkew,
 }
 
-/// What the copy of a key has done.
+/// The result of copying one key.
 pub(super) struct CopiedKey<'a> {
     pub(super) key: &'a [u8],
-    /// Whether the source has the key.
+    /// `Ok(true)` if the key was copied, `Ok(false)` if the source lacks it, or the reason why it was left out.
     pub(super) outcome: KeyOutcome<bool>,
-    /// How long the key took, if it is large.
+    /// How long the copy took, if the key is large.
     pub(super) took: Option<Duration>,
     /// The groups of a stream that will skip entries at the target.
     pub(super) skipping_groups: Vec<Vec<u8>>,
@@ -72,7 +72,7 @@ pub(super) fn key_name(key: &[u8], database: u64) -> String {
     format!("'{}' in database {database}", escaped_bytes(key))
 }
 
-/// A walk over the keys of a database.
+/// An iteration over the keys of a database, with `SCAN`.
 pub(super) struct KeyScan {
     cursor: Option<u64>,
     count: usize,
@@ -81,7 +81,7 @@ pub(super) struct KeyScan {
 impl KeyScan {
     pub(super) const START: Self = Self { cursor: Some(0), count: FIRST_BATCH_KEYS };
 
-    /// Returns the next batch of the selected database, which may be empty.
+    /// Returns the next batch of keys in the selected database, or `None` at the end of the scan. A batch may be empty.
     pub(super) async fn next(
         &mut self,
         side: &mut CopySide,
@@ -130,7 +130,7 @@ impl Transfer {
         Ok(transfer)
     }
 
-    /// Chooses the databases. The inner error is the refusal of either side.
+    /// Selects the database `from` at the source, and `to` at the target. The inner error is the error reply of either side.
     pub(super) async fn select(&mut self, from: u64, to: u64) -> Result<KeyOutcome<()>, CliError> {
         let at_source = self.source.select(from).await?.map_err(|why| format!("at FROM: {why}"));
         Ok(at_source.and(self.target.select(to).await?))
@@ -152,7 +152,7 @@ impl Transfer {
         Ok(())
     }
 
-    /// Copies the keys, and adds the outcome of each to `copied`. Returns the size of the first pages.
+    /// Copies the keys, and adds the outcome of each to `copied`. Returns the size in bytes of the replies with the first pages.
     pub(super) async fn copy_batch<'a>(
         &mut self,
         keys: &'a [Vec<u8>],
@@ -210,7 +210,7 @@ impl Transfer {
         Ok(bytes + self.copy_streams(&streams, copied).await?)
     }
 
-    /// Returns whether the key existed. If the target got only a part of the key, it is deleted there.
+    /// Copies one key page by page, and returns whether it existed. If the target got only a part of the key, this deletes it there.
     async fn copy_alone(&mut self, key: &[u8]) -> Result<KeyOutcome<bool>, CliError> {
         let mut has_written = false;
         let outcome = self.copy_pages(key, &mut has_written).await?;
@@ -254,7 +254,8 @@ impl Transfer {
         }
     }
 
-    /// Adds the commands that read a page and the expiry. The expiry is read last, so that it also tells whether the key has gone meanwhile.
+    /// Adds the commands that read a page and the expiry. The expiry is read last, so that its reply also shows whether the key was
+    /// deleted or has expired meanwhile.
     fn push_read(&self, key: &[u8], request: PageRequest, commands: &mut Commands) {
         request.push(key, commands);
         commands.push(&[self.source.expiry_command(), key]);
@@ -264,7 +265,7 @@ impl Transfer {
         if self.has_transactions { commands.append_atomically(write) } else { commands.append(write) }
     }
 
-    /// Takes the two replies of a read. Returns `None` if the key has gone.
+    /// Consumes the two replies to the commands of [`Self::push_read`]. Returns `None` if the key no longer exists.
     fn take_page(
         &self,
         request: PageRequest,
@@ -283,7 +284,7 @@ impl Transfer {
     }
 }
 
-/// Takes the reply of `TYPE`. Returns `None` if the key has gone.
+/// Returns the request for a key's first page, given the reply of `TYPE`. Returns `None` if the key no longer exists.
 fn first_request(reply: Reply) -> KeyOutcome<Option<PageRequest>> {
     let name = reply?.concat();
     match KeyType::named(&name) {
@@ -293,7 +294,7 @@ fn first_request(reply: Reply) -> KeyOutcome<Option<PageRequest>> {
     }
 }
 
-/// Returns the request for the page at a position, after a page of this size.
+/// Returns the request for the page at `position`. Its element count is adapted to `bytes`, the size of the previous page.
 pub(super) fn next_request(last: PageRequest, position: u64, bytes: usize) -> PageRequest {
     // To find a page of a list, a server walks from one end of the list. So a list should be read in few pages.
     let most = if last.key_type == KeyType::List { usize::MAX } else { MAX_SCAN_COUNT };
@@ -305,7 +306,7 @@ pub(super) fn first_error(replies: impl Iterator<Item = Reply>) -> KeyOutcome<()
     replies.map(|reply| reply.map(drop)).reduce(Result::and).unwrap_or(Ok(()))
 }
 
-/// Returns how many keys or elements to ask for next, after `count` of them had this size.
+/// Returns how many keys or elements to ask for next, given that the replies for `count` of them had `bytes` bytes.
 pub(super) fn resized(count: usize, bytes: usize) -> usize {
     (count * (REPLY_BYTES / 4) / bytes.max(1)).clamp(1, 2 * count)
 }

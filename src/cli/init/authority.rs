@@ -1,5 +1,5 @@
-//! The certificate authority of a cluster. Its certificates have the key identifiers and key usages that OpenSSL's strict
-//! verification demands, which is the default of Python 3.13.
+//! The certificate authority (CA) of a cluster. Its certificates have the key identifiers and key usages that OpenSSL's strict
+//! verification requires. Python 3.13 verifies strictly by default.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -16,7 +16,7 @@ use crate::failure::CliError;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// A new authority means a change at every client, so it outlasts the cluster.
+/// The validity of the CA. It should outlast the cluster, because a new CA would need a change at every client.
 const AUTHORITY_DAYS: u32 = 30 * 365;
 
 pub(super) struct ClusterAuthority {
@@ -30,7 +30,7 @@ pub(super) struct IssuedCertificate {
 }
 
 impl ClusterAuthority {
-    /// Returns a new authority, and its certificate in PEM.
+    /// Returns a new CA, and its certificate in PEM.
     pub(super) fn generate() -> Result<(Self, String), CliError> {
         let authority = Self { key: KeyPair::generate().map_err(failed)? };
         let certificate = authority.params().self_signed(&authority.key).map_err(failed)?;
@@ -70,8 +70,9 @@ impl ClusterAuthority {
         Ok(IssuedCertificate { certificate: certificate.pem(), key: key.serialize_pem() })
     }
 
-    /// The name follows from the key. So it differs between clusters, and a renewal needs no parser for certificates.
-    /// With another name, existing directories could not be renewed.
+    /// Returns the parameters of the CA's certificate. The CA's name is derived from its key. So the name differs between
+    /// clusters, and a renewal need not parse the certificate. Don't change the derivation: certificates of existing clusters
+    /// could then not be renewed.
     fn params(&self) -> CertificateParams {
         let fingerprint = blake3::hash(self.key.public_key_raw()).to_hex();
         let mut params = base_params(format!("Causeway authority {}", &fingerprint[..16]), AUTHORITY_DAYS);
@@ -81,7 +82,7 @@ impl ClusterAuthority {
     }
 }
 
-/// The validity begins a day ago, for hosts whose clocks are behind.
+/// Returns the parameters that all certificates share. The validity begins a day ago, for hosts whose clocks are behind.
 fn base_params(common_name: String, days: u32) -> CertificateParams {
     let now = rcgen::date_time_ymd(1970, 1, 1) + SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let mut params = CertificateParams::default();

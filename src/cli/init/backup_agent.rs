@@ -31,7 +31,8 @@ pub(super) fn file(name: &str) -> PathBuf {
     Path::new(FOLDER).join(name)
 }
 
-/// The token also gets the scope `write`, because `causeway undo` runs on the backup machine with the same token.
+/// Issues the backup agent's token. It also gets the scope `write`, because `causeway undo` runs on the backup machine
+/// with the same token.
 pub(super) fn new_token() -> Result<NewToken, CliError> {
     NewToken::issue("backup", &["write", "admin"])
 }

@@ -16,7 +16,8 @@ pub(super) fn new(dir: &Path, members: &[HostFolder]) -> Result<String, CliError
     Ok(changed(&format!("export CAUSEWAY_TLS_CA_FILE={ca}\nexport CAUSEWAY_TOKEN_FILE={token}\n"), &[], &[], members))
 }
 
-/// Returns the script with another list of nodes at its end. The user's lines and URLs stay.
+/// Returns the script with an updated `CAUSEWAY_NODE` as its last line: without the `leaving` hosts, and with the `joining` ones. The
+/// other lines and URLs that the user has written stay.
 pub(super) fn changed(script: &str, leaving: &[SiteHost], staying: &[HostFolder], joining: &[HostFolder]) -> String {
     let mut text = String::new();
     let mut urls = Vec::new();
@@ -25,7 +26,7 @@ pub(super) fn changed(script: &str, leaving: &[SiteHost], staying: &[HostFolder]
         match after_assignment(rest).map(first_word) {
             Some((list, after)) => {
                 let items = list.split([',', '\\']).map(str::trim);
-                // An assignment may extend the variable.
+                // An assignment may append to the variable's old value, so skip references to the variable itself.
                 let added = items.filter(|url| !matches!(*url, "" | "$CAUSEWAY_NODE" | "${CAUSEWAY_NODE}"));
                 urls.extend(added.map(str::to_owned));
                 if let Some(next_command) = after.trim_start_matches([' ', '\t']).strip_prefix(';') {
@@ -53,10 +54,10 @@ fn after_assignment(script: &str) -> Option<&str> {
     command.strip_prefix("export").unwrap_or(command).trim_start_matches(BLANKS).strip_prefix(ASSIGNMENT)
 }
 
-/// Splits off a word of the shell, and removes its quotes. In quotes or after a backslash, it may have blanks and
-/// several lines.
+/// Returns the first shell word without its quotes, and the rest of the text. In quotes or after a backslash, the word may contain
+/// spaces and line breaks.
 ///
-/// `shlex` can't do this: it takes `;` for a part of the word, and does not say where the word ends.
+/// `shlex` can't do this: it treats `;` as a part of the word, and does not report where the word ends.
 fn first_word(text: &str) -> (String, &str) {
     let mut word = String::new();
     let mut rest = text;

@@ -47,7 +47,7 @@ const OF_TEMPLATE: &str = "node_id cluster peers removed redis_ordered redis_ord
 /// Settings outside the template whose values are specific to one host. A new host never inherits them.
 const OF_ONE_HOST: [&str; 3] = ["hosts", "sentinel_listen", "sentinel_advertise"];
 
-/// The settings that say who a node is, who its peers are, and which databases they order.
+/// The settings in a host's `causeway.toml`: the node's identity, its peers, and the kinds of its databases.
 #[derive(Clone, Default, Deserialize)]
 pub(super) struct MemberSettings {
     pub(super) node_id: u32,
@@ -102,7 +102,8 @@ impl MemberSettings {
             redis_cache: Value::from(init.cache.as_str()),
             redis_sessions: Value::from(init.sessions.as_str()),
             redis_cache_max_bytes: Some(Value::from(init.cache_max_bytes)),
-            // These count as added by the user, so a host that joins later gets one only if all others still have it.
+            // These settings count as added by the user. So a host that joins later inherits one only if all other
+            // hosts still have it.
             added: [("flush_needs_admin", "1"), ("resolve", "newest")]
                 .map(|(key, value)| (key.into(), value.into()))
                 .into(),
@@ -110,13 +111,13 @@ impl MemberSettings {
         }
     }
 
-    /// Makes the cluster a shard. The map counts as added by the user, so a host that joins later gets it.
+    /// Makes the cluster a shard. The shard map counts as added by the user, so a host that joins later inherits it.
     pub(super) fn of_shard(mut self, name: &str, map: &ShardMap) -> Self {
         self.added.insert(SHARDS_KEY.to_owned(), map.to_string());
         Self { cluster: Some(name.to_owned()), ..self }
     }
 
-    /// Returns the valid entries of the map, if the cluster is a shard.
+    /// Returns the valid entries of the shard map; none if the cluster is not a shard.
     pub(super) fn shards(&self) -> Vec<Shard> {
         self.added.get(SHARDS_KEY).into_iter().flat_map(|map| comma_separated(map)).filter_map(parse_shard).collect()
     }
@@ -136,7 +137,7 @@ impl MemberSettings {
         self.cluster.as_deref().unwrap_or("causeway")
     }
 
-    /// A node whose file lacks the setting orders all databases.
+    /// Returns the value of `redis_ordered`. If the file lacks the setting, all databases are ordered.
     fn ordered_databases(&self) -> String {
         if self.redis_ordered.kind == ValueKind::Nil { "all".to_owned() } else { databases_text(&self.redis_ordered) }
     }
@@ -185,7 +186,7 @@ impl MemberSettings {
         Ok((rest, id))
     }
 
-    /// Returns the folders of new members. Their ids are above all that were ever used.
+    /// Returns the folders of new members. Their node ids are higher than any id that the cluster has ever used.
     pub(super) fn join(
         &self,
         hosts: &[SiteHost],
@@ -348,7 +349,8 @@ impl HostFolder {
         let lines = |keys: &[&str]| {
             keys.iter().filter_map(|key| settings.own.get_key_value(*key)).map(line).collect::<String>()
         };
-        // A cluster without session databases gets only a comment: "none" would keep a node from remembering a later list.
+        // Without session databases, write only a comment. If the user later sets a list in the environment and then loses that
+        // variable, an explicit "none" would override the list that the node has stored.
         let sessions = match databases_text(&settings.redis_sessions).as_str() {
             "none" => "# redis_sessions = \"3\"".to_owned(),
             databases => format!("redis_sessions = {databases:?}"),

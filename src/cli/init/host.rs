@@ -8,7 +8,7 @@ use rustls::pki_types::DnsName;
 
 use crate::output;
 
-/// A host that a certificate can name. Its text needs no escaping in TOML or in a shell's quotes.
+/// A host name or IP address that is valid in a certificate. Its text needs no escaping in TOML or inside shell quotes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum SiteHost {
     Name(String),
@@ -24,7 +24,7 @@ impl SiteHost {
     }
 
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        // A URL may have a password before the host.
+        // A URL may have a password before the host, so messages omit the text before `@`.
         let shown = output::shown(text.rfind('@').map_or(text, |at| &text[at..]));
         let wrong = |remedy| Err(format!("'{shown}' is not a host: {remedy}"));
         let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
@@ -63,7 +63,7 @@ impl SiteHost {
         }
     }
 
-    /// The name has no colons, which scp and Docker take as separators.
+    /// Returns the name of the host's folder. The name has no colons, because scp and Docker treat them as separators.
     pub(super) fn folder_name(&self) -> String {
         self.to_string().replace(':', "_")
     }

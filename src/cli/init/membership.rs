@@ -1,4 +1,4 @@
-//! `--add`, `--remove` and `--replace`: changes the members in all folders, and prints the steps that bring the change to the hosts.
+//! `--add`, `--remove` and `--replace`: changes the members in all folders, and prints the steps that deploy the change to the hosts.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -85,15 +85,15 @@ pub(super) fn change(init: &InitArgs, leaving: &[SiteHost], joining: &[SiteHost]
 
 struct MemberChange<'a> {
     leaving: &'a [SiteHost],
-    /// The folders of the hosts that leave, as far as they still exist.
+    /// The folders of the leaving hosts. A host whose folder is missing has no entry.
     old: &'a [HostFolder],
     staying: &'a [HostFolder],
     new: &'a [HostFolder],
 }
 
 impl MemberChange<'_> {
-    /// Returns the steps for the operator, in order. A removed node stops first: the others refuse its writes once they restart.
-    /// A new node starts last: it gets its data only from nodes that list it.
+    /// Returns the steps for the operator, in order. A removed node stops first, because the other nodes reject its writes once they
+    /// restart. A new node starts last, because it gets its data only from nodes that list it.
     fn steps(&self, dir: &Path) -> Result<Vec<String>, CliError> {
         let load_variables = format!("\n     . {}", shell_word(&dir.join(CLIENT_ENV))?);
         let mut steps = Vec::new();

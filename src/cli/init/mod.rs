@@ -1,7 +1,7 @@
 //! `causeway init`: writes a folder for each host of a cluster or of a set of shards, changes the hosts, and renews certificates.
 //!
-//! The hosts' folders are the only record of the members, so the user may edit them. Each action first computes all its
-//! files ([`FilePlan`]), so wrong input changes nothing. docs/operating/sites.md lists the files.
+//! The hosts' folders are the only record of the members, so the user may edit them. Each action first computes all its files
+//! ([`FilePlan`]), so invalid input changes nothing. docs/operating/sites.md lists the files.
 
 mod authority;
 mod backup_agent;
@@ -43,7 +43,7 @@ const CLIENT_ENV: &str = "client.env";
 /// The fewest hosts for `redis_ordered_majority`. In a smaller cluster, a majority needs every node.
 const MIN_MAJORITY_HOSTS: usize = 3;
 
-/// Words that users mistakenly type after a flag that takes no value. Unless refused, they would become host names.
+/// Words that users mistakenly type after a flag that takes no value. Unless rejected, they would become host names.
 const SWITCH_VALUES: [&str; 6] = ["true", "false", "yes", "no", "on", "off"];
 
 #[derive(Clone, Debug, Args)]

@@ -25,9 +25,9 @@ const MAJORITY_ADVICE: &str = "\nWrites to ordered databases are linearizable wh
 
 /// A token for all keys.
 pub(super) struct NewToken {
-    /// The content of the client's file.
+    /// The content of the client's token file.
     pub(super) file: String,
-    /// Its line in the nodes' tokens file.
+    /// The token's line in the nodes' tokens file.
     pub(super) line: String,
 }
 
@@ -39,7 +39,7 @@ impl NewToken {
     }
 }
 
-/// The authority and the tokens by which clients and nodes trust each other.
+/// The CA and the tokens by which clients and nodes trust each other.
 pub(super) struct Credentials {
     authority: ClusterAuthority,
     ca: String,
@@ -61,7 +61,7 @@ impl Credentials {
         })
     }
 
-    /// Adds the files that a client program needs, and a `.gitignore` that keeps the whole directory out of Git.
+    /// Adds the files that a client application needs, and a `.gitignore` that keeps the whole directory out of Git.
     pub(super) fn add_for_programs(&self, plan: &mut FilePlan) {
         plan.create(".gitignore", "*\n");
         plan.create(CA, &self.ca);
@@ -145,9 +145,9 @@ pub(super) fn majority_advice(init: &InitArgs, hosts: usize) -> &'static str {
     if hosts > 1 && init.ordered_databases() != "none" && !init.ordered_majority { MAJORITY_ADVICE } else { "" }
 }
 
-/// Refuses the lists of databases with which the nodes would not start.
+/// Rejects values of `--ordered`, `--cache` and `--sessions` with which the nodes would not start.
 fn check_kinds(init: &InitArgs) -> Result<(), CliError> {
-    // `--ordered all` means all databases that are no caches or session databases, so it can't collide with those.
+    // `--ordered all` excludes cache databases and session databases, so it can't collide with those.
     let orders_all = init.ordered_databases() == "all";
     let ordered = if orders_all { "none" } else { init.ordered_databases() };
     let kinds = [("--ordered", ordered), ("--cache", &init.cache), ("--sessions", &init.sessions)];

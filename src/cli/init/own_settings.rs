@@ -30,7 +30,7 @@ pub(super) struct NodePorts {
 
 const USUAL_PORTS: NodePorts = NodePorts { http: CLIENT_PORT, peers: PEER_PORT, redis: REDIS_PORT };
 
-/// The values by their names. A setting that the user has deleted is missing.
+/// The values of a host's own settings, by name. A setting that the user has deleted has no entry.
 pub(super) type OwnSettings = BTreeMap<String, String>;
 
 fn defaults(host: &SiteHost) -> OwnSettings {
@@ -73,11 +73,11 @@ pub(super) fn like_members(host: &SiteHost, members: &[HostFolder], unclear: &mu
 enum SuggestedValue {
     Text(String),
     Deleted,
-    /// The member's value suits only that member.
+    /// The member's value is specific to that member, so it suggests nothing for a new host.
     Unknown,
 }
 
-/// Translates a member's setting to a new host.
+/// Returns the value that one member's setting suggests for a new host.
 fn suggestion(key: &str, member: &HostFolder, host: &SiteHost) -> SuggestedValue {
     let Some(value) = member.settings.own.get(key) else { return SuggestedValue::Deleted };
     let old_default = &defaults(&member.host)[key];

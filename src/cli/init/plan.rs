@@ -1,4 +1,5 @@
-//! Writes the files of an action without losing any: a new file replaces nothing, and a replaced or removed one is saved.
+//! Writes the files of an action without losing any existing file. A new file never overwrites one, and a replaced or removed
+//! file is saved first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder};

@@ -1,6 +1,5 @@
-//! `--shard`: writes a set of shards. Each shard gets the directory of a cluster, in which the other actions work as usual.
-//! A client of Redis Cluster has one certificate authority and one password for all servers, so the shards share their authority
-//! and their tokens.
+//! `--shard`: writes a set of shards. Each shard gets its own cluster directory, in which the other actions work as usual. A Redis
+//! Cluster client has one CA and one password for all servers, so the shards share their CA and their tokens.
 
 use causeway_net::shards::{ALL_SLOTS, MAX_SHARDS, Shard, ShardMap};
 use causeway_util::text::trim_pasted;
@@ -21,7 +20,7 @@ use crate::output;
 #[derive(Clone, Debug)]
 pub(super) struct NamedShard {
     name: String,
-    /// One for each site, in the order of the sites.
+    /// One host for each site, in the order of the sites.
     hosts: Vec<SiteHost>,
 }
 
@@ -31,7 +30,8 @@ impl NamedShard {
         const EXPECTED: &str = "expected NAME=HOST,HOST..., such as one=one.a.example.com,one.b.example.com";
         let (name, hosts) = trim_pasted(text).split_once('=').ok_or(EXPECTED)?;
         let name = name.trim();
-        // The name becomes a directory. Dots are refused, so it can't collide with a file beside it: all their names have a dot.
+        // The name becomes a directory name. All files beside that directory have a dot in their names, so rejecting dots
+        // prevents a collision.
         let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));
         if !is_plain || !(1..=MAX_NAME_BYTES).contains(&name.len()) {
             return Err(format!("a shard's name has 1 to {MAX_NAME_BYTES} letters, digits, '_' or '-'"));

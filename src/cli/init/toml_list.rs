@@ -1,6 +1,6 @@
 //! Edits a list in a configuration file, so that each comment stays with its entry.
 //!
-//! toml_edit keeps all text after a comma with the next entry. But the rest of that line is about the entry before the comma.
+//! `toml_edit` attaches all text after a comma to the next entry. But a comment on the same line describes the entry before the comma.
 
 use toml_edit::{Array, Item, RawString, Value};
 
@@ -43,7 +43,7 @@ pub(super) fn remove(list: &mut Array, is_removed: impl Fn(&str) -> bool) {
     }
 }
 
-/// Appends an entry. `gap` comes before it, unless a comment needs the rest of the line.
+/// Appends an entry. `gap` is the white space before the entry, unless the entry must start a new line, as it must after a comment.
 pub(super) fn push(list: &mut Array, entry: Value, gap: &str) {
     let mut end = text(Some(list.trailing()));
     if let Some(last) = list.iter_mut().last() {

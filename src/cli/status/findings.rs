@@ -1,4 +1,4 @@
-//! Shows the answer of `GET /findings`. Has no I/O.
+//! Shows the response of `GET /findings`. Has no I/O.
 
 use serde::Deserialize;
 
@@ -39,7 +39,7 @@ struct StatusPrimary {
 }
 
 impl StatusHistory {
-    /// Returns a table of all events, in the order of their beginnings.
+    /// Returns a table of the ended findings and the changes of the primary, sorted by their start times.
     fn shown(&self) -> String {
         let of_findings = self.findings.iter().map(|StatusEnded { finding, began, ended }| {
             [began.clone(), elapsed(began, ended).unwrap_or_default(), finding.kind.clone(), finding.message.clone()]
@@ -76,7 +76,7 @@ struct StatusFinding {
 }
 
 impl FindingsAnswer {
-    /// Fails if there is a finding of another kind than the ignored ones.
+    /// Fails if there is a finding whose kind is not in `ignored`.
     pub(super) fn check(&self, ignored: &[String]) -> Result<(), CliError> {
         let counts = |kind: &&String| !ignored.iter().any(|ignored| ignored.trim().eq_ignore_ascii_case(kind));
         let kinds = self.findings.iter().map(|finding| &finding.kind).filter(counts);

@@ -1,4 +1,4 @@
-//! Shows the answer of `GET /cluster` as tables. Has no I/O.
+//! Shows the response of `GET /cluster` as tables. Has no I/O.
 
 mod ordering;
 
@@ -10,10 +10,10 @@ use serde::Deserialize;
 
 use crate::output::{BAD, Cell, GOOD, Table, WAITING, counted, escaped, shown, styled};
 
-/// A report of this age is out of date: if the node could be reached, there would be a newer one.
+/// A node report of this age is stale: if the node were reachable, there would be a newer one.
 const OLD_MS: u64 = 5_000;
 
-/// The fields of the answer that are shown.
+/// The fields of the response that are shown.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct StatusAnswer {
     node: u32,
@@ -31,7 +31,7 @@ struct StatusBackup {
 }
 
 impl StatusBackup {
-    /// Returns how far the continuous backup has come; `None` if no backup is known or expected.
+    /// Describes the progress of the continuous backup. Returns `None` if no backup is known or expected.
     fn shown(&self) -> Option<String> {
         match &self.horizon {
             Some(horizon) => Some(format!("has the writes up to {} ({})", shown(horizon), age(self.age_ms))),
@@ -80,7 +80,7 @@ struct StatusTransfer {
 impl StatusTransfer {
     /// Returns the progress of the state transfer.
     fn shown(&self) -> String {
-        // `all_keys` is only an estimate.
+        // Show at most 99 %, because `all_keys` is only an estimate.
         let percent = (self.keys * 100).checked_div(self.all_keys).unwrap_or(0).min(99);
         let left = self.left_seconds.and_then(|left| Duration::try_from_secs_f64(left).ok());
         left.map_or(format!("{percent} %"), |left| format!("{percent} %, {} left", duration(left)))
@@ -155,7 +155,7 @@ impl StatusAnswer {
         table
     }
 
-    /// Returns the state of a node as the asked node knows it.
+    /// Returns the state of a node as the queried node knows it.
     fn node_state(&self, node: &StatusNode) -> Cell {
         match (&node.facts, self.link_to(node)) {
             _ if self.has_duplicate_id(node) => styled("two processes", BAD),
@@ -181,13 +181,13 @@ impl StatusAnswer {
         self.nodes.iter().find(|node| node.is_self)?.facts.as_ref()
     }
 
-    /// Returns the link from the asked node to `node`.
+    /// Returns the link from the queried node to `node`.
     fn link_to(&self, node: &StatusNode) -> Option<&StatusLink> {
         let own = self.own_report().filter(|_| !node.is_self)?;
         own.links.iter().find(|link| link.address == node.address || (link.to.is_some() && link.to == node.node))
     }
 
-    /// Whether the node's report is out of date, for example because the node can't be reached.
+    /// Whether the node's report is stale, for example because the node is unreachable.
     fn is_old(&self, node: &StatusNode) -> bool {
         self.link_to(node).is_some_and(|link| link.away_since.is_some()) || node.age_ms.is_none_or(|ms| ms >= OLD_MS)
     }
@@ -241,7 +241,7 @@ impl StatusAnswer {
         styled(format!("away {}", self.since(since)), BAD)
     }
 
-    /// Returns how long ago a time was, by the clock of the asked node.
+    /// Returns how long ago a time was, by the clock of the queried node.
     fn since(&self, time: &str) -> String {
         elapsed(time, &self.at).unwrap_or_else(|| format!("since {}", shown(time)))
     }
@@ -251,7 +251,7 @@ impl StatusAnswer {
 pub(super) fn elapsed(since: &str, now: &str) -> Option<String> {
     let since = humantime::parse_rfc3339(since).ok()?;
     let now = humantime::parse_rfc3339(now).ok()?;
-    // The clock of another node may be ahead.
+    // `since` may be later than `now`, because the clock of another node may be ahead.
     Some(duration(now.duration_since(since).unwrap_or_default()))
 }
 

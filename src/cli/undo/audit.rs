@@ -1,4 +1,4 @@
-//! Looks up the keys of a mistake at the node after the undo, so that the report shows which keys really have a value.
+//! After the undo, looks up each mistakenly deleted key at the node, so that the report shows which keys really have a value.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +14,8 @@ use super::unreadable;
 use crate::client::parse;
 use crate::failure::CliError;
 
-/// A request is full once its keys have this many bytes. The last key can add 64 KiB, and JSON escapes can make the body six times as
-/// long. The node takes 1 MiB.
+/// A request is full once its keys have this many bytes. That keeps its body below the node's limit of 1 MiB, although the last key
+/// can add 64 KiB, and JSON escapes can make the body six times as long.
 const BATCH_BYTES: usize = 96 << 10;
 
 #[derive(Deserialize)]
@@ -25,7 +25,8 @@ struct LookupAnswer {
     counters: BTreeMap<Key, String>,
 }
 
-/// Marks the keys that are missing, and notes the counters that are below their old values. `before` has the saved values.
+/// Marks the keys that are missing at the node, and records the counters that are below their old values. `before` has the values
+/// from before the mistake.
 pub(super) async fn check(
     reader: &mut UndoReader,
     before: &dyn KeyStates,

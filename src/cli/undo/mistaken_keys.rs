@@ -1,4 +1,5 @@
-//! The keys that a mistake has deleted, and what later ops have done to each.
+//! The keys that a *mistake* has deleted, and what later ops have done to each key. The mistake is the flush or the other deletes that
+//! the user wants to undo.
 //!
 //! A flush can delete millions of keys, so the state of each key is kept small, and all keys of one op share one copy of its dot.
 
@@ -15,7 +16,7 @@ use indexmap::IndexMap;
 
 /// The approximate memory of a key's state, without its name.
 const KEY_BYTES: usize = 170;
-/// The approximate extra memory for the births of a session.
+/// The approximate extra memory for the creation dots of a session.
 const CREATION_DOTS_BYTES: usize = 48;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,19 +27,19 @@ pub(super) enum LaterOutcome {
     Written,
     /// A client has deleted the key since the mistake.
     Deleted,
-    /// Another flush has deleted the same value.
+    /// Another flush, such as a concurrent `FLUSHDB` at another node, has deleted the same value.
     FlushedTwice,
-    /// Another command that shared an op with the flush has deleted the key. That command may have been a log-out.
+    /// The key was deleted not by the flush, but by another command in the same op. That command may have been a logout.
     DeletedBeside,
-    /// An undo has brought the key back, or has begun to.
+    /// An undo has restored the key, or has begun to restore it.
     Returned(KeyReturn),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct KeyReturn {
-    /// The last op of the undo.
+    /// The undo's last op that wrote this key.
     written_by: Arc<Dot>,
-    /// How far the undo has written a collection.
+    /// For a collection, how many of its pages the undo has written.
     progress: Option<Box<SavingProgress>>,
     /// Whether a client has deleted or replaced the key since, so that the undo must not write further pages of the collection.
     pub(super) is_closed: bool,
@@ -57,14 +58,14 @@ pub(super) struct MistakenKey {
     pub(super) lost_by: Arc<Dot>,
     pub(super) later_outcome: LaterOutcome,
     is_collection: bool,
-    /// The births that the mistake has ended.
+    /// The creation dots of the session that the mistake has deleted; empty if the key is not a session.
     creation_dots: CreationDots,
     /// Whether a client has given the key an expiry since the mistake.
     pub(super) may_expire: bool,
     /// Whether a client's change was concurrent with the undo: the client had not seen all of the undo's writes to the key, or the
     /// undo learned of the change too late.
     pub(super) is_mixed: bool,
-    /// Whether this run has found a saved value, or the rest of one, to bring back.
+    /// Whether this run has found a saved value to restore, or the remaining pages of one.
     pub(super) is_saved: bool,
     pub(super) had_siblings: bool,
     /// Whether the node has no value for the key at the end, although the saved value has not expired.
@@ -77,27 +78,28 @@ pub(super) struct MistakenKeys {
     awaited: BTreeSet<Dot>,
     /// The named ops that have deleted no key.
     pub(super) harmless: Vec<Dot>,
-    /// For each origin, the named flush that later ops may continue. A large flush consists of several ops.
+    /// For each origin, the flush that the user has named. A large flush consists of several ops, so later ops may continue it.
     flushes: BTreeMap<Origin, KeyDeletes>,
-    /// The first op of the first flush after the mistake, in a database that is not left out. That flush may be the rest of the
-    /// mistaken one, after a pause.
+    /// The first op of the first flush after the mistake, unless that flush affects only excluded databases. It may be the rest of the
+    /// mistaken flush, after a pause.
     pub(super) later_flush: Option<Dot>,
     /// The ops of other flushes that have deleted the same values as the mistake.
     pub(super) rivals: BTreeSet<Dot>,
     /// The keys that a client has written between two deletes of the mistake, each with the dot of the first delete.
     pub(super) rewritten: BTreeMap<Key, Arc<Dot>>,
-    /// The ops of the mistake so far.
+    /// The ops of the mistake that have been read so far.
     pub(super) deletes: BTreeSet<Dot>,
-    /// For each database that is left out, how many keys it has lost.
+    /// For each database that the undo excludes, how many of its keys the mistake has deleted.
     pub(super) left_out: BTreeMap<usize, u64>,
-    /// The states are boxed, because the map holds two copies of its entries while it grows.
+    /// The state of each deleted key. The states are boxed, because the map holds two copies of its entries while it grows.
     pub(super) keys: IndexMap<Key, Box<MistakenKey>>,
     /// The approximate memory that `keys` needs until the end of the undo.
     pub(super) bytes: u64,
-    /// The ops that have removed elements of a lost key, renewed it or continued its session, each with those keys. Their nodes did
-    /// not have the mistake yet, so the undo applies these changes to the saved values.
+    /// The *amendments*, each with the lost keys that it has changed. These ops have deleted elements of a lost key,
+    /// changed its expiry, or written to its session. Their nodes did not have the mistake yet, so the undo applies
+    /// these changes to the saved values.
     pub(super) amendments: BTreeMap<Dot, BTreeSet<Key>>,
-    /// Whether the restore of the saved values has begun. Later amendments can't be applied to them.
+    /// Whether the undo has begun to restore the saved values into the temporary store. It can't apply later amendments to them.
     pub(super) is_sealed: bool,
     /// For each origin, the ops that it is known to have seen: its own ops, and their dependencies and parents.
     seen: BTreeMap<Origin, VersionVector>,
@@ -112,14 +114,14 @@ impl MistakenKeys {
         }
     }
 
-    /// Ends the named flushes at a gap. Their later ops do not count as the mistake, because the archive may lack the values
-    /// that they delete.
+    /// Records a gap in the archive, which ends the named flushes. Their ops after the gap do not count as the mistake, because the
+    /// archive may lack the values that those ops delete.
     pub(super) fn record_gap(&mut self) {
         self.flushes.clear();
     }
 
-    /// Processes the next op. `is_in_cluster` is false if a restore of the cluster has lost the op. Such an op is ignored, unless
-    /// it is a part of the mistake.
+    /// Processes the next op. `is_in_cluster` is false if the cluster has lost the op because it was restored from a backup. Such an
+    /// op is ignored, unless it is a part of the mistake.
     pub(super) fn record(&mut self, op: &Op, is_in_cluster: bool) {
         let flush = KeyDeletes::of_flush(op);
         let flushed = flush.as_ref().map(|flush| flush.databases);
@@ -155,14 +157,15 @@ impl MistakenKeys {
         true
     }
 
-    /// `flushed` has a bit for each database that the entry's op flushes; `None` if the op is no flush.
+    /// Records one entry of an op of the mistake. `flushed` has a bit for each database that the op flushes;
+    /// `None` if it is not a flush.
     fn record_mistake(&mut self, dot: &Arc<Dot>, entry: &Entry, flushed: Option<u16>) {
         let database = database_of(&entry.key);
         let is_beside = flushed.is_some_and(|bits| bits >> database & 1 == 1) && !entry.replaces.is_empty();
         let later_outcome = match entry.deletes_key() {
             true if flushed.is_none() || entry.is_of_flush() => LaterOutcome::Lost,
-            // This arm does not check `flushed` for the entry's database. If other commands have changed all keys of a flushed
-            // database, none of its entries names the flush, so its bit is missing.
+            // This arm does not check the bit of the entry's database in `flushed`. That bit is missing if other commands in the op
+            // have changed all keys of a flushed database, because then no entry of that database has the flush as its cause.
             true => LaterOutcome::DeletedBeside,
             false if is_beside && !entry.is_delete() => LaterOutcome::Written,
             false => return self.record_later(dot, entry, false),
@@ -171,11 +174,12 @@ impl MistakenKeys {
             *count += 1;
             return;
         }
-        // The saved values lack the keys of a flush that is still running. The next run brings them back.
+        // If the flush is still running, the temporary store lacks the keys that it deletes from now on. The next run of
+        // `causeway undo` restores them.
         if self.is_sealed {
             return;
         }
-        // If two nodes have deleted the key concurrently, only the first op has found its value.
+        // If two nodes have deleted the key concurrently, keep the first op: the key still had its value only before that op.
         if later_outcome != LaterOutcome::Lost
             || self.keys.get(&entry.key).is_none_or(|known| known.later_outcome != LaterOutcome::Lost)
         {
@@ -201,12 +205,12 @@ impl MistakenKeys {
         }
         key.may_expire |= entry.expiry.end().is_some();
         let is_amendment = |dot: &Dot| self.amendments.get(dot).is_some_and(|keys| keys.contains(&entry.key));
-        // An amendment can leave a collection's head or a renewal behind, without a value that clients see. A delete that removes
-        // only such leftovers does not count as a client's delete of the key.
+        // An amendment can leave a collection's head or an expiry renewal behind, without a value that clients see. A delete that
+        // covers only such leftovers does not count as a client's delete of the key.
         let removes_leftovers = match key.creation_dots.is_empty() {
             true => !entry.changes_elements() && (key.is_collection || entry.replaces.iter().all(is_amendment)),
-            // For a session, the births tell the cases apart: a log-out at a node that still had the session ends them, and the
-            // removal of a stale write does not.
+            // For a session, the creation dots distinguish the cases. A logout at a node that still had the session ends these dots.
+            // The delete of a stale write does not.
             false => !entry.ends_creation_dots(),
         };
         let removes_elements = changes_only_elements(entry) && !entry.adds_elements();
@@ -280,8 +284,8 @@ impl MistakenKey {
     }
 }
 
-/// Whether an entry changes elements of a collection, and does not delete or replace the whole key. Removing the last element
-/// counts as a change of elements.
+/// Whether an entry changes elements of a collection, and does not delete or replace the whole key. Deleting the last element counts
+/// as a change of elements.
 fn changes_only_elements(entry: &Entry) -> bool {
     use KeyCause::{LastElement, SPop, ZRemRangeByLex, ZRemRangeByRank, ZRemRangeByScore};
     match entry.value {

@@ -1,10 +1,11 @@
-//! `causeway undo`: brings the keys that a mistake has deleted back into the running cluster.
+//! `causeway undo`: restores deleted keys into the running cluster. The *mistake* is the flush or the other deletes to undo.
 //!
-//! 1. It reads the archive from the mistake on, and so learns the [`mistaken_keys`] of the deleted keys.
+//! 1. The command reads the archive from the mistake on, and finds the deleted keys and their later changes ([`mistaken_keys`]).
 //! 2. It restores the keys into a temporary store, each as it was before its delete ([`saved`]).
-//! 3. The [`sender`] gives those that are still lost to one node, with the version vector of the ops that it has read. The node looks at
-//!    its later ops in the transaction that writes the keys. So no change at that node is overwritten or undone.
-//! 4. It reads what the other nodes have written meanwhile, looks each key up at the node ([`audit`]), and prints the [`report`].
+//! 3. The [`sender`] sends the keys that are still lost to one node, with the version vector of the ops that the command has read.
+//!    The node checks its later ops in the transaction that writes the keys. So no change at that node is overwritten or undone.
+//! 4. The command reads what the other nodes have written meanwhile, looks each key up at the node ([`audit`]), and prints the
+//!    [`report`].
 //!
 //! The ops of an undo are marked. So a second run can continue where the first has stopped, even in the middle of a large
 //! collection.
@@ -62,7 +63,7 @@ pub struct UndoArgs {
 }
 
 impl UndoArgs {
-    /// Returns why a database is left out, if it is.
+    /// Returns the reason if the undo excludes a database.
     fn exclusion(&self, database: usize, cluster: &FetchedOps) -> Option<String> {
         if cluster.cache_databases.contains(&database) {
             Some("it is a cache".to_owned())

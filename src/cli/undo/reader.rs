@@ -1,4 +1,4 @@
-//! Reads the ops since a mistake: first from the archive, and then from the node that gets the keys.
+//! Reads the ops since a mistake: first from the archive, and then from the node that receives the restored keys.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -21,7 +21,7 @@ const PEER_WAIT: Duration = Duration::from_secs(60);
 /// How long to wait for an archive that is behind the cluster and gets no new ops.
 const AGENT_WAIT: Duration = Duration::from_secs(10);
 
-/// The approximate memory of the program and of its temporary store.
+/// The approximate memory of this process and of its temporary store.
 const BASE_BYTES: u64 = 64 << 20;
 
 /// The node to which the undo sends the restored keys.
@@ -31,7 +31,7 @@ pub(super) struct UndoNode {
 }
 
 impl UndoNode {
-    /// Chooses the first node that answers.
+    /// Chooses the first node that responds.
     pub(super) async fn choose(client: &NodeClient, archive: &Path) -> Result<Self, CliError> {
         let cluster = Archive::open(archive)?.end()?.cluster;
         let (_, node) = fetch_ops(client, Some(&cluster), None).await?;
@@ -70,8 +70,8 @@ fn lacks_writes(whose: &str) -> CliError {
     CliError::Failed(format!("the node lacks writes {whose}: try again when 'causeway status' shows no finding"))
 }
 
-/// Waits until the archive has the ops of a node's state. After a restore of the cluster, the archive ends with ops that the
-/// cluster has lost, so the follower must first begin a new chain.
+/// Waits until the archive has all ops that a node had in `state`. After a restore of the cluster, the archive ends with ops that the
+/// cluster has lost, so the backup agent must first begin a new chain.
 pub(super) async fn wait_for_archive(directory: &Path, state: &FetchedOps) -> Result<(), CliError> {
     let mut last = None;
     let mut moved = Instant::now();
@@ -109,8 +109,7 @@ impl UndoReader {
         Self { node, mistaken_keys, checked: VersionVector::new(), place, max_bytes }
     }
 
-    /// Fails if the keys need too much memory, before the kernel kills a process. The undo may share a container with the
-    /// follower.
+    /// Fails if the keys need too much memory. Otherwise the kernel could kill this process, or a backup agent in the same container.
     fn check_memory(&self) -> Result<(), CliError> {
         if BASE_BYTES + self.mistaken_keys.bytes <= self.max_bytes {
             return Ok(());
@@ -122,7 +121,7 @@ impl UndoReader {
         )))
     }
 
-    /// Reads what the archive has got since the last call.
+    /// Reads the ops that were added to the archive since the last call.
     pub(super) fn read_archive(&mut self, directory: &Path, allows_gaps: bool) -> Result<(), CliError> {
         let archive = Archive::open(directory)?;
         let newest = archive.newest_backup();
@@ -157,7 +156,8 @@ impl UndoReader {
         Ok(())
     }
 
-    /// Reads the ops after `checked` from the node. Do not call `read_archive` afterwards: it would pass the same ops to `mistaken_keys` again.
+    /// Reads the ops after `checked` from the node. Do not call `read_archive` afterwards: it would pass the same ops to
+    /// `mistaken_keys` again.
     pub(super) async fn read_node(&mut self) -> Result<(), CliError> {
         let began = Instant::now();
         loop {

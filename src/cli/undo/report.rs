@@ -11,11 +11,11 @@ use super::mistaken_keys::{LaterOutcome, MistakenKey, MistakenKeys};
 use crate::failure::CliError;
 use crate::output::{self, counted, escaped_bytes};
 
-/// An undo writes old values past the order of a database, and can't tell which keys are ids, locks or jobs.
+/// A warning after an undo. The undo's writes are not ordered by Raft, and it can't tell which keys are ids, locks or jobs.
 const IDS_AND_LOCKS: &str = "check ids, locks and queues: a counter may be below the ids that clients have taken, \
     a restored lock may have no holder, and a restored job may run again";
 
-/// What has become of a key. Each key of the mistake has exactly one.
+/// The outcome of the undo for one key. Each key of the mistake has exactly one outcome.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum KeyOutcome {
     Returned,
@@ -31,7 +31,7 @@ enum KeyOutcome {
 #[derive(Default)]
 pub(super) struct UndoReport {
     pub(super) is_dry_run: bool,
-    /// The keys that the node has refused, with its reason.
+    /// The keys that the node has rejected, with its reason.
     pub(super) refused: BTreeMap<Key, String>,
     /// The counters that a client has written since the mistake, and that are now below their old values. Each has `[new, old]`.
     pub(super) low_counters: BTreeMap<Key, [i128; 2]>,
@@ -40,7 +40,7 @@ pub(super) struct UndoReport {
 }
 
 impl UndoReport {
-    /// `exclusion` says why a database is left out.
+    /// Prints the report. Fails if a key could not be restored. `exclusion` returns the reason why the undo excludes a database.
     pub(super) fn print(
         &self,
         mistaken_keys: &MistakenKeys,

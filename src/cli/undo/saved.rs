@@ -1,7 +1,7 @@
 //! Restores the keys of a mistake into a temporary store, each as it was before its delete.
 //!
-//! It also finds *rivals*: other flushes that were concurrent with the mistake, and have deleted the same values. If a rival comes
-//! first in the archive, the store lacks those values, and the user must undo both flushes together.
+//! This module also finds *rivals*: other flushes that were concurrent with the mistake, and have deleted the same values. If a rival
+//! comes first in the archive, the temporary store lacks those values, and the user must undo both flushes together.
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
@@ -59,9 +59,9 @@ struct EntryFilter<'a> {
     mistaken_keys: &'a MistakenKeys,
     /// The ops of the mistake that the replay has not reached yet.
     pending: BTreeSet<Dot>,
-    /// A sample of the keys that earlier flushes have deleted. For each key: the dot of each flush, and the dots of the values
-    /// that it has deleted. A later write that replaces such a value was concurrent with the flush, so its dot takes that value's
-    /// place here.
+    /// A sample of the keys that earlier flushes have deleted. Each key has a pair for each such flush: the flush's dot, and the dots
+    /// of the values that it has deleted. If a later write replaces such a value, that write was concurrent with the flush. The
+    /// write's dot then replaces the value's dot here.
     samples: HashMap<Key, Vec<(Dot, Vec<Dot>)>>,
     /// The sampled keys whose last delete so far was a flush, each with the dot of that flush.
     last_flushes: HashMap<Key, Dot>,
@@ -118,8 +118,8 @@ impl EntryFilter<'_> {
     }
 }
 
-/// Returns the first dot of each flush that one of these ops belongs to. A large flush has several ops, and users name it by the
-/// first.
+/// For each of these ops, returns the first dot of the flush that the op belongs to. A large flush has several ops, and users name the
+/// flush by its first dot.
 pub(super) fn first_dots(directory: &Path, ops: &BTreeSet<Dot>) -> Result<BTreeSet<Dot>, CliError> {
     if ops.is_empty() {
         return Ok(BTreeSet::new());

@@ -16,7 +16,7 @@ use crate::backup::fetch::FETCH_PAUSE;
 use crate::client::{check_status, parse};
 use crate::failure::CliError;
 
-/// The node answers when all its peers have the keys, or after half of this time.
+/// The timeout for one batch. The node responds when all its peers have the keys, or after half of this time.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_ATTEMPTS: usize = 100;
 
@@ -31,7 +31,7 @@ pub(super) struct KeySender<'a> {
     pub(super) reader: &'a mut UndoReader,
     batch: Vec<SavedKey>,
     weight: usize,
-    /// The keys that are too large for the node, each with its refusal.
+    /// The keys that are too large for the node, each with the node's error message.
     pub(super) refused: Vec<(Key, String)>,
 }
 
@@ -79,7 +79,7 @@ impl<'a> KeySender<'a> {
         }
     }
 
-    /// Returns the keys that need another attempt.
+    /// Sends the keys to the node once. Returns the keys that need another attempt.
     async fn attempt(&mut self, keys: Vec<SavedKey>) -> Result<Vec<SavedKey>, CliError> {
         let body = UndoRequest { checked: self.reader.checked.clone(), keys };
         let request = RawRequest::bytes("POST", "/backup/keys", body.encode()).timeout(ANSWER_TIMEOUT);

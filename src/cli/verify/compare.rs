@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// A version vector: for each origin, the last op that is included.
 type VectorText = BTreeMap<String, u64>;
 
-/// The answer of `GET /fingerprint`.
+/// The response of `GET /fingerprint`.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Fingerprint {
     pub(super) node: u32,
@@ -17,7 +17,7 @@ pub(super) struct Fingerprint {
     buckets: Vec<String>,
 }
 
-/// The answer of `GET /fingerprint?bucket=N`.
+/// The response of `GET /fingerprint?bucket=N`.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct BucketAnswer {
     pub(super) vector: VectorText,
@@ -36,8 +36,8 @@ struct ListedKey {
 pub(super) enum Verdict {
     /// All have the same ops and the same state.
     Equal,
-    /// Nodes with the same ops have different states. Each pair holds the positions of two such fingerprints. The first
-    /// is the first one with these ops; each state that differs from it appears in one pair.
+    /// Nodes with the same ops have different states. Each pair holds the indices of two such fingerprints. The first index is that of
+    /// the first fingerprint with these ops. Each distinct state that differs from that fingerprint appears in one pair.
     Differ(Vec<(usize, usize)>),
     /// The nodes have different ops. Nodes with the same ops have the same state.
     OtherOps,
@@ -71,9 +71,9 @@ impl Fingerprint {
     }
 }
 
-/// Compares the states of nodes that have the same ops. Others can't be compared.
+/// Compares the states of the nodes that have the same ops. Nodes with different ops can't be compared.
 pub(super) fn judge<'a>(fingerprints: impl IntoIterator<Item = &'a Fingerprint>) -> Verdict {
-    // For each version vector, its distinct states and their first positions.
+    // For each version vector: the distinct states, each with the index of its first fingerprint.
     let mut by_ops: BTreeMap<&VectorText, Vec<(usize, &str)>> = BTreeMap::new();
     for (position, Fingerprint { vector, fingerprint, .. }) in fingerprints.into_iter().enumerate() {
         let states = by_ops.entry(vector).or_default();
@@ -90,12 +90,12 @@ pub(super) fn judge<'a>(fingerprints: impl IntoIterator<Item = &'a Fingerprint>)
     }
 }
 
-/// Returns the keys that differ between two buckets, and whether these are all. An answer may leave out the last keys
-/// of its bucket; keys after the last one in either answer are not compared.
+/// Returns the keys that differ between two buckets, and whether that list is complete. A response may omit the last keys of its
+/// bucket. Keys after the last key of such a response are not compared.
 pub(super) fn keys_that_differ(one: &BucketAnswer, other: &BucketAnswer) -> (Vec<KeyDifference>, bool) {
     let end = |bucket: &BucketAnswer| match bucket.left_out {
         0 => None,
-        // If the answer has no keys, none can be compared.
+        // If the response has no keys, none can be compared.
         _ => Some(bucket.keys.last().map(|last| last.key.clone()).unwrap_or_default()),
     };
     let ends = [end(one), end(other)];

@@ -2,7 +2,7 @@
 //!
 //! The command asks all nodes for their fingerprints, and repeats this while some nodes lack ops of others. If nodes
 //! with equal version vectors have different fingerprints, it finds the keys that differ. [`compare`] evaluates the
-//! answers.
+//! responses.
 
 mod compare;
 
@@ -22,7 +22,7 @@ use super::nodes::NodeAddresses;
 use super::output::{self, BAD, Cell, GOOD, Table, counted};
 use super::session::seconds;
 
-/// A node reads all its data for a fingerprint.
+/// The timeout is long because a node reads all its data to compute a fingerprint.
 const FINGERPRINT_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The first and the longest pause between two comparisons.
@@ -138,7 +138,7 @@ async fn ask_all(client: &NodeClient) -> Result<VerifyRound, CliError> {
     Ok(VerifyRound { verdict, fingerprints, unanswered })
 }
 
-/// Whether the node is busy and may answer soon.
+/// Whether the node is busy and may respond soon.
 fn is_busy(failure: &CliError) -> bool {
     matches!(failure, CliError::Refused { status: 503, .. })
 }
@@ -167,7 +167,8 @@ async fn difference(
     Ok(Difference { nodes, keys, buckets: buckets.len(), buckets_left_out: buckets.len() - done })
 }
 
-/// Returns a bucket of two nodes that have the same ops. Returns `None` if their ops differ until the deadline.
+/// Fetches one bucket from both nodes, and retries until they have the same ops. Returns `None` if that does not
+/// happen by the deadline.
 async fn both_buckets(
     client: &NodeClient,
     (one, other): (&str, &str),

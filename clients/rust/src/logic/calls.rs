@@ -1,7 +1,7 @@
-//! One call of the API: its request, the meaning of its answer, and its retries.
+//! One call of the API: its request, the meaning of its response, and its retries.
 //!
-//! A read is tried at any node until one answers. A write has an idempotency key. It goes to another node only if no
-//! earlier node can have made it. Otherwise it goes to the same node again, which recognizes the key.
+//! A read is tried at any node until one responds. A write has an idempotency key. The client sends a write to another node only if no
+//! earlier node can have applied it. Otherwise it retries at the same node, which recognizes the idempotency key.
 
 use std::time::{Duration, Instant};
 
@@ -14,9 +14,9 @@ use crate::Values;
 use crate::error::{Error, OutcomeUnknown, Problem, ProblemKind};
 
 pub(crate) const CONTEXT: &str = "causal-context";
-/// Nodes forget idempotency keys after ten minutes: a later retry would be a second write.
+/// The longest timeout of a call. Nodes forget idempotency keys after ten minutes, so a later retry would be a second write.
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(300);
-/// The time reserved for the answer's way back when a node may wait.
+/// If a request lets the node wait, this much of the timeout is reserved for the response to travel back.
 const RETURN_TRIP: Duration = Duration::from_secs(1);
 const SHORTEST: Duration = Duration::from_millis(1);
 const USER_AGENT: &str = concat!(env!("CARGO_PKG_NAME"), "/", env!("CARGO_PKG_VERSION"));
@@ -71,7 +71,7 @@ pub(crate) struct Call {
     pub(crate) path: String,
     pub(crate) headers: Vec<(&'static str, String)>,
     pub(crate) body: Vec<u8>,
-    /// How long the node may wait; `None` if it never has to.
+    /// How long the node may wait for the causal context or for `acks`; `None` if the call needs no wait.
     pub(crate) wait: Option<Duration>,
     pub(crate) write: Option<Write>,
 }
@@ -88,7 +88,7 @@ impl Call {
         self.wait = Some(wait);
     }
 
-    /// Asks nodes, `home` first, until one gives a good answer. Returns this node and its answer.
+    /// Tries the nodes, `home` first, until one responds with success. Returns that node and its response.
     pub(crate) async fn perform(
         &self,
         settings: &Settings,
@@ -129,15 +129,15 @@ impl Call {
                     nodes.works(node, write);
                     return Ok((node, answer));
                 }
-                // `TooManySiblings` proves that no earlier attempt has made the write: the node would have recognized the
-                // idempotency key, and not refused. After any other refusal, the outcome of an earlier attempt stays unknown.
+                // `TooManySiblings` proves that no earlier attempt was applied: the node would have recognized the idempotency key
+                // instead of rejecting the write. After any other rejection, the outcome of an earlier attempt stays unknown.
                 Verdict::Refused if problem.kind() == ProblemKind::TooManySiblings => return Err(problem.into()),
                 Verdict::Refused => return Err(self.unknown(nodes, &tries, Some(&problem)).unwrap_or(problem.into())),
                 Verdict::Unknown => tries.pinned = Some(node),
                 Verdict::TryAgain => {}
             }
             let later = retry_after(&answer);
-            // A node that lacks this session's context is not unhealthy.
+            // A node that only lacks this session's context is still healthy, so don't mark it as unavailable.
             if problem.kind() != ProblemKind::ContextNotReached {
                 nodes.failed(node, now, later, takes_no_writes(&problem));
             }
@@ -182,19 +182,19 @@ impl Call {
     }
 }
 
-/// The meaning of an answer.
+/// The meaning of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Done,
-    /// Every node would refuse the request, at any time.
+    /// Every node would reject the request, at any time.
     Refused,
-    /// Nothing was done. This node may accept the request later, another one now.
+    /// The node did nothing. A retry may succeed: later at this node, or now at another one.
     TryAgain,
     /// The node may have made the write.
     Unknown,
 }
 
-/// Returns the problem in an answer. If the body is not a problem document, the problem has no type.
+/// Returns the problem in a response. If the body is not a problem document, the problem has no type.
 pub(crate) fn problem_of(url: &str, answer: &Answer) -> Problem {
     let media_type = answer.header("content-type").and_then(|text| text.split(';').next()).map(str::trim);
     let members = match media_type {
@@ -204,7 +204,7 @@ pub(crate) fn problem_of(url: &str, answer: &Answer) -> Problem {
     Problem::new(url, answer.status, members.unwrap_or_default())
 }
 
-/// Judges an answer by its status and its problem.
+/// Classifies a response by its status and its problem document.
 pub(crate) fn judge(answer: &Answer, problem: &Problem, write: bool) -> Verdict {
     let is_transient = matches!(answer.status, 408 | 429);
     match answer.status {
@@ -217,8 +217,8 @@ pub(crate) fn judge(answer: &Answer, problem: &Problem, write: bool) -> Verdict 
         return Verdict::Refused;
     }
     let kind = problem.problem_type.as_str();
-    // A problem without a type comes from a proxy in front of the node. With status 503 or 507, a node says that it did
-    // nothing, unless it is stopping.
+    // A problem without a type comes from a proxy in front of the node, so it proves nothing. A node's own 503 or 507 means that it
+    // did not apply the write, unless the node is stopping.
     let is_not_made =
         kind.starts_with("/problems/") && matches!(answer.status, 503 | 507) && kind != "/problems/stopping";
     match is_not_made || is_transient || kind == "/problems/storage-unreadable" || !write {
@@ -227,7 +227,7 @@ pub(crate) fn judge(answer: &Answer, problem: &Problem, write: bool) -> Verdict 
     }
 }
 
-/// Returns the number in `Retry-After`. Dates are ignored.
+/// Returns the delay in the `Retry-After` header. Returns zero if the header is missing or has a date.
 pub(crate) fn retry_after(answer: &Answer) -> Duration {
     let text = answer.header("retry-after").unwrap_or_default();
     let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());

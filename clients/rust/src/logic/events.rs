@@ -48,7 +48,7 @@ impl EventParser {
     fn end(&mut self) -> Option<usize> {
         let found = self.buffer[self.searched..].windows(2).position(|pair| pair == b"\n\n");
         let end = found.map(|found| self.searched + found);
-        // The last byte may be the first half of an end.
+        // The last byte may be the first of the two line feeds that end an event, so search it again next time.
         self.searched = self.buffer.len().saturating_sub(1);
         end
     }

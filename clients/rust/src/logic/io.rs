@@ -7,25 +7,26 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-/// The size limit of an answer or an event: the largest write with every byte escaped, and a reserve.
+/// The size limit of a response or an event: the largest write with every byte escaped, plus a margin.
 pub(crate) const MAX_ANSWER_BYTES: usize = 256 << 20;
 
 /// The network and the clock.
 pub(crate) trait Io {
-    /// The unread body of an answer.
+    /// The unread body of a response.
     type Body;
 
     fn now(&self) -> Instant;
 
     async fn sleep(&self, pause: Duration);
 
-    /// Sends a request and reads the whole answer.
+    /// Sends a request and reads the whole response.
     async fn send(&self, request: Request) -> Outcome;
 
-    /// Sends a request and reads the head of a good answer, or the whole of any other.
+    /// Sends a request. For a successful response, reads only the headers and returns the unread body. Reads any other response whole.
     async fn open(&self, request: Request) -> Result<(Answer, Option<Self::Body>), Failure>;
 
-    /// Returns the next bytes of a body; `None` if it ended, broke off, or was silent for too long.
+    /// Returns the next bytes of a body. Returns `None` if the body has ended, the connection broke, or nothing arrived
+    /// `within` the timeout.
     async fn receive(&self, body: &mut Self::Body, within: Duration) -> Option<Bytes>;
 }
 
@@ -35,13 +36,13 @@ pub(crate) struct Request {
     pub(crate) url: String,
     pub(crate) headers: Vec<(&'static str, String)>,
     pub(crate) body: Vec<u8>,
-    /// The time limit until the answer begins.
+    /// The timeout for the start of the response.
     pub(crate) answer_within: Duration,
-    /// The time at which the answer must be complete.
+    /// The time at which the response must be complete.
     pub(crate) deadline: Instant,
 }
 
-/// An answer. Header names are in lower case.
+/// A response. Header names are in lower case.
 #[derive(Clone, Debug)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
@@ -60,10 +61,10 @@ impl Answer {
 pub struct Failure {
     /// Whether the node may have received the request.
     pub sent: bool,
-    /// Whether a time limit has passed.
+    /// Whether the request timed out.
     pub(crate) silent: bool,
     pub(crate) reason: String,
-    /// The error of the connection. It never changes, so a panic can't leave it in a bad state.
+    /// The underlying error. It is immutable, so `AssertUnwindSafe` is correct: a panic can't leave it in a bad state.
     pub(crate) cause: Option<Arc<AssertUnwindSafe<reqwest::Error>>>,
 }
 

@@ -1,6 +1,6 @@
-//! All decisions of the client: requests, the meaning of answers, retries and waits.
+//! All decisions of the client: requests, the meaning of responses, retries and waits.
 //!
-//! These modules reach the network and the clock only through [`io::Io`], so their tests need no nodes and no time.
+//! These modules reach the network and the clock only through [`io::Io`], so their tests need no real nodes and no real time.
 
 pub(crate) mod calls;
 pub(crate) mod events;

@@ -72,7 +72,7 @@ impl Nodes {
         order
     }
 
-    /// Marks a node as unavailable, for longer each time; with `writes_only`, only for writes.
+    /// Marks a node as unavailable, for a period that doubles with each failure. With `writes_only`, the mark applies only to writes.
     pub(crate) fn failed(&self, node: Node, now: Instant, at_least: Duration, writes_only: bool) {
         let mut away = self.away();
         let times = away.get(&(node, writes_only)).map_or(0, |away| away.times);
@@ -123,7 +123,7 @@ pub(crate) struct Tries {
     home: Option<Node>,
     pub(crate) deadline: Instant,
     write: bool,
-    /// The only node that may be asked: it may have made the write, or it gave the cursor of the watch.
+    /// If set, the only node that may be asked. That node may have applied the write, or it has issued the watch's cursor.
     pub(crate) pinned: Option<Node>,
     failed: BTreeMap<Node, NodeBackoff>,
     refused: Option<Problem>,
@@ -162,14 +162,14 @@ impl Tries {
         Self { home, deadline, write, pinned: None, failed: BTreeMap::new(), refused: None }
     }
 
-    /// Returns `None` if no node is left, or time is up.
+    /// Returns the node to ask now, or a pause to wait first. Returns `None` if no node is left, or the deadline leaves no time.
     pub(crate) fn next(&self, nodes: &Nodes, now: Instant) -> Option<Choice> {
         let order = match self.pinned {
             Some(node) => vec![node],
             None => self.left(nodes, now),
         };
         let wait = |node: Node| self.failed.get(&node).map_or(Duration::ZERO, |failed| failed.not_before - now);
-        // Of several nodes that are ready, this is the first.
+        // If several nodes are ready, `min_by_key` returns the first in `order`.
         let node = order.into_iter().min_by_key(|node| wait(*node))?;
         let pause = wait(node);
         if !self.failed.is_empty() && now + pause >= self.deadline {
@@ -178,8 +178,8 @@ impl Tries {
         Some(if pause.is_zero() { Choice::Ask(node) } else { Choice::Pause(pause) })
     }
 
-    /// Returns the nodes that may still answer. Once a node lacks the context, nodes that were not asked come first. If
-    /// all other nodes are unavailable then, none is left.
+    /// Returns the nodes that are still worth asking: all except those that lack the causal context. Once a node has lacked the
+    /// context, the nodes that were not asked yet come first. If all remaining nodes are unreachable then, the list is empty.
     fn left(&self, nodes: &Nodes, now: Instant) -> Vec<Node> {
         let failed = |node: &Node| self.failed.get(node);
         let mut left = nodes.order(self.home, now, self.write);
@@ -194,7 +194,7 @@ impl Tries {
         left
     }
 
-    /// Records a failed attempt. The pause before the next one at this node grows each time; it is at least `at_least`.
+    /// Records a failed attempt. The backoff before the next attempt at this node grows each time, and is at least `at_least`.
     pub(crate) fn failed(&mut self, node: Node, error: AttemptError, now: Instant, at_least: Duration, jitter: f64) {
         let times = self.failed.get(&node).map_or(0, |failed| failed.times);
         let pause = doubled(FIRST_PAUSE, times, LONGEST_PAUSE).mul_f64(0.5 + jitter / 2.0);
@@ -205,7 +205,8 @@ impl Tries {
         self.failed.insert(node, NodeBackoff { times: times.saturating_add(1), not_before, error });
     }
 
-    /// Returns the most useful error: a context that nodes lack, else the last refusal, else the failure of each node.
+    /// Returns the most useful error: `ContextNotReached` if a node lacks the context, else the last rejection, else
+    /// each node's failure.
     pub(crate) fn error(&self, nodes: &Nodes) -> Error {
         if let Some(problem) = self.failed.values().find_map(NodeBackoff::lacks_context).or(self.refused.as_ref()) {
             return problem.clone().into();

@@ -14,10 +14,10 @@ use super::nodes::Node;
 use crate::error::{Error, ProblemKind};
 use crate::{BinarySiblings, Deleted, Siblings, Values, WriteOptions, Written};
 
-/// The status of a write that fewer nodes have on disk than were asked for.
+/// The status of a write that is on disk at fewer nodes than `acks` asked for.
 const NOT_ENOUGH: u16 = 202;
 const READ: &str = "/read?resolve=all";
-/// Separates the context that a session sends from the deferred ones. No context contains it.
+/// Separates the context that a session sends from its deferred contexts. This character never occurs within a context.
 const SEPARATOR: &str = ".";
 
 /// One page of a list, and the position of the next page.
@@ -49,7 +49,8 @@ struct DeletedBatch {
     more: bool,
 }
 
-/// The causal context of a session, and the node that answered last. This node has everything except what was deferred.
+/// The causal context of a session, and the node that responded last (`home`). That node has all writes that the session has seen,
+/// except those of deferred contexts.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SessionState {
     pub(crate) context: Option<String>,
@@ -62,7 +63,7 @@ impl SessionState {
         Self { context: Some(context), home: Some(home) }
     }
 
-    /// Defers the context that the session sends.
+    /// Defers the current context: the session keeps it, but no longer requires nodes to have it.
     pub(crate) fn defer(&mut self) {
         if self.carried().is_some() {
             self.context = self.context.take().map(|context| format!("{SEPARATOR}{context}"));
@@ -98,7 +99,7 @@ impl<'a, I: Io> Operation<'a, I> {
         Ok(Self { settings, io, session, deadline })
     }
 
-    /// Reads all siblings of several keys, as of one instant if they fit into one answer.
+    /// Reads all siblings of several keys. They are from one snapshot if they fit into one response.
     pub(crate) async fn read(&mut self, mut keys: Vec<String>) -> Result<BTreeMap<String, Siblings>, Error> {
         let mut distinct = BTreeSet::new();
         keys.retain(|key| distinct.insert(key.clone()));
@@ -153,7 +154,7 @@ impl<'a, I: Io> Operation<'a, I> {
 
     /// Deletes a batch of the keys with a prefix, adds it to `total`, and returns whether more keys are left.
     ///
-    /// The route takes no idempotency key. A repeat after a lost answer deletes the next batch.
+    /// The route takes no idempotency key. A repeat after a lost response deletes the next batch.
     pub(crate) async fn delete_batch(
         &mut self,
         prefix: &str,
@@ -216,7 +217,8 @@ impl<'a, I: Io> Operation<'a, I> {
         Ok(siblings)
     }
 
-    /// Returns `None` if other clients added too many siblings since the read, and there is time to read them.
+    /// Writes the merged value. Returns `None` if the caller should read and merge again: other clients have added too many siblings
+    /// since the read, and the deadline has not passed.
     async fn write_merged(
         &mut self,
         key: &str,
@@ -251,7 +253,8 @@ impl<'a, I: Io> Operation<'a, I> {
         self.call(call, options.wait).await
     }
 
-    /// Makes a call with the session's context, for which a node may `wait`. The session takes the answer's context.
+    /// Makes a call with the session's causal context, and then replaces that context with the one in the response. `wait` overrides
+    /// how long a node may wait for the context.
     async fn call(&mut self, mut call: Call, wait: Option<Duration>) -> Result<Answer, Error> {
         checked_header("context", self.session.context.as_deref().unwrap_or_default())?;
         if let Some(context) = self.session.carried() {
@@ -259,7 +262,7 @@ impl<'a, I: Io> Operation<'a, I> {
         }
         let (node, mut answer) = call.perform(self.settings, self.io, self.session.home, self.deadline).await?;
         let deferred = match call.write {
-            // A write is not repeated: its deferred contexts stay deferred.
+            // Only a read is repeated with the deferred contexts. After a write, they stay deferred.
             Some(_) => self.session.deferred(),
             None => self.repeat_with_deferred(call, node, &mut answer).await?,
         };
@@ -271,9 +274,9 @@ impl<'a, I: Io> Operation<'a, I> {
         Ok(answer)
     }
 
-    /// Repeats a read at its node with each deferred context, and returns the contexts that the node still lacks.
+    /// Repeats a read at the same node with each deferred context, and returns the contexts that the node still lacks.
     ///
-    /// The state of a node only grows, so each good answer replaces `newest`.
+    /// The state of a node only grows, so each successful response replaces `newest`.
     async fn repeat_with_deferred(&self, mut call: Call, node: Node, newest: &mut Answer) -> Result<Vec<&str>, Error> {
         let mut lacking = Vec::new();
         for context in self.session.deferred().into_iter().rev() {
@@ -285,7 +288,7 @@ impl<'a, I: Io> Operation<'a, I> {
             let problem = problem_of(self.settings.nodes.url(node), &answer);
             match judge(&answer, &problem, false) {
                 Verdict::Done => *newest = answer,
-                // No node has these writes any more: their context is dropped.
+                // No node has these writes any more, so drop their context.
                 Verdict::Refused if problem.kind() == ProblemKind::ContextNotReached => {}
                 Verdict::Refused => return Err(problem.into()),
                 Verdict::TryAgain | Verdict::Unknown => lacking.push(context),

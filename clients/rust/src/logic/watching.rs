@@ -1,7 +1,7 @@
-//! The logic of a watch: it follows one node, resumes there, and starts anew if it can't resume.
+//! The logic of a watch. A watch reads the events of one node, resumes there after an interruption, and restarts if it can't resume.
 //!
-//! A cursor is valid only at the node that gave it. So an interrupted watch first asks this node again for a while.
-//! Then it starts anew at another one and reports `Reset`.
+//! A cursor is valid only at the node that issued it. So an interrupted watch first retries that node for a while. Then it restarts at
+//! another node and reports `Reset`.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -31,9 +31,9 @@ pub(crate) struct WatchState {
     from: Option<String>,
     /// Whether `Start` is still to be reported.
     fresh: bool,
-    /// How long the node may send nothing; it sends something every 15 seconds.
+    /// The read timeout of the event stream. A node sends something at least every 15 seconds.
     pub(crate) silence: Duration,
-    /// How long an interrupted watch may take to resume. In the first half, it asks only its own node.
+    /// How long an interrupted watch may take to resume. In the first half of this time, it asks only the node that issued its cursor.
     pub(crate) timeout: Duration,
 }
 
@@ -62,7 +62,7 @@ impl WatchState {
     }
 }
 
-/// The state is shared because the owner of a watch can use it while the watch waits for a node.
+/// The state of a watch, behind a lock. The application can read or change it while the watch waits for a node.
 #[derive(Clone)]
 pub(crate) struct SharedWatchState(Arc<Mutex<WatchState>>);
 
@@ -76,7 +76,7 @@ pub(crate) struct Watching<Body> {
     settings: Arc<Settings>,
     keys: WatchedKeys,
     pub(crate) state: SharedWatchState,
-    /// The node that the watch followed last, where it also starts anew.
+    /// The node that the watch last read from. The watch also prefers this node when it restarts.
     home: Option<Node>,
     /// The attempts to connect; they go on until a node sends an event.
     tries: Option<Tries>,
@@ -115,7 +115,7 @@ impl<Body> Watching<Body> {
         }
     }
 
-    /// Makes one attempt to connect, or one pause. Returns `Reset` if the node can't resume after the cursor.
+    /// Makes one attempt to connect, or waits for one backoff pause. Returns `Reset` if the node can't resume after the cursor.
     async fn connect(&mut self, io: &impl Io<Body = Body>) -> Result<Option<Event>, Error> {
         let node = match self.choose(io.now())? {
             Choice::Ask(node) => node,
@@ -141,7 +141,7 @@ impl<Body> Watching<Body> {
         Ok(None)
     }
 
-    /// Chooses the node to ask: first the watch's own node, after a while any.
+    /// Chooses the node to ask: only the node that issued the cursor in the first half of the timeout, and then any node.
     fn choose(&mut self, now: Instant) -> Result<Choice, Error> {
         let timeout = checked_timeout(self.state.lock().timeout)?;
         let own = self.own_node().filter(|_| self.state.lock().id.is_some());

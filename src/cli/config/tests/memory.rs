@@ -12,7 +12,7 @@ fn in_container(mebibytes: u64, variables: &[(&str, &str)]) -> Config {
     load(&ConfigSources { memory: SystemMemory { own: limit, least: limit }, ..node0(variables) }).unwrap()
 }
 
-/// The account, the cache, bodies, results and waiting writes, in MiB.
+/// The memory pool, the cache, bodies, results and waiting writes, in MiB.
 fn sizes(config: &Config) -> [usize; 5] {
     let Config { disk, max_bodies_bytes, max_result_bytes, waiting, .. } = config;
     [config.memory_pool_bytes(), disk.cache_bytes as usize, *max_bodies_bytes, *max_result_bytes, waiting.bytes]

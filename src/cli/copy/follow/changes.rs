@@ -1,5 +1,5 @@
-//! The names of the keys that the source announces as changed, by `CLIENT TRACKING … BCAST`. An announcement names no database,
-//! so the key may have changed in any of them.
+//! Collects the names of the keys that have changed at the source. The source sends them in *announcements*: the invalidation messages
+//! of `CLIENT TRACKING … BCAST`. An announcement names no database, so the key may have changed in any of them.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -19,10 +19,10 @@ const PING_PAUSE: Duration = Duration::from_millis(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(30);
 /// How many connections the command opens at most, in order to find one that reaches the source's process.
 const CONNECT_ATTEMPTS: usize = 16;
-/// The memory of a name, without its bytes.
+/// The memory overhead of one name, in addition to the name's bytes.
 const NAME_BYTES: usize = 64;
 
-/// Each name, with the number of its announcements.
+/// The name of each changed key, and how often the source has announced it.
 pub(super) type ChangedNames = BTreeMap<Vec<u8>, usize>;
 
 pub(super) struct SourceChanges {
@@ -56,10 +56,11 @@ pub(super) async fn subscribe(
     Ok(client)
 }
 
-/// Returns a further connection to the process that has sent `info`. A load balancer may lead each connection to another server,
-/// whose announcements would come before or after the source has the change.
+/// Opens another connection to the server process that has sent `info`. A load balancer may route each connection to a different
+/// server, and the announcements of that server would come before or after the source has the change.
 async fn connect_to_same_process(source: &CopySide, info: &ServerInfo) -> Result<RedisClient, CliError> {
-    // If the address leads to several servers, don't search for a replica among them: it may lag behind its master.
+    // If the source is a replica, try only once. An address with several servers must not be used for a replica, which may
+    // lag behind its master.
     let attempts = if info.is_replica() { 1 } else { CONNECT_ATTEMPTS };
     // The connections to other servers stay open, because a load balancer may prefer the server with the fewest connections.
     let mut strays = Vec::new();
@@ -111,9 +112,9 @@ impl SourceChanges {
         }
     }
 
-    /// Waits until the source has announced all writes so far, which takes three replies to `PING`. The first may answer a
-    /// `PING` from before this call. Redis may send the second before the announcements, because it broadcasts at the end of an
-    /// event loop iteration.
+    /// Waits until the source has announced all writes so far, which takes three replies to `PING`. The first reply may belong to a
+    /// `PING` from before this call. Redis may send the second reply before the announcements, because it broadcasts them at the end
+    /// of an event loop iteration.
     pub(super) async fn catch_up(&self) {
         for _ in 0..3 {
             self.answered.notified().await;

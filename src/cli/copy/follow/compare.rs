@@ -32,8 +32,8 @@ pub(super) async fn ask_each(
     side.call(commands).await
 }
 
-/// Compares each key at the source and the target. Reads a value only if its key `may_be_equal`. Also returns the size of the
-/// source's replies with the first pages of the values, in bytes.
+/// Compares each key at the source and the target. Reads a value only if `may_be_equal` returns true for its key. Also returns the
+/// size in bytes of the source's replies with the first pages of the values.
 pub(super) async fn differences(
     Transfer { source, target, .. }: &mut Transfer,
     keys: &[Vec<u8>],
@@ -72,8 +72,8 @@ pub(super) async fn differences(
     Ok((found, bytes))
 }
 
-/// Returns for each stream a hash that any write changes. It covers the stream's counters and expiry, those of its groups, and when
-/// each consumer was last seen. Two servers have different hashes for equal streams.
+/// Returns the *state* of each stream: a hash that changes with every write. It covers the stream's counters and expiry, the counters
+/// of its consumer groups, and when each consumer was last seen. Equal streams at two servers have different hashes.
 pub(super) async fn stream_states(source: &mut CopySide, keys: &[&Vec<u8>]) -> Result<Vec<Option<u128>>, CliError> {
     let ask = |key: &[u8], commands: &mut Commands, expiry| {
         commands.push(&[b"XINFO", b"STREAM", key, b"FULL", b"COUNT", b"1"]);
@@ -105,7 +105,7 @@ fn state_of(source: &CopySide, replies: &[Reply]) -> Option<u128> {
 
 struct ValueDigest {
     value: u128,
-    /// In Unix milliseconds; 0 without an expiry.
+    /// The expiry in Unix milliseconds; 0 if the key has none.
     end: u64,
 }
 
@@ -132,7 +132,8 @@ async fn digests(
     Ok((digests, bytes))
 }
 
-/// Returns the sum of the hashes of a key's pages, or `None` if one can't be read. `reply` has the first page; this reads the others.
+/// Returns the sum of the hashes of a key's pages, or `None` if a page can't be read. `reply` has the first page, and this
+/// function reads the others.
 async fn hash_pages(
     side: &mut CopySide,
     key: &[u8],

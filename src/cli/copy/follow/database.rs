@@ -1,4 +1,5 @@
-//! Makes keys of one database equal at the target. It remembers large keys, streams, and keys that were left out.
+//! Brings the keys of one database up to date at the target. Tracks large keys, streams, and keys that were left out, because their
+//! copies are postponed.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -9,44 +10,44 @@ use super::compare::{ComparedKey, ask_each, differences, stream_states};
 use crate::copy::transfer::{CopiedKey, FIRST_BATCH_KEYS, MAX_SCAN_COUNT, Transfer, first_error, resized};
 use crate::failure::CliError;
 
-/// A large key is copied again after a rest without changes: the time of its last copy, times this factor. So a busy key
-/// waits for the end, when it must be copied in any case.
+/// A large key is copied again only after a period without changes: the duration of its last copy, times this factor. So a key that
+/// keeps changing waits until the end of the command, when it must be copied in any case.
 const REST_FACTOR: u32 = 20;
 const MIN_REST: Duration = Duration::from_secs(1);
-/// A key that was left out is tried again after this time, because the target may have refused it only for a moment.
+/// A key that was left out is tried again after this time, because the target may have rejected it only for a moment.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 const SAMPLES: usize = 100;
 
-/// All methods that take a [`Transfer`] need this database selected at both sides.
+/// The state of the copy of one database. Before calling a method that takes a [`Transfer`], select this database at both sides.
 #[derive(Default)]
 pub(super) struct FollowedDatabase {
     /// How long the last copy of each large key took.
     large: BTreeMap<Vec<u8>, Duration>,
     /// The large keys and the streams that have changed, and the keys that were left out, each with the time of its next copy.
     postponed: BTreeMap<Vec<u8>, Instant>,
-    /// The state of each stream when it was last looked at. The target has that state, unless the stream is postponed.
+    /// The state (a hash) of each stream at its last check. The target's copy matches that state, unless the stream is postponed.
     streams: BTreeMap<Vec<u8>, Option<u128>>,
     /// What is left out of each key, and why.
     pub(super) omissions: BTreeMap<Vec<u8>, Vec<(String, String)>>,
     /// How many hashes have fields with an expiry of their own.
     pub(super) with_field_expiry: u64,
-    /// Whether the source has had any followed key here.
+    /// Whether the source has ever had a key to copy in this database.
     pub(super) has_met_keys: bool,
-    /// The first small keys that were copied. The ending compares them again, to notice other writers at the target.
+    /// The first small keys that were copied. The final check compares them again, to detect other writers at the target.
     pub(super) samples: Vec<Vec<u8>>,
     batch_keys: Option<usize>,
 }
 
 impl FollowedDatabase {
-    /// Returns how many keys wait, and about how long their copy takes.
+    /// Returns the number of postponed keys, and an estimate of the time to copy them.
     pub(super) fn backlog(&self) -> (usize, Duration) {
         (self.postponed.len(), self.postponed.keys().filter_map(|key| self.large.get(key)).sum())
     }
 
     /// Compares and copies the keys that the source has announced. Large keys and streams are postponed.
     pub(super) async fn update(&mut self, transfer: &mut Transfer, mut keys: Vec<Vec<u8>>) -> Result<(), CliError> {
-        // The state of a stream may lack its expiry, so an announced stream always gets a copy.
+        // A stream's state may not cover its expiry, so an announced stream is always copied again, even if its state is the same.
         for key in
             Vec::from_iter(keys.extract_if(.., |key| self.large.contains_key(key) || self.streams.contains_key(key)))
         {
@@ -72,13 +73,14 @@ impl FollowedDatabase {
         self.equalize(transfer, &Vec::from_iter(self.postponed.keys().cloned())).await
     }
 
-    /// Compares keys that a scan has found.
+    /// Compares keys that a scan has found, and copies or deletes those that differ. Skips postponed keys.
     pub(super) async fn check(&mut self, transfer: &mut Transfer, mut keys: Vec<Vec<u8>>) -> Result<(), CliError> {
         keys.retain(|key| !self.postponed.contains_key(key));
         self.equalize(transfer, &keys).await
     }
 
-    /// Returns the streams that have changed since the last look, and postpones them. Redis does not announce changes of groups.
+    /// Returns the streams that have changed since the last check, and postpones their copy. This polling is needed because Redis does
+    /// not announce changes of consumer groups.
     pub(super) async fn find_changed_streams(&mut self, transfer: &mut Transfer) -> Result<Vec<Vec<u8>>, CliError> {
         let mut changed = Vec::new();
         for keys in Vec::from_iter(self.streams.keys()).chunks(MAX_SCAN_COUNT) {
@@ -124,7 +126,7 @@ impl FollowedDatabase {
         Ok(())
     }
 
-    /// Returns the size of the replies, from which the caller chooses the size of the next batch.
+    /// Copies or deletes the keys that differ. Returns the size of the replies, from which the caller chooses the next batch size.
     async fn equalize_batch(&mut self, transfer: &mut Transfer, keys: &[Vec<u8>]) -> Result<usize, CliError> {
         let (found, compared_bytes) = differences(transfer, keys, |key| !self.postponed.contains_key(key)).await?;
         let mut lacking = Vec::new();
@@ -135,7 +137,7 @@ impl FollowedDatabase {
             if lacks || is_gone {
                 self.forget(key);
             }
-            // The state is from before the copy, so any change during the copy shows later.
+            // The state was read before the copy, so a later check detects any change during the copy.
             if let ComparedKey::Stream { state, .. } = difference {
                 self.streams.insert(key.clone(), state);
             }

@@ -1,4 +1,4 @@
-//! The end of `copy --follow`: copies what is left, and checks that the source was quiet meanwhile.
+//! The last phase of `copy --follow`: copies the remaining changes, and checks that the source got no writes meanwhile.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use crate::copy::transfer::{FIRST_PAGE_ELEMENTS, key_name};
 use crate::failure::CliError;
 use crate::output::{self, escaped_bytes};
 
-/// The source must be quiet for at least this long.
+/// The source must get no writes for at least this long.
 const QUIET_TIME: Duration = Duration::from_secs(1);
 
 impl TargetMirror<'_> {
@@ -41,7 +41,8 @@ impl TargetMirror<'_> {
         while quiet_since.elapsed() < QUIET_TIME {
             self.transfer.pause().await?;
         }
-        // The source's peers or its master must have been quiet, too. Wait until their writes have reached the source, where `late_writes` finds them.
+        // The source's peers or its master must have had no writes either. Wait until any such writes have reached the source, where
+        // `late_writes` finds them.
         if staleness.is_none() {
             staleness = self.transfer.wait_for_upstream().await?;
         }
@@ -78,7 +79,7 @@ impl TargetMirror<'_> {
         self.wait_for_target_peers(PEER_WAIT).await
     }
 
-    /// Names the keys that clients have written since the last copy began.
+    /// Returns a description of each key that clients have written since the last copy began.
     async fn late_writes(&mut self) -> Result<Vec<String>, CliError> {
         let streams = self.search().await?;
         self.changes.catch_up().await;
@@ -86,7 +87,7 @@ impl TargetMirror<'_> {
         self.find_databases().await?;
         let mut written = Vec::from_iter(self.changes.take_loss().map(|why| format!("any key, because {why}")));
         // A key that expires is announced once, so expiries explain at most one announcement of a name for each database. More
-        // announcements prove writes, even if the writes leave no difference, as with a released lock or an emptied queue.
+        // announcements prove that a client wrote the key, even if no difference remains, as with a released lock or an emptied queue.
         let is_repeated = |_: &Vec<u8>, count: &mut usize| *count > self.databases.len();
         let info = ServerInfo::of(&mut self.transfer.source).await?;
         if source::listed(&info).iter().all(|listed| self.databases.contains_key(&listed.index)) {
@@ -114,7 +115,7 @@ impl TargetMirror<'_> {
                 surplus.extend((difference == ComparedKey::OnlyAtTarget).then_some(key));
             }
             let now = ServerInfo::of(&mut transfer.source).await?.time_ms().unwrap_or(clock::now().0);
-            // A key that has expired during the comparison differs only if the target keeps it longer.
+            // A key may expire during the comparison. It counts as different only if the target keeps it longer than the source.
             let mut found = outliving(&mut transfer.source, lacked.clone(), now).await?;
             surplus.extend(lacked.into_iter().filter(|key| !found.contains(key)));
             found.extend(outliving(&mut transfer.target, surplus, now).await?);
@@ -123,7 +124,8 @@ impl TargetMirror<'_> {
         Ok(differing)
     }
 
-    /// Looks for signs that the target has changed by itself, or that the source has not announced a change. It reads only a few keys.
+    /// Looks for signs that the target has evicted keys or has another writer, or that the source has not announced a change. Returns
+    /// the first problem that it finds. It reads only a few keys.
     async fn check_target(&mut self, number: u64) -> Result<Option<String>, CliError> {
         let evicted_before = self.target_info.number("evicted_keys");
         let has_all_keys = self.job.selection.is_none() && self.slots.common.is_all();
@@ -160,10 +162,10 @@ async fn outliving<'a>(
     Ok(keys)
 }
 
-/// Returns how many keys of the selected database have no expiry, if `INFO` shows that. Unless the server's policy is
-/// `noeviction`, also returns how many keys it has evicted.
+/// Returns how many keys of the selected database have no expiry, if `INFO` shows that. Unless the server's policy is `noeviction`,
+/// also returns how many keys the server has evicted.
 async fn lasting_keys(side: &mut CopySide) -> Result<(Option<u64>, Option<u64>), CliError> {
-    // `DBSIZE` makes a node count its keys, so it comes before `INFO`, which reports the counts.
+    // Send `DBSIZE` first: it makes a Causeway node count its keys, and `INFO` then reports these counts.
     let is_empty = side.try_command(&[b"DBSIZE"]).await?.is_ok_and(|words| words == [b"0"]);
     let info = ServerInfo::of(side).await?;
     let count = |wanted| {

@@ -1,4 +1,4 @@
-//! Keeps all followed databases current, for as long as the connections last.
+//! Keeps all copied databases up to date at the target, until a connection fails.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ use crate::copy::{CopyJob, CopyServers, source};
 use crate::failure::CliError;
 use crate::output::{self, counted};
 
-/// Between two rounds of changes, the comparison of all keys gets at least this much time, and so does the copy of large keys.
+/// The minimum time slice in each round for the comparison of all keys. The copy of large keys gets a slice of the same length.
 const TURN: Duration = Duration::from_millis(500);
 /// The search for changes that the source does not announce takes at most a tenth of the time.
 const SEARCH_FACTOR: u32 = 10;
@@ -29,13 +29,14 @@ pub(super) struct TargetMirror<'a> {
     pub(super) slots: CopySlots,
     /// The databases in which either side has had keys, by their numbers at the source.
     pub(super) databases: BTreeMap<u64, FollowedDatabase>,
-    /// The source's databases that the target refuses, with its reason.
+    /// The source's databases that the target rejects, with its reason.
     pub(super) refused: BTreeMap<u64, String>,
-    /// What is left of a comparison of all keys.
+    /// The scans that remain of the current comparison of all keys.
     scans: VecDeque<DatabaseScan>,
     scanned_at_target: u64,
     scanned_at_source: u64,
-    /// The source's last statistics of `SWAPDB`. It announces no swap, so only a change of this text shows one.
+    /// The `SWAPDB` line of the source's last `INFO commandstats`. Redis does not announce a swap, so only a change of
+    /// this line reveals one.
     swaps: Option<String>,
     next_search: Instant,
     search_time: Duration,
@@ -49,7 +50,7 @@ struct DatabaseScan {
 }
 
 impl<'a> TargetMirror<'a> {
-    /// Begins with a comparison of all keys. The source must announce its changes already.
+    /// Creates a mirror, which begins with a comparison of all keys. The caller must already have subscribed to the source's changes.
     pub(super) async fn new(
         job: &'a CopyJob,
         changes: &'a SourceChanges,
@@ -92,7 +93,7 @@ impl<'a> TargetMirror<'a> {
         Ok((self.databases.entry(number).or_default(), &mut self.transfer))
     }
 
-    /// Adds the databases in which the source has got keys.
+    /// Adds the databases in which the source now has keys. Records those that can't be selected in `refused`.
     pub(super) async fn find_databases(&mut self) -> Result<(), CliError> {
         let was_refused = std::mem::take(&mut self.refused);
         for found in source::databases(&mut self.transfer.source, &self.source_info, self.job.from.database).await? {
@@ -189,7 +190,8 @@ impl<'a> TargetMirror<'a> {
         Ok(ServerInfo::new(&counts.unwrap_or_default().concat()).get("cmdstat_swapdb").map(str::to_owned))
     }
 
-    /// Checks the slots and the target, and looks for the changes that the source does not announce. Returns the names of the changed streams.
+    /// Checks the slots and the target, and looks for the changes that the source does not announce. Returns the names of
+    /// the changed streams.
     pub(super) async fn search(&mut self) -> Result<Vec<Vec<u8>>, CliError> {
         let began = Instant::now();
         self.slots.check(&mut self.transfer.source, &mut self.transfer.target).await?;
@@ -231,7 +233,7 @@ impl<'a> TargetMirror<'a> {
         Ok(())
     }
 
-    /// Returns whether all peers of the target get the writes of this connection in time.
+    /// Returns whether all peers of the target acknowledge the writes of this connection within the timeout `most`.
     pub(super) async fn wait_for_target_peers(&mut self, most: Duration) -> Result<bool, CliError> {
         let peers = self.target_info.peers();
         if peers == 0 {
@@ -245,7 +247,7 @@ impl<'a> TargetMirror<'a> {
         Ok(number(&reply.concat()) >= Some(peers))
     }
 
-    /// Says how far the target is behind.
+    /// Returns a status line that says how far the target is behind.
     pub(super) async fn describe(&mut self) -> Result<String, CliError> {
         let mut keys = self.changes.count();
         let mut work = self.round_time + 2 * self.search_time;
@@ -278,7 +280,7 @@ impl<'a> TargetMirror<'a> {
         })
     }
 
-    /// Iterates over all that is left out, with the reason.
+    /// Iterates over everything that the copy has left out, each item with its reason.
     pub(super) fn omissions(&self) -> impl Iterator<Item = (String, String)> {
         let of_databases = self.refused.iter().map(|(number, why)| (format!("database {number}"), why.clone()));
         let of_fields = self

@@ -1,11 +1,13 @@
-//! `causeway copy --follow`: copies while clients write, and then keeps the target current.
+//! `causeway copy --follow`: copies while clients write, and then keeps the target up to date.
 //!
-//! The source announces the names of its [`changes`]. The [`mirror`] compares each such key at both sides, and copies or deletes it
-//! if they differ. It does that for all keys at the start, and whenever it may have missed a name. A key that changes while it is
-//! read is announced again, so the last copy of each key is whole. The [`ending`] shows that no change is left.
+//! The source announces the names of the keys that change ([`changes`]). The [`mirror`] compares each such key at both
+//! sides, and copies or deletes it if they differ. It does that for all keys at the start, and whenever it may have missed a
+//! name. A key that changes while it is read is announced again, so the last copy of each key is consistent. The [`ending`]
+//! checks that no change is left.
 //!
-//! If a connection fails, or the target may have lost keys, the command reconnects and compares all keys again. It does so only if
-//! the source's [history](super::replication_id) is whole. Otherwise it would delete keys of which the target may have the last copy.
+//! If a connection fails, or the target may have lost keys, the command reconnects and compares all keys again. It does so only if the
+//! source's [replication id](super::replication_id) shows that the source has lost no data. Otherwise the command would delete keys of
+//! which the target may have the last copy.
 
 mod changes;
 mod compare;
@@ -34,12 +36,12 @@ use crate::failure::CliError;
 use crate::output::{self, counted};
 use crate::stop::StopSignals;
 
-/// Changes of a key within this time share one copy.
+/// The pause between two rounds. All changes of a key within this time need only one copy.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
 const MAX_BEHIND: ByteSize = ByteSize::mib(128);
 const RECONNECT_PAUSE: Duration = Duration::from_secs(2);
 
-/// When the user has told the command to end.
+/// The time at which the user asked the command to finish; `None` until then.
 type EndRequest = Cell<Option<Instant>>;
 
 pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliError> {
@@ -99,7 +101,7 @@ async fn open(job: &CopyJob, mut servers: CopyServers) -> Result<(CopyServers, R
             "--follow needs two servers, because FROM would announce the writes of the copy".to_owned(),
         ));
     }
-    // With `--take-over`, keys that the source has yet to get would be deleted.
+    // Reject a source that lags behind: `--take-over` would delete the target's keys that the source has not received yet.
     match source::staleness(source_info) {
         Some(why) => Err(CliError::Failed(format!("FROM may lack writes: {why}"))),
         None => Ok((servers, announcements)),
@@ -137,7 +139,8 @@ async fn check_handed_over(job: &CopyJob, servers: &mut CopyServers, takes_over:
     Err(CliError::Usage(format!("TO has the key {key}: {remedy}")))
 }
 
-/// Whether the source has a followed key in any of its slots. If the sides have few slots in common, those may be empty by chance.
+/// Whether the source has a selected key in any of its slots, not only in the common ones. If the sides have few slots in common,
+/// those slots may be empty by chance.
 async fn source_has_keys(job: &CopyJob, servers: &mut CopyServers) -> Result<bool, CliError> {
     servers.source.copied_slots = SlotSet::all();
     let key = any_key(job, &mut servers.source, &servers.source_info, job.from.database).await?;
@@ -145,7 +148,7 @@ async fn source_has_keys(job: &CopyJob, servers: &mut CopyServers) -> Result<boo
     Ok(key.is_some())
 }
 
-/// Returns the name of any followed key that a side has, for a message.
+/// Returns the name of one selected key that a side has, for a message. Returns `None` if the side has no such key.
 async fn any_key(
     job: &CopyJob,
     side: &mut CopySide,
@@ -165,7 +168,7 @@ async fn any_key(
     Ok(None)
 }
 
-/// Follows until the user ends it, or a connection fails. Returns the reasons why the target may lack data.
+/// Copies changes until the user stops the command, or a connection fails. Returns the reasons why the target may lack data.
 async fn follow(
     job: &CopyJob,
     arguments: &CopyArgs,

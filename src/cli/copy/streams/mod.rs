@@ -1,7 +1,8 @@
 //! Copies streams, with their groups, consumers and pending entries.
 //!
-//! Short streams without groups share two pipelines, because a program may keep one for each job. Every other stream is copied
-//! alone. Its groups are read first, so a stream that is in use repeats deliveries at the target rather than skips them.
+//! Short streams without consumer groups are copied in batches, with one pipeline to read and one to write, because an application may
+//! keep one stream for each job. Every other stream is copied alone. Its groups are read before its entries. So if the stream is in
+//! use, the target may deliver an entry again, but skips none.
 
 mod replies;
 mod writer;
@@ -39,13 +40,13 @@ impl From<CliError> for StreamCopyError {
 /// The replies from which a [`StreamPage`] is made.
 struct PageReplies {
     entries: NestedReply,
-    /// With the name of each group.
+    /// The name of each consumer group, with its `XPENDING` reply.
     pending: Vec<(Vec<u8>, NestedReply)>,
     expiry: Option<u64>,
 }
 
 impl Transfer {
-    /// Returns the size of the first pages.
+    /// Copies the streams, and adds the outcome of each to `copied`. Returns the size in bytes of the replies with the first pages.
     pub(super) async fn copy_streams<'a>(
         &mut self,
         keys: &[&'a [u8]],
@@ -84,7 +85,7 @@ impl Transfer {
         Ok(bytes)
     }
 
-    /// Returns the commands that write a stream, if these replies have all of it.
+    /// Returns the commands that write a stream, or `None` unless these replies contain the whole stream.
     fn short_stream(&self, key: &[u8], replies: &[KeyOutcome<NestedReply>]) -> Option<Commands> {
         let [Ok(entries), Ok(info), Ok(expiry)] = replies else { return None };
         let page = StreamPage::parse(entries, &[], FIRST_PAGE_ELEMENTS).ok()?;
@@ -97,15 +98,17 @@ impl Transfer {
         Some(writer.finish(&stream, &[]))
     }
 
-    /// Deletes any part that the target got. A stream that has gone at the source is no omission.
+    /// Deletes the partial copy of a stream at the target. If the stream no longer exists at the source, it does
+    /// not count as left out.
     async fn abandon_stream(&mut self, key: &[u8], why: String) -> Result<KeyOutcome<bool>, CliError> {
-        // A target that refuses this has also refused the first transaction.
+        // Ignore an error reply: a target that rejects `DEL` has also rejected the first transaction, so it has no partial copy.
         self.target.call(Commands::of(&[b"DEL", key])).await?;
         let has_gone = self.source.require(&[b"TYPE", key]).await?.concat() == b"none";
         Ok(if has_gone { Ok(false) } else { Err(why) })
     }
 
-    /// Returns the groups that will skip late entries.
+    /// Copies one stream page by page. Returns the consumer groups that will skip late entries at the target: unread entries whose ids
+    /// are below the group's last delivered id.
     async fn copy_stream(&mut self, key: &[u8]) -> Result<Vec<Vec<u8>>, StreamCopyError> {
         let mut writer = StreamWriter::new(key, None);
         let mut groups = Vec::new();
@@ -147,7 +150,7 @@ impl Transfer {
             .collect())
     }
 
-    /// `XINFO` has no pages, and may quote large entries.
+    /// Sends an `XINFO` command with the largest reply budget, because `XINFO` is not paginated and may include large entries.
     async fn read_info(&mut self, words: &[&[u8]]) -> Result<NestedReply, StreamCopyError> {
         Ok(self.source.call_nested(Commands::of(words), ELEMENT_REPLY_BYTES).await?.remove(0)?)
     }
@@ -162,7 +165,7 @@ impl Transfer {
         let budget = if count == 1 { ELEMENT_REPLY_BYTES } else { REPLY_BYTES };
         let start = start.to_string().into_bytes();
         let count = count.to_string().into_bytes();
-        // In the other order, an entry that is added and delivered meanwhile would seem deleted.
+        // Send `XPENDING` before `XRANGE`. In the other order, an entry that is added and delivered between them would seem deleted.
         let mut reads = Commands::default();
         groups.iter().for_each(|group| reads.push(&[b"XPENDING", key, &group.name, &start, b"+", &count]));
         reads.push(&[b"XRANGE", key, &start, b"+", b"COUNT", &count]);

@@ -43,7 +43,7 @@ pub(super) struct SourceStream {
 }
 
 impl SourceStream {
-    /// Redis before 7.0 lacks the last two fields.
+    /// Parses the reply. Redis before 7.0 lacks `entries-added` and `max-deleted-entry-id`, which then default to 0.
     pub(super) fn parse(reply: &NestedReply) -> Result<Self, String> {
         Ok(Self {
             groups: reply.field("groups")?.parse()?,
@@ -88,8 +88,8 @@ impl SourceGroup {
         }
     }
 
-    /// Returns whether the group has yet to get entries below its last delivered id, which happens only if the source is a node.
-    /// The lag may also count entries that were trimmed unread, but such a trim leaves no entry below that id.
+    /// Returns whether the group has unread entries below its last delivered id. That happens only if the source is a Causeway node.
+    /// The lag may also count entries that were trimmed before the group read them, but such a trim leaves no entry below that id.
     pub(super) fn awaits_late_entries(&self) -> bool {
         self.has_entries_behind && self.lag.is_some_and(|lag| lag > self.entries_ahead)
     }
@@ -118,8 +118,8 @@ pub(super) struct StreamPage<'a> {
 }
 
 impl<'a> StreamPage<'a> {
-    /// Takes the reply of `XRANGE`, and that of `XPENDING` for each group. Each was limited to `count` items, so the page ends
-    /// where the first full reply ends.
+    /// Combines the reply of `XRANGE` with each group's reply of `XPENDING`. Each reply was limited to `count` items, so the page ends
+    /// at the lowest id at which a reply reached that limit.
     pub(super) fn parse(
         entries: &'a NestedReply,
         pending: &'a [(Vec<u8>, NestedReply)],

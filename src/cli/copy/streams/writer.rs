@@ -4,10 +4,10 @@ use super::replies::{SourceDelivery, SourceGroup, SourceStream, StreamPage};
 use crate::copy::connection::Commands;
 use crate::copy::pages::{TRANSACTION_BYTES, WORD_BYTES};
 
-/// Collects commands in transactions. As for the other types, each transaction sets the expiry.
+/// Collects the commands that write one stream, grouped into transactions. As for the other types, each transaction sets the expiry.
 pub(super) struct StreamWriter<'a> {
     key: &'a [u8],
-    /// In Unix milliseconds.
+    /// The stream's expiry, in Unix milliseconds.
     pub(super) expiry: Option<u64>,
     commands: Commands,
     /// The size of the open transaction, or 0.
@@ -20,7 +20,7 @@ impl<'a> StreamWriter<'a> {
     pub(super) fn new(key: &'a [u8], expiry: Option<u64>) -> Self {
         let mut writer = Self { key, expiry, commands: Commands::default(), open_bytes: 0, entries: 0 };
         writer.push(&[b"DEL", key]);
-        // No other command creates a stream without using an id.
+        // Create the empty stream through a temporary group. No other command creates a stream without consuming an entry id.
         writer.push(&[b"XGROUP", b"CREATE", key, b"causeway-copy", b"0", b"MKSTREAM"]);
         writer.push(&[b"XGROUP", b"DESTROY", key, b"causeway-copy"]);
         writer
@@ -34,7 +34,8 @@ impl<'a> StreamWriter<'a> {
         self.push(&[b"XGROUP", b"CREATECONSUMER", self.key, group, consumer]);
     }
 
-    /// Only an existing entry can be claimed. So a deleted entry that is still pending gets a placeholder for a moment.
+    /// Adds the commands for a page's entries and pending entries. `XCLAIM` works only on an existing entry. So for a deleted entry
+    /// that is still pending, this adds a placeholder, claims it, and deletes it again.
     pub(super) fn add_page(&mut self, page: &StreamPage) {
         let key = self.key;
         for (id, content) in &page.ids {
@@ -56,10 +57,11 @@ impl<'a> StreamWriter<'a> {
         }
     }
 
-    /// The groups get their positions last, when the stream has all its entries.
+    /// Returns the remaining commands. They set the stream's counters, and then the positions of the groups, which must be set after
+    /// the stream has all its entries.
     pub(super) fn finish(mut self, stream: &SourceStream, groups: &[SourceGroup]) -> Commands {
         let last = stream.last_id.to_string().into_bytes();
-        // `XSETID` refuses values beyond these bounds.
+        // `XSETID` rejects values beyond these bounds.
         let added = stream.entries_added.max(self.entries).to_string().into_bytes();
         let deleted = stream.max_deleted_id.min(stream.last_id).to_string().into_bytes();
         self.push(&[b"XSETID", self.key, &last, b"ENTRIESADDED", &added, b"MAXDELETEDID", &deleted]);

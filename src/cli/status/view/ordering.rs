@@ -1,4 +1,4 @@
-//! The lines about the ordered databases and their consensus group.
+//! The lines of `causeway status` about the ordered databases and their Raft group.
 
 use causeway_protocol::format::group::reports::GroupState;
 use causeway_protocol::members::nodes;
@@ -41,10 +41,10 @@ impl StatusNode {
 }
 
 impl StatusAnswer {
-    /// Returns `None` if the asked node has no ordered databases.
+    /// Returns the lines about the ordered databases, or `None` if the queried node has none.
     pub(super) fn ordering(&self) -> Option<String> {
         let own = self.own_report().filter(|own| !own.ordered.databases.is_empty())?;
-        // A node without a group runs all writes, even if it has not claimed the role.
+        // A node without a Raft group runs all writes itself, so show it as the primary even if it has not claimed that role.
         let is_alone = own.ordered.group.as_ref().is_some_and(|group| group.standing == GroupState::Alone.name());
         let primary =
             own.primary.or(is_alone.then_some(self.node)).map_or("none".to_owned(), |node| format!("node {node}"));
@@ -58,7 +58,8 @@ impl StatusAnswer {
         Some(lines.join("\n"))
     }
 
-    /// Returns the group from the best fresh report. It prefers a node that has a primary, then a higher term, then the primary itself.
+    /// Returns the Raft group as the best recent node report describes it. This prefers the report of a node that has a primary, then
+    /// a higher term, then the report of the primary itself.
     fn best_informed_group(&self) -> Option<&StatusGroup> {
         let rank = |node: &&StatusNode| {
             node.group().map(|group| (group.standing == GroupState::Led.name(), group.term, group.primary == node.node))
