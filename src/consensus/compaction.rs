@@ -1,4 +1,5 @@
-//! Log compaction: once in each period, a member drops the entries up to its last snapshot, and makes the next one.
+//! Compaction of the Raft log. Once in each period, a member purges the entries up to its last snapshot, and takes a new
+//! snapshot.
 
 use tokio::time::Instant;
 

@@ -21,9 +21,10 @@ use crate::paths::CallPath;
 use crate::reports::HeardPeers;
 use crate::view::{GroupView, WriteRoute};
 
-/// How long a call may make no progress. The receiver delays its answer for at most [`DEPENDENCY_TIMEOUT`] while it waits for ops.
+/// The timeout for a call that makes no progress. It exceeds [`DEPENDENCY_TIMEOUT`], for which the receiver may delay its
+/// response.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a node waits for the ops that a call needs. Then it answers, and the caller tries again.
+/// How long a node waits for the ops on which a call depends. After this timeout the node responds, and the caller retries.
 pub(crate) const DEPENDENCY_TIMEOUT: Duration = Duration::from_secs(1);
 /// A contact, an acknowledgement or an applied entry counts as recent for this long.
 pub(crate) const FRESH: Duration = Duration::from_secs(1);
@@ -39,9 +40,10 @@ pub(crate) struct GroupContext {
     pub(crate) network: OnceLock<Arc<dyn GroupNetwork>>,
     pub(crate) peers: Mutex<HeardPeers>,
     pub(crate) view: watch::Sender<GroupView>,
-    /// Lets the driver decide before its next tick.
+    /// Wakes the [driver](crate::driver) before its next tick is due.
     pub(crate) wake: Notify,
-    /// Whether a primary must compute no entry yet, because it lacks [writes of its side](crate::rules::side).
+    /// Whether this node, as a new primary, must delay its entries because it lacks writes that
+    /// [ran without a quorum](crate::rules::side).
     pub(crate) awaits_side: watch::Sender<bool>,
     /// Whether this node has relayed a call since the driver's last tick.
     pub(crate) has_relayed: AtomicBool,
@@ -72,7 +74,7 @@ impl GroupContext {
     }
 
     /// Whether this node takes no part in a group. That is so if the node is removed, or yields to a
-    /// [rival](crate::rules::rivalry). It is also so just after a start, until the peers have had time to report a
+    /// [rival](crate::rules::rivalry). A node is also suspended just after its start, until the peers have had time to report a
     /// removal or a rival.
     pub(crate) fn is_suspended(&self) -> bool {
         self.is_suspended.load(Ordering::Relaxed)
@@ -82,7 +84,7 @@ impl GroupContext {
         self.is_suspended.store(is_suspended, Ordering::Relaxed);
     }
 
-    /// Whether this node exchanges the calls of Raft with another.
+    /// Whether this node may exchange the group's calls with `node`: this node is not suspended, and `node` is not removed.
     pub(crate) fn talks_to(&self, node: NodeId) -> bool {
         !self.is_suspended() && !self.options.removed.contains(&node)
     }
@@ -96,7 +98,7 @@ impl GroupContext {
         self.replica.borrow().clone()
     }
 
-    /// Waits for a condition on the replica's view; for ever, if the node has ended.
+    /// Waits until the replica's view meets `condition`. Never returns if the node stops first.
     pub(crate) async fn until_durable(&self, condition: impl Fn(&View) -> bool) {
         if self.replica.clone().wait_for(|view| condition(view)).await.is_err() {
             pending().await
@@ -107,7 +109,7 @@ impl GroupContext {
         self.until_durable(|view| view.includes(ops)).await;
     }
 
-    /// Waits for a condition on the [synced ops](View::synced_vector), and lets the node sync meanwhile.
+    /// Waits until the [synced ops](View::synced_vector) meet `condition`. Meanwhile, asks the host to sync any unsynced ops.
     pub(crate) async fn until_synced(&self, condition: impl Fn(&View) -> bool) {
         let holds_or_syncs = |view: &View| {
             let holds = condition(view);
@@ -123,8 +125,8 @@ impl GroupContext {
         self.until_synced(|view| view.ancestry.includes(view.synced_vector(), ops)).await;
     }
 
-    /// Sends a request. `address` is the receiver's URL, in case this node does not list it. `bytes` is the request's approximate size,
-    /// which decides the thread that encodes it.
+    /// Sends a request. `address` is the receiver's URL, which is used only if this node does not list the receiver. `bytes` is
+    /// the request's approximate size, which decides the thread that encodes it.
     pub(crate) async fn call(
         &self,
         address: &str,
@@ -163,7 +165,7 @@ impl GroupContext {
         answer.inspect_err(|_| self.peers.lock().failed_paths.record(target, path))
     }
 
-    /// Passes the request of another node on to a listed peer, and returns the encoded answer.
+    /// Forwards the request of another node to a listed peer, and returns the encoded response.
     pub(crate) async fn relay(&self, from: NodeId, RelayCall { target, timeout_ms, request }: RelayCall) -> Vec<u8> {
         if !self.talks_to(from) || !self.talks_to(target) || self.peers.lock().link_to(target).is_none() {
             return calls::encode_answer(&GroupAnswer::RelayNotDelivered);
@@ -176,7 +178,7 @@ impl GroupContext {
         }
     }
 
-    /// Calls a node at its URL in this node's list, or else at `address`.
+    /// Calls the node `to` at its configured URL, or at `address` if this node does not list it.
     async fn send(
         &self,
         to: NodeId,

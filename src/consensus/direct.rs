@@ -1,6 +1,7 @@
-//! Writes that run outside of a group, as a node's own ops: apart, or before a group can form.
+//! Direct writes: batches that run without Raft, as a node's own ops. That happens without a quorum, or before a group can form.
 //!
-//! No log tells their outcome. So a batch for another node is sent once, and is in doubt if no answer comes.
+//! No Raft log records the outcome of these batches. So a batch for another node is sent only once, and is in doubt if no
+//! response arrives.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -16,11 +17,12 @@ use crate::context::{DEPENDENCY_TIMEOUT, GroupContext};
 use crate::host::{CallFailure, RunMode};
 use crate::view::WriteRoute;
 
-/// The most calls under way at a time. Each takes a connection.
+/// The maximum number of calls in flight. Each call uses one connection.
 const MAX_CALLS: usize = 48;
-/// A batch with `FLUSHDB` can take minutes. If the writer is gone, the route changes and ends the call much sooner.
+/// This timeout is long, because a batch with `FLUSHDB` can take minutes. If the node that runs the batch becomes unreachable,
+/// the route changes, which ends the call much sooner.
 const RUN_TIMEOUT: Duration = Duration::from_secs(3_600);
-/// A call that is under way when the route changes has so long to end.
+/// How much longer a call in flight may take after the route has changed. After that, its batch is in doubt.
 const GRACE: Duration = Duration::from_secs(2);
 
 pub(crate) struct DirectWrites {
@@ -66,7 +68,7 @@ impl DirectWrites {
         }
     }
 
-    /// Runs a peer's batch, if this node is the writer of its side.
+    /// Runs a peer's batch, if this node is the [writer of its side](crate::rules::side). Returns `None` to decline the call.
     pub(crate) async fn answer(
         &self,
         context: &GroupContext,

@@ -22,12 +22,12 @@ use crate::view::{GroupView, WriteRoute};
 
 const TICK: Duration = Duration::from_millis(100);
 
-/// The longest time that a node stays suspended after its start, while it waits for the first answer of each peer. An
-/// answer may say that the node is removed, or that its group has a rival. The wait costs little, because an election
-/// takes about as long to begin.
+/// The longest time that a node stays suspended after its start, while it waits for the first response of each peer. A response
+/// may say that the node is removed, or that its group has a rival. The wait costs little, because an election takes about as
+/// long to begin.
 const FIRST_ANSWERS: Duration = Duration::from_millis(1_500);
 
-/// Without the majority setting, a node is ready after this time at the latest, because it takes writes without the group, too.
+/// If no quorum is required, a node is ready after this time at the latest, because it also accepts writes without the group.
 const READY_AFTER: Duration = Duration::from_secs(10);
 
 impl ConsensusGroup {
@@ -62,7 +62,7 @@ struct GroupDriver<'a> {
     side_state: SideState,
     rivalry: RivalryRule,
     began: Instant,
-    /// What is left of [`FIRST_ANSWERS`].
+    /// The time that is left of [`FIRST_ANSWERS`].
     wait_for_answers: Duration,
 }
 
@@ -100,8 +100,8 @@ impl GroupDriver<'_> {
         reports.own.reached.retain(|peer| status.unanswered.is_none_or(|leader| leader.voter.node != *peer));
         reports.own.unanswered_term = status.unanswered.map(|leader| leader.term);
 
-        // Time with a hung disk does not count toward writing apart. The disk could not store those writes either, and the node may
-        // find a healthy group when its disk works again.
+        // Time with a hung disk does not count toward the timeout after which the node writes without a quorum. The disk could
+        // not store those writes either, and the node may find a healthy group when the disk works again.
         let counted = if status.has_hung_disk && !context.options.needs_majority { Duration::ZERO } else { awake };
         let condition = OwnCondition {
             has_primary: status.has_primary,
@@ -190,8 +190,8 @@ impl GroupDriver<'_> {
 
     /// Publishes this node's report for its peers. Publish the route first, so that no write begins by the old route afterwards.
     fn publish_report(&self, reports: &mut VoterReports<'_>) {
-        // A new group begins with the reported ops, so a node reports them only when its direct writes have ended. Writes apart
-        // are the exception: they go on until there is a primary, and merge later.
+        // A new group begins with the ops that the nodes report. So a node reports its version vector only when its direct writes
+        // have ended. Writes without a quorum are the exception: they continue until there is a primary, and are merged later.
         let has_all = match reports.own.group_state {
             GroupState::WithoutQuorum => true,
             GroupState::Searching | GroupState::Partitioned => self.group.direct.is_idle(),

@@ -1,4 +1,4 @@
-//! Whether a follower has a primary, and whether it keeps up with it.
+//! Tracks whether a follower has a primary, and whether the follower keeps up with it.
 
 use std::sync::atomic::Ordering;
 
@@ -13,22 +13,22 @@ use crate::view::LeaderId;
 
 #[derive(Default)]
 pub(crate) struct FollowerProgress {
-    /// The oldest call whose commit this node has not applied yet.
+    /// The oldest call of the primary whose commit index this node has not applied yet.
     awaited: Option<PrimaryContact>,
-    /// The newest call whose commit this node has applied.
+    /// The newest call of the primary whose commit index this node has applied.
     reached: Option<PrimaryContact>,
     applied: LastChange<Option<GroupEntryId>>,
     received_ops: LastChange<u64>,
 }
 
-/// A value, and since when it has been seen.
+/// A value, and the time at which it was first seen.
 #[derive(Default)]
 struct LastChange<T>(Option<(T, Instant)>);
 
-/// The primary that calls a follower.
+/// The primary that currently sends appends or heartbeats to this follower.
 pub(crate) struct CallingPrimary {
     pub(crate) leader: LeaderId,
-    /// Whether the primary has a majority and answers this node, and this node keeps up or makes progress.
+    /// Whether the primary has a quorum and answers this node, and this node keeps up or makes progress.
     pub(crate) is_usable: bool,
     /// Whether this node keeps up with the primary.
     pub(crate) is_followed: bool,
@@ -51,15 +51,15 @@ impl FollowerProgress {
             || has_applied
             || state.context.host.condition().is_receiving_state
             || state.is_applying.load(Ordering::Relaxed);
-        // A commit proves a majority sooner than a report does.
+        // A newly applied entry shows that the primary has a quorum, and shows it sooner than the primary's report does.
         let is_leading =
             reports.report_of(voter).is_some_and(|report| report.group_state == GroupState::Led || has_applied);
-        // This node gets no reports from a primary that it does not list, and assumes that such a primary has a majority.
+        // This node gets no reports from a primary that it does not list, and assumes that such a primary has a quorum.
         let is_usable = (is_leading || !reports.lists(voter.node)) && (is_followed || is_advancing);
         Some(CallingPrimary { leader: LeaderId { term, voter }, is_usable, is_followed })
     }
 
-    /// Whether the node has applied all that was committed a second ago.
+    /// Whether the node has applied all entries that were committed a second ago.
     fn is_current(&mut self, newest: PrimaryContact, applied: Option<GroupEntryId>) -> bool {
         for contact in self.awaited.take().into_iter().chain([newest]) {
             if contact.committed > applied {
@@ -73,7 +73,7 @@ impl FollowerProgress {
 }
 
 impl<T: PartialEq> LastChange<T> {
-    /// Notes the present value, and returns whether it has changed within the last second.
+    /// Records the current value, and returns whether it has changed within the last second.
     fn is_fresh(&mut self, value: T) -> bool {
         self.0.take_if(|(seen, _)| *seen != value);
         self.0.get_or_insert((value, Instant::now())).1.elapsed() < FRESH

@@ -1,4 +1,4 @@
-//! [`ConsensusGroup`]: how a node uses this crate.
+//! [`ConsensusGroup`], the interface through which a node uses this crate.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -30,7 +30,8 @@ pub struct ConsensusGroup {
     pub(crate) context: Arc<GroupContext>,
     pub(crate) report: Mutex<VoterReport>,
     pub(crate) member: watch::Sender<Option<Arc<RaftMember>>>,
-    /// Set when a member has called this node while it was in no group: the initial journal with which the driver should join.
+    /// The initial journal with which the driver should join a group. It is set when a member calls this node while this node is
+    /// in no group.
     pub(crate) invitation: Mutex<Option<JournalRecord>>,
     pub(crate) direct: DirectWrites,
     pub(crate) stopping_since: OnceLock<Instant>,
@@ -41,7 +42,7 @@ pub struct ConsensusGroup {
 }
 
 impl ConsensusGroup {
-    /// `journal` is the content of the file, if there is one.
+    /// `journal` is the content of the journal file, if that file exists.
     pub fn new(options: GroupOptions, host: Arc<dyn GroupHost>, journal: Option<&[u8]>) -> Self {
         let stored = journal.and_then(|file| {
             let warn = |error: &_| tracing::error!(%error, "the journal of the ordered databases is DAMAGED: this node joins anew");
@@ -99,8 +100,8 @@ impl ConsensusGroup {
         self.member.borrow().clone()
     }
 
-    /// Runs a client's batch by a route, and waits until the client may have the replies.
-    /// If `unwanted` resolves before the batch has left this node, the outcome is `Declined`.
+    /// Runs a client's batch where `route` says, and waits until the replies may be sent to the client. If `unwanted` resolves
+    /// before the batch has left this node, the outcome is `Declined`.
     pub async fn submit(
         &self,
         route: WriteRoute,
@@ -127,22 +128,22 @@ impl ConsensusGroup {
         Some(self.member()?.leadership(leader.term)?.proposal(None))
     }
 
-    /// Hands the role of the primary over, and never takes it again.
+    /// Marks this node as stopping. If it is the primary, it transfers the leadership. It never campaigns again.
     pub fn resign(&self) {
         self.stopping_since.get_or_init(Instant::now);
         self.context.wake.notify_one();
     }
 
-    /// Whether a peer may take the role of the primary from this node. The peers' reports are slightly out of date. So
-    /// until a second after this node has stopped serving, any peer that answers counts, even if its report says that
-    /// it is unfit or behind.
+    /// Whether a peer may be able to succeed this node as the primary. The peers' reports are slightly out of date. So until a
+    /// second after this node has stopped serving, any peer that answers counts, even if its report says that it is unfit or
+    /// behind.
     pub fn may_have_successor(&self) -> bool {
         let has_just_served = self.last_served.lock().is_some_and(|at| at.elapsed() < FRESH);
         self.context.peers.lock().answering().any(|peer| has_just_served || (peer.is_fit && peer.is_current))
     }
 
-    /// Returns the weight of the largest write that each peer has the memory for. A larger write must be refused before it is
-    /// proposed, because a member can't refuse a committed op.
+    /// Returns the weight of the largest write for which every peer has enough memory. A larger write must be rejected before it
+    /// is proposed, because a member can't reject a committed op.
     pub fn largest_write(&self) -> usize {
         self.context.peers.lock().largest_write()
     }
@@ -155,8 +156,9 @@ impl ConsensusGroup {
         self.member().is_some_and(is_needed) || !self.direct.is_idle()
     }
 
-    /// Whether this node is one of two voters, and the other one [can go on alone](crate::rules::membership). A learner counts for a
-    /// moment, too, because an only voter may still promote it by an older report.
+    /// Whether this stopping node should wait until it is demoted to a learner. That is so if it is one of two voters, and the
+    /// other voter [can continue alone](crate::rules::membership). A learner also waits for a moment, because a sole voter may
+    /// still promote it on the basis of an older report.
     fn awaits_demotion(&self, member: &RaftMember) -> bool {
         let own = member.state.own;
         let voters = member.state.journal.log.lock().applied.members.voters.clone();
@@ -207,7 +209,8 @@ impl ConsensusGroup {
         inbound::answer(&member, call).await
     }
 
-    /// Asks the driver to join a group, and waits until this node is a member. The driver may have joined another group.
+    /// Asks the driver to join a group, and waits until this node is a member. The caller must check the member's group, because
+    /// the driver may have joined a different one.
     async fn join(&self, joining: JournalRecord) -> Option<Arc<RaftMember>> {
         if self.context.options.peers.is_empty() {
             return None;

@@ -1,4 +1,4 @@
-//! What the group needs of its node, and of the network.
+//! The traits through which the group reaches its node and the network.
 
 use std::io;
 use std::sync::Arc;
@@ -21,13 +21,14 @@ pub trait GroupHost: Send + Sync + 'static {
     /// Returns the views of the replica. They show only durable ops, except for [writes to caches](View::synced).
     fn views(&self) -> watch::Receiver<Arc<View>>;
 
-    /// Begins a sync of the visible ops.
+    /// Starts to sync the visible ops to the disk, and does not wait for the sync.
     fn sync(&self);
 
-    /// Returns the ops that a client may have read. The store shows a commit a moment before the view does.
+    /// Returns the ops that a client may have read. They can exceed the ops of the view, because the store shows a commit a
+    /// moment earlier.
     fn readable(&self) -> VersionVector;
 
-    /// Sets the replica's time and calls `task`, between two inputs. Drops the task if the node stops.
+    /// Between two inputs of the replica, updates the replica's time and calls `task`. Drops the task if the node stops.
     fn with_replica(&self, task: ReplicaTask);
 
     /// Loads the records that these ops will change, so that the replica need not wait for the disk.
@@ -36,15 +37,16 @@ pub trait GroupHost: Send + Sync + 'static {
     /// Feeds committed ops to the replica. Returns `false` if the disk can't take them at present.
     fn deliver(&self, primary: NodeId, ops: Vec<Arc<Op>>) -> bool;
 
-    /// Lets the replica push its ops at once, because a write waits until other nodes have them.
+    /// Makes the replica push its ops at once, because a write waits until other nodes have them.
     fn hurry(&self);
 
-    /// Lets the replica [forward](causeway_protocol::replica::Input::Relaying) the ops of third nodes without a delay.
+    /// Makes the replica [forward](causeway_protocol::replica::Input::Relaying) the ops of third nodes without a delay.
     fn forward_ops(&self);
 
     fn condition(&self) -> HostCondition;
 
-    /// Runs a batch. Unless the mode is [`RunMode::Proposed`], it returns when all that the batch has read or written is durable.
+    /// Runs a batch. Unless the mode is [`RunMode::Proposed`], the future resolves only when everything that the batch has read
+    /// or written is durable.
     fn run(&self, batch: ForwardedBatch, mode: RunMode) -> BoxFuture<'static, BatchOutcome>;
 
     /// Writes to the journal, and resolves when the write is durable. The group makes one write at a time. Its first write, and
@@ -54,7 +56,7 @@ pub trait GroupHost: Send + Sync + 'static {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HostCondition {
-    /// Whether the node has caught up, has room for writes, and is not being drained.
+    /// Whether the node has caught up, has capacity for writes, and is not being drained.
     pub is_serving: bool,
     /// Whether the node has never caught up, and a peer that answers has ops that it lacks.
     pub is_joining: bool,
@@ -63,17 +65,17 @@ pub struct HostCondition {
     pub refuses_ops: bool,
 }
 
-/// How a batch writes.
+/// Where the writes of a batch go.
 pub enum RunMode {
-    /// Only to tentative entries, which the primary proposes to the group.
+    /// The batch writes only to tentative entries, which the primary proposes to the group.
     Proposed(Proposal),
-    /// As this node's own ops, which are marked as ordered.
+    /// The writes become this node's own ops, and are marked as ordered.
     Direct,
-    /// As this node's own ops, like the writes of a local database.
+    /// The writes become this node's own ops, like the writes to an active-active database.
     Unordered,
 }
 
-/// A record of the journal, in pieces.
+/// A write of one encoded journal record. The record consists of the concatenated byte slices.
 pub enum JournalWrite {
     Append(Vec<Bytes>),
     /// Replaces the whole file atomically.
@@ -81,8 +83,8 @@ pub enum JournalWrite {
 }
 
 pub trait GroupNetwork: Send + Sync + 'static {
-    /// Brings the pieces of a request to [`ConsensusGroup::answer`](crate::ConsensusGroup::answer) of the node at `url`, at most
-    /// once, and returns the answer. Fails if nothing moves for `timeout`. Calls may overtake each other.
+    /// Delivers the concatenated `request` at most once to [`ConsensusGroup::answer`](crate::ConsensusGroup::answer) of the node
+    /// at `url`, and returns the response. Fails if the call makes no progress for `timeout`. Calls may arrive out of order.
     fn call(
         &self,
         url: &str,
@@ -94,6 +96,6 @@ pub trait GroupNetwork: Send + Sync + 'static {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallFailure {
     NotDelivered,
-    /// The peer may have got the request, or may still get it.
+    /// The peer may have received the request, or may still receive it.
     Unanswered,
 }

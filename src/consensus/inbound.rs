@@ -1,11 +1,11 @@
-//! Answers the calls of other members, and holds entries back until this node has their dependencies.
+//! Handles the calls of other members, and delays each entry until this node has the entry's dependencies.
 //!
-//! An entry names the ops that its batches could read, among them writes over HTTP that only the primary may have. If a majority
-//! stored the entry without these, the loss of one disk would leave a committed op that no node can ever apply. So a node takes an
-//! entry only when each of these ops is on its disk, or in its log before that entry.
+//! An entry's dependencies are the ops that its batches could read. They can include HTTP writes that only the primary has. If a
+//! quorum stored the entry without these ops, the loss of one disk would leave a committed op that no node can ever apply. So a
+//! node accepts an entry only when each dependency is on its disk, or in an earlier entry of its log.
 //!
-//! A call is held here, before it enters the library, because a wait inside the log would also hold up votes. The library first
-//! gets the entries that are ready and the commit index, because the awaited op may depend on one of them.
+//! A call waits here, before it enters `openraft`, because a wait inside the log storage would also delay votes. Before the wait,
+//! `openraft` gets the commit index and the entries that are ready, because the awaited op may depend on one of these entries.
 
 use causeway_protocol::causality::VersionVector;
 use causeway_protocol::format::group::calls::{AppendCall, GroupAnswer, GroupCall, HandOverCall, VoteCall};
@@ -29,7 +29,7 @@ pub(crate) async fn answer(member: &RaftMember, call: GroupCall) -> Option<Group
         GroupCall::Ping => Some(GroupAnswer::Accepted),
         GroupCall::Propose(bundle) => Some(member.leadership(bundle.term)?.take(bundle).await),
         GroupCall::RunWithoutQuorum(..) | GroupCall::Relay(_) => None,
-        // While the disk hangs, the calls of Raft would pile up in the library.
+        // While the disk hangs, decline Raft's calls, or they would pile up in `openraft`.
         _ if member.state.journal.is_hung() => None,
         _ if timeout(DEPENDENCY_TIMEOUT, member.state.journal.until_rewritten()).await.is_err() => None,
         GroupCall::Append(call) => append(member, call).await,
@@ -49,14 +49,15 @@ async fn pre_vote(member: &RaftMember, call: VoteCall) -> Option<GroupAnswer> {
     Some(vote_answer(response))
 }
 
-/// The successor campaigns if it gets the primary's last entry in time. All other voters only end the primary's lease.
+/// Handles a leadership transfer. The successor campaigns if it receives the primary's last entry in time. All other voters only
+/// end the primary's leader lease.
 async fn take_over(member: &RaftMember, HandOverCall { ballot, successor, last }: HandOverCall) -> Option<GroupAnswer> {
     let request_for = |successor| TransferLeaderRequest::new(raft::vote(ballot), successor, last.map(raft::log_id));
     if member.raft.handle_transfer_leader(request_for(successor)).await.ok()?.is_ok() {
         return Some(GroupAnswer::Accepted);
     }
-    // The library keeps the lease of a successor that lacks that entry, so this node would refuse all votes for another second.
-    // A request that names another voter ends the lease.
+    // If the successor lacks the primary's last entry, `openraft` keeps the leader lease, so this node would reject all vote
+    // requests for another second. A transfer request that names another voter as the successor ends the lease.
     let _ = member.raft.handle_transfer_leader(request_for(ballot.candidate)).await;
     None
 }
@@ -124,7 +125,7 @@ fn reuses_an_id(member: &MemberState, entry: &GroupEntry) -> bool {
     }
 }
 
-/// Returns how many of the first entries this node may take.
+/// Returns the length of the prefix of `entries` that this node may accept now.
 fn ready_entries(entries: &[GroupEntry], log: &GroupLog, view: &View) -> usize {
     let Some(first) = entries.first() else { return 0 };
     let has_capacity = log.unapplied_bytes() < MAX_UNAPPLIED_BYTES;
@@ -169,7 +170,7 @@ async fn pass(
         Err(AppendError::HigherVote(vote)) => {
             let own = raft::ballot(vote);
             if own.term == call.ballot.term && own.candidate != call.ballot.candidate {
-                // Entries of the two primaries have the same ids, so Raft could not mend this node's log.
+                // Entries of the two primaries have the same ids, so Raft could not repair this node's log.
                 tracing::error!("two primaries have one term: was a data directory replaced by an older copy?");
                 let _ = member.raft.shutdown().await;
             }

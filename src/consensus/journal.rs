@@ -1,11 +1,12 @@
-//! Keeps a member's [log](crate::log) on its disk, and offers it to the library.
+//! The *journal* is the file that stores a member's [log](crate::log). This module writes it, and implements the log storage of
+//! `openraft`.
 //!
-//! Changes are made in memory at once. One task writes them to the file; all changes that arrive during one write go
-//! into the next write. The task retries a failed write for ever, because `openraft` would shut down at an error. The
-//! [watchdog](crate::watchdog) sees the delay.
+//! Changes are made in memory at once. One task writes them to the file; all changes that arrive during one write go into the
+//! next write. The task retries a failed write for ever, because `openraft` would shut down at an error. The
+//! [watchdog](crate::watchdog) detects the delay.
 //!
 //! `openraft` assumes that the state it reads at a start is durable. But the last process may have died before its sync, or that
-//! sync may have failed. So the task first writes the whole file again, and the member answers no call of Raft until then.
+//! sync may have failed. So the task first writes the whole file again, and the member answers no Raft call until then.
 
 use std::fmt::Debug;
 use std::io;
@@ -49,7 +50,7 @@ pub(crate) struct Journal {
 struct JournalWriterState {
     /// The callbacks to run after the next write.
     waiting: Vec<WrittenCallback>,
-    /// When the write that is under way counts as hung.
+    /// The time after which the write in progress counts as hung.
     deadline: Option<Instant>,
     is_closed: bool,
 }
@@ -83,7 +84,7 @@ impl Journal {
         outcome.await.map_err(io::Error::other)
     }
 
-    /// Begins a write, unless one is under way, to see whether the disk works.
+    /// Tests whether the disk works: starts a write, unless one is in progress.
     pub(crate) fn probe(&self) {
         if self.writer.lock().deadline.is_none() {
             self.has_work.notify_one();
@@ -94,7 +95,7 @@ impl Journal {
         self.writer.lock().deadline.is_some_and(|deadline| deadline < Instant::now())
     }
 
-    /// Ends [`keep_writing`](Self::keep_writing) after its present write.
+    /// Ends [`keep_writing`](Self::keep_writing) after its current write.
     pub(crate) fn close(&self) {
         self.writer.lock().is_closed = true;
         self.has_work.notify_one();
@@ -143,7 +144,7 @@ impl Journal {
     }
 }
 
-/// Replaces the journal of a node whose member does not run.
+/// Replaces the journal of a node whose member is not running.
 pub(crate) async fn replace(host: &dyn GroupHost, record: JournalRecord) -> io::Result<()> {
     let size = record.entries.iter().map(GroupEntry::size).sum();
     host.write_journal(JournalWrite::Replace(compute(size, move || journal::encode(&record)).await)).await

@@ -1,4 +1,5 @@
-//! The primary's side of one term: takes each bundle once, starts its batches, and keeps the replies that are too large for the log.
+//! The primary's handling of bundles during one term: accepts each bundle once, starts its batches, and keeps the replies that
+//! are too large for the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,18 +17,20 @@ use crate::context::{DEPENDENCY_TIMEOUT, GroupContext};
 use crate::host::RunMode;
 use crate::proposal::{EntryJob, Proposal};
 
-/// How long replies wait for the client's node.
+/// How long the primary keeps large replies for the client's node to fetch.
 const KEPT_FOR: Duration = Duration::from_secs(30);
 
 pub(crate) struct Leadership {
     pub(crate) term: u64,
-    /// Whether the primary takes batches: a majority answers, and no handover has begun. Otherwise a batch could only end in doubt.
+    /// Whether the primary accepts batches: a quorum responds, and no leadership transfer has begun. Otherwise a batch could only
+    /// end in doubt.
     pub(crate) is_open: Arc<AtomicBool>,
     context: Arc<GroupContext>,
     jobs: mpsc::UnboundedSender<EntryJob>,
-    /// The bundles that the primary has taken in this term, by sender.
+    /// The bundles that the primary has accepted in this term, by sender.
     taken: Mutex<BTreeMap<u64, TakenBundles>>,
-    /// The bytes of the batches that wait or run. At a quarter of the account, the primary declines further bundles.
+    /// The total size of the waiting and running batches. When it reaches a quarter of the memory pool, the primary declines
+    /// further bundles.
     running_bytes: Arc<AtomicUsize>,
 }
 
@@ -35,7 +38,7 @@ pub(crate) struct Leadership {
 struct TakenBundles {
     /// The sender no longer waits for batches with lower numbers, so they need not run.
     settled_before: u64,
-    /// The number of the first batch of each taken bundle, from `settled_before` on.
+    /// The number of the first batch of each accepted bundle, from `settled_before` on.
     numbers: BTreeSet<u64>,
 }
 
@@ -47,7 +50,7 @@ impl Leadership {
 
     pub(crate) async fn take(&self, bundle: ProposalBundle) -> GroupAnswer {
         let ProposalBundle { first, settled_before, vector, batches, .. } = bundle;
-        // A client must not write on a state that lacks what it has read.
+        // Wait for the ops that the clients may have read: a client's write must not run on a state that lacks them.
         if timeout(DEPENDENCY_TIMEOUT, self.context.until_has(&vector)).await.is_err()
             || self.running_bytes.load(Ordering::Relaxed) >= self.context.options.memory_pool.size() / 4
         {
@@ -69,7 +72,7 @@ impl Leadership {
         bundle.number >= taken.settled_before && taken.numbers.insert(bundle.number)
     }
 
-    /// Runs a batch in a task of its own, so that it ends even if its client goes.
+    /// Runs a batch in a task of its own, so that the batch finishes even if its client disconnects.
     pub(crate) fn start(&self, id: BatchId, batch: ForwardedBatch) {
         let bytes = batch.size();
         let running_bytes = self.running_bytes.clone();
@@ -87,8 +90,9 @@ impl Leadership {
     }
 }
 
-/// Replies that are too large for the log, until the client's node has fetched them. They stay after the term, because that node
-/// may ask after a handover. They also stay after a fetch, because its answer may be lost.
+/// Replies that are too large for the log. The primary keeps them until the client's node confirms their arrival, or for
+/// [`KEPT_FOR`]. They outlive the term, because that node may fetch them after a leadership transfer. A fetch does not drop them,
+/// because its response may be lost.
 #[derive(Default)]
 pub(crate) struct KeptReplies(Mutex<BTreeMap<BatchId, (Instant, BatchOutcome)>>);
 

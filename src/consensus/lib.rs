@@ -1,14 +1,15 @@
-//! The consensus group: Raft decides which ops of the ordered databases exist, and the replica holds them like any others.
+//! The consensus group. Raft decides which ops of the ordered databases exist, and the replica stores them like any other ops.
 //!
 //! This crate knows no command and no data type, and has no file, socket or thread. It runs on a [`GroupHost`] and a
-//! [`GroupNetwork`], with tokio's clock. So the simulation runs the same code as a node. The library `openraft` has the
-//! elections and the log; [`raft`] adapts its types.
+//! [`GroupNetwork`], with tokio's clock. So the simulation runs the same code as a node. The library `openraft` implements
+//! elections and log replication; [`raft`] adapts its types.
 //!
-//! A *batch* holds commands of one client. A *bundle* carries several batches to the primary. The *tentative entry* holds the ops
-//! that the primary will propose next, which no reader sees yet. A batch is *declined* if none of its commands has run, and *in
-//! doubt* if the client's node can't tell whether they have.
+//! The *primary* is the group's Raft leader, and the *client's node* is the node to which a client is connected. A *batch* holds
+//! commands of one client. A *bundle* carries several batches to the primary. The *tentative entry* holds the ops that the
+//! primary will propose next, which no reader sees yet. A batch is *declined* if none of its commands has run, and *in doubt* if
+//! the client's node can't tell whether they have run.
 //!
-//! # The way of a write
+//! # The flow of a write
 //!
 //! ```text
 //! client's node               primary                              other members
@@ -18,33 +19,36 @@
 //! apply, and reply <-------   apply                     ------->   apply
 //! ```
 //!
-//! 1. The client's node names the batch and the term, and sends it to the primary ([`submission`]).
+//! 1. The client's node gives the batch an id and a term, and sends it to the primary ([`submission`]).
 //! 2. The primary runs the batch on the tentative entry, and proposes the ops and the outcome ([`leadership`], [`proposer`]).
 //! 3. A member stores the entry only when it has all ops that the batch could read ([`inbound`]).
 //! 4. Each member hands the ops of a committed entry to its replica, and waits until they are durable ([`machine`]).
 //! 5. The client's node finds the outcome in that entry. If an entry of a later term comes first, the batch has not run and never
-//!    will, so the node may send it again ([`open_batches`]).
+//!    will, so the node may send the batch again ([`open_batches`]).
 //!
 //! No replica sees an op before its commit, so the uncommitted ops of a deposed primary never reach the data. The Raft log is only
 //! a short buffer ([`log`], [`journal`]): a member that is further behind gets the ops by replication.
 //!
 //! Two nodes that don't reach each other exchange these calls through a peer that reaches both ([`paths`]).
 //!
+//! With [`GroupOptions::needs_majority`], a quorum is *required*: a partitioned node rejects ordered writes. Otherwise it runs
+//! them without a quorum ([`direct`]).
+//!
 //! # Members
 //!
-//! Nodes tell each other their configured lists and their state ([`reports`]). The [`driver`] applies the [`rules`] to these reports, ten
-//! times a second:
+//! Nodes send each other [`reports`] with their state and their *list*: the nodes that they are configured with. A node *lists* a
+//! peer if its list has that peer. The [`driver`] applies the [`rules`] to these reports, ten times a second:
 //!
 //! | question | rule | carried out by |
 //! |---|---|---|
 //! | form or leave a group? | [`rules::forming`] | [`lifecycle`] |
 //! | yield to another group? | [`rules::rivalry`] | [`driver`], [`lifecycle`] |
 //! | change the voters? | [`rules::membership`] | [`term`] |
-//! | hand the role of the primary over? | [`rules::transfer`], [`watchdog`] | [`term`] |
-//! | what becomes of writes without a primary? | [`rules::group_state`], [`rules::side`] | [`direct`] |
+//! | transfer the leadership? | [`rules::transfer`], [`watchdog`] | [`term`] |
+//! | what happens to writes without a primary? | [`rules::group_state`], [`rules::side`] | [`direct`] |
 //! | what must the operator know? | [`rules::diagnosis`] | [`driver`] |
 //!
-//! No two modules import each other, not even through others.
+//! The modules of this crate have no import cycle.
 
 mod compaction;
 mod context;

@@ -1,4 +1,4 @@
-//! Joins, founds and leaves groups by the [rule for forming](crate::rules::forming), and ends a member whose Raft has failed.
+//! Joins, founds and leaves groups by the [rule for forming](crate::rules::forming), and stops a member whose Raft has failed.
 //!
 //! After a failure, the journal stays as it is, and the node takes no part in any group until a restart. A bug could hit all voters
 //! at once. If they all dropped their journals, they would lose their votes and the entries that they have acknowledged.
@@ -29,8 +29,8 @@ pub(crate) struct MemberLifecycle<'a> {
     /// The content of the journal after [`Self::give_up_vote`].
     kept_while_removed: Option<JournalRecord>,
     awaited: Option<AwaitedOps>,
-    /// Whether voters that this node does not list could still be a majority of its group. The node then does not leave to form a
-    /// new group, because two groups could take writes.
+    /// Whether voters that this node does not list could still be a majority of its group. This node then does not leave its
+    /// group to form a new one, because both groups could accept writes.
     is_outlived: bool,
     /// Whether the journal has this node's voter id.
     has_identity: bool,
@@ -132,7 +132,7 @@ impl<'a> MemberLifecycle<'a> {
 
     /// Stores this node's voter id. A founder makes each node a voter before that node has joined, and a restart in between must
     /// not look like a lost disk. The node stores the id only when a group can form, because a node that starts with a journal
-    /// never writes unordered.
+    /// never enters the group state `Unordered`.
     async fn store_identity(&mut self, reports: &VoterReports<'_>) {
         let lacks_primary = matches!(
             reports.own.group_state,
@@ -151,12 +151,12 @@ impl<'a> MemberLifecycle<'a> {
         }
     }
 
-    /// Gives up this node's vote, because it was removed. The other nodes count its voter as dead, and may have formed a new group.
-    /// The old group must not return if they list this node again.
+    /// Gives up this node's vote, because the node was removed from the cluster. The other nodes count its voter as dead, and may
+    /// have formed a new group. The old group must not return if they list this node again.
     ///
-    /// The log stays, under a new voter id, because it may have the only copy of an acknowledged write. If the removal is undone, the
-    /// node is a member without a vote. A primary then overwrites the entries that were not committed, and a doomed group counts this
-    /// log like any other.
+    /// The log stays, under a new voter id, because it may have the only copy of an acknowledged write. If the removal is undone,
+    /// the node is a member without a vote. A primary then overwrites the entries that were not committed, and a
+    /// [doomed](crate::rules::forming) group considers this log like any other.
     pub(crate) async fn give_up_vote(&mut self) {
         let Some(tasks) = self.tasks.take() else { return };
         let last_state = tasks.stop().await;
@@ -205,7 +205,7 @@ impl<'a> MemberLifecycle<'a> {
 
     async fn become_voter_of(&mut self, record: &JournalRecord) {
         let ConsensusGroup { context, member, report, .. } = self.group;
-        // The peers count the old voter as dead when they hear of the new one. So the node stores the new id before it reports
+        // The peers count the old voter as dead when they learn the new voter id. So the node stores the new id before it reports
         // it, or a restart could bring the old voter back.
         while journal::replace(&*context.host, record.clone()).await.is_err() {
             sleep(journal::RETRY_PAUSE).await;
@@ -229,7 +229,7 @@ fn without_group(own: VoterId) -> JournalRecord {
     joining(NO_GROUP, own, own)
 }
 
-/// Whether the voters that this node does not list could be a majority. A removed one counts only if it answers.
+/// Whether the voters that this node does not list could be a majority. A removed voter counts only if it answers.
 async fn has_unlisted_majority(member: &RaftMember, reports: &VoterReports<'_>) -> bool {
     let context = &member.state.context;
     let if_voting = async |voter: &VoterId| {

@@ -7,11 +7,11 @@
 //!                                   '-- a new file --'
 //! ```
 //!
-//! The store has the ops of the applied entries, so a new file of the journal leaves them out. Memory keeps them for a while,
-//! because a follower that skips entries can't tell its clients what has become of their batches.
+//! The store has the ops of the applied entries, so a new journal file omits these entries. They stay in memory for a while,
+//! because a follower that skips entries can't tell its clients the outcomes of their batches.
 //!
-//! Such a follower needs only the outcomes, because replication can bring it the ops. So all but the latest applied entries turn
-//! their ops into dependencies. A follower then takes such an entry only when it has the ops on its disk.
+//! A lagging follower needs only the outcomes, because replication can bring it the ops. So the older applied entries drop their
+//! ops, and name them as dependencies instead. A follower accepts such an entry only when it has the ops on its disk.
 
 use std::collections::VecDeque;
 use std::io;
@@ -120,7 +120,7 @@ impl GroupLog {
         id.index < next_index(self.purged) || self.get(id).is_some()
     }
 
-    /// Returns the last entry with writes before an index.
+    /// Returns the writes of the last entry before `index` that has any.
     pub(crate) fn writes_before(&self, index: u64) -> Option<&EntryWrites> {
         self.range(0..index).rev().find_map(GroupEntry::writes)
     }
@@ -152,7 +152,7 @@ impl GroupLog {
         self.purged = self.purged.max(Some(through));
     }
 
-    /// Drops the ops of the oldest applied entries, until the other applied entries have at most `max_bytes`.
+    /// Drops the ops of the oldest applied entries, until the applied entries that still have their ops take at most `max_bytes`.
     pub(crate) fn drop_old_ops(&mut self, max_bytes: usize) {
         let applied_end = self.end_offset() - self.unapplied_bytes();
         for place in self.place(self.has_ops_from)..self.place(next_index(self.applied.last)) {
@@ -170,12 +170,13 @@ impl GroupLog {
         }
     }
 
-    /// Whether the next record can follow those in the file. It can't if entries were dropped before they were written.
+    /// Whether the next record can be appended to the journal file. It can't if entries were purged before they were written.
     pub(crate) fn can_continue_file(&self) -> bool {
         self.written_before >= next_index(self.purged)
     }
 
-    /// Returns the next record of the file, or the first one of a new file.
+    /// Returns the next record for the journal file, and counts its entries as written. With `begins_file`, it is the first
+    /// record of a new file.
     pub(crate) fn take_record(&mut self, begins_file: bool) -> JournalRecord {
         let first = if begins_file { next_index(self.applied.last) } else { self.written_before };
         self.written_before = next_index(self.last()).max(first);

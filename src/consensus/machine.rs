@@ -1,7 +1,8 @@
-//! The state machine: hands the ops of committed entries to the replica, and then their outcomes to the waiting clients.
+//! Raft's state machine: passes the ops of committed entries to the replica, and then the outcomes to the waiting clients.
 //!
-//! An entry is *applied* when its ops, and all that its batches could read, are durable and visible on this node. Pushes may have
-//! brought them earlier. A snapshot has no ops: [`inbound`](crate::inbound) takes it only when the replica has them.
+//! An entry is *applied* when its ops, and all ops that its batches could read, are durable and visible on this node. Pushes may
+//! have brought these ops earlier. A snapshot contains no ops: [`inbound`](crate::inbound) accepts it only when the replica has
+//! all ops of its version vector.
 
 use std::io;
 use std::sync::Arc;
@@ -23,13 +24,14 @@ use crate::log::{contradiction, next_index};
 use crate::raft::{self, RaftSnapshot, RaftTypes};
 use crate::state::MemberState;
 
-/// The replica may drop ops, or lack room for them. It gets them again if it has not applied them within this time.
+/// Committed ops are delivered again if the replica has not applied them within this time. The replica may have dropped them, or
+/// have had no capacity for them.
 const REDELIVERY: Duration = Duration::from_millis(500);
 
 #[derive(Clone)]
 pub(crate) struct StateMachine(pub(crate) Arc<MemberState>);
 
-/// Hands the ops of the entries to the replica, and waits until it has applied them. After each attempt, `record_taken` gets
+/// Hands the ops of the entries to the replica, and waits until it has applied them. After each attempt, `record_taken` is told
 /// whether the host has accepted the ops.
 async fn deliver(
     context: &GroupContext,
@@ -39,7 +41,7 @@ async fn deliver(
     let Some(last) = entries.iter().rev().find_map(GroupEntry::writes) else { return Ok(()) };
     let mut lock = None;
     if let Some(bytes) = longest_op_of_peers(context, entries).filter(|bytes| *bytes > Op::LONG_ENCODING_BYTES) {
-        // A push may be decoding the same op, which takes much memory.
+        // Take the lock for large work: a push may be decoding the same op, and each decoding takes much memory.
         record_taken(true);
         lock = Some((
             context.options.memory_pool.large_work_lock().lock_owned().await,
@@ -65,19 +67,22 @@ async fn deliver(
         if timeout(REDELIVERY, context.until_has(&wanted)).await.is_ok() {
             return Ok(());
         }
-        // The ops may wait for disk space or for a state transfer. Other large work must not wait as long.
+        // The ops may wait for disk space or for a state transfer. Release the lock at its deadline, so that other large work
+        // need not wait that long.
         lock.take_if(|(_, deadline)| *deadline < Instant::now());
     }
 }
 
-/// Leaves out the entries of this node as the primary: their batches hold the lock for large work until they are applied.
+/// Returns the encoded size of the largest op that another node has proposed. Skips the entries that this node has proposed,
+/// because their batches already hold the lock for large work until the entries are applied.
 fn longest_op_of_peers(context: &GroupContext, entries: &[GroupEntry]) -> Option<usize> {
     let of_peers =
         entries.iter().filter_map(GroupEntry::writes).filter(|writes| writes.primary != context.options.node);
     of_peers.flat_map(|writes| &writes.ops).map(|op| op.len()).max()
 }
 
-/// Applies entries that may not be committed, up to the first that does not continue the group's ops in the store.
+/// Applies the remaining entries of a [doomed](crate::rules::forming) group's log, although they may be uncommitted. Stops at the
+/// first entry whose dependencies the store lacks, or that was computed without some of the group's ops in the store.
 pub(crate) async fn apply_rest(context: &GroupContext, entries: Vec<GroupEntry>) {
     for entry in entries {
         let view = context.durable();
@@ -136,7 +141,8 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
         if entries.first().is_some_and(|first| first.id.index != next_index(member.journal.log.lock().applied.last)) {
             return Err(contradiction());
         }
-        // Entries of earlier terms may have been committed long ago.
+        // Only an entry of the current term shows progress to the watchdog. Entries of earlier terms may have been committed long
+        // ago.
         let term = member.journal.log.lock().ballot.map(|ballot| ballot.term);
         if entries.iter().any(|entry| entry.writes().is_some()) && entries.last().map(|last| last.id.term) == term {
             member.watchdog.record_committed();

@@ -1,4 +1,5 @@
-//! A *member* is a node's life in one group, with one voter id: its Raft instance, and what its calls and its clients need.
+//! A *member* is a node's participation in one group, under one voter id. It has the Raft instance, and the state for calls and
+//! for clients' batches.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ use crate::view::LeaderId;
 
 type RaftHandle = openraft::Raft<RaftTypes, StateMachine>;
 
-/// The library has refused the stored state, or has ended. The text says why.
+/// `openraft` has rejected the stored state, or has shut down. The text gives the reason.
 pub(crate) struct RaftFailure(pub(crate) String);
 
 impl RaftFailure {
@@ -41,12 +42,12 @@ pub(crate) struct RaftMember {
     pub(crate) raft: RaftHandle,
     pub(crate) waiting: mpsc::UnboundedSender<Arc<WaitingBatch>>,
     pub(crate) leading: Mutex<Option<Arc<Leadership>>>,
-    /// The primary that has last left a bundle of this node without an answer, and when.
+    /// The last primary that did not respond to a bundle of this node, and the time of that failure.
     pub(crate) unanswered: Mutex<Option<(LeaderId, Instant)>>,
     contact: Mutex<Option<PrimaryContact>>,
 }
 
-/// A batch that waits for a bundle. Either the bundle takes it, or its client takes it back.
+/// A batch that waits to be sent in a bundle. Its content is taken once: by the bundle, or by a client that cancels the batch.
 pub(crate) struct WaitingBatch {
     pub(crate) leader: LeaderId,
     pub(crate) content: Mutex<Option<(ForwardedBatch, OutcomeSender)>>,
@@ -71,7 +72,7 @@ impl RaftMember {
         let links = MemberLinks(state.clone());
         let log = RaftLog(state.journal.clone());
         let starting = RaftHandle::new(state.own, raft::config().into(), links, log, StateMachine(state.clone()));
-        // The library refuses some states by a panic.
+        // `openraft` panics at some invalid stored states.
         let started = AssertUnwindSafe(SeededRuntime::scope(seed, Box::pin(starting))).catch_unwind().await;
         let raft = started.map_err(|_| RaftFailure::of(Fatal::<RaftTypes>::Panicked))?.map_err(RaftFailure::of)?;
         Ok(Self {
@@ -84,7 +85,8 @@ impl RaftMember {
         })
     }
 
-    /// Fails if the library has ended. After a panic, its last metrics say that it runs, and only their channel is closed.
+    /// Returns Raft's metrics, or an error if `openraft` has shut down. After a panic, the last metrics still say that it runs;
+    /// only the closed channel shows the failure.
     pub(crate) fn metrics(&self) -> Result<RaftMetrics<RaftTypes>, RaftFailure> {
         let mut changes = self.raft.metrics();
         let metrics = changes.borrow_and_update().clone();
@@ -95,7 +97,7 @@ impl RaftMember {
         }
     }
 
-    /// Returns this node's leadership, if it takes batches for this term.
+    /// Returns this node's leadership, if this node is the primary of `term` and accepts batches.
     pub(crate) fn leadership(&self, term: u64) -> Option<Arc<Leadership>> {
         self.leading.lock().clone().filter(|it| it.term == term && it.is_open.load(Ordering::Relaxed))
     }

@@ -1,11 +1,13 @@
-//! The batches of this node's clients that the primary may have got, and what the log says about them.
+//! Tracks the *open* batches: those of this node's clients that the primary may have received, and whose outcome is not known
+//! yet.
 //!
-//! A batch names a term, and only the primary of that term runs it. Its outcome is in the same entry as its last op. So:
+//! A batch names a term, and only the primary of that term runs it. The batch's outcome is in the same entry as its last op. An
+//! entry with earlier ops of the batch marks it as *half done*. So:
 //!
 //! | this node applies | the batch |
 //! |---|---|
 //! | an entry with its outcome | has that outcome |
-//! | an entry of a later term | has not run and never will, unless an entry has called it half done |
+//! | an entry of a later term | has not run and never will, unless an entry has marked it as half done |
 //! | a snapshot | is in doubt, because its outcome may be among the skipped entries |
 
 use std::collections::BTreeMap;
@@ -22,7 +24,7 @@ pub(crate) type OutcomeSender = oneshot::Sender<(BatchId, LoggedOutcome)>;
 pub(crate) struct OpenBatches {
     sender: u64,
     table: Mutex<BatchTable>,
-    /// Changes whenever all open batches are settled at once.
+    /// Changes whenever all open batches are resolved at once.
     pub(crate) cleared: watch::Sender<()>,
 }
 
@@ -45,7 +47,8 @@ impl OpenBatches {
         Self { sender, table, cleared: watch::Sender::default() }
     }
 
-    /// Numbers some batches for a term, and returns the first id. Declines them if this node has applied a later term.
+    /// Opens one batch for each of `outcomes`, with consecutive numbers, and returns the first id. If `term` is not the term of
+    /// the last applied entry, declines the batches and returns `None`.
     pub(crate) fn open(&self, term: u64, outcomes: impl IntoIterator<Item = OutcomeSender>) -> Option<BatchId> {
         let mut table = self.table.lock();
         let first = table.next_number;
@@ -66,13 +69,14 @@ impl OpenBatches {
         BatchId { sender: self.sender, number }
     }
 
-    /// Returns the number before which no batch is open.
+    /// Returns the lowest number of an open batch, or the next number if no batch is open.
     pub(crate) fn settled_before(&self) -> u64 {
         let table = self.table.lock();
         table.open.first_key_value().map_or(table.next_number, |(number, _)| *number)
     }
 
-    /// Ends the open batches among `numbers` with an outcome that does not come from the log. A half-done batch ends in doubt.
+    /// Resolves the open batches among `numbers` with an outcome that does not come from the log. A half-done batch ends in
+    /// doubt.
     pub(crate) fn settle(&self, numbers: Range<u64>, outcome: &BatchOutcome) {
         self.settle_in(&mut self.table.lock(), numbers, outcome);
     }
@@ -110,14 +114,14 @@ impl OpenBatches {
         outcomes.iter().any(|(id, outcome)| is_open(id) && *outcome != LoggedOutcome::HalfDone)
     }
 
-    /// Notes a snapshot that ends in this term.
+    /// Records that this node has installed a snapshot that ends in `term`. All open batches end in doubt.
     pub(crate) fn skip_to(&self, term: u64) {
         let mut table = self.table.lock();
         table.term = term;
         self.clear(&mut table, &BatchOutcome::InDoubt);
     }
 
-    /// Ends the wait of all open batches, because this node does not get the log any more.
+    /// Ends all open batches in doubt. Call this when this node can no longer learn their outcomes from the log.
     pub(crate) fn give_up(&self) {
         self.clear(&mut self.table.lock(), &BatchOutcome::InDoubt);
     }

@@ -15,13 +15,13 @@ pub struct GroupOptions {
     /// The other configured nodes, in order: the id if it is known, and the URL.
     pub peers: Vec<(Option<NodeId>, String)>,
     pub removed: BTreeSet<NodeId>,
-    /// Whether a node that is cut off refuses writes.
+    /// Whether ordered writes require a quorum. If so, a partitioned node rejects them.
     pub needs_majority: bool,
-    /// A period ends after this time, or after `log_bytes` of new entries. The log keeps the entries of one to two periods,
-    /// but their ops only for the last quarter of `log_bytes`.
+    /// The period of log compaction. A period also ends after `log_bytes` of new entries. The log keeps the entries of one to two
+    /// periods. Only the newest applied entries, up to a quarter of `log_bytes`, keep their ops.
     pub log_period: Duration,
     pub log_bytes: usize,
-    /// Committed ops claim their memory here.
+    /// The pool from which committed ops reserve their memory.
     pub memory_pool: Arc<MemoryPool>,
     /// Random bits, new for every start.
     pub seed: u64,

@@ -1,7 +1,7 @@
-//! The library's calls to the other members.
+//! Sends the calls of `openraft` to the other members.
 //!
-//! Appends are pipelined, or an entry would wait for the answer to the notice of the last commit. Each is a call of its own, so they
-//! may overtake each other; the [receiver](crate::inbound) restores their order.
+//! Appends are pipelined. Otherwise a new entry would wait for the response to the append that announces the last commit. Each
+//! append is a separate call, so appends may arrive out of order; the [receiver](crate::inbound) restores their order.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,8 +28,9 @@ use crate::state::MemberState;
 
 const MAX_APPENDS_UNDER_WAY: usize = 16;
 
-/// Makes a call for a vote and its answer larger than a packet of Ethernet. So a node is not elected over links that would lose
-/// its entries, or the bundles of its followers. The routing protocol IS-IS pads its hellos for the same reason.
+/// Makes a vote request and its response larger than an Ethernet frame. So a node is not elected over links that lose large
+/// packets, and that would lose its entries or its followers' bundles. The routing protocol IS-IS pads its hellos for the same
+/// reason.
 pub(crate) const VOTE_PADDING: Padding = Padding(1_500);
 
 pub(crate) struct MemberLinks(pub(crate) Arc<MemberState>);
@@ -48,7 +49,7 @@ pub(crate) struct RaftLink {
     address: String,
 }
 
-/// The library pauses after this error, and tries again.
+/// Returns the error after which `openraft` backs off and retries.
 fn unreachable() -> Unreachable<RaftTypes> {
     Unreachable::from_string("the member has not taken the call")
 }
@@ -62,7 +63,7 @@ impl RaftLink {
         context.call(&self.address, self.member.request(self.target, call), bytes, timeout).await.ok()
     }
 
-    /// Sends an append. Returns its result, and whether the follower has taken all entries.
+    /// Sends an append. Returns its result, and whether the follower has accepted all entries.
     async fn append(
         &self,
         request: AppendEntriesRequest<RaftTypes>,
@@ -75,7 +76,7 @@ impl RaftLink {
         let previous = request.prev_log_id.map(raft::entry_id);
         let last = entries.last().map(|entry| entry.id).or(previous);
         let bytes = entries.iter().map(GroupEntry::size).sum();
-        // A heartbeat has a short timeout, because the library sends no other while one is under way.
+        // A heartbeat has a short timeout, because `openraft` sends no other heartbeat while one is in flight.
         let timeout = if entries.is_empty() && !may_overtake { FRESH } else { disk_timeout(bytes) };
         let ballot = raft::ballot(request.vote);
         let committed = request.leader_commit.map(raft::entry_id);
@@ -105,8 +106,8 @@ impl RaftLink {
             padding: VOTE_PADDING,
         };
         match self.call(kind(call), 0, CALL_TIMEOUT).await {
-            // The response omits the voter's last entry. If the library heard of a longer log, it would wait two seconds for that
-            // voter to campaign, although the voter may be unable to win.
+            // The response omits the voter's last entry. If `openraft` learned of a longer log, it would wait two seconds for
+            // that voter to campaign, although the voter may be unable to win.
             Some(GroupAnswer::Vote { ballot, is_granted, .. }) => {
                 Ok(VoteResponse::new(raft::vote(ballot), None, is_granted))
             }
@@ -128,7 +129,7 @@ impl NetStreamAppend<RaftTypes> for RaftLink {
     {
         let link = &*self;
         let calls = requests.enumerate().map(move |(number, request)| link.append(request, number > 0).boxed());
-        // The stream ends with the first call that leaves a gap.
+        // The stream ends after the first call that fails, or whose entries the follower has not all accepted.
         let results = stream::unfold(Some(calls.buffered(MAX_APPENDS_UNDER_WAY).boxed()), |calls| async {
             let mut calls = calls?;
             Some(match calls.next().await? {
@@ -149,8 +150,8 @@ impl NetVote<RaftTypes> for RaftLink {
         self.ask_for_vote(GroupCall::Vote, request).await
     }
 
-    /// Two voters that ask each other at the same time would both campaign, and split the votes. So the one with the higher node id
-    /// ignores the pre-votes that it gets.
+    /// Two voters that request pre-votes from each other at the same time would both campaign, and split the votes. So the voter
+    /// with the higher node id ignores the pre-votes that it is granted.
     async fn pre_vote(
         &mut self,
         request: VoteRequest<RaftTypes>,

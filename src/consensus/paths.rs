@@ -1,7 +1,7 @@
 //! Chooses the path of each call to another node: direct, or through one peer that *relays* it.
 //!
-//! A relay passes the call on once, and returns the answer. So a relayed call is like a direct one: it arrives at most once, and
-//! its caller may not learn whether it has. Raft and the bundles of writes need nothing more, and know nothing of relays.
+//! A relay forwards the call once, and returns the response. So a relayed call is like a direct one: it arrives at most once, and
+//! its caller may not learn whether it has arrived. Raft and the bundles of writes need nothing more, and know nothing of relays.
 //!
 //! A call takes the direct path if the target answers this node's requests for its report. After a failure, the next calls avoid
 //! that path, because a link can carry small reports and still lose large packets.
@@ -12,7 +12,7 @@ use std::time::Duration;
 use causeway_protocol::causality::NodeId;
 use tokio::time::Instant;
 
-/// How long calls avoid a path that has failed. On a link that stays broken, each new try delays writes by a timeout.
+/// How long calls avoid a path that has failed. On a link that stays broken, each retry delays writes by a timeout.
 pub(crate) const AVOIDED_FOR: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

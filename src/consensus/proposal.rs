@@ -1,4 +1,4 @@
-//! [`Proposal`]: how a batch at the primary hands its jobs to the [proposer](crate::proposer).
+//! [`Proposal`]: the handle through which a batch at the primary passes its jobs to the [proposer](crate::proposer).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +17,7 @@ pub(crate) struct EntryJob {
     pub(crate) work: EntryWork,
 }
 
-/// The right of one batch to write to the tentative entries of one term.
+/// A handle that lets one batch write to the tentative entries of one term.
 #[derive(Clone)]
 pub struct Proposal {
     /// `None` for a write that has no client.
@@ -36,7 +36,7 @@ impl Proposal {
         Self { batch, jobs, has_outcome: Arc::default(), is_term_open }
     }
 
-    /// Whether the primary still takes batches. Otherwise a job may wait for as long as a partition lasts.
+    /// Whether the primary still accepts batches. Otherwise a job may wait for as long as a partition lasts.
     pub fn is_term_open(&self) -> bool {
         self.is_term_open.load(Ordering::Relaxed)
     }

@@ -1,7 +1,8 @@
 //! The primary's loop: computes an entry from the waiting batches, proposes it, and waits until it is applied.
 //!
-//! One entry is under way at a time, and the batches that arrive meanwhile form the next. So each tentative entry begins on a
-//! replica that has all earlier entries. The loop begins when the term's blank entry is applied, and ends with the term.
+//! Only one entry is in flight at a time, and the batches that arrive meanwhile form the next entry. So each tentative entry
+//! begins on a replica that has applied all earlier entries. The loop begins when the term's blank entry (Raft's no-op) is
+//! applied, and ends with the term.
 //!
 //! Even a batch that changes nothing needs an entry: only a commit proves that no other primary has written meanwhile.
 
@@ -30,7 +31,7 @@ const ENTRY_TIME: Duration = Duration::from_millis(10);
 const MAX_LOGGED_REPLY_BYTES: usize = 64 << 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Returns only if the node stops, or the term has ended.
+/// Proposes entries for the jobs of `queue`. Returns only when the node stops or the term has ended.
 pub(crate) async fn keep_proposing(
     member: &RaftMember,
     term: u64,
@@ -105,20 +106,21 @@ fn fill_entry(
     (writes, completions)
 }
 
-/// Returns when this node has applied the entry.
+/// Proposes an entry, and returns when this node has applied it. Returns `None` if the term has ended.
 async fn commit(member: &RaftMember, term: u64, writes: EntryWrites) -> Option<()> {
     let context = &member.state.context;
-    // The primary counts towards the majority, so it must have the dependencies on its disk, too.
+    // The primary counts towards the quorum, so it must have the dependencies on its disk, too.
     context.until_on_disk(&writes.vector).await;
     context.host.hurry();
     member.state.watchdog.record_proposed(writes.size());
     let writes = SharedWrites(Arc::new(writes));
     loop {
-        // In a later term of this node, other entries may have changed the state on which the tentative entry was computed.
+        // Propose only in this term. If this node leads a later term, other entries may have changed the state on which the
+        // tentative entry was computed.
         let only_in_term = WriteOption::expect_leader(term);
         match member.raft.client_write_many([writes.clone()], only_in_term).await.ok()?.next().await?.ok()? {
             Ok(_) => return Some(()),
-            // The entry is in no log. The majority may come back in this term.
+            // The entry was not appended to any log, so a retry is safe. The primary may regain its quorum in this term.
             Err(ClientWriteError::ForwardToLeader(_)) => sleep(RETRY_PAUSE).await,
             Err(_) => return None,
         }

@@ -33,9 +33,9 @@ openraft::declare_raft_types!(
 pub(crate) type RaftMembers = Membership<VoterId, String>;
 pub(crate) type RaftSnapshot = SnapshotOf<RaftTypes, VersionVector>;
 
-/// A follower campaigns when it has heard nothing for the longer timeout, plus a random time between the two.
-/// The range must be much wider than an election takes between distant sites, or the votes split.
-/// The group has a new primary about 2 s after a crash. If the old primary's link delays its packets, that delay adds to this time.
+/// A follower campaigns when it has heard nothing from the primary for the longer of these timeouts, plus a random time between
+/// the two. The range must be much wider than the duration of an election between distant sites, or the votes split. The group
+/// has a new primary about 2 s after a crash. If the old primary's link delays its packets, that delay adds to this time.
 const ELECTION_TIMEOUT_MS: [u64; 2] = [400, 1_000];
 
 pub(crate) fn config() -> Config {
@@ -45,18 +45,18 @@ pub(crate) fn config() -> Config {
         election_timeout_max,
         heartbeat_interval: 150,
         enable_pre_vote: Some(true),
-        // A primary without a majority must fall silent, or the followers that still hear it would vote for nobody else.
-        // They campaign after twice the longer timeout at the latest, and their election needs time, too.
+        // A primary without a quorum must stop its heartbeats, or the followers that still receive them would vote for nobody
+        // else. The followers campaign after twice the longer timeout at the latest, and their election needs time, too.
         quorum_loss_probe_interval: Some(2 * election_timeout_max + 500),
-        // A restarted primary would campaign at once, without a pre-vote, and so depose its successor.
+        // Otherwise a restarted primary would campaign at once, without a pre-vote, and so depose its successor.
         enable_leader_restore: Some(false),
-        // A directory that was replaced by an older copy must not end the primary with a panic.
+        // The primary must not panic if a follower's data directory was replaced by an older copy.
         allow_log_reversion: Some(true),
         backoff: Some("50ms 100ms ...250ms".to_owned()),
-        // The library may send each entry through this channel separately, and stops while the channel is full. The channel
+        // `openraft` may send each entry through this channel separately, and stops while the channel is full. The channel
         // allocates memory only as it fills.
         state_machine_channel_size: Some((MAX_UNAPPLIED_BYTES / size_of::<GroupEntry>()) as u64),
-        // `compaction` makes snapshots and drops entries.
+        // The module `compaction` decides when to take snapshots and purge entries.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         ..Config::default()

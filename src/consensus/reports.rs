@@ -1,4 +1,5 @@
-//! What the configured peers have said about themselves: directly, or through a peer that [relays](crate::paths).
+//! The latest reports of the configured peers about themselves. A report arrives directly, or through a peer that
+//! [relays](crate::paths) it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,15 +14,17 @@ use tokio::time::Instant;
 use crate::options::GroupOptions;
 use crate::paths::{CallPath, FailedPaths};
 
-/// A peer's answer counts for this long after the request. So answers from before a long freeze of this node don't count.
+/// A peer's response is valid for this long, measured from the request. So responses from before a long freeze of this node don't
+/// count.
 pub(crate) const MAX_AGE: Duration = Duration::from_secs(2);
 
-/// The timeouts of elections and heartbeats hold up to this round trip.
+/// The longest round trip for which the timeouts of elections and heartbeats work.
 pub(crate) const MAX_ROUND_TRIP: Duration = Duration::from_millis(350);
-/// So many slower answers in a row show a long link, and not a busy moment.
+/// After this many responses in a row that are slower than [`MAX_ROUND_TRIP`], the cause is the link's latency, and not a short
+/// overload.
 const SLOW_ANSWERS: u32 = 10;
 
-/// A peer's answer to a request for its report.
+/// A peer's response to a request for its report.
 #[derive(Clone, Debug)]
 pub enum PeerNews {
     Voter(Arc<VoterReport>),
@@ -48,11 +51,11 @@ impl PeerNews {
 struct HeardPeer {
     node: Option<NodeId>,
     last: Option<PeerNews>,
-    /// When `last` was asked for; `None` if the peer has failed to answer since.
+    /// When this node requested `last`; `None` if the peer has failed to answer since.
     asked: Option<Instant>,
     /// The reports of other nodes that came with `last`, each with its age at `asked`.
     relayed: Vec<(Arc<VoterReport>, Duration)>,
-    /// How many of the last answers in a row took longer than [`MAX_ROUND_TRIP`].
+    /// How many of the last responses in a row took longer than [`MAX_ROUND_TRIP`].
     slow_answers: u32,
 }
 
@@ -65,7 +68,7 @@ impl HeardPeer {
         self.answer()?.report()
     }
 
-    /// Returns the report of `node` that this peer has relayed, and its present age.
+    /// Returns the report of `node` that this peer has relayed, and its current age.
     fn relayed_report(&self, node: NodeId) -> Option<(&Arc<VoterReport>, Duration)> {
         let (report, age) = self.relayed.iter().find(|(report, _)| report.voter.node == node)?;
         Some((report, age.saturating_add(self.asked?.elapsed()))).filter(|(_, age)| *age < MAX_AGE)
@@ -73,7 +76,7 @@ impl HeardPeer {
 }
 
 pub(crate) struct HeardPeers {
-    /// The last answer of each peer, in the configured order.
+    /// The last response of each peer, in the configured order.
     peers: Vec<HeardPeer>,
     pub(crate) failed_paths: FailedPaths,
 }
@@ -105,14 +108,14 @@ impl HeardPeers {
 
     /// Returns the path for the next call to a node.
     pub(crate) fn path_to(&self, target: NodeId) -> CallPath {
-        // This node asks no reports of a member that it does not list, and so can't know that it is unreachable.
+        // This node requests no reports from a member that it does not list, so it can't know whether that member is reachable.
         let may_answer = self.link_to(target).is_none_or(|link| self.peers[link.0].answer().is_some());
         let relays = self.answering().filter(|peer| peer.relays_to.contains(&target));
         let relayed = relays.map(|relay| CallPath::Through(relay.voter.node));
         self.failed_paths.choose(target, may_answer.then_some(CallPath::Direct).into_iter().chain(relayed))
     }
 
-    /// Returns a peer's own answer, or else the newest of its reports that other peers have relayed.
+    /// Returns a peer's own response, or else the newest of its reports that other peers have relayed.
     fn news_of(&self, peer: &HeardPeer) -> Option<PeerNews> {
         if let Some(answer) = peer.answer() {
             return Some(answer.clone());
@@ -122,7 +125,7 @@ impl HeardPeers {
         relayed.min_by_key(|(_, age)| *age).map(|(report, _)| PeerNews::Voter(report.clone()))
     }
 
-    /// Whether the node of this voter answers as another voter, or as none.
+    /// Whether the node of `voter` now reports a different voter id, or none.
     pub(crate) fn is_replaced(&self, voter: VoterId) -> bool {
         let news = self.link_to(voter.node).and_then(|link| self.news_of(&self.peers[link.0]));
         news.is_some_and(|news| news.report().is_none_or(|report| report.voter != voter))
@@ -133,7 +136,7 @@ impl HeardPeers {
         self.peers.iter().filter_map(HeardPeer::report).map(|report| &**report)
     }
 
-    /// Returns the lowest of the peers' limits for the weight of a write. A peer that is away counts with its last report.
+    /// Returns the lowest of the peers' limits for the weight of a write. For an unreachable peer, its last report counts.
     pub(crate) fn largest_write(&self) -> usize {
         let reports = self.peers.iter().filter_map(|peer| peer.last.as_ref()?.report());
         reports.map(|report| report.largest_write).min().unwrap_or(usize::MAX)
@@ -151,15 +154,16 @@ impl HeardPeers {
         self.peers.iter().filter_map(if_wanted).collect()
     }
 
-    /// Returns what a peer has last said. For a peer that has been silent since this node's start, the other peers may know that it
-    /// has no Redis port.
+    /// Returns a peer's last response, however old. If the peer has not responded since this node's start, the other peers may
+    /// still report that it has no Redis port.
     fn last_news_of(&self, peer: &HeardPeer) -> Option<PeerNews> {
         let is_http_only = |node: &NodeId| self.answering().any(|other| other.http_only_peers.contains(node));
         let last = self.news_of(peer).or_else(|| peer.last.clone());
         last.or_else(|| peer.node.filter(is_http_only).map(PeerNews::HttpOnly))
     }
 
-    /// Returns the reports that count now. `own` is this node's last report; the result updates what it says about the peers.
+    /// Returns the reports that are valid now. `own` is this node's last report; the result has a copy in which the fields about
+    /// the peers are up to date.
     pub(crate) fn reports<'a>(&self, options: &'a GroupOptions, own: VoterReport) -> VoterReports<'a> {
         let mut reports = VoterReports {
             options,
@@ -205,7 +209,7 @@ impl HeardPeers {
     }
 }
 
-/// The reports of one moment.
+/// The reports of this node and of its peers at one moment: the input of the [rules](crate::rules).
 pub(crate) struct VoterReports<'a> {
     pub(crate) options: &'a GroupOptions,
     pub(crate) own: VoterReport,
@@ -247,18 +251,18 @@ impl VoterReports<'_> {
         self.is_complete() && self.peers.is_empty()
     }
 
-    /// Whether this node's list has a node. One whose id is not known yet does not count.
+    /// Whether `node` is this node or one of its configured peers. A peer whose id is not known yet does not count.
     pub(crate) fn lists(&self, node: NodeId) -> bool {
         node == self.options.node || self.listed.contains(&node)
     }
 
-    /// Whether a peer has a confirmed time that this node has not adopted yet.
-    /// A node adopts that time before it runs ordered writes. So it can be the primary, whatever its own clock says.
+    /// Whether a peer has a confirmed cluster time that this node has not adopted yet. A node adopts that time before it runs
+    /// ordered writes. So it can be the primary, whatever its own clock says.
     pub(crate) fn lacks_confirmed_time(&self) -> bool {
         !self.own.has_confirmed_time && self.peers().any(|peer| peer.has_confirmed_time)
     }
 
-    /// Whether a voter of a group can never vote in it again. One that does not answer may come back.
+    /// Whether `voter` can never vote in `group` again. A voter that is only unreachable is not dead, because it may return.
     pub(crate) fn is_dead(&self, voter: VoterId, group: u64) -> bool {
         let is_successor = |report: &VoterReport| {
             report.voter.node == voter.node

@@ -1,4 +1,4 @@
-//! The part of a [member](crate::member) that the library's log, network and state machine share.
+//! The part of a [member](crate::member) that the log storage, the network and the state machine of `openraft` share.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -24,7 +24,7 @@ pub(crate) struct MemberState {
     pub(crate) open: OpenBatches,
     pub(crate) kept: KeptReplies,
     pub(crate) watchdog: Watchdog,
-    /// Whether the replica works on committed ops.
+    /// Whether the replica is applying committed ops.
     pub(crate) is_applying: AtomicBool,
     /// When this voter last granted a pre-vote to a node with a lower id.
     pub(crate) last_gave_way: Mutex<Option<Instant>>,

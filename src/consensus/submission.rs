@@ -1,10 +1,11 @@
-//! Takes the batches of this node's clients to the primary, and waits for their outcomes.
+//! Sends the batches of this node's clients to the primary, and waits for their outcomes.
 //!
-//! Batches that wait at the same time share a bundle. A bundle leaves at once if none is under way. Otherwise it waits for an
-//! answer, or for a moment. So a long link has evenly spaced bundles, and no batch waits for another's round trip.
+//! Batches that wait at the same time share a bundle. A bundle is sent at once if no other is in flight. Otherwise it waits for a
+//! response, but for at most [`SPACING`]. So bundles are evenly spaced on a high-latency link, and no batch waits for the round
+//! trip of another batch.
 //!
-//! The answer only says that the primary has the bundle. Without an answer, the node sends the same bundle again, and the primary
-//! recognizes it.
+//! The response only says that the primary has the bundle. Without a response, the node sends the same bundle again, and the
+//! primary detects the duplicate.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -25,17 +26,18 @@ use crate::member::{RaftMember, WaitingBatch};
 use crate::open_batches::OutcomeSender;
 use crate::view::{LeaderId, WriteRoute};
 
-/// The limits of the bundles under way. One bundle may have more bytes.
+/// The limits on the number and the total size of the bundles in flight. The last bundle may exceed the size limit.
 const MAX_BUNDLES: usize = 48;
 const MAX_BYTES: usize = 48 << 20;
 /// A bundle of this size takes no more batches.
 const FULL_BYTES: usize = 256 << 10;
 const SPACING: Duration = Duration::from_millis(2);
 
-/// How often a bundle, or a request for replies, is sent to a primary that seems to be there.
+/// The maximum number of attempts to send a bundle, or a request for replies, to a primary that seems to be reachable.
 const MAX_ATTEMPTS: usize = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// After so long, a request for replies is not repeated. A client should not wait much longer for them than for a new primary.
+/// After this time, a request for replies is not retried. A client should not wait much longer for its replies than for a new
+/// primary.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a batch at the primary. If `unwanted` resolves while the batch still waits for a bundle, the outcome is `Declined`.
@@ -186,11 +188,11 @@ async fn send_until_taken(member: &RaftMember, leader: LeaderId, request: Vec<By
         }
         match answer {
             Ok(GroupAnswer::Accepted) => return Ok(()),
-            // After an attempt without an answer, a refusal proves nothing.
+            // After an attempt without a response, a rejection proves nothing: the earlier attempt may have arrived.
             Ok(_) | Err(CallFailure::NotDelivered) if attempt == 0 => return Err(BatchOutcome::Declined),
             Ok(_) | Err(_) => sleep(RETRY_PAUSE).await,
         }
-        // If the primary is gone, the next term will settle the batches.
+        // If the primary is gone, the next term will resolve the batches.
         let _ = context.view.subscribe().wait_for(|view| view.route == WriteRoute::Primary(leader)).await;
     }
     tracing::warn!("commands are in doubt, because node {} does not answer them", leader.voter.node);

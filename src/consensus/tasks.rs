@@ -1,5 +1,6 @@
-//! Starts and stops the tasks of a [member](crate::member), and passes each tick of the driver on: to the [term](crate::term) that it
-//! leads or to the [follower](crate::follower), and to the [compaction](crate::compaction). It never waits for the library.
+//! Starts and stops the tasks of a [member](crate::member). Passes each tick of the driver to the [term](crate::term) that the
+//! member leads or to the [follower](crate::follower), and to the log [compaction](crate::compaction). A tick never waits for
+//! `openraft`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ use crate::term::{LedTerm, UNREACHED_FOR};
 use crate::view::LeaderId;
 use crate::watchdog::REST;
 
-/// What the driver learns of the group at a tick.
+/// The member's status, which the driver gets at each tick.
 #[derive(Default)]
 pub(crate) struct MemberStatus {
     pub(crate) position: Option<GroupPosition>,
@@ -34,11 +35,11 @@ pub(crate) struct MemberStatus {
     pub(crate) has_primary: bool,
     /// The primary, if this node keeps up with it.
     pub(crate) followed: Option<LeaderId>,
-    /// Whether this node is a voter, or no primary would make it one.
+    /// Whether this node awaits no promotion: it is a voter already, or no primary would make it one.
     pub(crate) is_settled: bool,
     pub(crate) is_resting: bool,
     pub(crate) has_hung_disk: bool,
-    /// A primary that has just left a bundle of this node without an answer.
+    /// A primary that has recently failed to respond to a bundle of this node.
     pub(crate) unanswered: Option<LeaderId>,
     pub(crate) forgotten_voters: Vec<NodeId>,
     /// Only the primary, the term and the members are set. The driver adds the other fields.
@@ -50,8 +51,8 @@ pub(crate) struct MemberTasks {
     journal_writer: JoinHandle<()>,
     bundle_sender: JoinHandle<()>,
     led: Option<LedTerm>,
-    /// When this node last began a handover while the other voters had a majority without it. The node then does not campaign for
-    /// a while. Otherwise it would win the role back at once if the handover fails.
+    /// When this node last began a leadership transfer while the other voters had a quorum without it. The node then does not
+    /// campaign for a while. Otherwise it would be elected again at once if the transfer fails.
     stepped_down: Option<Instant>,
     quorum: QuorumContact,
     follower: FollowerProgress,
@@ -117,7 +118,8 @@ impl MemberTasks {
         Ok(status)
     }
 
-    /// Does a leader's work for one tick, if Raft has elected this node. Returns whether this node is the primary and takes batches.
+    /// Does a leader's work for one tick, if Raft has elected this node. Returns whether this node is the primary and accepts
+    /// batches.
     async fn lead(&mut self, membership: &Membership<'_>, metrics: &RaftMetrics<RaftTypes>) -> bool {
         let state = &self.member.state;
         let is_leader = metrics.state == ServerState::Leader;
@@ -196,15 +198,16 @@ impl MemberTasks {
     }
 }
 
-/// When the leader sent the last call that a majority has answered in time, and when it had those answers.
+/// The last call that a quorum has acknowledged in time: when the leader sent it, and when the leader saw the acknowledgements.
 #[derive(Default)]
 struct QuorumContact(Option<(SentAt, Instant)>);
 
 type SentAt = openraft::metrics::SerdeInstant<openraft::type_config::alias::InstantOf<RaftTypes>>;
 
 impl QuorumContact {
-    /// The contact ages from the answers on. If it aged from the call on, a primary with round trips of over half a second would
-    /// lose its majority between any two answers, and could decline every try of a bundle.
+    /// Whether a quorum has responded within [`FRESH`]. That time counts from the responses, not from the call. Otherwise a
+    /// primary with round trips of over half a second would lose its quorum between any two responses, and could decline every
+    /// attempt to send a bundle.
     fn has_majority(&mut self, metrics: &RaftMetrics<RaftTypes>) -> bool {
         if let Some(sent) = metrics.last_quorum_acked.filter(|sent| sent.elapsed() < FRESH)
             && self.0.is_none_or(|(known, _)| known != sent)

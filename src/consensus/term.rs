@@ -1,5 +1,5 @@
-//! A term that this node leads: it starts the proposer, and carries out the rules for [transfers](crate::rules::transfer) and for
-//! [changes of the members](crate::rules::membership).
+//! The leader's work during one term: starts the proposer, and applies the rules for
+//! [leadership transfers](crate::rules::transfer) and for [membership changes](crate::rules::membership).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,15 +15,17 @@ use crate::proposer;
 use crate::rules::membership::Membership;
 use crate::rules::transfer::{self, TransferReason};
 
-/// After a cut or a restart, the reports can take so long to say that the voters reach the primary again. A lost bundle
-/// needs no such wait, because its sender has waited already.
+/// How long a primary that most voters don't reach waits before it transfers the leadership. After a partition or a restart, the
+/// reports can take this long to show that the voters reach the primary again. The primary does not wait if a voter has lost a
+/// bundle, because that voter has waited already.
 pub(crate) const UNREACHED_FOR: Duration = Duration::from_millis(1_500);
 
-/// After a cut, the reports can take so long to show the paths through a relay.
+/// How long a primary waits before it transfers the leadership to a voter that has paths to more voters. After a partition
+/// begins, the reports can take this long to show the paths through a relay.
 const UNSERVED_FOR: Duration = Duration::from_secs(3);
 
-/// How long a successor has to get the last entries. The old primary then falls silent, because its calls would keep the voters
-/// from electing another node.
+/// How long a successor has to get the last entries. The old primary then stops calling the voters, because its calls would keep
+/// the voters from electing another node.
 const TRANSFER_TIME: Duration = Duration::from_millis(500);
 
 /// A term in which this node is the leader. Dropping the value ends the leadership and its tasks.
@@ -31,7 +33,7 @@ pub(crate) struct LedTerm {
     member: Arc<RaftMember>,
     pub(crate) term: u64,
     transfer_began: Option<Instant>,
-    /// Since when another voter has better links than this node.
+    /// The time since which another voter has had better connectivity than this node.
     unreached_since: Option<Instant>,
     proposer: JoinSet<Option<()>>,
     member_change: JoinSet<()>,
@@ -62,7 +64,8 @@ impl LedTerm {
     pub(crate) fn start_proposer(&mut self) {
         let state = &self.member.state;
         let has_begun = state.journal.log.lock().applied.last.is_some_and(|last| last.term == self.term);
-        // A start drops a damaged last commit of the store. Replication brings its ops again.
+        // The store can lack ops of applied entries, because it drops a damaged last commit at startup. Replication brings these
+        // ops again.
         let has_ops = || state.context.durable().includes(&state.journal.log.lock().applied.vector);
         if !self.proposer.is_empty() || !has_begun || !has_ops() {
             return;
@@ -75,7 +78,8 @@ impl LedTerm {
         self.proposer.spawn(async move { proposer::keep_proposing(&member, term, queue).await });
     }
 
-    /// Returns whether the primary takes batches from here on.
+    /// Sets and returns whether the primary accepts batches. It accepts none before the proposer starts, or once a leadership
+    /// transfer has begun.
     pub(crate) fn set_open(&self, may_write: bool) -> bool {
         let Some(leadership) = &*self.member.leading.lock() else { return false };
         let is_open = may_write && self.transfer_began.is_none();
@@ -83,7 +87,8 @@ impl LedTerm {
         is_open
     }
 
-    /// Begins a handover if one is due, and returns whether it began. The term ends even if the successor does not take the role.
+    /// Begins a leadership transfer if one is due, and returns whether it began. The term ends even if the successor does not
+    /// take the role.
     pub(crate) async fn transfer(&mut self, membership: &Membership<'_>, sickness: Option<&'static str>) -> bool {
         let wanted = transfer::successor(membership, self.term, sickness).filter(|_| self.transfer_began.is_none());
         let is_unreached = matches!(wanted, Some((_, TransferReason::Unreached | TransferReason::ServesFewer)));
@@ -108,12 +113,13 @@ impl LedTerm {
     }
 
     pub(crate) fn change_members(&mut self, membership: &Membership<'_>) {
-        // The membership may be older than a change that has just ended.
+        // Check before collecting the finished task: `membership` may predate a change that has just ended, so skip this tick,
+        // too.
         let is_busy = !self.member_change.is_empty() || self.transfer_began.is_some();
         self.member_change.try_join_next();
         if !is_busy && let Some(change) = membership.next_change() {
             let raft = self.member.raft.clone();
-            // A voter that stops stays as a learner, because its clients wait for their outcomes in the log.
+            // A stopping voter stays as a learner, because its clients wait for their outcomes in the log.
             let keeps_learner = membership.goes_on_alone();
             // After a failure, the next tick decides again.
             self.member_change.spawn(async move { drop(raft.change_membership(change, keeps_learner).await) });

@@ -1,4 +1,4 @@
-//! What the group tells the rest of its node.
+//! The state of the group, as published to the rest of the node.
 
 use causeway_protocol::format::group::VoterId;
 use causeway_protocol::format::group::reports::GroupStatus;
@@ -8,10 +8,11 @@ use causeway_protocol::format::group::reports::GroupStatus;
 pub struct GroupView {
     pub route: WriteRoute,
     pub status: GroupStatus,
-    /// Whether the node has voted and caught up since its start, or has found that no primary admits it. Without the
-    /// majority setting, ten seconds end that wait.
+    /// Whether the node has become a voter and caught up since its start, or has found that no primary admits it. If no quorum is
+    /// required, the node is ready after ten seconds at the latest.
     pub is_ready: bool,
-    /// Whether clients should use another node: this one refuses ordered writes, or has been behind its primary or its side for five seconds.
+    /// Whether clients should use another node: this one rejects ordered writes, or has been behind its primary or its side for
+    /// five seconds.
     pub is_unavailable: bool,
 }
 
@@ -29,7 +30,7 @@ pub enum WriteRoute {
     Wait,
     Refuse,
     Primary(LeaderId),
-    /// The write runs without a majority at this voter, which is this node or a peer.
+    /// The write runs without a quorum at this voter, which is this node or a peer.
     WithoutQuorum(VoterId),
     Local,
 }

@@ -1,11 +1,12 @@
-//! Notices a primary that can't make progress. The library's heartbeats pass neither the disk nor large packets, so they go on.
+//! Detects a primary that can't make progress. Raft does not detect this, because its heartbeats need neither the disk nor large
+//! packets.
 //!
-//! A node is *sick* if a write of its journal takes too long, or if a majority answers its heartbeats but does not commit its entry.
-//! It then *rests*: it hands the role over, sends no heartbeats, and does not campaign. The rest ends as soon as the disk works again,
-//! because nodes on one host have the same disk, and all rest together.
+//! A node is *sick* if a write to its journal takes too long, or if a quorum acknowledges its heartbeats but not its entry. A
+//! sick node *rests*: it transfers the leadership, sends no heartbeats, and does not campaign. A rest that the disk has caused
+//! ends as soon as the disk works again, because nodes on one host share a disk, and so all rest at the same time.
 //!
-//! A long script or a long wait for the store is no sickness. But the store may wait for a hung disk, so the journal is written
-//! meanwhile, as a probe.
+//! A long script or a long wait for the store does not make a node sick. But the store may be waiting for a hung disk, so the
+//! watchdog probes the disk with a write to the journal.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use tokio::time::Instant;
 use crate::context::CALL_TIMEOUT;
 use crate::journal::Journal;
 
-/// Time enough for the others to elect a primary.
+/// How long a sick node rests. This is long enough for the other voters to elect a primary.
 pub(crate) const REST: Duration = Duration::from_secs(3);
 const PROBE_AFTER: Duration = Duration::from_millis(500);
 /// The slowest link that does not count as broken.
@@ -28,15 +29,15 @@ pub(crate) struct Watchdog(Mutex<WatchdogState>);
 struct WatchdogState {
     /// When the primary began to compute the entry that it has not applied yet.
     round_began: Option<Instant>,
-    /// Since when that entry waits for its commit, and how long it may.
+    /// When the primary proposed the entry that is not committed yet, and the timeout for the commit.
     proposed: Option<(Instant, Duration)>,
     rests_until: Option<Instant>,
     has_sick_disk: bool,
-    /// Whether the term goes on after a handover has failed.
+    /// Whether this node is still the leader although its leadership transfer has timed out.
     is_deposed: bool,
 }
 
-/// Ends a round when it is dropped.
+/// A guard for one round of the proposer, in which it computes, commits and applies one entry. Dropping the guard ends the round.
 pub(crate) struct WatchedRound<'a>(&'a Watchdog);
 
 impl Drop for WatchedRound<'_> {
@@ -74,7 +75,8 @@ impl Watchdog {
         self.is_resting() || self.0.lock().is_deposed
     }
 
-    /// Begins the rest of a sick node, and returns its sickness. If the others have no majority without it, only its term ends.
+    /// Checks whether this node is sick. If so, begins its rest and returns the reason. After a commit timeout, the node does not
+    /// rest if the other voters have no quorum without it; only its term ends.
     pub(crate) fn check(
         &self,
         journal: &Journal,

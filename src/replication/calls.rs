@@ -1,7 +1,7 @@
-//! Calls to one peer. If the cluster has a secret, requests are signed with it, and so must answers be.
+//! Calls to one peer. If the cluster has a secret, requests are signed with it, and responses must be signed, too.
 //!
-//! Promises: a node with a secret sends nothing unsigned, and an answer without a valid signature can only be a
-//! failure. This module must not look into what is sent.
+//! Promises: a node with a secret sends nothing unsigned, and a response without a valid signature can only be a failure. This
+//! module must not inspect the bodies.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -19,7 +19,8 @@ use super::failure::PushFailure;
 /// Digests of larger bodies are not computed on the threads that serve requests.
 const MAX_DIGESTED_INLINE_BYTES: usize = 256 << 10;
 
-/// How often one request is sent: the peer may restart meanwhile, or another process may get its address.
+/// The maximum number of attempts for one request. A retry is needed if the peer's challenge has changed: the peer has restarted,
+/// or another process has taken its address.
 const TRIES: usize = 3;
 
 const METHOD: &str = "POST";
@@ -29,7 +30,7 @@ pub(super) struct PeerCalls {
     own: NodeId,
     /// The peer's challenge, if it is known.
     challenge: Mutex<Option<Challenge>>,
-    /// The signers that no request is using. Each request under way has its own signer. With a shared one, the peer would refuse
+    /// The signers that no request is using. Each request in flight has its own signer. With a shared one, the peer would reject
     /// a request as a replay if many later requests had overtaken it.
     idle_signers: Mutex<Vec<RequestSigner>>,
 }
@@ -43,7 +44,7 @@ impl PeerCalls {
         RequestSigner::new(self.own.0, unique_number())
     }
 
-    /// Sends a request and returns the answer, whose signature is valid if this node has a secret.
+    /// Sends a request and returns the response, whose signature is valid if this node has a secret.
     pub(super) async fn call(
         &self,
         wire: &PeerConnection<'_>,
@@ -64,8 +65,8 @@ impl PeerCalls {
                 None => self.hello(wire, &keys).await?,
             };
             if tried.contains(&challenge) {
-                // The peer still has the refused challenge, so the refusal came from another process. The peer may have taken the
-                // request.
+                // The peer still has the rejected challenge, so the rejection came from another process. Do not retry: the peer
+                // may have accepted the request.
                 return Err(PushFailure::NotAdmitted(explained(RejectReason::OtherChallenge).to_owned()));
             }
             match self.signed(wire, &keys, path, Some(challenge), body.clone(), digest).await? {
@@ -79,7 +80,7 @@ impl PeerCalls {
         }
     }
 
-    /// Asks the peer for the challenge that requests must name.
+    /// Asks the peer for the challenge that signed requests must include.
     async fn hello(&self, wire: &PeerConnection<'_>, keys: &Keyring) -> Result<Challenge, PushFailure> {
         let body = CallBody::from(Vec::new());
         let empty = auth::digest(&[]);
@@ -92,7 +93,7 @@ impl PeerCalls {
         Ok(challenge)
     }
 
-    /// Sends a signed request. An answer without a valid signature is returned as the inner error.
+    /// Sends a signed request. A response without a valid signature is returned as the inner error.
     async fn signed(
         &self,
         wire: &PeerConnection<'_>,
@@ -109,14 +110,14 @@ impl PeerCalls {
         let reply = reply?;
         match call.check(reply.proof.as_deref(), reply.status.as_u16(), &reply.content_type, &reply.body) {
             Ok(()) => Ok(Ok(reply)),
-            // A refusal changes nothing, so its reason is used even without a signature.
+            // A rejection changes nothing, so its reason is used even without a signature.
             Err(_) if !reply.status.is_success() => Ok(Err(reply)),
             Err(not_proven) => Err(PushFailure::NotProven(not_proven)),
         }
     }
 }
 
-/// Returns random bits for an id that must be new, but not secret. Each `RandomState` has other keys.
+/// Returns random bits for an id that must be new, but not secret. Each `RandomState` has different keys.
 pub(super) fn unique_number() -> u64 {
     RandomState::new().hash_one(0)
 }
@@ -128,13 +129,13 @@ async fn digest(body: CallBody) -> Result<Digest, PushFailure> {
     tokio::task::spawn_blocking(move || auth::digest_of_pieces(&body.0)).await.map_err(PushFailure::unreadable)
 }
 
-/// Why the peer refused the request. This is not signed.
+/// Returns the reason for which the peer rejected the request. The reason is not signed.
 fn reason(reply: &PeerReply) -> Option<RejectReason> {
     let is_refusal = reply.status == StatusCode::UNAUTHORIZED;
     reply.wanted.as_deref().filter(|_| is_refusal).and_then(guard::reason_of).and_then(RejectReason::of_reason)
 }
 
-/// The failure that an unsigned refusal stands for.
+/// Converts an unsigned rejection into a failure.
 fn refused(reply: &PeerReply) -> PushFailure {
     let why = match (reply.status, reason(reply)) {
         (_, Some(refusal)) => explained(refusal),
@@ -144,7 +145,7 @@ fn refused(reply: &PeerReply) -> PushFailure {
     PushFailure::NotAdmitted(why.to_owned())
 }
 
-/// What to do about a refusal, seen from this node.
+/// Explains a rejection to this node's operator, and says how to fix it.
 fn explained(refusal: RejectReason) -> &'static str {
     match refusal {
         RejectReason::SecretMissing => {

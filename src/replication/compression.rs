@@ -3,15 +3,16 @@
 //! A compressed body is one Zstandard frame that states its unpacked size. No plain message begins with Zstandard's magic number.
 //! So no header has to mark a compressed body, and the body's signature also covers the fact that it is compressed.
 //!
-//! The answer to each accepted push or chunk has a header that says how long the receiver has worked on the
-//! request. The rest of the exchange was the network's time, from which the sender learns whether compression pays.
+//! The response to each accepted push or chunk has a header that says how long the receiver took to process the request. The
+//! sender subtracts that from the duration of the exchange (the request and its response). The remaining network time shows
+//! whether compression is worthwhile.
 
 use std::io::Write;
 use std::time::Duration;
 
 use super::connection::CallBody;
 
-/// The header with the receiver's working time, in microseconds.
+/// The header with the receiver's processing time, in microseconds.
 pub(super) const WORK_TIME_HEADER: &str = "causeway-zstd";
 
 /// The sizes of the bodies that may be compressed. A smaller body takes only a few packets anyway, and the compressed copy of a
@@ -45,8 +46,8 @@ impl CompressionChoice {
         pays && (MIN_BYTES..=MAX_BYTES).contains(&bytes)
     }
 
-    /// Notes an exchange whose body had `bytes` before compression and `sent_bytes` on the wire. `network_time` is `None` if the
-    /// exchange failed, or its answer had no working time.
+    /// Records an exchange whose body had `bytes` before compression and `sent_bytes` on the wire. `network_time` is `None` if
+    /// the exchange failed, or its response had no processing time.
     pub(super) fn record(&mut self, bytes: usize, sent_bytes: usize, network_time: Option<Duration>) {
         let Some(time) = network_time else { return };
         let seconds_if_plain = time.as_secs_f64() * bytes as f64 / sent_bytes as f64;
@@ -59,8 +60,8 @@ impl CompressionChoice {
     }
 }
 
-/// Returns `None` unless the body shrinks by at least an eighth. A failed try costs little: Zstandard processes incompressible
-/// data at gigabytes a second.
+/// Compresses a body. Returns `None` unless it shrinks by at least an eighth. A failed attempt costs little: Zstandard processes
+/// incompressible data at gigabytes a second.
 pub(super) fn compress(body: &CallBody) -> Option<CallBody> {
     let mut encoder = zstd::Encoder::new(Vec::new(), LEVEL).ok()?;
     encoder.set_pledged_src_size(Some(body.len() as u64)).ok()?;

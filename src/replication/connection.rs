@@ -1,4 +1,4 @@
-//! One request and its answer on a connection. The caller can see whether data still moves.
+//! Sends one HTTP request and reads its response. The caller can see whether the exchange still makes progress.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,18 +19,20 @@ use super::compression::WORK_TIME_HEADER;
 use super::failure::PushFailure;
 use super::traffic::{ADDED_HEADER_BYTES, REQUEST_LINE_BYTES, STATUS_LINE_BYTES, header_bytes};
 
-/// How long connecting may take, with the name look-up.
+/// The connect timeout, which includes the DNS lookup.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// How much of a push the connection gets at a time. Each chunk that it takes is progress.
+/// A request's body is passed to the connection in chunks of this size. Each chunk that the connection accepts counts as
+/// progress.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// The largest answer. Answers contain version vectors, with tens of bytes per entry.
+/// The size limit of a response. Responses contain version vectors, with tens of bytes per entry.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
-/// The largest answer to a call of the group, which may carry the replies to commands. No setting allows larger replies.
+/// The size limit of the response to a call of the group, which may carry the replies to commands. No setting allows larger
+/// replies.
 const MAX_REPLIES_BYTES: usize = 2 << 30;
 
-/// How much of an unexpected answer's body is shown.
+/// How much of an unexpected response's body appears in error messages.
 const MAX_SHOWN_BYTES: usize = 200;
 
 /// The body of a request, in pieces that other bodies may share.
@@ -64,12 +66,12 @@ pub(super) struct PeerConnection<'a> {
 pub(super) struct PeerReply {
     pub(super) status: StatusCode,
     pub(super) content_type: Vec<u8>,
-    /// The signature of the answer.
+    /// The signature of the response.
     pub(super) proof: Option<String>,
-    /// Why the peer refused the request's signature.
+    /// Why the peer rejected the request's signature.
     pub(super) wanted: Option<String>,
     pub(super) body: Vec<u8>,
-    /// The time of the exchange without the peer's work, if the peer has [reported](super::compression) that.
+    /// The time of the exchange minus the peer's processing time, if the peer has [reported](super::compression) that time.
     pub(super) network_time: Option<Duration>,
 }
 
@@ -116,7 +118,7 @@ fn text(headers: &HeaderMap, name: &HeaderName) -> Option<String> {
 }
 
 impl PeerReply {
-    /// The body, if the peer accepted the request.
+    /// Returns the body if the peer accepted the request, and otherwise the failure.
     pub(super) fn accepted(self) -> Result<Vec<u8>, PushFailure> {
         let is_ours = self.content_type == message::CONTENT_TYPE.as_bytes();
         match self.status {
@@ -128,14 +130,14 @@ impl PeerReply {
         }
     }
 
-    /// The beginning of the body, for people.
+    /// Returns the beginning of the body as printable text, for error messages.
     pub(super) fn shown(&self) -> String {
         let text = String::from_utf8_lossy(&self.body[..self.body.len().min(MAX_SHOWN_BYTES)]);
         text.chars().map(|letter| if letter.is_control() { ' ' } else { letter }).collect()
     }
 }
 
-/// Returns a body that notes progress each time the connection takes a chunk.
+/// Returns a body that records progress each time the connection takes a chunk.
 fn in_chunks(CallBody(pieces): CallBody, progress: Arc<LastProgress>) -> Body {
     if let [only] = &pieces[..]
         && only.len() <= CHUNK_BYTES
@@ -151,7 +153,7 @@ fn in_chunks(CallBody(pieces): CallBody, progress: Arc<LastProgress>) -> Body {
     })))
 }
 
-/// When data last moved.
+/// The time at which an exchange last sent or received data.
 pub(super) struct LastProgress {
     started: Instant,
     last_ms: AtomicU64,
@@ -170,7 +172,7 @@ impl LastProgress {
         self.started + Duration::from_millis(self.last_ms.load(Ordering::Relaxed))
     }
 
-    /// Gives `exchange` up once nothing has moved for `limit`.
+    /// Runs `exchange`, and aborts it once it has made no progress for `limit`.
     pub(super) async fn or_stalled<T>(
         &self,
         limit: Duration,

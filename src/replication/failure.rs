@@ -9,7 +9,7 @@ use causeway_net::security::tls;
 use causeway_protocol::format::{FormatError, UPGRADE_ADVICE};
 use causeway_protocol::replica::Rejection;
 
-/// A failed attempt. The peer may still have taken the push, if only its answer was lost.
+/// A failed attempt. The peer may still have accepted the push, if only its response was lost.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PushFailure {
     #[error("the data to send can't be read: {0}")]
@@ -51,7 +51,7 @@ impl PushFailure {
         Self::Unreadable(error.to_string())
     }
 
-    /// The failure of a request that got no answer.
+    /// Classifies the error of a request that got no response.
     pub(super) fn of_request(error: reqwest::Error, connect_timeout: Duration) -> Self {
         if error.is_dns() {
             Self::Lookup(root_cause(&error))
@@ -64,12 +64,12 @@ impl PushFailure {
         }
     }
 
-    /// The failure of an answer that broke off.
+    /// Returns the failure for a response whose body was interrupted.
     pub(super) fn of_answer(error: reqwest::Error) -> Self {
         Self::Lost(root_cause(&error))
     }
 
-    /// The failure of an answer that does not follow the protocol. `body` is its beginning.
+    /// Classifies a response that does not follow the protocol. `body` is the beginning of its body.
     pub(super) fn of_status(status: StatusCode, body: String) -> Self {
         match status {
             StatusCode::SERVICE_UNAVAILABLE => Self::Unavailable(body),
@@ -79,7 +79,7 @@ impl PushFailure {
         }
     }
 
-    /// The `error.type` of spans: a short word that stays the same.
+    /// Returns the `error.type` attribute for spans: a short, stable identifier.
     pub(super) fn error_type(&self) -> &'static str {
         match self {
             Self::Unreadable(_) => "unreadable",
@@ -104,8 +104,8 @@ impl PushFailure {
         }
     }
 
-    /// Whether the peer has certainly not got the request. A proxy may answer with any status after it has passed a request on.
-    /// So the only answer that counts is the node's own refusal of a connection.
+    /// Whether the request has certainly not reached the peer. A proxy may respond with any status after it has forwarded a
+    /// request. So the only response that proves this is the one with which an overloaded node rejects a connection.
     pub(super) fn has_not_arrived(&self) -> bool {
         match self {
             Self::Lookup(_) | Self::Connect(_) | Self::ConnectTimeout(_) => true,
@@ -114,7 +114,7 @@ impl PushFailure {
         }
     }
 
-    /// The peer's own reason, if it gave one.
+    /// Returns the peer's reason for rejecting the request, if it gave one.
     pub(super) fn rejection(&self) -> Option<Rejection> {
         match self {
             Self::Rejected(rejection) => Some(rejection.clone()),
@@ -123,7 +123,7 @@ impl PushFailure {
     }
 }
 
-/// The innermost error: those around it only repeat where it happened.
+/// Returns the text of the innermost error, or an explanation of a TLS error. The outer errors only say where the error happened.
 fn root_cause(error: &(dyn Error + 'static)) -> String {
     if let Some(explanation) = tls::explain(error, tls::CA_SETTING) {
         return explanation;

@@ -1,4 +1,5 @@
-//! A process can stand still, for example in a paused container. Its timeouts then end at once, through no fault of its peers.
+//! Retries a call that has failed because this process was frozen, for example in a paused container. After a freeze, all
+//! timeouts expire at once, although the peers may be healthy.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -6,10 +7,10 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// If this much time passes between two checks, the process has stood still.
+/// If this much time passes between two checks, the process was frozen.
 const FREEZE: Duration = Duration::from_secs(1);
 
-/// Makes an attempt, and a second one if the first fails after this process has stood still during it.
+/// Runs `attempt`. If it fails, and this process was frozen while it ran, runs it once more.
 pub(super) async fn repeat_after_freeze<T, E, F: Future<Output = Result<T, E>>>(
     attempt: impl Fn() -> F,
 ) -> Result<T, E> {

@@ -1,5 +1,5 @@
-//! The calls of the consensus group. Like role reports, they have a thread of their own, so that load from clients does not delay
-//! heartbeats and cause an election.
+//! Sends the calls of the consensus group. They run on the thread of the role reports, which serves no clients, so that load from
+//! clients does not delay heartbeats and cause an election.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,18 +1,17 @@
-//! Peers: how ops get from node to node, over HTTP/1.1.
+//! The transport between peers: sends and receives ops and other calls over HTTP/1.1.
 //!
-//! [`router`] serves the calls that peers make. `POST /replication/v1/push` ([`CALL`]) takes ops,
-//! `POST /replication/v1/state` ([`TRANSFER_CALL`]) takes chunks of a state transfer,
-//! `POST /replication/v1/facts` ([`REPORT_CALL`]) returns the node report,
-//! `POST /replication/v1/group` ([`GROUP_CALL`]) takes the calls of the consensus group, and
-//! `POST /replication/v1/role` ([`ROLE_CALL`]) returns the role report. If the cluster has a secret, calls are
-//! signed ([`causeway_net::security::auth`]), and `POST /replication/v1/hello` ([`HELLO_CALL`]) returns the challenge that
-//! signatures need. [`spawn`] starts a sender for each peer. It carries out the replica's orders, several at once on a long
-//! link, and reports how each went. docs/internals/protocol.md describes the messages.
+//! [`router`] serves the calls that peers make. `POST /replication/v1/push` ([`CALL`]) takes ops, `POST /replication/v1/state`
+//! ([`TRANSFER_CALL`]) takes chunks of a state transfer, `POST /replication/v1/facts` ([`REPORT_CALL`]) returns the node report,
+//! `POST /replication/v1/group` ([`GROUP_CALL`]) takes the calls of the consensus group, and `POST /replication/v1/role`
+//! ([`ROLE_CALL`]) returns the role report. If the cluster has a secret, calls are signed ([`causeway_net::security::auth`]), and
+//! `POST /replication/v1/hello` ([`HELLO_CALL`]) returns the challenge that signatures need. [`spawn`] starts a sender for each
+//! peer. A sender executes the replica's *orders*, each of which asks for one push or chunk. It has several in flight on a
+//! high-latency link, and reports the outcome of each. docs/internals/protocol.md describes the messages.
 //!
-//! Promises: every order is followed by exactly one `answered`, `chunk_answered` or `send_failed`, in bounded time
-//! however the network behaves. A connection that failed is never used again, and the next one looks the name up anew.
-//! Ops are sent only to the peer's own address. Memory is bounded on both sides. This crate must not decide what to
-//! send or when to retry: the replica does.
+//! Promises: every order is followed by exactly one `answered`, `chunk_answered` or `send_failed`, in bounded time however the
+//! network behaves. A connection that failed is never used again, and the next connection resolves the host name again. Ops are
+//! sent only to the peer's own address. Memory is bounded on both sides. This crate must not decide what to send or when to
+//! retry: the replica does.
 
 mod calls;
 mod compression;
@@ -62,8 +61,8 @@ pub const REPORT_CALL: &str = "/replication/v1/facts";
 /// The path of the call that asks for a role report.
 pub const ROLE_CALL: &str = "/replication/v1/role";
 
-/// The first packet of a connection for role reports or for the group has this text, so that the peer can serve it separately from its
-/// clients.
+/// The text that marks a connection for role reports or for the group. It is in the connection's first packet, so that the peer
+/// can serve the connection on another thread than its clients.
 pub const ROLE_MARK: &str = "causeway-roles";
 
 /// The path of the calls between the members of the consensus group.
@@ -72,23 +71,24 @@ pub const GROUP_CALL: &str = "/replication/v1/group";
 /// How pushes and state transfers are sent.
 #[derive(Clone, Debug)]
 pub struct SenderOptions {
-    /// How long a push may make no progress: the transport takes no more of it, and no answer arrives.
+    /// How long a push may make no progress: the connection accepts no more of its bytes, and no response arrives.
     pub progress_timeout: Duration,
-    /// How long a state transfer may make no progress. A peer that says that it works on a chunk makes progress. An open
-    /// transfer keeps ops in the log. Without this limit, a peer that answers but accepts no chunk would make the log grow for ever.
+    /// How long a state transfer may make no progress. It counts as progress if the peer reports that it is still processing a
+    /// chunk. An open transfer keeps ops in the log. Without this limit, a peer that answers but accepts no chunk would make the
+    /// log grow for ever.
     pub stuck_timeout: Duration,
     /// How long an unused connection is kept. The peer must keep it longer, or it could close the connection just as a request is sent.
     pub idle_timeout: Duration,
-    /// How much one push, or chunk of a state, carries. After one that stalled, smaller ones follow until they get
-    /// through.
+    /// The size limit of one push, or of one chunk of a state transfer. After a request has stalled, the sender uses smaller ones
+    /// until they succeed.
     pub batch: BatchLimit,
-    /// The most bytes per second of a state transfer to one peer; `None`: no limit.
+    /// The rate limit, in bytes per second, of a state transfer to one peer; `None`: no limit.
     pub state_bytes_per_second: Option<NonZeroU64>,
     /// Whether large pushes and chunks may be compressed.
     pub compresses: bool,
     /// The secrets that sign requests.
     pub keys: SharedKeyring,
-    /// The certificates for `https://`: those to trust, and the one to show.
+    /// The certificates for `https://`: the trusted CAs, and this node's client certificate.
     pub tls: ActiveTls,
     /// The runtime on which the node asks for role reports and runs its group. `None`: the runtime of the senders.
     pub role_runtime: Option<Handle>,
@@ -110,9 +110,10 @@ impl Default for SenderOptions {
     }
 }
 
-/// Starts a sender for each peer on the current runtime, and takes the node's orders and the inspector's report requests for them. `urls`
-/// (`http://HOST:PORT`, or `https`) are in the configured order. A sender ends when its node does; dropping the set ends all
-/// at once. If the node takes part in the choice of the primary, it also asks each peer for its role.
+/// Starts a sender for each peer on the current runtime. Takes the queues of orders from `node`, and the queues of report
+/// requests from `inspector`. `urls` (`http://HOST:PORT`, or `https`) are in the configured order. If the node takes part in the
+/// choice of the primary, another task polls each peer for its role report. A sender ends when its node stops; dropping the
+/// returned set ends all tasks at once.
 pub fn spawn(
     urls: &[String],
     node: &mut RunningNode,

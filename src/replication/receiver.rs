@@ -42,18 +42,18 @@ const COMMON_BODY_BYTES: usize = 128 << 20;
 /// The memory that a push or a chunk needs, as a multiple of its length: the node holds it as a body, decoded, and encoded again.
 const COPIES: usize = 4;
 
-/// How long a push may wait for the room to read its body, and for more bytes of that body. This is longer than a sender waits,
-/// so that the sender gives up first and reports it.
+/// How long a push may wait for the memory to read its body, and for more bytes of that body. This is longer than the sender's
+/// timeout, so that the sender gives up first and reports it.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How often the node hears of a push that is still under way.
+/// The interval at which the endpoint tells the node that a push is still in progress.
 const SLOW_PUSH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The size limit of a short body. A longer body is decoded on a blocking thread. A short body needs no room in the budget, so
-/// digests, heartbeats and votes never wait behind large ops. The limit of connections bounds the memory of short bodies.
+/// The size limit of a short body. A longer body is decoded on a blocking thread. A short body does not count against the budget,
+/// so digests, heartbeats and votes never wait behind large ops. The limit of connections bounds the memory of short bodies.
 const SHORT_BYTES: usize = 32 << 10;
 
-/// How many kinds of refusals are remembered and logged. Strangers must not be able to use up memory or fill the log.
+/// How many kinds of refusals are remembered and logged. Unknown senders must not be able to use up memory or fill the log.
 const MAX_LOGGED: usize = 64;
 
 #[derive(Clone)]
@@ -61,9 +61,9 @@ struct Endpoint {
     node: NodeHandle,
     max_push_bytes: usize,
     max_body_bytes: usize,
-    /// The memory budget for all bodies. A body counts from its read until its answer.
+    /// The memory budget for all bodies. A body counts against it from the start of the read until the response.
     budget: Arc<Budget>,
-    /// The refusals of messages of other versions that were logged.
+    /// The errors about messages of another version that are logged already. Each is logged only once.
     logged: Arc<Mutex<BTreeSet<String>>>,
 }
 
@@ -82,14 +82,15 @@ pub fn router(node: NodeHandle, inspector: Inspector, guard: PeerGuard, max_op_b
     let group_endpoint = Endpoint { budget: group_budget, ..endpoint.clone() };
     let group = Router::new().route(GROUP_CALL, post(group_call)).with_state(group_endpoint);
     let calls = calls.with_state(endpoint).merge(report).merge(role).merge(group);
-    // The guard covers every call.
+    // The guard checks the request signature of every call.
     calls
         .route(HELLO_CALL, post(guard::hello))
         .route_layer(from_fn_with_state(guard, guard::guard))
         .route_layer(counting)
 }
 
-/// On a narrow link, or while a state is installed, one call can take minutes. Its sender sends nothing else meanwhile.
+/// Tells the node at intervals that a call is still in progress, so that the node does not count the sender as stalled. On a slow
+/// link, or while a state is installed, one call can take minutes, and its sender sends nothing else meanwhile.
 async fn report_if_slow(State(node): State<NodeHandle>, request: Request, next: Next) -> Response {
     let mut call = pin!(next.run(request));
     loop {
@@ -105,7 +106,7 @@ async fn push(State(endpoint): State<Endpoint>, request: Request) -> Result<Resp
     let length = body.len();
     to_its_end(length, async move {
         let memory_pool = endpoint.node.memory_pool();
-        // The node stages only one large op at a time, so the push waits for its turn before it is decoded.
+        // The node stages only one large op at a time, so the push waits for the lock for large work before it is decoded.
         let _guard = if length > Op::LONG_ENCODING_BYTES {
             Some(memory_pool.large_work_lock().lock_owned().await)
         } else {
@@ -139,8 +140,8 @@ async fn chunk(State(endpoint): State<Endpoint>, request: Request) -> Result<Res
     .await
 }
 
-/// Runs `work`. For a long body, the work goes on even if the sender gives up: the node still holds the content, so its memory
-/// must stay counted.
+/// Runs `work`. For a long body, the work continues even if the sender disconnects: the node still holds the content, so the
+/// content's memory must stay counted.
 async fn to_its_end(
     length: usize,
     work: impl Future<Output = Result<Response, CallRefusal>> + Send + 'static,
@@ -164,7 +165,7 @@ async fn skip(body: Body) {
     while let Ok(Some(Ok(_))) = timeout(PUSH_TIMEOUT, chunks.next()).await {}
 }
 
-/// A push or a chunk, unpacked.
+/// The decompressed body of a push or a chunk, with its memory reservation.
 struct ReceivedCall {
     body: Vec<u8>,
     reservation: Reservation,
@@ -177,7 +178,8 @@ impl Endpoint {
         (reservation.try_take(length) || reservation.try_overdraw(length)).then_some(reservation)
     }
 
-    /// Reads a body, and then waits for the memory to decode it. In the other order, the sender would take the wait for a network cut.
+    /// Reads a body, and then waits for the memory to decode it. In the other order, the sender would mistake the wait for a
+    /// network partition.
     async fn receive(&self, request: Request, most_bytes: usize) -> Result<ReceivedCall, CallRefusal> {
         let length = check(request.headers(), most_bytes)?;
         let mut reservation = self.budget.new_reservation(COPIES * SHORT_BYTES);
@@ -192,14 +194,15 @@ impl Endpoint {
         };
         check_length(size, most_bytes.min(compression::MAX_BYTES))?;
         reservation.take(COPIES * size.max(length)).await;
-        // The closure owns the lease, so the memory stays counted while the blocking thread runs, even if the sender gives up.
+        // The closure owns the reservation, so the memory stays counted while the blocking thread runs, even if the sender gives
+        // up.
         let unpack = move || compression::unpack(&body, size).map(|body| ReceivedCall { body, reservation, arrived });
         let unpacked = tokio::task::spawn_blocking(unpack).await.map_err(CallRefusal::internal)?;
         unpacked
             .map_err(|error| CallRefusal::Bad(StatusCode::BAD_REQUEST, format!("the body can't be unpacked: {error}")))
     }
 
-    /// Logs why a message was refused, if its version is the cause and this was not logged yet.
+    /// Logs why a message was rejected, if its version is the cause and this was not logged yet.
     fn log_refusal(&self, error: &FormatError) {
         if !error.is_of_another_version() {
             return;
@@ -214,7 +217,7 @@ impl Endpoint {
 /// Why a call was refused. Nothing changed, unless the node was stopping.
 pub(super) enum CallRefusal {
     Rejected(Rejection),
-    /// Try again later.
+    /// The sender should retry later.
     Busy(String),
     /// The request is invalid, or this node failed.
     Bad(StatusCode, String),
@@ -280,7 +283,7 @@ fn status(rejection: &Rejection) -> StatusCode {
     }
 }
 
-/// Returns an answer whose body is a message of the protocol.
+/// Returns a response whose body is a message of the protocol.
 pub(super) fn respond(body: Vec<u8>) -> Response {
     ([(CONTENT_TYPE, message::CONTENT_TYPE)], body).into_response()
 }
@@ -317,7 +320,7 @@ fn check_length(length: usize, most_bytes: usize) -> Result<usize, CallRefusal> 
     Ok(length)
 }
 
-/// Reads a body of a known length. Gives up if no more of it arrives: the network may have been cut.
+/// Reads a body of a known length. Fails if no bytes arrive for [`PUSH_TIMEOUT`], as in a network partition.
 async fn read(body: Body, length: usize) -> Result<Vec<u8>, CallRefusal> {
     let incomplete = |why: String| CallRefusal::Bad(StatusCode::BAD_REQUEST, format!("the body is incomplete: {why}"));
     let mut chunks = body.into_data_stream();
@@ -327,7 +330,7 @@ async fn read(body: Body, length: usize) -> Result<Vec<u8>, CallRefusal> {
             return Ok(bytes);
         };
         let chunk = chunk.map_err(|error| incomplete(error.to_string()))?;
-        // Memory is reserved only when the first bytes arrive: a length alone is cheap to claim.
+        // Allocate only when the first bytes arrive, because it costs a sender nothing to announce a large length.
         bytes.reserve_exact(length.saturating_sub(bytes.len()));
         bytes.extend_from_slice(&chunk);
     }

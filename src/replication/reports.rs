@@ -1,4 +1,4 @@
-//! Node reports between peers: asks peers for theirs, and answers their requests. Report requests have connections of
+//! Node reports between peers: requests the peers' reports, and serves this node's report. Report requests have connections of
 //! their own, so that they never delay a push.
 
 use std::sync::Arc;
@@ -20,16 +20,16 @@ use tokio::time::{sleep, timeout};
 use super::receiver::{CallRefusal, check_content_type, respond};
 use super::transport::Transport;
 
-/// The largest request. Report requests are a name and a few numbers.
+/// The size limit of a report request. A request contains only the cluster's name and a few numbers.
 const MAX_REQUEST_BYTES: usize = 4 << 10;
 
-/// How long an answer may take altogether. Requesters wait less.
+/// The total timeout of a report request. The callers that want the report wait for a shorter time.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How many requests to one peer are under way at a time.
+/// How many requests to one peer are in flight at a time.
 const MAX_ASKING: usize = 4;
 
-/// Sends the requests for one peer until the node has ended.
+/// Sends the report requests for one peer until the node stops.
 pub(super) async fn ask(mut report_requests: mpsc::Receiver<PendingReport>, transport: Transport) {
     let transport = Arc::new(transport);
     let mut asking = JoinSet::new();
@@ -37,7 +37,7 @@ pub(super) async fn ask(mut report_requests: mpsc::Receiver<PendingReport>, tran
         while asking.len() >= MAX_ASKING {
             asking.join_next().await;
         }
-        // While the peer did not answer, requesters may have given up.
+        // The caller may have given up while this request waited behind slow ones.
         if !asked.is_wanted() {
             continue;
         }
@@ -51,12 +51,13 @@ pub(super) async fn ask(mut report_requests: mpsc::Receiver<PendingReport>, tran
     }
 }
 
-/// How often the node asks its peers even if nobody looks at reports, and how soon for the first time.
+/// The interval at which the node requests its peers' reports even if no client wants them, and the delay before the first
+/// request.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
 const FIRST_REFRESH_DELAY: Duration = Duration::from_secs(1);
 
-/// Asks all peers regularly until the node has ended. So people can see during a network cut what was true shortly
-/// before.
+/// Requests the reports of all peers at intervals, until the node stops. So during a network partition, an operator can see the
+/// peers' state from shortly before it.
 pub(super) async fn refresh_regularly(inspector: Inspector) {
     let mut pause = FIRST_REFRESH_DELAY;
     loop {
@@ -69,7 +70,7 @@ pub(super) async fn refresh_regularly(inspector: Inspector) {
     }
 }
 
-/// How many requests of all peers are answered at a time.
+/// The maximum number of report requests that this node serves at a time, for all peers together.
 const MAX_ANSWERING: usize = 32;
 
 #[derive(Clone)]
@@ -113,7 +114,7 @@ pub(super) async fn read_request(node: &NodeHandle, request: Request) -> Result<
         return refused(StatusCode::FORBIDDEN, Rejection::OtherCluster(ForeignCluster { id }));
     }
     if node.members().removed.contains(&NodeId(request.from)) {
-        // Only the answer to a push tells the sender whether most nodes agree on its removal.
+        // Only the response to a push tells the sender whether most nodes agree on its removal.
         return refused(StatusCode::FORBIDDEN, Rejection::Removed { by: own, is_agreed: false });
     }
     if request.to.is_some_and(|to| NodeId(to) != own) {

@@ -1,5 +1,5 @@
-//! Name look-up by the system, anew for every connection. Addresses change and swap when containers are reconnected:
-//! with a cache, a node would go on talking to the wrong node.
+//! DNS lookup by the system's resolver, without a cache. Containers can change or swap their addresses when they are reconnected.
+//! With a cache, a node would keep calling the wrong peer.
 
 use std::net::ToSocketAddrs;
 use std::thread;
@@ -7,9 +7,9 @@ use std::thread;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use tokio::sync::{Semaphore, oneshot};
 
-/// How many look-ups may run at once, for all senders. The system's call can't be stopped, so a look-up that hangs
-/// outlives its attempt. Each has its own thread, so that nothing waits for it, not even the end of the process. Beyond
-/// this limit, attempts fail at once until some look-ups have ended.
+/// The maximum number of concurrent lookups, for all senders together. The system's call can't be cancelled, so a lookup that
+/// hangs outlives its connection attempt. Each lookup has its own thread, so that nothing waits for it, not even the exit of the
+/// process. At this limit, attempts fail at once until some lookups have ended.
 const MAX_LOOKUPS: usize = 128;
 static FREE_LOOKUPS: Semaphore = Semaphore::const_new(MAX_LOOKUPS);
 
@@ -23,7 +23,7 @@ impl Resolve for SystemResolver {
             let (reply, found) = oneshot::channel();
             let look_up = move || {
                 let _permit = permit;
-                // The attempt that needed this may have been given up.
+                // The connection attempt that wanted the addresses may have been cancelled.
                 let _ = reply.send((name.as_str(), 0).to_socket_addrs());
             };
             thread::Builder::new().name("look-up".to_owned()).spawn(look_up)?;

@@ -1,5 +1,5 @@
-//! Role reports between peers. They have a connection and a thread of their own, and don't wait for the disk. So load does not
-//! move the primary.
+//! Role reports between peers. They have their own connection and thread, and don't wait for the disk. So load from clients does
+//! not cause a failover.
 
 use std::time::{Duration, Instant};
 
@@ -18,8 +18,9 @@ use super::transport::Transport;
 const PAUSE: Duration = Duration::from_millis(250);
 const ROLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Asks one peer again and again, until the node has ended. The peer is away after two failures in a row, because the first
-/// may come from a stale connection. A peer of an incompatible release or of another cluster is away, too: its clients don't get this node's writes.
+/// Polls one peer for its role report, until the node stops. The peer counts as unreachable only after two failures in a row,
+/// because a stale connection may cause the first. A peer of an incompatible release or of another cluster also counts as
+/// unreachable, because its clients don't get this node's writes.
 pub(super) async fn keep_asking(link: LinkId, transport: Transport, node: NodeHandle) {
     let cluster = node.members().cluster.to_string();
     let from = node.members().own.0;

@@ -1,7 +1,8 @@
-//! A sender: carries out the replica's orders for one peer.
+//! The sender, which executes the replica's orders for one peer.
 //!
-//! Several pushes may be under way, each on its own connection. The sender reports their outcomes in the order in which
-//! they began. It begins no push while those under way have the bytes of a full batch, and a chunk travels alone.
+//! Several pushes may be in flight, each on its own connection. The sender reports their outcomes in the order in which they
+//! began. It begins no push while the pushes in flight together reach the batch limit. It sends a chunk of a state transfer only
+//! when no push is in flight.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -29,25 +30,26 @@ use super::transport::Transport;
 /// The smallest batch limit, for connections that are too slow for larger batches.
 const MIN_BATCH_BYTES: usize = 4 << 10;
 
-/// The body of a push does not copy a larger op.
+/// If a push has a single op above this size, its body shares the op's bytes instead of copying them.
 const MAX_COPIED_BYTES: usize = 1 << 20;
 
 pub(super) struct Sender {
     link: LinkId,
     transport: Arc<Transport>,
-    /// The pushes under way, the oldest first.
+    /// The pushes in flight, the oldest first.
     under_way: VecDeque<OpenPush>,
     handle: NodeHandle,
     observer: Arc<dyn Observer>,
-    /// The present batch limit. It falls after a push has stalled: if the size was the reason, each push of that size would stall.
+    /// The current batch limit. It is halved after a push has stalled: if the size was the reason, every push of that size would
+    /// stall.
     limit: BatchLimit,
     /// The state transfer to the peer, if any.
     transfer: Option<TransferSender>,
     pace: TransferPace,
     /// An op that is too large for the peer's settings. The peer gets a state transfer instead.
     oversized: Option<Dot>,
-    /// Counts the bodies of large pushes, so that a large write waits for their memory. A push never waits for room: two nodes could
-    /// wait for each other.
+    /// Counts the memory of large push bodies, so that a large write waits until that memory is free. A push itself never waits
+    /// for this budget, because two nodes could then wait for each other.
     bodies: Arc<Budget>,
 }
 
@@ -65,7 +67,7 @@ struct OpenPush {
     bytes: usize,
     _memory: Reservation,
     span: Span,
-    /// Has one task, which ends when the push is dropped.
+    /// The one task that sends the push. Dropping the push aborts the task.
     exchange: JoinSet<Result<PushAnswer, PushFailure>>,
 }
 
@@ -85,7 +87,7 @@ impl Sender {
         }
     }
 
-    /// Carries out orders until the node has ended.
+    /// Executes orders until the node stops.
     pub(super) async fn run(mut self, mut orders: mpsc::Receiver<SendOrder>) {
         loop {
             let has_capacity = self.under_way.iter().map(|push| push.bytes).sum::<usize>() < self.limit.bytes;
@@ -97,20 +99,20 @@ impl Sender {
                     Some(order) => self.carry_out(order).await,
                     None => return,
                 },
-                // The peer may be away, and nothing else would end the transfer.
+                // The peer may be unreachable, and then only this timeout ends the transfer.
                 () = sleep(MAX_IDLE), if has_transfer => self.give_up("the transfer was idle for too long"),
             }
         }
     }
 
-    /// Waits for the oldest push; `None` if there is none.
+    /// Waits for the outcome of the oldest push in flight. Returns `None` if there is no such push.
     async fn oldest_outcome(&mut self) -> Option<Result<PushAnswer, PushFailure>> {
         let ended = self.under_way.front_mut()?.exchange.join_next().await?;
         Some(ended.unwrap_or_else(|error| Err(PushFailure::unreadable(error))))
     }
 
-    /// Reports the outcome of the oldest push. If it failed, all later orders fail with it: the peer could not deliver
-    /// their ops, and the replica tries again only when they have ended.
+    /// Reports the outcome of the oldest push. If it failed, all later orders fail with it: the peer could not deliver their ops,
+    /// and the replica retries only when all orders have ended.
     fn end_oldest(&mut self, outcome: Result<PushAnswer, PushFailure>, orders: &mut mpsc::Receiver<SendOrder>) {
         let Some(push) = self.under_way.pop_front() else { return };
         if !push.carried.is_empty() {
@@ -152,11 +154,11 @@ impl Sender {
         } else if transfer.is_some_and(|transfer| transfer.is_stuck(self.transport.options.stuck_timeout)) {
             self.give_up("the transfer made no progress for too long");
         } else if !order.state && transfer.is_some_and(|transfer| self.is_over(transfer, &order)) {
-            // End it now, because the log can't be trimmed while it is open.
+            // End the transfer now, because its pin keeps the log from being trimmed.
             self.give_up("the transfer is not needed any more");
         }
         match order.push.to {
-            // A peer that said what it lacks also said its id.
+            // The id is known whenever a state transfer is ordered: the peer reported it together with the ops that it has.
             Some(peer) if order.state && self.under_way.is_empty() && self.wait_for_turn().await => {
                 self.chunk(peer, order).await
             }
@@ -164,7 +166,7 @@ impl Sender {
         }
     }
 
-    /// Whether the peer no longer needs the state transfer, even if another node supplied the state.
+    /// Whether the peer no longer needs the state transfer. That includes the case that another node has supplied the state.
     fn is_over(&self, transfer: &TransferSender, order: &SendOrder) -> bool {
         let gets_ops = !order.probe && !order.ops.is_empty();
         let view = self.handle.view();
@@ -173,10 +175,11 @@ impl Sender {
         link.is_some_and(|link| gets_ops || view.has(link, transfer.vector()))
     }
 
-    /// Waits until the next chunk may be sent, but not for long. Returns `false` if it still may not.
+    /// Waits until the next chunk may be sent, but at most [`MAX_WAIT`]. Returns whether the chunk may be sent now.
     async fn wait_for_turn(&self) -> bool {
         if self.transfer.is_none() && is_receiving_state(&self.handle, self.link) {
-            // The peer would decline a second state, and its snapshot can make commits wait for a flush.
+            // The peer is receiving another transfer, and would decline this one. Taking a snapshot for it could make commits
+            // wait for a flush.
             sleep(MAX_WAIT).await;
             return false;
         }
@@ -262,7 +265,7 @@ impl Sender {
         let has_moved = transfer.goes_on(chunk, outcome, next_turn);
         if let ChunkOutcome::Busy { with } = outcome {
             tracing::debug!(%peer, %with, "the peer is busy with another state transfer");
-            // If `with` is this node, the peer may still be working on this chunk, whose answer got lost.
+            // If `with` is this node, the peer may still be working on this chunk, whose response was lost.
             if is_new || *with != self.handle.members().own {
                 self.end_transfer();
             } else {
@@ -307,8 +310,8 @@ impl Sender {
         self.handle.transfers().set_sending(self.link, None);
     }
 
-    /// Reads and encodes the ops to send and begins the span of the attempt. Only a read from the disk is worth another
-    /// thread.
+    /// Reads and encodes the ops to send, and begins the tracing span of the attempt. Uses a blocking thread only if the ops must
+    /// be read from the disk.
     async fn batch(&self, push: Push, wanted: Vec<OpRange>, probe: bool) -> (Result<EncodedPush, PushFailure>, Span) {
         if wanted.is_empty() {
             return (Ok(EncodedPush { body: encode(&push, &[]), ops: wanted }), Span::none());
@@ -336,7 +339,8 @@ impl Sender {
         batch.unwrap_or_else(|error| (Err(PushFailure::Unreadable(error)), Span::none()))
     }
 
-    /// Adapts the batch limit to how the last push or chunk went.
+    /// Adapts the batch limit to the outcome of the last push or chunk: a success doubles it, up to the configured limit, and a
+    /// stall halves it.
     fn adapt(&mut self, failure: Option<&PushFailure>) {
         let BatchLimit { ops, bytes } = self.limit;
         let full = self.transport.options.batch;
@@ -362,7 +366,8 @@ impl Sender {
     ) {
         let contacts = self.handle.contacts();
         contacts.tried(self.link, outcome.err().map(PushFailure::to_string));
-        // This needs its own warning: if the peer is away already for another reason, no other line of the log names the cause.
+        // This needs its own warning: if the peer is already unreachable for another reason, no other line of the log names the
+        // cause.
         if let Err(failure @ PushFailure::Incompatible) = outcome
             && contacts.record_incompatible(self.link)
         {

@@ -1,10 +1,12 @@
 //! State transfer, sending side: this node's state at one instant, and how much of it the peer has.
 //!
-//! Promises: while the transfer lives, the log keeps all ops since that instant, so that the peer can get them
-//! afterwards, unless the disk has no room for them. Threads that serve requests don't read chunks. The transfer continues from where the peer last said it
-//! is, so cuts and restarts leave nothing out. This module must not decide when to transfer a state: the replica does.
+//! Promises: while the transfer is open, the log keeps all ops since that instant, so that the peer can get them afterwards. The
+//! exception is a disk that is short of free space. Threads that serve requests don't read chunks. The transfer continues from
+//! the position that the peer last reported, so partitions and restarts skip no record. This module must not decide when to
+//! transfer a state: the replica does.
 //!
-//! The last chunk is empty. The peer can take minutes to answer it, and a snapshot would keep all values that are overwritten meanwhile.
+//! The last chunk is empty, so that the sender can drop its snapshot before it sends that chunk. The peer can take minutes to
+//! respond, and the snapshot would keep all values that are overwritten meanwhile.
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -25,14 +27,14 @@ use tracing::{Span, info_span};
 use super::calls::unique_number;
 use super::failure::PushFailure;
 
-/// A transfer without an order for this long is given up.
+/// The sender aborts a transfer if the replica sends it no order for this long.
 pub(super) const MAX_IDLE: Duration = Duration::from_secs(60);
 
-/// The most records in one chunk.
+/// The maximum number of records in one chunk.
 const MAX_KEYS: usize = 1 << 16;
 
-/// How long an order may wait for its turn, and how long sending one chunk takes at the configured rate. Longer waits
-/// would leave the peer's last statement outdated.
+/// The longest time that an order waits for the rate limit. It is also the time that one chunk takes at the configured rate. With
+/// longer waits, the last peer state from the receiver would become outdated.
 pub(super) const MAX_WAIT: Duration = Duration::from_millis(250);
 
 pub(super) struct TransferSender {
@@ -44,10 +46,10 @@ pub(super) struct TransferSender {
     after: Option<Address>,
     pub(super) progress: TransferProgress,
     began: Instant,
-    /// Since when the transfer could have made progress, but has not.
+    /// The time since which the transfer has made no progress, not counting waits for the rate limit.
     waits_since: Instant,
     pub(super) span: Span,
-    /// `None` if the disk has run short of room.
+    /// Keeps the ops after the snapshot in the log. `None` if the disk has run short of free space.
     pub(super) pin: Option<LogPin>,
 }
 
@@ -81,9 +83,9 @@ pub(super) struct EncodedChunk {
 }
 
 impl TransferSender {
-    /// Begins a transfer of the present state. Dropping it ends the transfer and its span.
+    /// Begins a transfer of the current state. Dropping the result ends the transfer and its span.
     pub(super) async fn begin(handle: &NodeHandle, peer: NodeId, span: Span) -> Result<Self, PushFailure> {
-        // The hold comes first, so that no op is trimmed that the snapshot does not include.
+        // Pin the log before taking the snapshot, so that no op is trimmed that the snapshot does not include.
         let pin = handle.disk().pin_log();
         let snapshot = handle.lasting_snapshot().await.map_err(PushFailure::unreadable)?;
         let Some(head) = handle.state_head(&*snapshot).await else {
@@ -112,7 +114,7 @@ impl TransferSender {
         self.waits_since.elapsed() >= timeout
     }
 
-    /// Notes that the peer is still at work on the chunk that was sent last.
+    /// Records that the peer is still processing the chunk that was sent last.
     pub(super) fn record_busy_peer(&mut self) {
         self.waits_since = self.waits_since.max(Instant::now());
     }
@@ -140,8 +142,8 @@ impl TransferSender {
         self.snapshot.is_none() && matches!(outcome, ChunkOutcome::UpTo(key) if *key != self.after)
     }
 
-    /// Continues from where the peer is after it got `chunk`. Returns whether that is progress. The next chunk can't be
-    /// sent before `next_turn`, so the time without progress counts from then.
+    /// Moves to the position that the peer has reported in its response to `chunk`. Returns whether that is progress. The next
+    /// chunk can't be sent before `next_turn`, so the time without progress counts from then.
     pub(super) fn goes_on(&mut self, chunk: &EncodedChunk, outcome: &ChunkOutcome, next_turn: Instant) -> bool {
         if !matches!(outcome, ChunkOutcome::Busy { .. }) {
             self.progress.bytes += chunk.body.len() as u64;
@@ -171,7 +173,7 @@ impl TransferSender {
     }
 }
 
-/// Limits how fast chunks follow each other.
+/// The rate limiter for the chunks of a state transfer.
 pub(super) struct TransferPace {
     bytes_per_second: Option<NonZeroU64>,
     /// When the next chunk may be sent.
@@ -183,20 +185,21 @@ impl TransferPace {
         Self { bytes_per_second, next: Instant::now() }
     }
 
-    /// The size of the next chunk: at most `most`, and no more than the rate allows in [`MAX_WAIT`].
+    /// Returns the size of the next chunk: at most `most`, and no more than the rate allows in [`MAX_WAIT`].
     pub(super) fn chunk_bytes(&self, most: usize) -> usize {
         let Some(rate) = self.bytes_per_second else { return most };
         let worth = u128::from(rate.get()) * MAX_WAIT.as_millis() / 1_000;
         most.min(usize::try_from(worth).unwrap_or(most)).max(1)
     }
 
-    /// Until when to wait for the next chunk, [`MAX_WAIT`] at most, and whether it may be sent then.
+    /// Returns the time until which to wait, at most [`MAX_WAIT`] from `now`, and whether the next chunk may be sent at that
+    /// time.
     pub(super) fn turn(&self, now: Instant) -> (Instant, bool) {
         let latest = now + MAX_WAIT;
         (self.next.min(latest), self.next <= latest)
     }
 
-    /// When the next chunk may be sent, `now` at the earliest.
+    /// Returns when the next chunk may be sent, which is `now` at the earliest.
     pub(super) fn next_turn(&self, now: Instant) -> Instant {
         self.next.max(now)
     }
@@ -251,7 +254,7 @@ mod tests {
         assert!(transfer.goes_on(&chunk, &has_all_records, Instant::now()));
         assert!(!transfer.is_spent(&has_lost_them));
 
-        // The last chunk is sent again if its answer gets lost.
+        // The last chunk is sent again if its response gets lost.
         for _ in 0..2 {
             let chunk =
                 state_transfer::decode_chunk(&transfer.next(push.clone(), 1 << 20).await.unwrap().body).unwrap();

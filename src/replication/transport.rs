@@ -1,4 +1,5 @@
-//! Sends pushes, chunks of states, calls of the group or requests for reports to one peer, and returns the answer or why there is none.
+//! Sends pushes, chunks of state transfers, calls of the group and report requests to one peer. Returns the response, or the
+//! reason for the failure.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,22 +24,24 @@ use super::freeze::repeat_after_freeze;
 use super::resolver::SystemResolver;
 use super::{CALL, GROUP_CALL, REPORT_CALL, ROLE_CALL, SenderOptions, TRANSFER_CALL};
 
-/// How long the peer's *network* may leave sent data unacknowledged. This is shorter than the progress timeout, so a cut is
-/// noticed soon. A peer with a slow disk still acknowledges data and gets the longer time.
+/// How long sent data may remain unacknowledged by the peer's TCP stack (`TCP_USER_TIMEOUT`). This is shorter than the progress
+/// timeout, so that a partition is detected soon. A peer with a slow disk still acknowledges data, and so gets the longer
+/// timeout.
 #[cfg(target_os = "linux")]
 const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a peer may take to answer the last chunk of a state, because it installs the state first.
+/// How long a peer may take to answer the last chunk of a state transfer. This is long, because the peer installs the state
+/// first.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How often the peer's network is probed while the peer works on an answer.
+/// The interval of TCP keepalive probes, which check the connection while the peer works on a response.
 const KEEPALIVE: Duration = Duration::from_secs(1);
 
-/// A peer gets one more second to answer for each multiple of this size in a push. Otherwise it would get a large push again
-/// while it still applies the first copy.
+/// A peer gets one more second to answer for each multiple of this size in a push. Otherwise the sender would retry a large push
+/// while the peer still applies the first copy.
 const APPLIED_BYTES_PER_SECOND: u64 = 2 << 20;
 
-/// Reaches one peer. Each exchange that is under way has a connection of its own, which later ones use again.
+/// The HTTP client for one peer. Each request in flight has its own connection, and later requests reuse the connections.
 pub(super) struct Transport {
     /// `http://HOST:PORT`, or `https`.
     pub(super) url: Arc<str>,
@@ -48,7 +51,7 @@ pub(super) struct Transport {
     calls: PeerCalls,
     compression: Mutex<CompressionChoice>,
     traffic: Arc<PeerTraffic>,
-    /// The connections, and the TLS settings they were made with. Dropped after every failure: a cut network sends no
+    /// The connection pool, and the TLS settings it was made with. It is dropped after every failure: a partition sends no TCP
     /// reset, and another node may have the address by now.
     client: Mutex<Option<(Client, Arc<ClientConfig>)>>,
 }
@@ -78,7 +81,7 @@ impl Transport {
         Self { mark: Some(mark), ..self }
     }
 
-    /// Sends one push and waits for its answer.
+    /// Sends one push and waits for its response.
     pub(super) async fn push(&self, body: impl Into<CallBody>) -> Result<PushAnswer, PushFailure> {
         let body = body.into();
         let stall_timeout =
@@ -86,7 +89,7 @@ impl Transport {
         repeat_after_freeze(|| self.exchange(CALL, body.clone(), stall_timeout, message::decode_answer)).await
     }
 
-    /// Sends one chunk of a state and waits for its answer.
+    /// Sends one chunk of a state and waits for its response.
     pub(super) async fn chunk(&self, body: Bytes, is_last: bool) -> Result<ChunkAnswer, PushFailure> {
         let stall_timeout = if is_last { INSTALL_TIMEOUT } else { self.options.progress_timeout };
         self.exchange(TRANSFER_CALL, body.into(), stall_timeout, state_transfer::decode_answer).await
@@ -139,8 +142,8 @@ impl Transport {
         reply.and_then(PeerReply::accepted).inspect_err(|_| self.forget_peer())
     }
 
-    /// Compresses a body if that pays. The kind of call needs no check: only the answers to pushes and chunks
-    /// report a working time, and other calls have transports of their own.
+    /// Compresses a body if that is worthwhile on this link. The kind of call needs no check: only the responses to pushes and
+    /// chunks report a processing time, and other calls have transports of their own.
     async fn compressed(&self, body: CallBody) -> CallBody {
         if !self.options.compresses || !self.compression.lock().compresses(body.len()) {
             return body;
@@ -167,7 +170,7 @@ impl Transport {
         let client = self.builder(tls).pool_idle_timeout(self.options.idle_timeout);
         #[cfg(target_os = "linux")]
         let client = client.tcp_user_timeout(UNACKNOWLEDGED_TIMEOUT);
-        // Keepalive finds a cut while the peer works on its answer, which may take long after a last chunk.
+        // Keepalive detects a partition while the peer works on its response, which may take long after a last chunk.
         let client = client.tcp_keepalive(KEEPALIVE).tcp_keepalive_interval(KEEPALIVE).tcp_keepalive_retries(3);
         client.tcp_nodelay(true).build().map_err(|error| PushFailure::Connect(error.to_string()))
     }

@@ -1,15 +1,16 @@
-//! When nodes form a group, and when they leave one that can't have a majority again.
+//! When nodes form a group, and when they leave one that can never have a quorum again.
 //!
-//! A group is *doomed* if half of its voters are dead: wiped, restored, removed, or started without the setting. Nothing happens until
-//! all listed nodes answer with the same list, and none of them is in a group that is not doomed. Then:
+//! A group is *doomed* if at least half of its voters are dead: wiped, restored, removed, or restarted without ordered databases.
+//! The nodes wait until all listed nodes respond with the same list, and each of them is in a doomed group or in none. Then:
 //!
 //! 1. The members of a doomed group leave it, except for the one with the most advanced log.
 //! 2. That member gets all ops of the others, applies the *rest* of its log, and leaves, too. The rest consists of the entries that the
 //!    member has not applied yet. Their writes may have been acknowledged to clients.
-//! 3. The node with the lowest id gets all ops of the others, and founds a group of all. They join it at its first call.
+//! 3. The node with the lowest id gets all ops of the others, and founds a group in which all nodes are voters. Each of the
+//!    others joins when the founder first calls it.
 //!
-//! Several doomed groups take these steps one after the other, because the rests of their logs contradict each other. The members
-//! of a [superseded](super::rivalry) group leave first, and apply nothing.
+//! Several doomed groups take these steps one after the other, because the unapplied entries of their logs contradict each other.
+//! The members of a [superseded](super::rivalry) group leave first, and apply nothing.
 //!
 //! An operator can remove voters that still run. So a node does not leave its group while voters that it does not list
 //! could be a majority.
@@ -26,7 +27,7 @@ use crate::reports::VoterReports;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FormingAction {
     Leave,
-    /// Step 2. As for [`Found`](Self::Found), the node first waits until it has all ops of the others.
+    /// Step 2 in the module's comment. As for [`Found`](Self::Found), the node first waits until it has all ops of the others.
     ApplyRestAndLeave,
     Found,
 }
@@ -74,7 +75,8 @@ pub(crate) fn is_inviter_lost(reports: &VoterReports<'_>, inviter: VoterId, grou
     has_lost_group || is_unlisted || reports.is_dead(inviter, group)
 }
 
-/// The ops that a node awaits before step 2 or 3. Later reports don't add to them, or a node under load would wait for ever.
+/// The ops that a node awaits before it applies the rest of its log, or founds a group. Later reports don't add to these ops, or
+/// a node under load would wait for ever.
 pub(crate) struct AwaitedOps {
     /// The voters that reported these ops. If they change, the wait begins anew: a node with a new voter id may have lost its ops.
     voters: Vec<VoterId>,

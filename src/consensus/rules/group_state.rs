@@ -1,25 +1,25 @@
-//! What becomes of a node's ordered writes. The first row that applies counts:
+//! Decides what happens to a node's ordered writes. The first row that applies counts:
 //!
 //! | the node | its [`GroupState`] | its writes |
 //! |---|---|---|
-//! | is removed | `Partitioned` | are refused |
+//! | is removed | `Partitioned` | are rejected |
 //! | is in no group, and no peer has a Redis port | `Alone` | are local |
 //! | has a primary, directly or through a [relay](crate::paths) | `Led` | go to the primary, once the node has caught up |
-//! | knows of no group, and a peer is an outsider | `Unordered` | are local |
+//! | knows of no group, and a peer has no ordered databases | `Unordered` | are local |
 //! | has been without a primary for less than five seconds | `Searching` | wait |
-//! | needs a majority | `Partitioned` | are refused |
-//! | reaches a node that has a primary, and has no room for ops | `Partitioned` | are refused |
+//! | requires a quorum | `Partitioned` | are rejected |
+//! | reaches a node that has a primary, and has no disk space for ops | `Partitioned` | are rejected |
 //! | reaches a node that has a primary, and is not overdue | `Searching` | wait |
-//! | has never caught up | `Partitioned` | are refused |
+//! | has never caught up | `Partitioned` | are rejected |
 //! | has a writer on its [side](super::side) | `WithoutQuorum` | run at that writer |
 //! | is overdue | `WithoutQuorum` | run at the node itself |
 //! | otherwise | `WithoutQuorum` | wait |
 //!
-//! A node is *overdue* if for ten seconds it has neither had a node to run its writes, nor received its side's backlog. So without the
-//! majority setting, no state of the network makes a node that has its data refuse a write, or hold it back for ever.
+//! A node is *overdue* if for ten seconds it has neither had a node to run its writes, nor received its side's backlog. So if no
+//! quorum is required, no state of the network makes a node that has its data reject a write, or delay it for ever.
 //!
-//! Only the time in which the node runs counts. After a freeze, the group may be well.
-//! Without the majority setting, time in which the node's disk hangs does not count either.
+//! Only the time in which the process runs counts, because after a freeze the group may be healthy. If no quorum is required, the
+//! time in which the node's disk hangs does not count either.
 
 use std::time::Duration;
 
@@ -31,10 +31,11 @@ use crate::reports::VoterReports;
 use crate::view::{LeaderId, WriteRoute};
 
 const PARTITIONED_AFTER: Duration = Duration::from_secs(5);
-/// A peer may begin its own search for a primary when this node's has ended, and the side then chooses no writer.
+/// Twice the duration of a search for a primary. A peer may begin its search just when this node's search has ended, and the side
+/// chooses no writer while a peer searches.
 const OVERDUE_AFTER: Duration = PARTITIONED_AFTER.saturating_mul(2);
 
-/// What the reports don't say about this node.
+/// The facts about this node that its report does not contain.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct OwnCondition {
     pub(crate) has_primary: bool,
@@ -66,13 +67,15 @@ impl GroupStateRule {
     ) -> GroupState {
         let knows_group = reports.all().any(|report| report.was_member);
         let reaches_order = reports.peers().any(|peer| matches!(peer.group_state, GroupState::Led | GroupState::Alone));
-        // Such a node lacks its primary through no fault of the network. A pop would fit on its disk, and hand out a job twice.
+        // This node has no primary because its disk is full, not because of the network. It must not write without a quorum: a
+        // pop is small enough to fit on its disk, and would cause a duplicate delivery.
         let is_full_follower = condition.refuses_ops && reaches_order;
         self.without_primary += awake;
         self.without_route = match condition.side {
             _ if is_full_follower => Duration::ZERO,
             SideState::Backlog => Duration::ZERO,
-            // Beside a node that has a primary, the writer is only a last resort. The node stays overdue, or it would wait again.
+            // If a peer has a primary, the side's writer is only a last resort, and does not reset the timer. Otherwise the node
+            // would no longer be overdue, and its writes would wait again.
             SideState::Writer(_) if !reaches_order => Duration::ZERO,
             SideState::Writer(_) | SideState::NoWriter => self.without_route + awake,
         };

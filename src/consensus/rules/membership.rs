@@ -1,20 +1,20 @@
 //! How the primary changes the members of its group, one step at a time.
 //!
 //! 1. Each listed node that answers becomes a learner: it gets the log, and forwards its writes.
-//! 2. A learner takes the place of the voter with its node id, once it has caught up. That voter was wiped or restored.
-//! 3. The voters move to the primary's list when a majority of them, and all nodes to be added, have that list. Dead voters don't
-//!    count. So a removed voter that has left is dropped before the next restart needs its vote.
-//! 4. A learner goes if it is dead, or if no node lists it.
-//! 5. Without the majority setting, one of two voters becomes a learner before it stops. The other one is then a majority by itself,
-//!    and takes writes without a pause. When the learner has returned and is fit, rule 3 makes it a voter again.
+//! 2. Once a learner has caught up, it replaces the voter with the same node id. That voter's node was wiped or restored.
+//! 3. The nodes of the primary's list become the voters when a majority of the current voters, and all nodes to be added, have
+//!    that list. Dead voters don't count. So a removed voter that has left is dropped before the next restart needs its vote.
+//! 4. A learner is dropped if it is dead, or if no node lists it.
+//! 5. If no quorum is required, one of two voters becomes a learner before it stops. The other voter is then a quorum by itself,
+//!    and accepts writes without a pause. When the learner has returned and is fit, rule 3 makes it a voter again.
 //!
 //! ```text
 //! voters 0 1 2    lists: 0 has 01234, 1 and 2 have 012    nothing changes
 //! voters 0 1 2    lists: 0 and 1 have 01234               3 and 4 become voters; first 2 hands over, if it is the primary
 //! ```
 //!
-//! Raft makes each change with majorities of both the old and the new voters. So these rules only serve availability: no order of
-//! restarts can give two primaries.
+//! Raft makes each change by joint consensus, with majorities of both the old and the new voters. So these rules only serve
+//! availability: no order of restarts can give two primaries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +39,7 @@ pub(crate) struct Membership<'a> {
 }
 
 impl Membership<'_> {
-    /// Returns the voters; while they change, the new ones.
+    /// Returns the voters. During a membership change, returns the new voters.
     pub(crate) fn voters(&self) -> &[VoterId] {
         self.members.voters.last().map_or(&[], Vec::as_slice)
     }
@@ -80,7 +80,7 @@ impl Membership<'_> {
         self.voters().iter().filter(is_served).count()
     }
 
-    /// Whether a voter gets no answer to its bundles for this term.
+    /// Whether a voter gets no response to its bundles for this term.
     pub(crate) fn loses_bundles(&self, term: u64) -> bool {
         self.voter_reports().any(|report| report.unanswered_term == Some(term))
     }
@@ -93,7 +93,8 @@ impl Membership<'_> {
         others.any(|report| holds_for_majority(self.voters(), |voter| may_vote(voter) && may_reach(report, voter)))
     }
 
-    /// Whether this node's cluster time may decide expiries: it is confirmed, or a majority has no better one.
+    /// Whether this node's cluster time may decide expiries. It may if it is confirmed. Otherwise no peer may have a confirmed
+    /// time, and a majority of the voters must have reported; a voter that this node does not list counts as having reported.
     pub(crate) fn has_best_time(&self) -> bool {
         let reports = self.reports;
         let is_unlisted = |voter: VoterId| reports.own.list.is_some() && !reports.lists(voter.node);
@@ -102,7 +103,7 @@ impl Membership<'_> {
             || (!reports.lacks_confirmed_time() && holds_for_majority(self.voters(), has_told))
     }
 
-    /// Returns the voters that this node neither lists nor names as removed, if there is no majority without them.
+    /// Returns the voters that this node neither lists nor names as removed, if there is no quorum without them.
     pub(crate) fn forgotten_voters(&self) -> Vec<NodeId> {
         let reports = self.reports;
         let lives = |voter| !reports.is_dead(voter, self.group);
@@ -117,8 +118,8 @@ impl Membership<'_> {
         self.voters().iter().filter_map(|voter| self.reports.report_of(*voter))
     }
 
-    /// Whether so many voters are dead that the group can't have a majority again.
-    /// A member whose log goes beyond this node's `last` entry may know other voters. If it reports the group as doomed, that counts.
+    /// Whether so many voters are dead that the group can never have a quorum again. A member whose log goes beyond this node's
+    /// `last` entry may know of other voters. So the group is also doomed if such a member reports that it is.
     pub(crate) fn is_doomed(&self, last: Option<GroupEntryId>) -> bool {
         let lacks_majority =
             |voters: &Vec<VoterId>| !holds_for_majority(voters, |voter| !self.reports.is_dead(voter, self.group));
@@ -143,8 +144,9 @@ impl Membership<'_> {
         (list != self.voter_nodes()).then_some(list)
     }
 
-    /// Whether a node's list suits a primary. It must be the wanted one, if there is one. Otherwise it must have all voters, because a
-    /// primary does not serve one that it names as removed. A list that most voters may have, unknown to this node, suits, too.
+    /// Whether the reporting node's list is suitable for a primary. If there is a [wanted list](Self::wanted_list), the node must
+    /// have that list. Otherwise its list must contain all voters, because a primary does not serve a voter that it names as
+    /// removed. A list is also suitable if most voters may have it, as far as this node can tell.
     pub(crate) fn has_suitable_list(&self, report: &VoterReport) -> bool {
         if let Some(wanted) = self.wanted_list() {
             return report.list.as_deref() == Some(wanted);
@@ -161,7 +163,7 @@ impl Membership<'_> {
             || holds_for_majority(&self.living_voters(), may_have_it)
     }
 
-    /// Returns the nodes that are to be the voters, by rule 3.
+    /// Returns the nodes that are to be the voters, by rule 3 in the module's comment.
     pub(crate) fn goal(&self) -> Vec<NodeId> {
         let present = self.voter_nodes();
         let has_list =
@@ -172,13 +174,14 @@ impl Membership<'_> {
         }
     }
 
-    /// Whether a learner may become a voter. Each write would wait for a second voter, so that one must also be fit.
+    /// Whether a learner may become a voter. If the group has only one voter, the learner must also be fit, because every write
+    /// would then wait for it.
     fn may_vote(&self, learner: VoterId) -> bool {
         let suits = |report: &VoterReport| report.is_fit || (self.voters().len() > 1 && !report.is_stopping);
         self.is_current(learner) && self.reports.report_of(learner).is_some_and(suits)
     }
 
-    /// Whether this node should become the only voter, by rule 5.
+    /// Whether this node should become the only voter, by rule 5 in the module's comment.
     pub(crate) fn goes_on_alone(&self) -> bool {
         let VoterReports { own, options, .. } = self.reports;
         let is_one_of_two = self.voters().len() == 2 && self.voters().contains(&own.voter);
@@ -186,7 +189,7 @@ impl Membership<'_> {
         is_one_of_two && has_stopping_voter && !own.is_stopping && !options.needs_majority
     }
 
-    /// Returns the voter of each of these nodes; `None` if one has neither a voter nor a learner that has caught up.
+    /// Returns the voter of each of these nodes; `None` if a node has neither a voter nor a learner that has caught up.
     fn voters_of(&self, nodes: &[NodeId]) -> Option<BTreeSet<VoterId>> {
         let voter_of = |node: &NodeId| {
             let ready = self.learners().filter(|learner| self.may_vote(*learner));
@@ -198,7 +201,7 @@ impl Membership<'_> {
     pub(crate) fn next_change(&self) -> Option<ChangeMembers<VoterId, String>> {
         let present: BTreeSet<_> = self.voters().iter().copied().collect();
         if self.members.voters.len() > 1 {
-            // An earlier primary has begun this change.
+            // An earlier primary has begun this change. Finish it.
             return Some(ChangeMembers::ReplaceAllVoters(present));
         }
         if self.goes_on_alone() {

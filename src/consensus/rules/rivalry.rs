@@ -1,4 +1,4 @@
-//! What a member does when a listed node reports another living group: a *rival*.
+//! What a member does when a listed node reports a *rival*: another group that is not [doomed](super::forming).
 //!
 //! That happens when most voters were lost, the others formed a new group, and the lost hosts return:
 //!
@@ -17,7 +17,7 @@
 //! | case | the member |
 //! |---|---|
 //! | its group is superseded | yields, and leaves once the rival has a primary |
-//! | the rival is superseded | goes on |
+//! | the rival is superseded | continues |
 //! | the rival is active | yields |
 //! | its group is not active, and the rival has the higher id and a majority that answers | yields |
 //!

@@ -1,14 +1,17 @@
-//! Which node runs the writes of a side that writes apart: its *writer*.
+//! Chooses the *writer* of a side: the node that runs the side's ordered writes without a quorum.
 //!
-//! A *side* is a set of nodes without a primary that reach each other. It *writes apart* if it runs ordered writes as a node's own ops.
+//! A *side* is a set of nodes that reach each other and have no primary. The writer runs their ordered writes as its own ops,
+//! without Raft.
 //!
-//! Each node that is cut off reports the ops that it had at that moment. A node that has these ops of all its peers *claims* the role,
-//! and writes run once all nodes of the side support the same claim. A node supports the claim under which writes have run, or else that
-//! of the lowest node. When it stops supporting a claim, it lets its writes end, and then reports the ops that it has by then. So the
-//! next writer has the last ordered write, and need not catch up with the ongoing writes to other databases.
+//! When a node becomes partitioned, it reports the ops that it has at that moment. A node that has these ops of all its peers
+//! *claims* the role of the writer. Writes run once all nodes of the side support the same claim. A node supports the claim under
+//! which writes have run, or else the claim of the lowest node id.
 //!
-//! The ops that a node awaits for this are its *backlog*. If a node finds no writer, and receives no backlog, the
-//! [standing rule](super::group_state) lets it write by itself.
+//! When a node stops supporting a claim, it waits until its writes have ended, and then reports the ops that it has by then. So
+//! the next writer has the last ordered write, and need not catch up with the ongoing writes to other databases.
+//!
+//! The reported ops that a node still lacks are its *backlog*. If a node finds no writer, and receives no backlog, the
+//! [rule for the group state](super::group_state) lets it write by itself.
 //!
 //! ```text
 //! node 0 lacks ops of node 1      1 claims, 0 supports it, and 1 writes. The writes of node 0's clients wait until it has caught up
@@ -26,7 +29,7 @@ use causeway_protocol::replica::View;
 
 use crate::reports::{MAX_AGE, VoterReports};
 
-/// What its side offers to a node that writes apart.
+/// Whether the side has a writer for this node's writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum SideState {
     #[default]
@@ -36,7 +39,7 @@ pub(crate) enum SideState {
     Writer(VoterId),
 }
 
-/// What the node itself is doing.
+/// The work that is in progress on this node.
 #[derive(Clone, Copy)]
 pub(crate) struct OwnActivity {
     /// Whether all writes that took a route of an earlier tick have ended.
@@ -52,7 +55,7 @@ pub(crate) struct SideRule {
     /// The ops that the claimant had when this node began to support its claim. This node routes no write to the claimant until it
     /// has these ops, because the reply would have to wait for them.
     awaited: VersionVector,
-    /// For how long the node has not been cut off; `None` while it is.
+    /// For how long the node has not been partitioned; `None` while it is partitioned.
     since_partitioned: Option<Duration>,
     /// For how long the node has had a primary.
     led_for: Duration,
@@ -81,7 +84,7 @@ impl SideRule {
         if !is_without_quorum {
             return SideState::NoWriter;
         }
-        // A peer that still searches for a primary may complete a majority, so choose no writer yet.
+        // A peer that still searches for a primary may complete a quorum, so choose no writer yet.
         let has_searching_peer = reports.peers().any(|peer| peer.group_state == GroupState::Searching);
         match (!has_searching_peer).then(|| self.writer(durable, reports)).flatten() {
             Some(writer) => SideState::Writer(writer),
@@ -90,7 +93,8 @@ impl SideRule {
         }
     }
 
-    /// Whether ops have arrived since the last tick, of a node of which the backlog has more. The ops of other nodes prove nothing.
+    /// Whether the backlog has made progress since the last tick: ops have arrived from an origin node of which more ops are
+    /// awaited. The ops of other nodes do not count.
     fn has_received_backlog(&self, durable: &View, reports: &VoterReports<'_>) -> bool {
         let has_advanced = |node: NodeId| !durable.vector.entries_of(node).eq(self.last_vector.entries_of(node));
         let mut wanted =
@@ -98,8 +102,8 @@ impl SideRule {
         wanted.any(|dot| !durable.is_visible(dot) && has_advanced(dot.origin.node))
     }
 
-    /// Whether this node, as a new primary, should wait for the last writes that it or its peers have run apart. It waits for at most
-    /// [`MAX_AGE`], because the majority must not depend on nodes outside of it.
+    /// Whether this node, as a new primary, should wait for the last writes that it or its peers have run without a quorum. The
+    /// node waits for at most [`MAX_AGE`], because the quorum must not depend on nodes outside of it.
     pub(crate) fn awaits_last_writes(&self, durable: &View, reports: &VoterReports<'_>) -> bool {
         let is_open = |side: &SideReport| side.has_written || !durable.includes(&side.needed);
         !reports.options.needs_majority
@@ -107,8 +111,8 @@ impl SideRule {
             && side_reports(reports).chain(&self.report).any(is_open)
     }
 
-    /// Creates the side report when the node is cut off, and drops it a while after that ends. Records in the report
-    /// the ops that a writer needs.
+    /// Creates the side report when the node becomes partitioned, and drops it a while after the partition ends. Records in the
+    /// report the ops that a writer needs.
     fn keep_report(&mut self, awake: Duration, durable: &View, is_idle: bool, group_state: GroupState) {
         if !matches!(group_state, GroupState::Partitioned | GroupState::WithoutQuorum) {
             let since = self.since_partitioned.unwrap_or_default() + awake;
@@ -172,7 +176,7 @@ fn peers_without_quorum<'a>(reports: &'a VoterReports<'_>) -> impl Iterator<Item
     linked_peers(reports).filter(|peer| peer.group_state == GroupState::WithoutQuorum)
 }
 
-/// Iterates over the side reports of the linked peers, including the peers that refuse writes.
+/// Iterates over the side reports of the linked peers, including the peers that reject writes.
 fn side_reports<'a>(reports: &'a VoterReports<'_>) -> impl Iterator<Item = &'a SideReport> {
     linked_peers(reports).filter_map(|peer| peer.side.as_ref())
 }

@@ -2,18 +2,18 @@
 //!
 //! | the primary | its successor |
 //! |---|---|
-//! | is [sick](crate::watchdog) | any other voter |
-//! | stops | keeps up with it |
-//! | is not fit | also is fit |
-//! | is not reached by a majority | also is reached |
-//! | has a list that [does not suit](Membership::has_suitable_list) | also has one that suits |
-//! | has no path to some voter, not even through a relay | also has paths to more voters |
+//! | is [sick](crate::watchdog) | is any other voter |
+//! | is stopping | is a voter that keeps up with the primary |
+//! | is not fit | as above, and is fit |
+//! | is not reached by a majority | as above, and is reached by a majority |
+//! | has a list that [does not suit](Membership::has_suitable_list) | as above, and has a suitable list |
+//! | has no path to some voter, not even through a relay | as above, and has paths to more voters |
 //!
-//! A node is *fit* if it has caught up, has room on its disk, and is not being drained or stopped. It also must not rest after a
+//! A node is *fit* if it has caught up, has free disk space, and is not being drained or stopped. It also must not rest after a
 //! sickness, or lack a peer's confirmed time. If all disks are full, the primary stays, and writes get `OOM` after a second.
 //!
-//! A voter that stops is never a successor. A report from before this term, such as that of the last primary, may not show the
-//! stop yet. So only a sick primary, which can't wait, relies on such a report.
+//! A stopping voter is never a successor. But a report from before this term, such as that of the last primary, may not show yet
+//! that its node is stopping. So only a sick primary, which can't wait, relies on such a report.
 
 use std::cmp::Reverse;
 

@@ -11,7 +11,7 @@ use crate::rules::group_state::{GroupStateRule, OwnCondition};
 use crate::rules::side::SideState;
 use crate::view::WriteRoute::{self, Refuse, Wait};
 
-/// Returns the standings after 4,999 ms and after 5,000 ms.
+/// Returns the group states after 4,999 ms and after 5,000 ms.
 fn group_states(rule: &mut GroupStateRule, scene: &Scene, condition: OwnCondition) -> [GroupState; 2] {
     [4_999, 1].map(|ms| scene.judge(|reports| rule.update(Duration::from_millis(ms), condition, reports)))
 }

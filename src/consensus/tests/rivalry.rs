@@ -31,7 +31,8 @@ fn seen_by(own: u32, scene: &mut Scene) -> &mut Scene {
     })
 }
 
-/// Like `seen_by`, but node 0 is away, so no report shows which group is the later one. Also suspends the nodes in `suspended`.
+/// Like `seen_by`, but node 0 is unreachable, so no report shows which group is the later one. Also suspends the nodes in
+/// `suspended`.
 fn undecided<'a>(own: u32, suspended: &[usize], scene: &'a mut Scene) -> &'a mut Scene {
     scene.unreachable = vec![0];
     seen_by(own, scene).change(suspended, |report| report.is_suspended = true)

@@ -1,4 +1,4 @@
-//! The choice of the writer between nodes 0 and 1, while node 2 is away.
+//! The choice of the writer between nodes 0 and 1, while node 2 is unreachable.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Code shared by the commands of lists and sorted sets: ranks, pops, and the removal of ranges.
+//! Code shared by the commands of lists and sorted sets: ranks, pops, and range deletes.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use crate::error::{Result, SYNTAX};
 use crate::wire::element_list::{Columns, ElementList, Grouping};
 use crate::wire::reply::Reply;
 
-/// The approximate bytes that the removal of an element adds to an op, in addition to the element's name.
+/// The approximate bytes that deleting an element adds to an op, in addition to the element's name.
 const DELETE_BYTES: usize = 64;
-/// The most resets in one op of a removal. Removing a member writes one reset for each origin that has incremented its score, and
-/// the resets must fit into a push together with the names.
+/// The most resets in one op of a range delete. Deleting a member writes one reset for each origin that has incremented its
+/// score, and the resets must fit into a push together with the names.
 const MAX_RESETS: usize = 300_000;
 
 /// The first and the last rank that a client asks for. Negative ones count from the last element.
@@ -130,7 +130,7 @@ pub(super) struct RangeDelete<'a> {
     pub(super) cause: Option<Cause>,
 }
 
-/// The names for one op of a removal.
+/// The names of the elements that one op of a range delete deletes.
 struct RangeDeleteBatch {
     names: Vec<CompactBytes>,
     is_last: bool,
@@ -146,7 +146,7 @@ impl RangeDelete<'_> {
         self.of_spans(call, key, spans, earlier)
     }
 
-    /// Removes the rank ranges that `ranks` computes from the collection's length. If the removal needs several ops, the first op
+    /// Deletes the rank ranges that `ranks` computes from the collection's length. If the delete needs several ops, the first op
     /// converts the ranks to spans of elements, because writes between the ops would shift the ranks.
     pub(super) fn of_ranks<const N: usize>(
         &self,

@@ -19,8 +19,8 @@ pub(crate) struct Forwarding {
     /// [multi-op lock](crate::limits::multi_op).
     pub(crate) standalone: OrderedSettings,
     pub(crate) prepaid_batches: Semaphore,
-    /// Limits the bytes of this node's batches that have no outcome yet. The primary holds a copy of each, so all nodes
-    /// together get an eighth of the account.
+    /// Limits the bytes of this node's batches that have no outcome yet. The primary holds a copy of each, so all nodes together
+    /// get an eighth of the memory pool.
     pub(crate) in_flight: Arc<Budget>,
     pub(crate) multi_op: MultiOpLock,
     /// A separate lock for proposed batches. They wait while their primary is partitioned, and must not block writes

@@ -77,8 +77,7 @@ fn create(call: &mut Call, at: GroupName, start: GroupStart, entries_read: Optio
     if call.keys.group(at)?.is_some() {
         return Err(coded("BUSYGROUP", "Consumer Group name already exists"));
     }
-    // Clear leftover records first: a read or a claim may have survived a concurrent removal of an earlier group of
-    // this name.
+    // Clear leftover records first: a read or a claim may have survived a concurrent delete of an earlier group of this name.
     if clear(call, at)? {
         call.keys.start_group(at, start, entries_read)?;
     }
