@@ -1,6 +1,6 @@
-//! Parses request bodies exactly as the calls do, but without a server: the entry point for fuzzing.
+//! The entry points for fuzzing. They parse request bodies exactly as the handlers do, but without a server.
 //!
-//! No body causes a panic, and none over the limits is accepted.
+//! No body may cause a panic, and no body over the limits may be accepted.
 
 use causeway_protocol::types::{Change, Key};
 
@@ -9,12 +9,12 @@ use crate::common::json;
 use crate::common::options::HttpLimits;
 use crate::common::problem::Problem;
 
-/// The entries of a body of `PATCH /set`.
+/// Parses a body of `PATCH /set`, and returns its entries.
 pub fn values(body: &[u8], limits: &HttpLimits) -> Result<Vec<(Key, Change)>, Problem> {
     json::changes(&decode(body)?, limits)
 }
 
-/// The keys of a body of `POST /read`.
+/// Parses a body of `POST /read`, and returns its keys.
 pub fn keys(body: &[u8], limits: &HttpLimits) -> Result<Vec<Key>, Problem> {
     json::keys(&decode(body)?, limits)
 }

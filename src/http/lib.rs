@@ -1,15 +1,15 @@
 //! The client API. `docs/http/api.md` describes it for users.
 //!
-//! This crate checks each request against all limits, calls the [`NodeHandle`], and answers with text. A refusal is a
-//! problem with a stable `type` ([`problem::Kind`] lists them all). The request changed nothing, unless the problem
-//! says otherwise.
+//! This crate checks each request against all limits, calls the [`NodeHandle`], and builds the response. An error response is a
+//! *problem* (RFC 9457) with a stable `type`; [`problem::Kind`] lists them all. A rejected request has changed nothing, unless
+//! the problem says otherwise.
 //!
 //! There are three groups of routes, each with its own state: [`data`], [`cluster`] and [`admin`]. They use [`common`],
 //! and never each other. [`openapi`] describes them all.
 //!
 //! Invariants:
-//! - An answer's values and causal context are from one snapshot, taken after the node has reached the requested state.
-//! - Unknown parameters, fields and conditions could change the meaning of a request, so they are refused.
+//! - A response's values and causal context are from one snapshot, taken after the node has reached the requested state.
+//! - Unknown parameters, fields and conditions could change the meaning of a request, so they are rejected.
 //! - Memory is bounded.
 //! - This crate does not decide anything about causality, know how anything is stored, or talk to peers.
 
@@ -56,13 +56,14 @@ pub fn router(node: NodeHandle, inspector: Inspector, options: HttpOptions) -> R
         .merge(openapi::router(options.clone(), node.members().count))
         .method_not_allowed_fallback(wrong_method)
         .fallback(unknown_path)
-        // This turns the fallbacks into services once, instead of for each request.
+        // Converts the fallback handlers into services now. Otherwise axum would convert them for each request.
         .with_state(())
         .layer(layer_fn(move |inner| access::guarded(inner, options.clone())));
     with_layers(routes, tracing, metrics)
 }
 
-/// Adds the layers that all routes share. Panics become problems inside the request's span, so that it shows them.
+/// Adds the layers that all routes share. A panic becomes an error response inside the request's span, so that the trace shows
+/// it.
 fn with_layers(routes: Router, tracing: Option<Arc<spans::Tracing>>, metrics: HttpMetrics) -> Router {
     let panics = CatchPanicLayer::custom(|_| {
         tracing::error!("a request hit a bug in this server");
@@ -70,7 +71,8 @@ fn with_layers(routes: Router, tracing: Option<Arc<spans::Tracing>>, metrics: Ht
         Problem::new(Kind::Internal, "the request hit a bug in this server; whether it changed anything is unknown")
             .into_response()
     });
-    // Browsers must not run an answer as a script: others choose the keys and values in it, and any page can load it.
+    // Browsers must not run a response as a script. An attacker may have chosen the keys and values in it, and any page can load
+    // it.
     let no_sniff = SetResponseHeaderLayer::overriding(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     // The layers are combined into one, because the router allocates a box per request for each layer.
     let around = ServiceBuilder::new().layer(no_sniff);

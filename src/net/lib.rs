@@ -1,5 +1,5 @@
-//! What every port of a node needs: the accept loop ([`listen`]), the checks of who may connect ([`security`]), and the map that
-//! says which keys belong elsewhere ([`shards`]).
+//! The code that all ports of a node share: the accept loop ([`listen`]), authentication and TLS ([`security`]), and the map of
+//! which shard owns which keys ([`shards`]).
 
 pub mod listen;
 pub mod security;

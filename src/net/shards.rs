@@ -93,7 +93,7 @@ impl fmt::Display for ShardMap {
     }
 }
 
-/// A map as one of its shards sees it.
+/// The shard map, and the shard to which this node belongs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sharding {
     pub map: ShardMap,

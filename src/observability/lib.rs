@@ -9,5 +9,5 @@ pub mod usage;
 
 use std::time::Duration;
 
-/// Nodes that are started together may take so long to listen. Until then, a peer that can't be reached is no cause for a warning.
+/// Nodes that are started together may take this long to listen. Until then, an unreachable peer causes no warning.
 const START_TIMEOUT: Duration = Duration::from_secs(10);

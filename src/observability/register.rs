@@ -1,4 +1,4 @@
-//! Makes metrics and registers them. Each node has a registry of its own, so a name that is taken is a bug.
+//! Creates and registers metrics. Each node has a registry of its own, so a duplicate name is a bug, and causes a panic.
 
 use std::collections::BTreeMap;
 

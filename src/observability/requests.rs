@@ -80,7 +80,7 @@ pub fn span_context(trace: &TraceContext) -> SpanContext {
     )
 }
 
-/// Names the first key of a request in its span. A long key is cut.
+/// Records the first key of a request in its span. A long key is truncated.
 pub fn record_key(span: &Span, key: &[u8]) {
     const MAX_BYTES: usize = 256;
     span.record("causeway.key", &*String::from_utf8_lossy(&key[..key.len().min(MAX_BYTES)]));

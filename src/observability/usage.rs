@@ -1,4 +1,4 @@
-//! What this process uses, as Linux reports it. On other systems, all values are `None`.
+//! The memory, threads and CPU time of this process, as Linux reports them. On other systems, all values are `None`.
 
 use std::time::Duration;
 

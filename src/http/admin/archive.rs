@@ -47,7 +47,8 @@ pub(super) async fn fetch_ops(State(state): SharedAdminState, request: Request) 
     let inspector = state.inspector.clone();
     let fetch = move || {
         let fetched = inspector.node().fetch_ops(after)?;
-        // An archive with ops that this node lacks may belong to another cluster, or to this one before a restore.
+        // Ignores the horizon if the archive has ops that this node lacks. Such an archive may belong to another cluster, or to
+        // this cluster as it was before a restore.
         if let Some(horizon) = horizon.filter(|_| fetched.supply != OpSupply::Behind) {
             inspector.record_backup_horizon(horizon);
         }
@@ -58,7 +59,7 @@ pub(super) async fn fetch_ops(State(state): SharedAdminState, request: Request) 
     Ok(([(CONTENT_TYPE, kind), (CACHE_CONTROL, NO_STORE)], state.answers.hold(batch.into())?).into_response())
 }
 
-/// How long the answer waits until all nodes have the keys.
+/// How long the response waits for all nodes to have the restored keys.
 const PEER_WAIT: Duration = Duration::from_secs(30);
 
 /// The keys that it does not name are back, or have expired.
@@ -91,8 +92,8 @@ pub(super) async fn return_keys(State(state): SharedAdminState, request: Request
     KeyAccess::of(request.extensions()).require(Scope::Write)?;
     query::params(request.uri().query(), [])?;
     state.node.health().until_loaded().await?;
-    // A page of a saved key ends only once it has reached `FULL_WEIGHT`, and its last element can be as large as a whole request.
-    // So this body may exceed the usual limit.
+    // The client ends a page of a saved key only after the page has reached `FULL_WEIGHT`. The last element of the page can be as
+    // large as a whole request. So this body may exceed the usual limit.
     let limit = state.options.limits.request_bytes + 2 * SavedKey::FULL_WEIGHT;
     let body = body::bytes(&state.options, request, body::BodyLimit::Request(limit)).await?;
     let keys = UndoRequest::decode(body.as_bytes()).map_err(|error| Problem::new(Kind::BadBody, error.to_string()))?;
@@ -111,7 +112,8 @@ impl From<KeyspaceError> for Problem {
     fn from(error: KeyspaceError) -> Self {
         match error {
             KeyspaceError::Unreadable(why) => Unreadable(why).into(),
-            // `put_back` uses a keyspace without limits or a supervisor, so a collision of addresses is the only other error.
+            // `put_back` uses a keyspace without limits and without a supervisor. So the only other error is that two elements
+            // have the same address.
             _ => Problem::new(Kind::BadBody, "two elements of a key have the same address"),
         }
     }

@@ -1,8 +1,8 @@
-//! `GET /backup`: this node's whole state as of one instant, to be kept elsewhere.
+//! `GET /backup`: streams a snapshot of this node's whole state.
 //!
-//! A blocking thread reads the state in chunks, no faster than the client takes them. So memory is bounded, and no other
-//! request waits. An interrupted backup lacks its end, and the client gets an error. `format::backup` decides how a
-//! backup looks.
+//! A blocking thread reads the state in chunks, no faster than the client receives them. So memory is bounded, and no other
+//! request waits. An interrupted backup lacks its end marker, and the client gets an error. `format::backup` defines the file
+//! format.
 
 use std::io;
 use std::sync::Arc;
@@ -81,7 +81,7 @@ pub(super) async fn backup(State(state): SharedAdminState, request: Request) -> 
     Ok(answer(body(from)))
 }
 
-/// Refuses a backup that would look complete although it lacks the cluster's data.
+/// Rejects the request if this node is behind its peers. The backup would look complete although it lacks data of the cluster.
 async fn check_caught_up(node: &NodeHandle) -> Result<(), Problem> {
     node.health().wait_for_catch_up().await;
     node.health().check_loaded()?;
@@ -114,13 +114,14 @@ async fn snapshot_and_head(node: &NodeHandle) -> Result<(Arc<dyn Snapshot>, Back
     Ok((snapshot, head))
 }
 
-/// A chunk of the answer.
+/// A chunk of the response.
 struct BackupChunk {
     bytes: Bytes,
     is_last: bool,
 }
 
-/// Sends the backup in chunks. Returns `None` if the backup ends early. The log says why, unless the client has closed the connection.
+/// Sends the backup in chunks. Returns `None` if the backup ends early. The cause is then logged, unless the client has closed
+/// the connection.
 async fn send(
     state: &AdminState,
     access: &KeyAccess,
@@ -170,7 +171,7 @@ fn answer(body: Body) -> Response {
     ([(CONTENT_TYPE, kind), (CACHE_CONTROL, NO_STORE)], body).into_response()
 }
 
-/// Returns a body of the chunks. It ends with an error if the last chunk does not come.
+/// Returns a response body that streams the chunks. The body ends with an error if the channel closes before the last chunk.
 fn body(from: mpsc::Receiver<BackupChunk>) -> Body {
     Body::from_stream(stream::unfold(Some(from), |from| async {
         let mut from = from?;

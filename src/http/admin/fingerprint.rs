@@ -1,9 +1,9 @@
-//! `GET /fingerprint`: a hash of the whole state, to compare nodes; hashes of one bucket's keys, to find the
-//! differences.
+//! `GET /fingerprint`: a hash of the whole state, to compare nodes. With `bucket`, it returns a hash for each key of that bucket,
+//! to find the keys that differ.
 //!
-//! Nodes with the same state return the same fingerprints, in whatever order its ops reached them. An answer is as of
-//! one instant. Memory is bounded, however large the store is. The algorithm is part of the API
-//! (`docs/internals/formats.md`), because nodes of different versions may be compared.
+//! Nodes with the same state return the same fingerprints, in whatever order the ops reached them. Each response comes from one
+//! snapshot. Memory is bounded, however large the store is. The algorithm is part of the API (`docs/internals/formats.md`),
+//! because nodes of different versions may be compared.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ use crate::common::refusals::refusals;
 use crate::common::view::{self, ValueBudget, vector};
 use crate::common::{blocking, params, query};
 
-/// The limit for concurrent requests. Each reads the whole store.
+/// The limit for concurrent fingerprint requests. Each request scans the whole store.
 pub(super) const MAX_WALKS: usize = 2;
 
 const BUCKETS: usize = 256;
@@ -98,7 +98,8 @@ pub(super) async fn fingerprint(State(state): SharedAdminState, request: Request
         let detail = format!("{MAX_WALKS} fingerprints are being made already, and each reads the whole store");
         Problem::new(Kind::Overloaded, detail).with("limit", MAX_WALKS)
     })?;
-    // `_waiting` is dropped when the node stops. (The node does not notice that a client is gone before it answers.)
+    // The scan is cancelled when `_waiting` is dropped, which happens when the node stops. A client that disconnects does not
+    // cancel the scan, because the node notices the disconnect only when it sends the response.
     let (gone, _waiting) = oneshot::channel::<()>();
     let walking = state.clone();
     let snapshot = state.node.lasting_snapshot().await?;
@@ -159,7 +160,7 @@ fn of_bucket(state: &AdminState, walk: &FingerprintWalk, bucket: u8) -> Result<B
 }
 
 fn instant(state: &AdminState, snapshot: &dyn Snapshot) -> Result<FingerprintInstant, Problem> {
-    // The answer's context may name only ops that are on a disk, and writes to caches may have skipped their sync.
+    // The context in the response may name only durable ops. Writes to cache databases may have skipped their sync, so sync now.
     if snapshot.last_synced().is_some() {
         state.node.disk().sync_log()?;
     }
@@ -171,7 +172,7 @@ fn instant(state: &AdminState, snapshot: &dyn Snapshot) -> Result<FingerprintIns
     })
 }
 
-/// A walk over all keys of a snapshot. It ends early if nobody waits for it.
+/// A scan of all keys of a snapshot. The scan fails early if the request handler has dropped the receiver of `gone`.
 struct FingerprintWalk<'a> {
     snapshot: &'a dyn Snapshot,
     gone: oneshot::Sender<()>,
@@ -187,7 +188,7 @@ impl FingerprintWalk<'_> {
         })
     }
 
-    /// Returns the fingerprint of a key with the records of its elements, hidden ones included.
+    /// Returns the fingerprint of a key. It also covers the records of the key's elements, including hidden ones.
     fn fingerprint(&self, key: &str, siblings: &Siblings) -> Result<u128, Problem> {
         let records =
             (!siblings.element_counts.is_empty()).then(|| self.snapshot.records().elements(key, &NameRange::all()));
@@ -222,7 +223,7 @@ fn key_fingerprint(
     Ok(hash.digest128())
 }
 
-/// Hashes a name, and the siblings in order of their dots: their arrival differs between nodes.
+/// Hashes a name and its siblings. The siblings are sorted by dot, because their order of arrival differs between nodes.
 fn hash_record(hash: &mut Xxh3, name: &[u8], siblings: &Siblings) {
     let unpacked = siblings.unpacked();
     let mut siblings: Vec<_> = unpacked.iter().collect();

@@ -24,9 +24,9 @@ struct AdminState {
     inspector: Inspector,
     options: Arc<HttpOptions>,
     answers: Arc<AnswerMemory>,
-    /// Permits for fingerprints, which walk over the whole store.
+    /// Limits concurrent fingerprint requests, which scan the whole store.
     walks: Arc<Semaphore>,
-    /// Permits for backups.
+    /// Limits concurrent backups.
     backups: Arc<Semaphore>,
 }
 

@@ -1,11 +1,14 @@
-//! The routes that monitors poll.
+//! The routes that monitoring systems poll.
 //!
-//! `/livez`: whether the process runs. `/readyz`: whether it accepts reads and writes. Neither needs a peer.
-//! `/readyz/strict`: whether it has also caught up, and its disk answers. `/metrics`: all metrics of the node, for Prometheus.
+//! - `/livez`: whether the process runs.
+//! - `/readyz`: whether the node accepts reads and writes. Like `/livez`, it needs no peer.
+//! - `/readyz/strict`: whether the node has also caught up, and its disk responds.
+//! - `/metrics`: all metrics of the node, for Prometheus.
 //!
-//! With ordered databases, `/readyz/strict` fails after a start until the node votes and has caught up, so that a rolling restart
-//! keeps a majority. But a node must stay in service for HTTP without a majority. So the check also passes if the node reaches no
-//! node with a primary, if the group can't admit it yet, or if its Raft has ended. A later loss of the majority does not fail it.
+//! With ordered databases, `/readyz/strict` fails after a start until the node is a Raft voter and has caught up. So a rolling
+//! restart keeps a quorum. But a node must stay in service for HTTP without a quorum. So the check also passes if the node
+//! reaches no node that has a primary, if the group can't admit the node yet, or if Raft has stopped on the node. A later loss of
+//! the quorum does not fail the check.
 
 use axum::extract::{RawQuery, Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue};
@@ -20,7 +23,7 @@ use crate::common::refusals::refusals;
 use crate::common::view::NO_STORE;
 use crate::common::{blocking, query};
 
-/// The answer to a health check when all is well.
+/// The response to a health check that passes.
 type Healthy = ([(HeaderName, HeaderValue); 1], &'static str);
 
 const HEALTHY: Healthy = ([(CACHE_CONTROL, NO_STORE)], "ok");
@@ -116,8 +119,8 @@ pub(super) async fn strictly_ready(state: SharedAdminState, RawQuery(query): Raw
     }
     health.check_join().map_err(|stalled| Problem::new(Kind::CatchingUp, stalled.to_string()))?;
     health.check_loaded()?;
-    // Chooses the message before the state is checked. The waits for peers and for the group can end at any moment, so a message
-    // that was chosen afterwards could name the wrong wait.
+    // Chooses the message before it checks the state. The wait for peers and the wait for the Raft group can end at any moment. A
+    // message that was chosen after the check could name the wrong wait.
     let detail = if health.catch_up() != CatchUp::UnderWay && health.awaits_group() {
         "this node waits for the group of its ordered databases: it has no primary yet, does not vote yet, or lags"
     } else {

@@ -1,4 +1,4 @@
-//! How far the continuous backup has come, as `/cluster` shows it.
+//! The progress of the continuous backup, as `/cluster` shows it.
 
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::format::report::BackupReport;

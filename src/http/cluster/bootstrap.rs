@@ -1,4 +1,5 @@
-//! `POST /bootstrap`: ends the loading of this node, so that a new cluster can start without some of its hosts.
+//! `POST /bootstrap`: tells a node with a new data directory to stop waiting for the cluster's data (to stop *loading*). A new
+//! cluster can then start although some of its hosts are missing.
 
 use axum::extract::State;
 use axum::http::Uri;

@@ -1,4 +1,5 @@
-//! `/draining`: prepares this node to be stopped for good. It refuses writes, and shows what its peers still lack.
+//! `/draining`: prepares this node to be stopped permanently. A draining node rejects writes, and shows which ops its peers still
+//! lack.
 
 use axum::extract::{Request, State};
 use axum::http::Uri;

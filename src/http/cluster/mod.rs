@@ -32,7 +32,7 @@ struct ClusterState {
     inspector: Inspector,
     options: Arc<HttpOptions>,
     answers: Arc<AnswerMemory>,
-    /// Permits for streams of cluster events.
+    /// Limits concurrent streams of `GET /cluster/events`.
     watchers: Arc<Semaphore>,
 }
 

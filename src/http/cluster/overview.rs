@@ -1,5 +1,5 @@
-//! `GET /cluster`: all nodes and the links between them; `GET /cluster/events`: the same as a stream. This node asks
-//! the others for their node reports. For a node that does not answer, it shows the last report.
+//! `GET /cluster` shows all nodes and the links between them. `GET /cluster/events` streams the same data. This node asks its
+//! peers for their node reports. For a peer that does not respond, it shows the last report that it has.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -32,13 +32,14 @@ use crate::common::sse::{self, EventName, EventSender, StreamEnd};
 use crate::common::view::{self, time, vector};
 use crate::common::{blocking, query};
 
-/// How long the first event of a stream waits for the reports of peers, because a person may be waiting for the page.
+/// How long the first event of a stream waits for the reports of peers. The timeout is short, because a person may be waiting for
+/// the console to load.
 const FIRST_REPORT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The limit for concurrent streams of events.
 pub(super) const MAX_WATCHERS: usize = 64;
 
-/// The shortest and the longest pause between events. Only a link that fails or recovers is shown earlier.
+/// The shortest and the longest interval between two events. An event is sent earlier only if a link fails or recovers.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
@@ -221,7 +222,7 @@ fn whole<'a>(state: &'a ClusterState, nodes: &'a [ClusterNodeView]) -> ClusterVi
     }
 }
 
-/// Returns all nodes of the configured list by id. Those with an unknown id come last.
+/// Returns all configured nodes, sorted by id. Nodes whose id is unknown come last.
 async fn nodes(
     state: &Arc<ClusterState>,
     reports: Vec<Option<PeerReport>>,
@@ -286,7 +287,8 @@ async fn send_changes(
     }
 }
 
-/// Waits until something besides ages has changed, or until the longest pause is over.
+/// Waits until the cluster differs from `shown` (see [`same`]), or until [`LONGEST_PAUSE`] is over. Returns the new view of the
+/// nodes.
 async fn changed(
     state: &Arc<ClusterState>,
     access: &KeyAccess,
@@ -298,12 +300,12 @@ async fn changed(
         let before = unreachable(&node.view());
         // A link that fails or recovers is shown at once.
         node.views().until(SHORTEST_PAUSE, |view| unreachable(view) != before).await;
-        // If the node has ended, the call above does not wait.
+        // After the node has stopped, `until` returns at once, so this loop would spin.
         if node.views().has_ended() {
             return Err(StreamEnd::Stopping);
         }
         let asking = state.inspector.clone();
-        // Nodes that don't answer must not delay this event. New reports are in the next one.
+        // Asks in the background, because peers that don't respond must not delay this event. The next event has the new reports.
         tokio::spawn(async move { asking.ask(None, REPORT_TIMEOUT).await });
         // The error was logged already.
         let nodes = nodes(state, state.inspector.last_reports(), access).await.map_err(|_| StreamEnd::Failed)?;
@@ -313,12 +315,13 @@ async fn changed(
     }
 }
 
-/// Returns for each peer whether it does not answer.
+/// Returns for each peer whether it is unreachable.
 fn unreachable(view: &View) -> Vec<bool> {
     view.links.iter().map(|link| link.unreachable_since.is_some()).collect()
 }
 
-/// Returns whether two views are equal, except for ages and times of contact.
+/// Returns whether two views agree in the fields whose change triggers an event. Ages, times of contact and usage numbers, for
+/// example, are not compared.
 fn same(left: &[ClusterNodeView], right: &[ClusterNodeView]) -> bool {
     let same_link = |(left, right): (&LinkReportView, &LinkReportView)| {
         let ours = &left.way;

@@ -1,5 +1,5 @@
-//! `GET /pending?peer=N`: the ops in this node's log that a peer lacks, and their keys. Only these keys can get
-//! siblings on the peer when the ops arrive there.
+//! `GET /pending?peer=N`: the ops in this node's log that a peer lacks, and their keys. When these ops arrive at the peer, they
+//! can create siblings only for these keys.
 
 use std::collections::BTreeMap;
 
@@ -19,10 +19,10 @@ use crate::common::refusals::refusals;
 use crate::common::view::{self, time};
 use crate::common::{params, query};
 
-/// Only the first ops, up to this limit, are read.
+/// A request reads only the first pending ops, up to this limit.
 const SCAN_LIMIT: BatchLimit = BatchLimit { ops: 10_000, bytes: 8 << 20 };
 
-/// The answer names at most this many keys.
+/// The response names at most this many keys.
 const MAX_KEYS: usize = 1_000;
 
 /// The writes that a peer lacks.

@@ -1,4 +1,4 @@
-//! `GET /status`: this node's view of itself and its peers. The node asks no peer for it.
+//! `GET /status`: this node's view of itself and its peers. The node sends no request to a peer for it.
 
 use std::collections::BTreeMap;
 
@@ -280,7 +280,8 @@ pub(super) async fn status(State(state): SharedClusterState, request: Request) -
 
 fn report(inspector: &Inspector, revision: Option<&'static str>, access: &KeyAccess) -> Result<StatusView, Problem> {
     let node = inspector.node();
-    // The state is read before the view, so that an answer that says "caught up" also shows the ops that the node has received.
+    // Reads the service state before the view. So a response that says "caught up" also shows the ops with which the node caught
+    // up.
     let state = node.health().state().name();
     let loading = node.health().is_loading();
     let caught_up = !node.health().catch_up().is_behind() && !loading;

@@ -1,6 +1,6 @@
-//! How busy and how full a node is, as `/cluster` shows it.
+//! The load and the resource usage of a node, as `/cluster` shows them.
 //!
-//! The number of requests leaves out health checks, the other calls for operators, and replication.
+//! The number of requests excludes health checks, the other routes for operators, and replication.
 
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::format::report::UsageReport;

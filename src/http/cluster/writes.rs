@@ -21,7 +21,7 @@ use crate::common::refusals::refusals;
 use crate::common::view::{self, time, trace_id};
 use crate::common::{blocking, query};
 
-/// The answer names at most this many keys.
+/// The response names at most this many keys.
 const MAX_KEYS: usize = 100;
 
 /// A write, and the nodes that have it.
@@ -111,12 +111,13 @@ pub(super) async fn receipt(
     blocking(move || Ok(view::json(&report(&state, dot, &reports)?))).await
 }
 
-/// Returns what a peer's report says about the write, however old it is.
+/// Returns the receipt for the write `dot` from a peer's report, however old the report is.
 fn of_write(report: Option<&PeerReport>, dot: Dot) -> Option<&WriteReceipt> {
     report?.content.receipt.as_ref().filter(|receipt| receipt.dot == dot)
 }
 
-/// Returns the problem for a write that no node has, of those that could be asked. The others may have it.
+/// Returns the error for a write that none of the responding nodes has. The error lists the peers that did not respond, because
+/// they may have the write.
 fn unknown(state: &ClusterState, dot: Dot, reports: &[Option<PeerReport>]) -> Problem {
     let answered = |report: &Option<PeerReport>| {
         report.as_ref().is_some_and(|report| report.at.elapsed() <= 2 * REPORT_TIMEOUT)
@@ -176,8 +177,8 @@ fn on_this(own: &NodeReport, now: WallMs) -> WriteNodeView {
     }
 }
 
-/// Describes the write at one peer. Uses the peer's receipt, or else its last known version vector. The vector also wins if it
-/// includes a write that the receipt lacks.
+/// Describes the write at one peer. Uses the peer's receipt if there is one, and otherwise the peer's last known version vector.
+/// If the vector includes the write but the receipt does not, the vector takes precedence.
 fn on_peer(view: &View, index: usize, report: Option<&PeerReport>, why: Option<String>, dot: Dot) -> WriteNodeView {
     let link = &view.links[index];
     let report = report.filter(|report| link.node.is_none_or(|node| node.0 == report.content.node));

@@ -1,7 +1,7 @@
 //! Checks the host name, the origin and the token of each request (docs/operating/security.md).
 //!
-//! No part of a body is read before the token is known to permit the call. A call without a rule needs a token, too.
-//! Tokens are shown nowhere. This module does not know where they come from.
+//! The node reads no part of a body before it has checked the token. A route without a rule in [`routes::needs`] requires a
+//! token, too. No message or log line shows a token. This module does not know where the tokens come from.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -31,17 +31,17 @@ impl KeyAccess {
         extensions.get().cloned().unwrap_or(Self(None))
     }
 
-    /// Returns whether the token still permits what it did when the request was admitted.
+    /// Returns whether the token is still valid, with the same rights as when the request was admitted.
     pub(crate) fn stands(&self, clients: &ClientAccess) -> bool {
         self.0.as_ref().is_none_or(|(grant, _)| clients.stands(grant))
     }
 
-    /// Returns whether the token may read this key. Calls that don't need the scope `read` check this before they name a key.
+    /// Returns whether the token may read this key. Routes that don't require the scope `read` check this before they show a key.
     pub(crate) fn may_read(&self, key: &str) -> bool {
         self.0.as_ref().is_none_or(|(grant, _)| grant.has(Scope::Read) && grant.is_for(key))
     }
 
-    /// Refuses a token that lacks the scope. A node without tokens refuses nobody.
+    /// Rejects a token that lacks the scope. If the node has no tokens configured, the check always passes.
     pub(crate) fn require(&self, scope: Scope) -> Result<(), Problem> {
         match &self.0 {
             Some((grant, metrics)) if !grant.has(scope) => {
@@ -52,13 +52,13 @@ impl KeyAccess {
         }
     }
 
-    /// Refuses a key that the token does not cover.
+    /// Rejects the request if the token does not cover the key.
     pub(crate) fn to_key(&self, key: &str) -> Result<(), Problem> {
         self.check(key, "the key").map_err(|problem| problem.about(key))
     }
 
-    /// Refuses a prefix unless the token covers all keys with it in the prefix's database. A prefix such as `db` also matches keys of
-    /// other databases, so check [`may_read`](Self::may_read) before showing a key.
+    /// Rejects the request unless the token covers all keys that have this prefix and are in the prefix's database. A prefix such
+    /// as `db` also matches keys of other databases, so check [`may_read`](Self::may_read) before showing a key.
     pub(crate) fn to_prefix(&self, prefix: &str) -> Result<(), Problem> {
         self.check(prefix, "all keys with the prefix").map_err(|problem| problem.with("prefix", shown(prefix)))
     }
@@ -75,7 +75,7 @@ impl KeyAccess {
     }
 }
 
-/// Passes admitted requests on, and refuses the others.
+/// Wraps a service in access control: passes admitted requests to `inner`, and rejects the others.
 pub(crate) fn guarded(mut inner: impl RouteService<Body>, options: Arc<HttpOptions>) -> impl RouteService<Body> {
     service_fn(move |mut request: Request| {
         let HttpOptions { hosts, clients, metrics, .. } = &*options;
@@ -89,7 +89,7 @@ pub(crate) fn guarded(mut inner: impl RouteService<Body>, options: Arc<HttpOptio
     })
 }
 
-/// Admits or refuses a request by its token.
+/// Admits or rejects a request by its token.
 fn admit(clients: &ClientAccess, metrics: &HttpMetrics, request: &mut Request) -> Result<(), Problem> {
     let Some(tokens) = clients.tokens() else { return Ok(()) };
     let needs = routes::needs(request.method(), request.uri().path());

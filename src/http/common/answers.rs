@@ -1,9 +1,10 @@
-//! Bounds the memory of all large answers, and how many of them are made at once.
+//! Limits the memory of all large responses, and the number of large responses that are built concurrently.
 //!
-//! An answer stays in memory until its client has taken it. The number of connections bounds the short ones, so they
-//! don't count. A request over a limit is refused within a bounded time. Requests for many keys never take all threads.
+//! A response stays in memory until its client has read it. Short responses are not counted, because the connection limit already
+//! bounds their memory. A request over a limit is rejected within a bounded time. Requests for many keys never occupy all
+//! threads.
 //!
-//! Must not be used for answers that report a change: a refusal would hide it.
+//! Don't use this module for the response to a write: a rejection would hide from the client that the write has happened.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,21 +19,21 @@ use super::blocking;
 use super::metrics::HttpMetrics;
 use super::problem::{Kind, Problem};
 
-/// Answers up to this size don't count.
+/// Responses up to this size don't count against the budget.
 const SHORT_BYTES: usize = 64 << 10;
 
-/// How many answers about many keys are made at once.
+/// How many responses about many keys are built concurrently.
 const MAX_RUNNING: usize = 8;
 
-/// How many more may wait for their turn, and for how long.
+/// How many more requests may wait for a permit, and for how long.
 const MAX_WAITING: usize = 256;
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Counts the large answers of a node.
+/// Tracks the memory of a node's large responses.
 pub(crate) struct AnswerMemory {
     budget: Arc<Budget>,
     making: Arc<Semaphore>,
-    /// Permits for requests that wait and for those that are being answered.
+    /// Each request holds one of these permits while it waits, and while its response is built.
     places: Arc<Semaphore>,
     metrics: HttpMetrics,
 }
@@ -43,7 +44,7 @@ impl AnswerMemory {
         Self { budget, making: Arc::new(Semaphore::new(MAX_RUNNING)), places, metrics }
     }
 
-    /// Counts the memory of a body until the body is dropped.
+    /// Reserves memory for a response body until the returned bytes are dropped. Fails if the budget is exhausted.
     pub(crate) fn hold(&self, body: Bytes) -> Result<Bytes, Problem> {
         if body.len() <= SHORT_BYTES {
             return Ok(body);
@@ -52,7 +53,7 @@ impl AnswerMemory {
         Ok(Bytes::from_owner(CountedBody { body, _reservation: reservation }))
     }
 
-    /// Counts the memory of a complete answer until the answer is dropped.
+    /// Like [`hold`](Self::hold), for a response whose body is completely in memory.
     pub(crate) async fn hold_response(&self, response: Response) -> Result<Response, Problem> {
         let (head, body) = response.into_parts();
         // The body is complete, so this neither waits nor copies.
@@ -62,7 +63,7 @@ impl AnswerMemory {
         Ok(Response::from_parts(head, Body::from(self.hold(body)?)))
     }
 
-    /// Makes an answer that may be large or slow, on a blocking thread. Its values take at most `bytes`.
+    /// Builds a response that may be large or slow, on a blocking thread. `bytes` is the maximum size of the values in it.
     pub(crate) async fn make(
         self: Arc<Self>,
         bytes: usize,
@@ -71,7 +72,8 @@ impl AnswerMemory {
         self.hold_response(self.scan(bytes, make).await?).await
     }
 
-    /// Reads many keys on a blocking thread, in turn with other such requests. The values that are kept take at most `bytes`.
+    /// Runs `read`, which reads many keys, on a blocking thread. Waits for a permit first. `bytes` is the maximum size of the
+    /// values that `read` returns.
     pub(crate) async fn scan<T: Send + 'static>(
         &self,
         bytes: usize,
@@ -85,7 +87,7 @@ impl AnswerMemory {
         .await
     }
 
-    /// Counts the memory of a piece of a stream. Waits up to `max_wait` for room.
+    /// Reserves memory for a piece of an event stream. Returns `None` if the budget has no capacity within `max_wait`.
     pub(crate) async fn hold_in(&self, max_wait: Duration, piece: Bytes) -> Option<Bytes> {
         if piece.len() <= SHORT_BYTES {
             return Some(piece);
@@ -95,9 +97,9 @@ impl AnswerMemory {
         Some(Bytes::from_owner(CountedBody { body: piece, _reservation: reservation }))
     }
 
-    /// Waits for permission to make an answer with up to `bytes` of values.
+    /// Waits for the permits to build a response with up to `bytes` of values.
     async fn acquire_permits(&self, bytes: usize) -> Result<[OwnedSemaphorePermit; 2], Problem> {
-        // The finished answer would be refused.
+        // Fails early, because the finished response would not fit into the budget.
         if bytes > 0 && !self.budget.has_capacity_for(bytes) {
             return Err(self.full());
         }

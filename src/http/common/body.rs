@@ -1,4 +1,4 @@
-//! Reads the bodies of requests. The size of a body, its duration, and the memory of all bodies are bounded.
+//! Reads request bodies. Limits the size of each body, the time that it takes to arrive, and the memory of all bodies together.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use super::headers;
 use super::options::{HttpLimits, HttpOptions};
 use super::problem::{Kind, Problem, shown};
 
-/// Memory that a parsed key, or key and value, takes besides its bytes.
+/// The memory overhead of one parsed entry (a key, or a key with its value), in addition to its bytes.
 const ENTRY_BYTES: usize = 96;
 
-/// Bodies up to this size need no admission before they are read: most of such a body arrives with the head.
+/// Bodies up to this size need no admission before they are read, because most of such a body arrives together with the headers.
 const SHORT_BYTES: usize = 32 << 10;
 
 /// While more than half of the budget for bodies is in use, at least `MIN_PROGRESS_BYTES` of each body must arrive in this time.
@@ -26,14 +26,14 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 const MIN_PROGRESS_BYTES: usize = 64 << 10;
 
 impl HttpLimits {
-    /// Returns the memory that the largest request takes. With a smaller budget, the node would refuse that
-    /// request each time and ask the client to try again.
+    /// Returns the memory that the largest allowed request needs. The budget for bodies must be at least this large. Otherwise
+    /// the node would always reject that request, and still ask the client to retry.
     pub fn largest_request_bytes(&self) -> usize {
         self.request_bytes + self.entries * ENTRY_BYTES
     }
 }
 
-/// Why a body can be refused before it is parsed.
+/// Why a body can be rejected before it is parsed.
 pub(crate) const REFUSALS: &[Kind] = &[
     Kind::UnsupportedContentType,
     Kind::UnsupportedContentEncoding,
@@ -44,7 +44,7 @@ pub(crate) const REFUSALS: &[Kind] = &[
     Kind::Overloaded,
 ];
 
-/// Why a body that is a value can be refused.
+/// Why a body that is a value can be rejected.
 pub(crate) const OF_VALUE: &[Kind] = &[
     Kind::NotSupported,
     Kind::UnsupportedContentEncoding,
@@ -55,17 +55,17 @@ pub(crate) const OF_VALUE: &[Kind] = &[
     Kind::Overloaded,
 ];
 
-/// Why a body in one of the node's own formats can be refused.
+/// Why a body in one of the node's own formats can be rejected.
 pub(crate) const OF_BYTES: &[Kind] = &[Kind::RequestTooLarge, Kind::BodyTooSlow, Kind::BadBody, Kind::Overloaded];
 
-/// Counts the memory of entries that were not parsed from a body. Their keys have `bytes` in all.
+/// Reserves memory for entries that were not parsed from a body. `bytes` is the total size of their keys.
 pub(crate) fn hold_entries(options: &HttpOptions, entries: usize, bytes: usize) -> Result<Reservation, Problem> {
     let mut held = options.bodies.new_reservation(0);
     grow(&mut held, bytes + entries * ENTRY_BYTES, options)?;
     Ok(held)
 }
 
-/// The unparsed body of a request. Its memory counts until this value is dropped.
+/// The unparsed body of a request. Its memory is reserved until this value is dropped.
 pub(crate) struct RequestBody<'a> {
     bytes: Bytes,
     held: Reservation,
@@ -82,7 +82,8 @@ impl RequestBody<'_> {
         decode(&self.bytes)
     }
 
-    /// Drops the body after the caller has parsed `entries` entries from it. Returns the lease that counts the memory of the entries.
+    /// Drops the body after the caller has parsed `entries` entries from it. Returns the reservation for the memory of these
+    /// entries.
     pub(crate) fn made_into(self, entries: usize) -> Result<Reservation, Problem> {
         let Self { bytes, mut held, options } = self;
         drop(bytes);
@@ -91,7 +92,7 @@ impl RequestBody<'_> {
     }
 }
 
-/// Decodes a body as text, without a byte order mark.
+/// Decodes a body as text, and strips any byte order mark.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Problem> {
     text::decode(bytes).map_err(|error| Problem::new(Kind::BadUtf8, format!("the body {error}")))
 }
@@ -147,7 +148,8 @@ async fn read<'a>(
     })?
 }
 
-/// Returns the announced length of a large body; `None` for a short one, and for one over the size limit.
+/// Returns the `Content-Length` of a large body. Returns `None` if the body is short or over the size limit, or has no such
+/// header.
 pub(crate) fn large_length(headers: &HeaderMap, limits: &HttpLimits) -> Option<usize> {
     length(headers).filter(|length| (SHORT_BYTES + 1..=limits.request_bytes).contains(length))
 }
@@ -156,14 +158,14 @@ fn length(headers: &HeaderMap) -> Option<usize> {
     headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
 
-/// The most bytes that a body may have. The variant decides which setting a refusal names.
+/// The size limit of a body. The variant decides which setting the error names.
 #[derive(Clone, Copy)]
 pub(crate) enum BodyLimit<'a> {
-    /// Follows the setting for requests.
+    /// A limit that derives from the setting for the size of requests.
     Request(usize),
-    /// The setting for one value, with the key of that value.
+    /// The size limit of one value, and the key of that value.
     Value(usize, &'a str),
-    /// No setting changes it.
+    /// A limit that no setting changes.
     Fixed(usize),
 }
 
@@ -214,8 +216,8 @@ async fn collect<'a>(options: &'a HttpOptions, body: Body, limit: BodyLimit<'_>)
         if first.is_empty() {
             first = frame;
         } else {
-            // Each reallocation copies the body, so the buffer grows to up to four times the received bytes. Reserving the
-            // announced length at once would let a client take memory without sending anything.
+            // Each reallocation copies the body, so the buffer grows in large steps: to at most four times the bytes received.
+            // Allocating the announced length at once would let a client occupy memory without sending anything.
             if rest.capacity() < held.counted() {
                 rest.reserve_exact(announced.clamp(held.counted(), 4 * held.counted()) - rest.len());
             }
@@ -240,8 +242,8 @@ impl BodyProgress {
         Self { since: Instant::now(), bytes: 0 }
     }
 
-    /// Counts bytes that arrived. If memory is scarce and the body hardly makes progress, refuses the request: slow
-    /// clients must not keep out others.
+    /// Counts bytes that have arrived. Rejects the request if memory is scarce and the body arrives too slowly, so that slow
+    /// clients don't block others.
     fn check(&mut self, options: &HttpOptions, bytes: usize) -> Result<(), Problem> {
         self.bytes += bytes;
         if self.since.elapsed() < PROGRESS_INTERVAL {
@@ -260,7 +262,7 @@ impl BodyProgress {
     }
 }
 
-/// Counts more memory of a body, or of the entries parsed from it. After a refusal, the request must end.
+/// Grows the reservation of a body, or of the entries parsed from it. After an error, the caller must end the request.
 fn grow(held: &mut Reservation, bytes: usize, options: &HttpOptions) -> Result<(), Problem> {
     if held.grow(bytes) <= options.bodies.capacity() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Parses the headers of requests, and makes those of answers.
+//! Parses request headers, and builds response headers.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use super::problem::{Kind, Problem};
 pub(crate) const CAUSAL_CONTEXT: HeaderName = HeaderName::from_static("causal-context");
 pub(crate) const CAUSEWAY_SIBLINGS: HeaderName = HeaderName::from_static("causeway-siblings");
 pub(crate) const CAUSEWAY_EXPIRES: HeaderName = HeaderName::from_static("causeway-expires");
-/// Says that an answer may lack older writes, because a state transfer to this node is under way.
+/// Says that a response may lack older writes, because a state transfer to this node is in progress.
 pub(crate) const CAUSEWAY_CATCHING_UP: HeaderName = HeaderName::from_static("causeway-catching-up");
 const BACKUP_HORIZON: HeaderName = HeaderName::from_static("causeway-backup-horizon");
 pub(crate) const MAX_HORIZON_DIGITS: usize = 15;
@@ -39,7 +39,7 @@ pub(crate) fn single(
     if values.next().is_some() { Err(if_repeated()) } else { Ok(first) }
 }
 
-/// Refuses conditional headers such as `If-Match`. Writes don't support them, and ignoring one would change what the write means.
+/// Rejects conditional headers such as `If-Match`. Writes don't support them, and ignoring one would change what the write means.
 pub(crate) fn no_conditions(headers: &HeaderMap) -> Result<(), Problem> {
     for (name, shown) in
         [(IF_MATCH, "If-Match"), (IF_NONE_MATCH, "If-None-Match"), (IF_UNMODIFIED_SINCE, "If-Unmodified-Since")]
@@ -52,7 +52,7 @@ pub(crate) fn no_conditions(headers: &HeaderMap) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Returns the key by which the node recognizes a write that is sent again.
+/// Parses the header `Idempotency-Key`, by which the node recognizes a retried write.
 pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<Arc<str>>, Problem> {
     let bad = |why: &str| {
         let detail = format!("the header Idempotency-Key {why}");
@@ -69,7 +69,7 @@ pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<Arc<str>>, P
     }
 }
 
-/// Returns the horizon of a follower's archive.
+/// Parses the header `Causeway-Backup-Horizon`. With it, a backup agent reports the time up to which its archive has the writes.
 pub(crate) fn backup_horizon(headers: &HeaderMap) -> Result<Option<WallMs>, Problem> {
     let bad = || {
         let detail = "the header Causeway-Backup-Horizon must be one number: the milliseconds since 1970";
@@ -83,8 +83,8 @@ pub(crate) fn backup_horizon(headers: &HeaderMap) -> Result<Option<WallMs>, Prob
     Ok(Some(WallMs(ms)))
 }
 
-/// Returns whether the client prefers JSON: whether `Accept` rates `application/json` above `text/plain`. The most
-/// specific range that fits a type rates it (RFC 9110, section 12.5.1).
+/// Returns whether the header `Accept` gives `application/json` a higher quality value than `text/plain`. Each type gets the
+/// quality value of the most specific media range that matches it (RFC 9110, section 12.5.1).
 pub(crate) fn wants_json(headers: &HeaderMap) -> bool {
     let ranges =
         || headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split(','));
@@ -117,7 +117,7 @@ fn uncompressed(headers: &HeaderMap) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Refuses a body that is compressed or only a part of a value.
+/// Rejects a body that is compressed or only a part of a value.
 pub(crate) fn raw_body(headers: &HeaderMap) -> Result<(), Problem> {
     if headers.contains_key(CONTENT_RANGE) {
         let detail = "writes take no Content-Range; send the whole value";
@@ -126,7 +126,7 @@ pub(crate) fn raw_body(headers: &HeaderMap) -> Result<(), Problem> {
     uncompressed(headers)
 }
 
-/// Refuses a body that is compressed or not declared as JSON.
+/// Rejects a body that is compressed or not declared as JSON.
 pub(crate) fn json_body(method: &Method, headers: &HeaderMap) -> Result<(), Problem> {
     uncompressed(headers)?;
     let mut types = headers.get_all(CONTENT_TYPE).iter();
@@ -168,7 +168,7 @@ fn is_json(content_type: &str) -> bool {
 
 /// Returns the strong entity tag of a body: a hash of its bytes.
 pub(crate) fn etag(body: &[u8]) -> HeaderValue {
-    // Writes the hex digits in a loop, because `format!` would take a fifth of the time that the handler of a read needs.
+    // Writes the hex digits in a loop, because `format!` would cost a fifth of the time of a whole read handler.
     let mut tag = [b'"'; 34];
     for (digits, byte) in tag[1..].chunks_exact_mut(2).zip(xxh3_128(body).to_be_bytes()) {
         digits.copy_from_slice(&[byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)]));

@@ -1,12 +1,13 @@
-//! Checks the host name and the origin of requests, so that web pages can't use a browser as a bridge to nodes that
-//! only the browser can reach (docs/operating/security.md).
+//! Checks the host name and the origin of requests. Without the checks, a malicious web page could use its visitor's browser to
+//! reach nodes in a private network (docs/operating/security.md). There are two attacks:
 //!
-//! A page can make its own host name lead to a node's address (DNS rebinding). The browser then believes that page and
-//! node have one origin, but its requests still name the page's host. A page can also send requests to the node's own
-//! name, without seeing the answers. Those that could change something name the page's origin.
+//! - DNS rebinding: the attacker makes the page's host name resolve to a node's address. The browser then treats the page and the
+//!   node as one origin. But the header `Host` still names the attacker's host.
+//! - Cross-site requests: the page sends requests to the node's own name, although it can't read the responses. If such a request
+//!   could change something, the header `Origin` names the page.
 //!
-//! The check uses only the head of a request, and remembers nothing. It refuses clients that are no browsers only for
-//! the host name that they use.
+//! The checks use only the request line and the headers, and keep no state. A client that is not a browser can fail only the
+//! check of the host name.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -16,20 +17,20 @@ use axum::http::{HeaderMap, HeaderValue, Method};
 
 use super::problem::{Kind, Problem, shown};
 
-/// Public DNS has no names with these endings, so no stranger can own one.
+/// Public DNS has no names with these suffixes, so an attacker can't own such a name.
 const NOT_PUBLIC: [&str; 5] = ["localhost", "local", "internal", "svc", "home.arpa"];
 
-/// The names that a node answers to, besides those that no stranger can own.
+/// The configured host names that a node accepts. IP addresses and names that an attacker can't own are always accepted.
 #[derive(Clone, Debug, Default)]
 pub struct AllowedHosts {
     any: bool,
     names: Vec<String>,
-    /// Without their leading dot.
+    /// The allowed suffixes, without their leading dot.
     endings: Vec<String>,
 }
 
 impl AllowedHosts {
-    /// Allows these names. `.edge` stands for all names that end so, `*` for any name.
+    /// Allows these names. `.edge` matches all names with that suffix, and `*` matches any name.
     pub fn new<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
         let mut known = Self::default();
         for name in names {
@@ -42,7 +43,7 @@ impl AllowedHosts {
         known
     }
 
-    /// Refuses a request that may come from a stranger's page.
+    /// Rejects a request that may come from an attacker's web page.
     pub(crate) fn check(&self, request: &Request) -> Result<(), Problem> {
         let named = request.uri().authority();
         let headers = request.headers();
@@ -70,7 +71,7 @@ impl AllowedHosts {
             || self.names(name)
     }
 
-    /// Returns whether the settings allow the name, except for `*`.
+    /// Returns whether a configured name or suffix matches `name`. The wildcard `*` does not count here.
     fn names(&self, name: &str) -> bool {
         self.names.iter().any(|known| known.eq_ignore_ascii_case(name))
             || self.endings.iter().any(|ending| is_below(name, ending))
@@ -80,14 +81,15 @@ impl AllowedHosts {
         let text = origin.to_str().unwrap_or_default();
         let from = text.strip_prefix("http://").or_else(|| text.strip_prefix("https://"));
         let own = headers.get(HOST).and_then(|host| host.to_str().ok());
-        // A proxy may change `Host`. The settings then name the page's host.
+        // A proxy may rewrite `Host`, so that it differs from `Origin`. The operator must then list the page's host in the
+        // settings.
         let known =
             from.is_some_and(|from| own.is_some_and(|own| own.eq_ignore_ascii_case(from)) || self.names(name_of(from)));
         if known { Ok(()) } else { Err(cross_origin(text)) }
     }
 }
 
-/// A host without its port.
+/// Strips the port from `host:port`.
 fn name_of(authority: &str) -> &str {
     match authority.rsplit_once(':') {
         Some((name, port)) if !port.contains(']') => name,
@@ -99,7 +101,7 @@ fn bracketed(host: &str) -> Option<Ipv6Addr> {
     host.strip_prefix('[')?.strip_suffix(']')?.parse().ok()
 }
 
-/// Returns whether `name` is `ending` or a name below it.
+/// Returns whether `name` is the domain `ending` or one of its subdomains.
 fn is_below(name: &str, ending: &str) -> bool {
     let Some(start) = name.len().checked_sub(ending.len()) else { return false };
     let (before, end) = name.as_bytes().split_at(start);

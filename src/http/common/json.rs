@@ -1,8 +1,8 @@
 //! Parses the JSON of requests strictly: no duplicate or unknown fields, no duplicate keys, no values of other types,
 //! and no sizes over a limit. The whole body is checked before anything is done.
 //!
-//! A body that is not JSON is `400`, wherever it is broken. So the parser notes other violations and continues. Of
-//! several, it reports the first.
+//! A body that is not valid JSON always gets `400`, even if the syntax error comes after another violation. So the parser records
+//! other violations and continues to the end. If there are several violations, it reports the first.
 
 mod changes;
 
@@ -18,7 +18,7 @@ pub(crate) use self::changes::changes;
 use super::options::HttpLimits;
 use super::problem::{Kind, Problem, key_too_long, shown};
 
-/// Why the JSON of a request can be refused.
+/// Why the JSON of a request can be rejected.
 pub(crate) const REFUSALS: &[Kind] = &[
     Kind::NotJson,
     Kind::BadUtf8,
@@ -32,14 +32,14 @@ pub(crate) const REFUSALS: &[Kind] = &[
     Kind::TooManyEntries,
 ];
 
-/// Why a request with a single boolean field can be refused.
+/// Why a request with a single boolean field can be rejected.
 pub(crate) const OF_FLAG: &[Kind] =
     &[Kind::NotJson, Kind::BadUtf8, Kind::WrongType, Kind::UnknownField, Kind::MissingField, Kind::DuplicateField];
 
-/// The keys of `{"keys": ["key", "other"]}`.
+/// Parses `{"keys": ["key", "other"]}`, and returns the keys.
 pub(crate) fn keys(text: &str, limits: &HttpLimits) -> Result<Vec<Key>, Problem> {
     let findings = JsonFindings::default();
-    // A key that is too long for a write here may have come from another node.
+    // Reads have no limit for the length of a key, because another node with a higher limit may have written the key.
     let list = KeyList { name: "keys", max_bytes: usize::MAX, limits, findings: &findings };
     let keys = field(text, list.name, list, &findings)?;
     if keys.is_empty() {
@@ -49,7 +49,7 @@ pub(crate) fn keys(text: &str, limits: &HttpLimits) -> Result<Vec<Key>, Problem>
     Ok(keys)
 }
 
-/// The boolean in `{"name": true}`.
+/// Parses `{"name": true}`, and returns the boolean.
 pub(crate) fn flag(text: &str, name: &'static str) -> Result<bool, Problem> {
     let findings = JsonFindings::default();
     field(text, name, FlagSeed { name, findings: &findings }, &findings)
@@ -85,7 +85,7 @@ fn field<S: JsonShape + Copy>(
     content.ok_or_else(missing)
 }
 
-/// Parses a request that may have these fields.
+/// Parses a request body with `shape`. `fields` lists the known fields, for the error about an unknown field.
 fn parse<S: JsonShape>(text: &str, shape: S, fields: &[&str], findings: &JsonFindings) -> Result<S::Out, Problem> {
     let mut parser = serde_json::Deserializer::from_str(text);
     let parsed = AnyValue(shape).deserialize(&mut parser);
@@ -98,8 +98,7 @@ fn not_json(error: &serde_json::Error, text: &str) -> Problem {
     let line = error.line();
     let column = error.column();
     let detail = error.to_string();
-    // Two errors are not about the grammar of JSON: half of a UTF-16 pair, and a number (never a value) that is too
-    // large.
+    // Two errors of the parser are not syntax errors: an unpaired UTF-16 surrogate, and a number that is out of range.
     let (kind, detail) = match &detail {
         half if half.starts_with("lone leading surrogate") || half.starts_with("unexpected end of hex escape") => {
             let half =
@@ -113,7 +112,7 @@ fn not_json(error: &serde_json::Error, text: &str) -> Problem {
     Problem::new(kind, detail).with("line", line).with("column", column)
 }
 
-/// Names the character at which the parser stopped, and a likely cause.
+/// Returns the end of an error message: the character at which the parser stopped, and a likely cause.
 fn found(text: &str, line: usize, column: usize) -> String {
     let lines_before: usize = text.split_inclusive('\n').take(line.saturating_sub(1)).map(str::len).sum();
     let at = text.floor_char_boundary(lines_before + column.saturating_sub(1));
@@ -134,14 +133,14 @@ fn found(text: &str, line: usize, column: usize) -> String {
     format!(", found {:?}{hint}", found.to_string())
 }
 
-/// Violations in a request that is JSON.
+/// Collects the violations in a request body that is syntactically valid JSON.
 #[derive(Default)]
 struct JsonFindings {
     first: RefCell<Option<Problem>>,
     unknown: RefCell<Vec<String>>,
 }
 
-/// A problem names at most this many unknown fields.
+/// An error response names at most this many unknown fields.
 const MAX_UNKNOWN_NAMED: usize = 16;
 
 impl JsonFindings {
@@ -197,7 +196,8 @@ impl<'a> Fields<'a> {
         Self { known, seen: 0, findings }
     }
 
-    /// Returns the next field, whose value the caller must read. Notes and skips unknown and duplicate fields.
+    /// Returns the name of the next field. The caller must then read the field's value. Records and skips unknown and duplicate
+    /// fields.
     fn next<'de, A: MapAccess<'de>>(&mut self, map: &mut A) -> Result<Option<&'static str>, A::Error> {
         while let Some(name) = map.next_key_seed(AnyValue(&mut *self))? {
             if name.is_some() {
@@ -231,7 +231,7 @@ impl JsonShape for &mut Fields<'_> {
     }
 }
 
-/// A request: an object with the single field `name`.
+/// Parses a request body that is an object with the single field `name`.
 struct SingleField<'a, S> {
     name: &'static str,
     content: S,
@@ -256,7 +256,7 @@ impl<S: JsonShape + Copy> JsonShape for SingleField<'_, S> {
     }
 }
 
-/// A boolean.
+/// Parses the boolean in the field `name`.
 #[derive(Clone, Copy)]
 struct FlagSeed<'a> {
     name: &'static str,
@@ -276,7 +276,7 @@ impl JsonShape for FlagSeed<'_> {
     }
 }
 
-/// The array of keys in the field `name`.
+/// Parses the array of keys in the field `name`.
 #[derive(Clone, Copy)]
 struct KeyList<'a> {
     name: &'static str,
@@ -307,7 +307,7 @@ impl JsonShape for KeyList<'_> {
     }
 }
 
-/// A key; `None` if it is invalid.
+/// Parses a key. The output is `None` if the key is invalid.
 struct OneKey<'a> {
     max_bytes: usize,
     findings: &'a JsonFindings,
@@ -334,11 +334,11 @@ impl JsonShape for OneKey<'_> {
     }
 }
 
-/// Converts a JSON value, with a method for each type.
+/// A visitor that converts one JSON value. It has a method for each JSON type.
 trait JsonShape: Sized {
     type Out;
 
-    /// Handles a value whose type has no method of its own.
+    /// Handles a value of a type that this visitor does not expect. `found` names that type, such as "a string".
     fn other(self, found: &'static str) -> Self::Out;
 
     fn flag(self, _: bool) -> Self::Out {

@@ -1,9 +1,10 @@
 //! The metrics of the client API.
 //!
-//! Clients can't choose labels: each has a fixed set of values. To count a request takes no lock and allocates nothing,
-//! except for the first one with its labels.
+//! Each label has a fixed set of values, so clients can't create new series. Counting a request takes no lock and allocates
+//! nothing, except for the first request with a given combination of labels.
 //!
-//! The duration of requests leaves out invalid HTTP, refused connections, the requests of peers, and the files of the console.
+//! The histogram of request durations excludes invalid HTTP, rejected connections, the requests of peers, and the files of the
+//! console.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -25,7 +26,7 @@ const OTHER: &str = "other";
 const METHODS: [&str; 6] = ["GET", "PATCH", "POST", "HEAD", "PUT", "DELETE"];
 const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 
-/// Why access control refuses requests.
+/// Why access control rejects requests.
 const ACCESS_DENIED: [Kind; 4] = [Kind::WrongHost, Kind::CrossOrigin, Kind::NotAuthenticated, Kind::NotAllowed];
 
 /// The metrics of one node's client API. Cheap to clone.
@@ -36,7 +37,7 @@ pub struct HttpMetrics(Arc<RequestCounts>);
 struct RequestCounts {
     registry: Registry,
     requests: HistogramVec,
-    /// The histograms of `requests` that are in use. A request finds its own here without a lock.
+    /// Caches the histogram of `requests` for each combination of labels, so that a request finds its histogram without a lock.
     found: Vec<OnceLock<Histogram>>,
     shared: RequestMetrics,
 }
@@ -55,7 +56,7 @@ impl HttpMetrics {
             "How long the client API took to answer, by route, method and class of status.",
         );
         let shared = RequestMetrics::register(registry);
-        // These counters exist from the start.
+        // Creates these series now, so that scrapes show 0 before the first rejection.
         ACCESS_DENIED.iter().for_each(|kind| drop(shared.access_denied.with_label_values(&[kind.slug()])));
         let places = (PATHS.len() + 1) * (METHODS.len() + 1) * CLASSES.len();
         Self(Arc::new(RequestCounts {
@@ -66,19 +67,19 @@ impl HttpMetrics {
         }))
     }
 
-    /// Returns the metrics that the Redis protocol counts in, too.
+    /// Returns the metrics that the HTTP port shares with the Redis port.
     pub fn shared(&self) -> &RequestMetrics {
         &self.0.shared
     }
 
-    /// Returns the number of answers of the routes for keys. Health checks and monitors don't count.
+    /// Returns how many requests the routes for keys have served. Health checks and monitoring routes don't count.
     pub fn requests_for_keys(&self) -> u64 {
         let by_route = PATHS.iter().zip(self.0.found.chunks((METHODS.len() + 1) * CLASSES.len()));
         let series = by_route.filter(|(path, _)| FOR_KEYS.contains(*path)).flat_map(|(_, series)| series);
         series.filter_map(OnceLock::get).map(Histogram::get_sample_count).sum()
     }
 
-    /// Counts a request that access control refused.
+    /// Counts a request that access control rejected.
     pub(crate) fn access_denied(&self, kind: Kind) {
         self.0.shared.access_denied.with_label_values(&[kind.slug()]).inc();
     }
@@ -99,7 +100,7 @@ impl HttpMetrics {
     }
 }
 
-/// The labels of a request, as indexes of `PATHS` and `METHODS`. The index after the last one means any other.
+/// The labels of a request, as indexes into `PATHS` and `METHODS`. An index past the end means [`OTHER`].
 #[derive(Clone, Copy)]
 struct RequestLabels {
     began: Instant,
@@ -115,7 +116,8 @@ impl RequestLabels {
     }
 }
 
-/// Counts each answer when it is ready. Every request passes through this, so it allocates nothing.
+/// Wraps a service, and records the duration of each request when its response is ready. This layer is on the hot path, so it
+/// allocates nothing.
 pub(crate) fn counted<B: 'static>(mut inner: impl RouteService<B>, metrics: HttpMetrics) -> impl RouteService<B> {
     service_fn(move |request: Request| {
         let asked = RequestLabels::now(&request);

@@ -30,7 +30,7 @@ use tower::Service;
 
 use self::problem::{Kind, Problem};
 
-/// A route with some of its layers. A route of axum is always ready, so a layer need not call `poll_ready`.
+/// A route, wrapped in zero or more layers. An axum route is always ready, so a layer need not call `poll_ready`.
 pub(crate) trait RouteService<B>:
     Service<Request, Response = Response<B>, Error = Infallible, Future: Send> + Clone + 'static
 {

@@ -13,23 +13,23 @@ use super::hosts::AllowedHosts;
 use super::metrics::HttpMetrics;
 use super::view::Resolve;
 
-/// Limits of requests and answers.
+/// Limits of requests and responses.
 #[derive(Clone, Debug)]
 pub struct HttpLimits {
-    /// Bytes of a key in a write. Reads have no such limit: a longer key may have come from another node.
+    /// The maximum bytes of a key in a write. Reads have no such limit, because another node may have written a longer key.
     pub key_bytes: usize,
-    /// Bytes of a value in a write.
+    /// The maximum bytes of a value in a write.
     pub value_bytes: usize,
-    /// Bytes of a request's body.
+    /// The maximum bytes of a request body.
     pub request_bytes: usize,
-    /// Keys that one request writes or reads.
+    /// The maximum number of keys that one request writes or reads.
     pub entries: usize,
-    /// Bytes of values in an answer with several values. The first one is always included. The answer names the keys
-    /// whose values were left out. A larger collection can be read only page by page.
+    /// The maximum bytes of all values in a response with several values. The first value is always included. The response names
+    /// the keys whose values were left out. A collection over this limit can be read only page by page.
     pub answer_bytes: usize,
-    /// Keys on a page of `/keys` or `/conflicts`, and elements on a page of `/elements`.
+    /// The maximum number of keys on a page of `/keys` or `/conflicts`, and of elements on a page of `/elements`.
     pub page_keys: usize,
-    /// Concurrent watches.
+    /// The maximum number of concurrent watches.
     pub watchers: usize,
 }
 
@@ -52,15 +52,15 @@ pub struct HttpOptions {
     pub limits: HttpLimits,
     /// The memory budget for all request bodies. A body counts from its arrival until its request is processed.
     pub bodies: Arc<Budget>,
-    /// The memory budget for all large answers. An answer counts until its client has taken it.
+    /// The memory budget for all large responses. A response counts until its client has read it.
     pub answers: Arc<Budget>,
     /// How long a request's body may take to arrive.
     pub body_timeout: Duration,
-    /// The longest wait that a request can ask for. A longer one is cut to this.
+    /// The longest wait that a request can ask for with `Prefer: wait`. A longer wait is reduced to this.
     pub max_wait: Duration,
     /// How long a watch waits for a client that reads nothing, before the watch ends.
     pub watch_timeout: Duration,
-    /// How long a watch may be silent before it sends its cursor.
+    /// How long a watch may be idle before it sends its cursor as a keep-alive.
     pub watch_keep_alive: Duration,
     /// How long a backup waits for a client that reads nothing, before the backup ends.
     pub backup_timeout: Duration,
@@ -68,21 +68,22 @@ pub struct HttpOptions {
     pub stopping: Option<watch::Receiver<bool>>,
     /// The source revision that this program was built from, if known.
     pub revision: Option<&'static str>,
-    /// The URL of a trace, for the console and the answers to writes. `{trace_id}` in it stands for the trace's id.
+    /// The URL template for viewing a trace, for the console and for the responses to writes. `{trace_id}` stands for the trace's
+    /// id.
     pub traces_url: Option<String>,
     /// Whether the span of a request records the request's first key.
     pub traces_keys: bool,
     /// Which of several siblings a read shows if the request does not say.
     pub resolve: Resolve,
-    /// The host names that the node answers to.
+    /// The host names that the node accepts in requests.
     pub hosts: AllowedHosts,
     /// The tokens that clients need, if any.
     pub clients: ClientAccess,
-    /// Whether only a token with the scope `admin` may empty a database that is no cache.
+    /// Whether a token needs the scope `admin` to empty a database. Cache databases are exempt.
     pub flush_needs_admin: bool,
-    /// `None` if the cluster is no shard.
+    /// The shard map; `None` if the cluster is not a shard.
     pub sharding: Option<Arc<Sharding>>,
-    /// Decides which requests get a span. Without it, none does.
+    /// Decides which requests get a span. With `None`, no request gets one.
     pub sampler: Option<Sampler>,
     /// Whether the listener speaks TLS.
     pub tls: bool,

@@ -1,4 +1,4 @@
-//! Describes the parameters that several calls share, and those whose bounds are settings.
+//! The OpenAPI descriptions of the parameters that several routes share, and of those whose bounds depend on settings.
 
 use utoipa::openapi::path::ParameterIn::{Header, Path, Query};
 use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};

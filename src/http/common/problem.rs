@@ -1,7 +1,7 @@
-//! Problems: every way in which a request can be refused, as `application/problem+json` (RFC 9457).
+//! The error responses of the client API, called *problems*: `application/problem+json` (RFC 9457).
 //!
-//! A [`Kind`] is a stable `type` with its title and status; `/openapi.json` lists them all. The only
-//! refusal that is not one of these is the plain `404` of a key without a value.
+//! A [`Kind`] is a stable `type` with its title and status; `/openapi.json` lists them all. The only error response that is not a
+//! problem is the plain `404` for a key without a value.
 
 mod kind;
 
@@ -22,7 +22,8 @@ use serde_json::{Map, Value};
 use super::{spans, view};
 
 impl Kind {
-    /// Returns the setting that controls refusals of this kind; `None` if there is no setting, or if it depends on the case.
+    /// Returns the setting that controls this kind of error. Returns `None` if there is no such setting, or if the setting
+    /// differs from case to case.
     pub(crate) fn setting(self) -> Option<&'static str> {
         match self {
             Self::CrossOrigin | Self::WrongHost => Some("CAUSEWAY_HOSTS"),
@@ -36,7 +37,7 @@ impl Kind {
         }
     }
 
-    /// A header that goes with every problem of this kind.
+    /// Returns the header that every response with this kind of problem has, if any.
     pub(crate) fn header(self) -> Option<(HeaderName, HeaderValue)> {
         match self {
             Self::ContextNotReached | Self::Overloaded | Self::CatchingUp | Self::Draining | Self::Stopping => {
@@ -52,7 +53,7 @@ impl Kind {
     }
 }
 
-/// A refusal: its kind, a sentence for people, and members for programs.
+/// An error response: its kind, a human-readable message, and machine-readable JSON members.
 #[derive(Debug)]
 pub struct Problem(Box<ProblemFields>);
 
@@ -82,30 +83,30 @@ impl Problem {
         self
     }
 
-    /// Names the setting on which the refusal depends.
+    /// Names the setting on which the rejection depends.
     pub(crate) fn set_by(mut self, setting: &'static str) -> Self {
         self.0.setting = Some(setting);
         self
     }
 
-    /// Names no setting, although this kind usually has one.
+    /// Omits the setting that this kind of problem usually names.
     pub(crate) fn without_setting(mut self) -> Self {
         self.0.setting = None;
         self
     }
 
-    /// Adds a header to the answer.
+    /// Adds a header to the response.
     pub(crate) fn with_header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.0.header = Some((name, value));
         self
     }
 
-    /// Closes the connection after the answer, because the rest of the request is not wanted.
+    /// Closes the connection after the response, because the rest of the request is not wanted.
     pub(crate) fn closing(self) -> Self {
         self.with_header(CONNECTION, HeaderValue::from_static("close"))
     }
 
-    /// Names the key that the refusal is about.
+    /// Names the key that the rejection is about.
     pub(crate) fn about(self, key: &str) -> Self {
         self.with("key", shown(key))
     }
@@ -225,9 +226,10 @@ impl From<SubmitError> for Problem {
             SubmitError::Refused(WriteError::OpTooLarge { key, limit } | WriteError::ContextTooOld { key, limit }) => {
                 Self::new(Kind::CollectionTooLarge, detail).about(&key).with("limit", limit)
             }
-            // No request of this API removes expired values.
+            // Only the reaping of expired values causes this error, and no HTTP request reaps.
             SubmitError::Refused(WriteError::NothingExpired) => Self::new(Kind::Internal, detail),
-            // A removed node also answers `ReadOnly`, because released clients know that kind, and then write to another node.
+            // A node that was removed from the cluster also returns `ReadOnly`. Released clients know that kind, and then write
+            // to another node.
             SubmitError::Refused(WriteError::ReadOnly) | SubmitError::Removed(_) => Self::new(Kind::ReadOnly, detail),
             SubmitError::Refused(WriteError::OutcomeUnknown) => Self::new(Kind::OutcomeUnknown, detail),
             SubmitError::Refused(WriteError::Unreadable(_)) => {

@@ -1,4 +1,4 @@
-//! Parses queries strictly: unknown, duplicate and malformed parameters are refused.
+//! Parses queries strictly: unknown, duplicate and malformed parameters are rejected.
 
 use std::borrow::Cow;
 
@@ -8,10 +8,10 @@ use percent_encoding::percent_decode_str;
 
 use super::problem::{Kind, Problem, shown};
 
-/// Why the query of a call with parameters can be refused.
+/// Why the query of a call with parameters can be rejected.
 pub(crate) const REFUSALS: &[Kind] = &[Kind::BadQuery, Kind::UnknownParameter, Kind::DuplicateParameter];
 
-/// Why the query of a call without parameters can be refused.
+/// Why the query of a call without parameters can be rejected.
 pub(crate) const NONE_KNOWN: &[Kind] = &[Kind::BadQuery, Kind::UnknownParameter];
 
 /// Returns the values of the `known` parameters, in that order.
@@ -48,7 +48,7 @@ pub(crate) fn database(text: &str) -> Result<usize, Problem> {
     number.ok_or_else(|| bad_value("database", text, &format!("a number from 0 to {last}")).with("limit", last))
 }
 
-/// Parses the parameter `match`, and returns a valid pattern of Redis.
+/// Parses the parameter `match`, and returns a valid Redis glob pattern.
 pub(crate) fn pattern(text: &str) -> Result<Vec<u8>, Problem> {
     // Unescapes the pattern like a key of database 1. Database 0 has further escapes, which a pattern does not need.
     let pattern = name_of(&[DATABASES[1], text].concat()).into_owned();
@@ -88,9 +88,9 @@ fn decode(text: &str) -> Result<Cow<'_, str>, Problem> {
     Ok(Cow::Owned(percent_decoded(&text.replace('+', " "), "query")?.into_owned()))
 }
 
-/// Decodes a piece of a URL. `place` says where in the URL it stands, for error messages.
+/// Percent-decodes a part of a URL. `place` names that part in error messages: "path" or "query".
 pub(crate) fn percent_decoded<'a>(text: &'a str, place: &str) -> Result<Cow<'a, str>, Problem> {
-    // The decoder keeps a stray '%'. The request would then be about another key than the one meant.
+    // Rejects a stray '%'. The decoder would keep it, and the request would then use another key than the client intended.
     let is_escape =
         |rest: &str| matches!(rest.as_bytes(), [a, b, ..] if a.is_ascii_hexdigit() && b.is_ascii_hexdigit());
     if !text.split('%').skip(1).all(is_escape) {

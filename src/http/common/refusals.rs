@@ -1,6 +1,7 @@
-//! Describes refusals in the document.
+//! Describes the error responses in the OpenAPI document.
 //!
-//! Each module names the kinds of its refusals in a constant beside the code, and an operation lists these constants.
+//! Each module lists the kinds of problems that it can return in a constant next to the code. Each OpenAPI operation lists the
+//! constants of the modules that it uses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,8 +16,9 @@ use utoipa::openapi::{Ref, RefOr, Schema};
 
 use super::problem::Kind;
 
-/// Defines `$name` as the refusals of an operation: `refusals!(Name: kinds, more kinds)`, with slices of kinds.
-/// `"Header" on Kind::Of` adds a header that only this operation sends with that kind.
+/// Defines the type `$name`, which describes the error responses of an OpenAPI operation. Usage:
+/// `refusals!(Name: KINDS, MORE_KINDS)`, where each argument is a slice of kinds. The suffix `; "Header" on Kind::Some` adds a
+/// header that only this operation sends with that kind.
 macro_rules! refusals {
     ($name:ident: $($kinds:expr),+ $(; $header:literal on $kind:path)?) => {
         pub(crate) struct $name;
@@ -33,11 +35,11 @@ pub(crate) use refusals;
 
 pub(crate) type AnswersByStatus = BTreeMap<String, RefOr<Response>>;
 
-/// Why any request can be refused.
+/// Why any request can be rejected.
 const ANY: &[Kind] =
     &[Kind::NotAuthenticated, Kind::NotAllowed, Kind::CrossOrigin, Kind::WrongHost, Kind::Internal, Kind::Overloaded];
 
-/// Returns the answers for these kinds of refusals.
+/// Returns the OpenAPI responses for these kinds of problems and for those in [`ANY`], by status.
 pub(crate) fn answers(kinds: &[&[Kind]], more: &[(&str, Kind)]) -> AnswersByStatus {
     let mut by_status: BTreeMap<StatusCode, Vec<Kind>> = BTreeMap::new();
     let mut seen = BTreeSet::new();
@@ -50,7 +52,7 @@ pub(crate) fn answers(kinds: &[&[Kind]], more: &[(&str, Kind)]) -> AnswersByStat
     by_status.into_iter().map(|(status, kinds)| (status.as_str().to_owned(), answer(&kinds, more).into())).collect()
 }
 
-/// The answer of one status.
+/// Returns the OpenAPI response for kinds of problems that share one status.
 fn answer(kinds: &[Kind], more: &[(&str, Kind)]) -> Response {
     let titles: Vec<&str> = kinds.iter().map(|kind| kind.fields().2).collect();
     let schema: RefOr<Schema> = match kinds {
@@ -72,7 +74,8 @@ fn reference(kind: Kind) -> Ref {
     Ref::from_schema_name(schema_name(kind))
 }
 
-/// Headers by name, with their value where it is fixed, and whether every answer of these kinds has them.
+/// Returns the headers that responses of these kinds can have. Each item has the header's name, its value if that is fixed, and
+/// whether all of the kinds send the header.
 fn headers(kinds: &[Kind], more: &[(&str, Kind)]) -> Vec<(String, Option<String>, bool)> {
     let mut headers: BTreeMap<String, (Option<String>, usize)> = BTreeMap::new();
     for kind in kinds {
@@ -88,7 +91,7 @@ fn headers(kinds: &[Kind], more: &[(&str, Kind)]) -> Vec<(String, Option<String>
 fn header(value: Option<String>, always: bool) -> Header {
     let values = value.map(|value| vec![value]);
     let schema = ObjectBuilder::new().schema_type(Type::String).enum_values(values).build();
-    // The library can't express optional headers.
+    // utoipa has no field that marks a header as required or optional, so an extension carries the flag.
     let required = Extensions::from_iter([("required", always)]);
     HeaderBuilder::new().schema(Some(Schema::from(schema))).extensions(Some(required)).build()
 }
@@ -97,7 +100,7 @@ fn schema_name(kind: Kind) -> String {
     format!("{kind:?}Problem")
 }
 
-/// A schema for every kind.
+/// Returns the JSON schema of each kind of problem, by name.
 pub(crate) fn schemas() -> Map<String, Value> {
     Kind::ALL.into_iter().map(|kind| (schema_name(kind), schema(kind))).collect()
 }

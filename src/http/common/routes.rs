@@ -33,18 +33,18 @@ pub(crate) const METRICS: &str = "/metrics";
 pub(crate) const WATCH: &str = "/watch";
 pub(crate) const OPENAPI: &str = "/openapi.json";
 
-/// What a call needs if the node requires tokens.
+/// The token that a route requires, if the node has tokens configured.
 pub(crate) enum RequiredScope {
     Nothing,
     /// Any token.
     Token,
-    /// A token with this scope. The call itself checks keys and prefixes with `KeyAccess`.
+    /// A token with this scope for at least some keys. The handler checks the keys and prefixes with `KeyAccess`.
     ForSome(Scope),
     /// A token with this scope for all keys.
     ForAll(Scope),
 }
 
-/// Returns what a call needs if the node requires tokens. For an unknown path, any valid token is enough.
+/// Returns the token that a request requires, if the node has tokens configured. For an unknown path, any valid token is enough.
 pub(crate) fn needs(method: &Method, path: &str) -> RequiredScope {
     let is_seen = matches!(*method, Method::GET | Method::HEAD);
     match route(path).map(|route| PATHS[route]) {

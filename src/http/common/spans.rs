@@ -27,8 +27,8 @@ use super::routes::{self, PATHS};
 /// The header that names a client's trace.
 const TRACE_PARENT: &str = "traceparent";
 
-/// Probes, scrapers and the console poll these routes. Their spans would hide the others. The console marks its other reads as
-/// not sampled, and the `parentbased_` samplers respect that mark.
+/// The routes that never get a span. Probes, scrapers and the console poll them, so their spans would flood the traces. The
+/// console marks its other reads as not sampled, and the `parentbased_` samplers respect that mark.
 const UNTRACED: [&str; 10] = [
     routes::LIVEZ,
     routes::READYZ,
@@ -56,7 +56,7 @@ impl Tracing {
         let method = known_method(request.method());
         let route = routes::route(request.uri().path()).map(|index| PATHS[index]);
         let name = [method.unwrap_or("HTTP"), route.unwrap_or_default()].join(" ");
-        // Keys and the query are left out: they may be private, and more people can see traces than the store.
+        // The span omits keys and the query string. They may be private, and more people can see the traces than the store.
         let path = if route == Some(routes::KEY) { routes::KEY } else { request.uri().path() };
         let span = info_span!(
             "request",
@@ -111,7 +111,7 @@ fn record_status<B>(response: &Response<B>) {
     }
 }
 
-/// Returns the trace context of a write: the request's span, or the client's own if there is none.
+/// Returns the trace context for a write: the request's span, or the client's span if the request has none.
 pub(crate) fn of_write(headers: &HeaderMap) -> Option<TraceContext> {
     let span = current().or_else(|| Some(remote_context(headers)?.span().span_context().clone()))?;
     Some(trace_context(&span))

@@ -1,9 +1,11 @@
 //! Streams of server-sent events: their format, and how they end.
 //!
-//! Each stream has a task that makes its events, one piece at a time. At most one piece waits, besides what the
-//! connection buffers. A stream ends if its client takes nothing for too long, if the node stops, or if the client's
-//! token was withdrawn; then nothing more is sent. The last event, `closed` or `reset`, says why. A stream without it
-//! was cut by an error. This module does not know what the events are about.
+//! Each stream has a task that produces its events, one *piece* at a time. A piece consists of one or more whole events. At most
+//! one piece is queued, in addition to the connection's buffer.
+//!
+//! A stream ends if its client reads nothing for too long, if the node stops, or if the client's token was revoked. The last
+//! event, `closed` or `reset`, gives the reason. A stream that ends without such an event was aborted by an error. This module
+//! does not know what the events are about.
 
 use std::convert::Infallible;
 use std::fmt::{self, Display};
@@ -96,9 +98,9 @@ pub(crate) struct EventSender {
 }
 
 impl EventSender {
-    /// Sends a piece: one or more whole events. Waits until the client has taken the previous one.
+    /// Sends a piece: one or more whole events. Waits until the connection has taken the previous piece from the queue.
     pub(crate) async fn send(&self, piece: Bytes) -> Result<(), StreamEnd> {
-        // A large piece waits until the memory for large answers has room.
+        // A large piece waits until the budget for large responses has capacity.
         let piece = self.answers.hold_in(self.max_wait, piece).await.ok_or(StreamEnd::TooSlow)?;
         match timeout(self.max_wait, self.pieces.send(piece)).await {
             Ok(Ok(())) => Ok(()),
@@ -108,7 +110,8 @@ impl EventSender {
     }
 }
 
-/// Returns a stream of `first` and of what `write` sends until it ends. `held` is dropped with the answer.
+/// Returns a response that streams `first`, and then the events that `write` sends. `held`, such as a permit, is dropped together
+/// with the response body.
 pub(crate) fn answer<F>(
     request: &Request,
     options: &Arc<HttpOptions>,
@@ -138,7 +141,8 @@ where
             () = pieces.closed() => StreamEnd::Gone,
             Err(why) = writing => why,
         };
-        // The body reads this when the last sender, which is `pieces`, is dropped. After a panic, it is not set.
+        // Sets the reason before it drops `pieces`, the last sender, because the body reads the reason when the channel closes.
+        // After a panic, the reason stays unset.
         ended.set(why).expect("it is set nowhere else");
         drop(pieces);
     });
@@ -178,7 +182,7 @@ impl<H: Unpin> Stream for EventBody<H> {
         let last = |name: EventName, data: &str| Some(Ok(Bytes::from(format!("event: {name}\ndata: {{{data}}}\n\n"))));
         let closed = |reason: &str| last(EventName::Closed, &format!("\"reason\":\"{reason}\""));
         let piece = ready!(self.from.poll_recv(context));
-        // The token is checked here, because the piece may have waited long for a slow client.
+        // Checks the token here, because it may have been revoked while the piece waited for a slow client.
         let stands = self.access.stands(&self.options.clients);
         if let (Some(piece), true) = (piece, stands) {
             return Poll::Ready(Some(Ok(piece)));

@@ -17,7 +17,7 @@ pub(crate) fn expected() -> String {
 /// Rounds up to milliseconds; `None` if `seconds` is out of range.
 pub(crate) fn of_seconds(seconds: f64) -> Option<Ttl> {
     (seconds > 0.0 && seconds <= MAX_SECONDS as f64).then(|| {
-        // Rounds to nanoseconds first: in binary, 2.007 × 1000 is more than 2007.
+        // Rounds to nanoseconds first. In floating point, 2.007 × 1000 is slightly more than 2007, and would round up to 2008.
         let millis = Duration::from_secs_f64(seconds).as_nanos().div_ceil(1_000_000);
         Ttl::Millis(millis.max(1) as u64)
     })

@@ -1,5 +1,5 @@
-//! Loads the values of an answer. A string or a counter comes with its key. A collection does not: its elements are
-//! records of their own, which are read here, from the same snapshot.
+//! Loads the values for a response. A string or a counter is stored in the record of its key. The elements of a collection are
+//! separate records, which this module reads from the same snapshot.
 
 use std::borrow::Cow;
 
@@ -12,15 +12,16 @@ use super::problem::{Kind, Problem};
 use super::routes;
 use super::view::{KeySiblings, Resolve, ValueBudget};
 
-/// Reads the values of one answer, within its limit of bytes. With a collection it may read for long, so it then belongs
-/// on a blocking thread.
+/// Reads the values for one response, within the response's size limit. Reading a collection can take long, so do that on a
+/// blocking thread.
 pub(crate) struct ValueReader<'a> {
     snapshot: &'a dyn Snapshot,
     /// Cluster time.
     now: WallMs,
     max_bytes: usize,
     budget: ValueBudget,
-    /// Whether a collection was too large. Finding that out costs as much as a full answer, so the reader then tries no other.
+    /// Whether a collection was too large. Detecting that costs as much as building a full response, so the reader then skips all
+    /// further collections.
     has_met_too_large: bool,
 }
 
@@ -29,17 +30,17 @@ impl<'a> ValueReader<'a> {
         Self { snapshot, now, max_bytes, budget: ValueBudget::new(max_bytes), has_met_too_large: false }
     }
 
-    /// Returns the values that clients see of a key.
+    /// Returns the values of a key as clients see them.
     pub(crate) fn read(&self, key: &str) -> Result<Siblings<ShownValue>, Problem> {
         self.show(key, &self.snapshot.siblings(key)?)
     }
 
-    /// Like [`read`](Self::read), but long strings may be [blank](Siblings::blanked).
+    /// Like [`read`](Self::read), but does not load long strings: they may be [blank](Siblings::blanked).
     pub(crate) fn read_blanked(&self, key: &str) -> Result<Siblings<ShownValue>, Problem> {
         self.show(key, &self.snapshot.records().siblings_in_line(key)?.blanked())
     }
 
-    /// Returns the values that clients see of stored siblings. An empty collection is no value.
+    /// Converts stored siblings to the values that clients see. Omits empty collections.
     pub(crate) fn show(&self, key: &str, stored: &Siblings) -> Result<Siblings<ShownValue>, Problem> {
         let shown = stored.show(self.now);
         if !has_collection(&shown) {
@@ -55,7 +56,7 @@ impl<'a> ValueReader<'a> {
         Ok(Siblings::new(values))
     }
 
-    /// Encodes a value of the key. Returns `None` if the answer has no room left for it; the first value always has room.
+    /// Encodes a value of the key. Returns `None` if the value does not fit into the response. The first value always fits.
     pub(crate) fn encode(
         &mut self,
         key: &str,
@@ -74,7 +75,7 @@ impl<'a> ValueReader<'a> {
         Ok(fits.then(|| EncodedValue::of_collection(packed.as_deref())))
     }
 
-    /// Encodes the siblings of a key. Returns `None` if the answer has no room left for any of them.
+    /// Encodes the siblings of a key. Returns `None` if none of them fits into the response.
     pub(crate) fn siblings<'k>(
         &mut self,
         key: Cow<'k, str>,
@@ -91,12 +92,12 @@ impl<'a> ValueReader<'a> {
         KeySiblings::new(key, siblings, resolve, encoding, &on_redis, |key, value| self.encode(key, value, encoding))
     }
 
-    /// Returns a collection in MessagePack, or refuses it if it is too large.
+    /// Returns a collection in MessagePack, or rejects it if it is too large.
     pub(crate) fn msgpack(&self, key: &str, collection: &Collection) -> Result<Vec<u8>, Problem> {
         collection.to_msgpack(key, self.snapshot.records(), self.max_bytes)?.ok_or_else(|| self.too_large(key))
     }
 
-    /// Returns the refusal of a collection that no answer can hold.
+    /// Returns the error for a collection that is too large for any response.
     pub(crate) fn too_large(&self, key: &str) -> Problem {
         let limit = self.max_bytes;
         let route = routes::ELEMENTS;

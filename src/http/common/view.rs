@@ -45,7 +45,7 @@ impl Resolve {
         }
     }
 
-    /// Returns the sibling that a plain answer shows.
+    /// Returns the sibling that a read of a single value shows.
     pub(crate) fn shown(self, siblings: &Siblings<ShownValue>) -> Option<&Sibling<ShownValue>> {
         match self {
             Self::Arrival | Self::All => siblings.latest(),
@@ -53,7 +53,7 @@ impl Resolve {
         }
     }
 
-    /// Returns all siblings. The one that a plain answer shows comes first.
+    /// Returns all siblings. The one that [`shown`](Self::shown) returns comes first.
     pub(crate) fn sorted(self, siblings: &Siblings<ShownValue>) -> Vec<&Sibling<ShownValue>> {
         let mut ordered: Vec<&Sibling<ShownValue>> = siblings.iter().rev().collect();
         if self == Self::Newest {
@@ -85,8 +85,8 @@ fn is_zero(count: &usize) -> bool {
 }
 
 impl<'a> KeySiblings<'a> {
-    /// `encode` returns `None` for a value without room in the answer. The result is `None` if there are siblings to show,
-    /// but there is no room for any.
+    /// `encode` returns `None` for a value that does not fit into the response. The result is `None` if there are siblings to
+    /// show, but none of them fits.
     pub(crate) fn new(
         key: Cow<'a, str>,
         siblings: &Siblings<ShownValue>,
@@ -159,7 +159,7 @@ impl SiblingView {
     }
 }
 
-/// Returns the count of the union of these HyperLogLogs, unless one is malformed.
+/// Returns the estimated cardinality of the union of these HyperLogLogs; `None` if one of them is malformed.
 pub(crate) fn estimate<'a>(hyperloglogs: impl IntoIterator<Item = &'a Sibling<ShownValue>>) -> Option<i64> {
     let mut registers = Registers::default();
     for sibling in hyperloglogs {
@@ -168,7 +168,7 @@ pub(crate) fn estimate<'a>(hyperloglogs: impl IntoIterator<Item = &'a Sibling<Sh
     Some(registers.count())
 }
 
-// The fields that follow `value` wherever an answer or an event shows one.
+// The fields that follow `value` wherever a response or an event shows a value.
 #[derive(Default, Serialize, ToSchema)]
 pub(crate) struct ValueDetails {
     /// The value in base64.
@@ -203,7 +203,7 @@ pub(crate) struct ValueDetails {
 }
 
 impl ValueDetails {
-    /// Returns the text of a sibling's value, and all else about it.
+    /// Splits an encoded sibling into its text (the field `value`) and its other fields.
     pub(crate) fn of(sibling: &Sibling<ShownValue>, encoded: EncodedValue) -> (Option<Arc<str>>, Self) {
         let is_counter = matches!(sibling.value, ShownValue::Counter(_));
         let (text, details) = Self::split(encoded, is_counter, collection_type(&sibling.value));
@@ -231,7 +231,7 @@ impl ValueDetails {
     }
 }
 
-/// The bytes of values that an answer may still contain.
+/// The bytes of values that a response may still contain.
 pub(crate) struct ValueBudget {
     left: usize,
     empty: bool,
@@ -246,8 +246,8 @@ impl ValueBudget {
         self.left == 0 && !self.empty
     }
 
-    /// Takes room for a value, and returns whether it fits. The first value always fits. Once a value has not fitted, only empty
-    /// values do.
+    /// Subtracts the size of a value from the budget, and returns whether the value fits. The first value always fits. After a
+    /// value has not fitted, only empty values fit.
     pub(crate) fn takes(&mut self, bytes: usize) -> bool {
         let fits = self.empty || bytes <= self.left;
         self.left = if fits { self.left.saturating_sub(bytes) } else { 0 };
@@ -282,7 +282,7 @@ pub(crate) fn trace_id(trace: Option<TraceContext>) -> Option<String> {
     Some(format!("{:032x}", u128::from_be_bytes(trace.trace_id)))
 }
 
-/// Returns JSON with a final newline, so that answers don't run together in a terminal.
+/// Returns JSON with a final newline, so that responses don't run together in a terminal.
 pub(crate) fn json_line(body: &impl Serialize) -> Vec<u8> {
     let mut bytes = serde_json::to_vec(body).expect("text, numbers, lists and maps by text become JSON");
     bytes.reserve_exact(1);
@@ -290,7 +290,7 @@ pub(crate) fn json_line(body: &impl Serialize) -> Vec<u8> {
     bytes
 }
 
-/// Returns an answer with a JSON body that must not be cached.
+/// Returns a response with a JSON body that must not be cached.
 pub(crate) fn json(body: &impl Serialize) -> Response {
     let mut response = Response::new(json_line(body).into());
     response.headers_mut().insert(CONTENT_TYPE, JSON);
@@ -298,26 +298,27 @@ pub(crate) fn json(body: &impl Serialize) -> Response {
     response
 }
 
-/// Returns a JSON answer with a causal context.
+/// Returns a JSON response with a causal context.
 pub(crate) fn json_with_context(body: &impl Serialize, context: &str) -> Response {
     let mut response = json(body);
     response.headers_mut().insert(CAUSAL_CONTEXT, context_value(context));
     response
 }
 
-/// Returns a JSON answer to a read of the node's state.
+/// Returns a JSON response to a read of the node's state.
 pub(crate) fn json_of_state(catching_up: CatchingUp, body: &impl Serialize, context: &str) -> Response {
     let mut response = json_with_context(body, context);
     catching_up.set_header(response.headers_mut());
     response
 }
 
-/// Whether this node is catching up, after its start or by a state transfer. Reads may then lack older writes.
+/// Whether this node is catching up, after its start or through a state transfer. Reads may then lack older writes.
 #[derive(Clone, Copy)]
 pub(crate) struct CatchingUp(bool);
 
 impl CatchingUp {
-    /// Must be called before the snapshot is taken. Later, the node may have caught up although the snapshot is behind.
+    /// Call this before taking the snapshot. Otherwise the node could catch up in between, and a stale snapshot would be reported
+    /// as caught up.
     pub(crate) fn of(node: &NodeHandle) -> Self {
         Self(node.health().expects_older_writes())
     }

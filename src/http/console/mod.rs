@@ -1,9 +1,10 @@
 //! The console: the page at `/` of every node and its files, which are built into the binary.
 //!
-//! The page is a client like any other: it uses the client API from the browser, so this module only serves files.
-//! Promises: the bytes and the `ETag` of a file never change while the process runs; the policy lets the browser run
-//! and load nothing but these files, whatever keys and values contain. Must not know the node or its data.
-//! docs/operating/console.md is for users.
+//! The page is an ordinary client: it calls the client API from the browser. So this module only serves files, and must not
+//! depend on the node or its data. docs/operating/console.md describes the console for users.
+//!
+//! The bytes and the `ETag` of a file never change while the process runs. The Content-Security-Policy lets the browser load and
+//! run only these files, whatever keys and values contain.
 
 #[cfg(test)]
 mod tests;
@@ -76,8 +77,8 @@ const ASSETS: &[Asset] = assets! {
     "/console/words.js" is "words.js" as JAVASCRIPT,
 };
 
-/// Allows scripts and styles from this node's files only, none inline. Text never becomes markup. Other pages can't
-/// show this one in a frame.
+/// The Content-Security-Policy. It allows scripts and styles only from this node's files, and none inline. Scripts can't turn
+/// text into markup (Trusted Types). Other pages can't embed the console in a frame.
 const POLICY: HeaderValue = HeaderValue::from_static(
     "default-src 'self'; object-src 'none'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
      require-trusted-types-for 'script'; trusted-types 'none'",
@@ -104,7 +105,7 @@ fn answer(asset: &'static Asset, tag: &HeaderValue, request: &HeaderMap) -> Resp
     };
     let headers = response.headers_mut();
     headers.insert(ETAG, tag.clone());
-    // Browsers keep the file but ask each time, so after an update, the page and its scripts are of one version.
+    // Browsers cache the file but revalidate it each time. So after an upgrade, the page and its scripts have the same version.
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     headers.insert(CONTENT_SECURITY_POLICY, POLICY);
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));

@@ -140,7 +140,7 @@ struct DeleteScope {
     prefix: String,
     /// The only database whose keys are deleted. The prefix `db` matches the keys of the databases 1 to 15, too.
     database: usize,
-    /// Whether the answer names the other databases that have keys with the prefix.
+    /// Whether the response names the other databases that have keys with the prefix.
     reports_others: bool,
 }
 
@@ -164,7 +164,8 @@ impl DeleteScope {
         }
     }
 
-    /// Refuses a token that does not cover the prefix, or that may not empty a database that the prefix covers.
+    /// Rejects a token that does not cover the prefix. With `flush_needs_admin`, also requires the scope `admin` if the request
+    /// empties a whole database that is not a cache.
     fn check(&self, state: &DataState, access: &KeyAccess) -> Result<(), Problem> {
         access.to_prefix(&self.prefix)?;
         let is_flush = self.is_whole_database() && !state.node.caches().configured().has(self.database);
@@ -190,9 +191,9 @@ struct DeleteBatch {
 }
 
 impl DeleteBatch {
-    /// Selects only keys that will lose a sibling, so that repeated requests come to an end. Expired siblings are
-    /// included, because a touch on another node could bring them back. A session is also selected if the client has seen its
-    /// birth.
+    /// Selects only keys that will lose a sibling, so that a client that repeats the request eventually finishes. Expired
+    /// siblings count, because a touch on another node could revive them. A key of a session database is also selected if the
+    /// client has seen its creation dot.
     fn select(
         state: &DataState,
         snapshot: &dyn Snapshot,

@@ -117,7 +117,7 @@ impl HiddenView {
     }
 }
 
-/// About the memory of a field or a value of an entry in a page, besides its bytes.
+/// The approximate memory overhead of each field and each value of a stream entry in a page.
 const WORD_BYTES: usize = 32;
 
 fn words_of(element: &Element) -> Option<impl Iterator<Item = &[u8]>> {
@@ -130,7 +130,7 @@ impl ElementView {
             CollectionType::Hash | CollectionType::Set | CollectionType::SortedSet => {
                 encoding.encode_bytes(&element.name)
             }
-            // Positions are internal.
+            // An element of a list is named by its position, which is internal.
             CollectionType::List => Default::default(),
             CollectionType::Stream => encoding.encode_bytes(StreamId::of_name(&element.name).to_string().as_bytes()),
         };
@@ -305,7 +305,8 @@ fn type_of_parameter(text: &str) -> Result<CollectionType, Problem> {
     kind.ok_or_else(|| query::bad_value("type", text, "hash, set, zset, list or stream"))
 }
 
-/// A cursor is the ranked address of an element. It is short however long the name is, and it includes the type.
+/// Returns the cursor for the page after this element: the element's ranked address in base64. The cursor is short even for a
+/// long name, and it includes the type of the collection.
 fn cursor(element: &Element) -> String {
     URL_SAFE_NO_PAD.encode(element.ranked_address().as_bytes())
 }

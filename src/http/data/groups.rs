@@ -20,7 +20,7 @@ use crate::common::query;
 use crate::common::refusals::refusals;
 use crate::common::view::{self, ValueBudget};
 
-/// The limits of a keyspace apply only to writes.
+/// All limits are 0, because the limits of a keyspace apply only to writes.
 const READ_ONLY: KeyspaceLimits = KeyspaceLimits { key_bytes: 0, value_bytes: 0, op_keys: 0, op_bytes: 0 };
 
 /// The consumer groups of a stream, by name.

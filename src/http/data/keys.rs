@@ -1,7 +1,7 @@
-//! Lists keys in byte order, a page at a time. `GET /keys` has all keys; `GET /conflicts` has those with several siblings.
+//! Lists keys in byte order, a page at a time. `GET /keys` lists all keys. `GET /conflicts` lists the keys with several siblings.
 //!
-//! With `needs_choice`, a request for conflicts reads at most 1,000 keys. The number `conflicts` in `/status` also counts the keys
-//! that the list omits.
+//! With `needs_choice`, `GET /conflicts` omits caches and equal values, and one request reads at most 1,000 keys. The number
+//! `conflicts` in `/status` also counts the omitted keys.
 
 pub(super) mod search;
 mod shape;
@@ -42,7 +42,7 @@ struct KeyRange {
 }
 
 impl KeyRange {
-    /// Parses the parameters, and waits for the state that the request asks for.
+    /// Parses the parameters, and waits until the node has reached the request's causal context.
     async fn of(
         state: &DataState,
         [prefix, after, limit]: [Option<Cow<'_, str>>; 3],
@@ -58,7 +58,8 @@ impl KeyRange {
         Ok(Self { prefix, after, limit, session, access })
     }
 
-    /// Returns where the next page begins after a walk that has stopped at `key`, without naming a key that the token does not cover.
+    /// Returns the value of `next` for a scan that has stopped at `key`. If the token may not read `key`, returns the end of the
+    /// key's database instead, so that the response does not reveal the key.
     fn next_after(&self, key: &str) -> String {
         skip_database(key).filter(|_| !self.access.may_read(key)).unwrap_or_else(|| key.to_owned())
     }

@@ -33,9 +33,9 @@ struct DataState {
     options: Arc<HttpOptions>,
     answers: Arc<AnswerMemory>,
     contexts: StateContexts,
-    /// Permits for watches.
+    /// Limits concurrent watches.
     watchers: Arc<Semaphore>,
-    /// Permits for the watches that read collections.
+    /// Limits how many watches read collections concurrently.
     collection_readers: Arc<Semaphore>,
     watched_log: WatchedLog,
     process: ProcessId,

@@ -110,7 +110,7 @@ impl ReadQuery {
     }
 }
 
-/// Reads a key, once the node has reached the request's context.
+/// Reads a key and builds the response. First waits until the node has reached the request's causal context.
 pub(super) async fn answer(
     state: &DataState,
     key: &str,
@@ -129,7 +129,7 @@ pub(super) async fn answer(
         true => Box::pin(loaded_siblings(state, &snapshot, key)).await?,
         false => snapshot.siblings(key)?,
     };
-    // Most reads need no clock.
+    // Reads the clock only if a sibling can expire. Most keys have no expiry.
     let can_expire = stored.iter().any(|sibling| sibling.expiry.is_set());
     let now = if can_expire { state.node.cluster_time() } else { WallMs(0) };
     let siblings = stored.show(now);
@@ -163,8 +163,9 @@ pub(super) async fn answer(
     Ok(response)
 }
 
-/// Reads a key that the read pool was asked to load, without blocking this thread on the disk. If the caches have not kept the
-/// key, the read pool reads it again. If it is too large for the pool, the read joins the queue for reads of many keys.
+/// Reads a key without blocking this thread on the disk. The caller has already asked the read pool to load the key into the
+/// caches. If the caches no longer have the key, the read pool reads it again. If the key is too large for the pool, a blocking
+/// thread reads it, with a permit for a read of many keys.
 async fn loaded_siblings(state: &DataState, snapshot: &Arc<dyn Snapshot>, key: &str) -> Result<Siblings, Problem> {
     if let Ok(siblings) = snapshot.limited(0).siblings(key) {
         return Ok(siblings);
@@ -199,7 +200,7 @@ struct AllSiblings<'a> {
     context: &'a str,
 }
 
-/// The body of the answer for a key that has a value.
+/// The body of the response for a key that has a value.
 struct ReadBody {
     bytes: Bytes,
     kind: HeaderValue,
@@ -246,7 +247,7 @@ fn response_of(
 ) -> Response {
     let mut response = (status, Body::from(body)).into_response();
     let headers = response.headers_mut();
-    // Leaves room for the headers that the caller and later layers add.
+    // Reserves capacity for the headers that the caller and later layers add.
     headers.reserve(10);
     headers.insert(CONTENT_TYPE, kind);
     headers.insert(CACHE_CONTROL, NO_STORE);

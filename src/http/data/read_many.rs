@@ -22,7 +22,7 @@ use crate::common::view::{self, KeySiblings, Resolve};
 use crate::common::{body, json, query, spans};
 
 /// One value for each key; with `resolve=all`, all siblings.
-// One type for both forms: generated clients can't distinguish two that differ only in what is required.
+// One type serves both forms, because generated clients can't distinguish two types that differ only in their required fields.
 #[derive(Default, Serialize, ToSchema)]
 #[schema(as = ManyValues)]
 struct ReadManyAnswer<'a> {

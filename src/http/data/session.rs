@@ -1,8 +1,9 @@
-//! Sessions: a request that carries a causal context is answered from a state that includes it. The answer carries
-//! the context of that state.
+//! Causal sessions. If a request carries a causal context, the node serves it from a state that includes that context. The
+//! response carries the context of that state.
 //!
-//! A context names only ops that are on a disk. Otherwise a power cut could lose one of them, and no node could ever reach the
-//! context. So a read of a cache waits for a sync. Any other read leaves the unsynced writes to caches out of its context.
+//! A context names only durable ops. Otherwise a power failure could lose one of its ops, and no node could ever reach the
+//! context. Writes to cache databases are synced late. So a read of a cache database waits for a sync, and any other read omits
+//! the unsynced writes from its context.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,16 +27,16 @@ use crate::common::view::CatchingUp;
 
 const PREFER: HeaderName = HeaderName::from_static("prefer");
 
-/// How long a request waits for a context or for acknowledgements if it does not say.
+/// How long a request without `Prefer: wait` waits for its causal context or for acknowledgements.
 const DEFAULT_WAIT: Duration = Duration::from_secs(2);
 
-/// Why the session of a request can be refused.
+/// Why a request can be rejected because of its causal session.
 pub(super) const REFUSALS: &[Kind] = &[Kind::BadContext, Kind::ContextNotReached, Kind::CatchingUp];
 
-/// The session of a request: its causal context, and how long it may wait.
+/// The causal session of a request: its causal context, and how long it may wait.
 #[derive(Clone)]
 pub(super) struct RequestSession {
-    /// What the client has seen; `None` without the header.
+    /// The ops that the client has seen; `None` without the header `Causal-Context`.
     pub(super) context: Option<CausalContext>,
     deadline: Instant,
 }
@@ -47,12 +48,12 @@ impl RequestSession {
         Ok(Self { context, deadline: Instant::now() + wait(headers, options) })
     }
 
-    /// How long the client is still willing to wait.
+    /// Returns the time until the request's deadline.
     pub(super) fn left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
-    /// Waits until the node's state includes what the client has seen. Snapshots must be taken after this.
+    /// Waits until the node's state includes the ops that the client has seen. Call this before taking a snapshot.
     pub(super) async fn reached(&self, node: &NodeHandle) -> Result<(), Problem> {
         match &self.context {
             Some(context) => Ok(node.views().reached(&context.wait, self.left()).await?),
@@ -60,13 +61,14 @@ impl RequestSession {
         }
     }
 
-    /// Like [`state`](Self::state), for a caller on a blocking thread. A read of many keys takes its snapshot there, so that it
-    /// holds no snapshot while it is still queued.
+    /// Like [`state`](Self::state), for a caller on a blocking thread. A read of many keys takes its snapshot on that thread, so
+    /// that it holds no snapshot while it waits for a permit.
     pub(super) fn blocking_state(&self, state: &DataState, scope: ReadScope<'_>) -> Result<SessionState, Problem> {
         Handle::current().block_on(self.state(state, scope))
     }
 
-    /// Returns the state for a read of keys that are all in this `scope`. The node must have [reached](Self::reached) the context.
+    /// Returns a snapshot and its causal context, for a read of keys in `scope`. The node must have [reached](Self::reached) the
+    /// request's context.
     pub(super) async fn state(&self, state: &DataState, scope: ReadScope<'_>) -> Result<SessionState, Problem> {
         let DataState { node, contexts, .. } = state;
         scope.check_loaded(node).await?;
@@ -91,7 +93,8 @@ impl RequestSession {
     }
 }
 
-/// While reads of files are slow, lets the read pool load the values of these keys. Call it before the request takes its snapshot.
+/// If disk reads are currently slow, loads the values of these keys into the caches on the read pool. Call this before the
+/// request takes its snapshot.
 pub(super) async fn load_values(node: &NodeHandle, keys: &[Key]) -> Result<(), Problem> {
     if !node.disk_reads().are_slow() {
         return Ok(());
@@ -109,7 +112,8 @@ pub(super) enum ReadScope<'a> {
 }
 
 impl ReadScope<'_> {
-    /// Refuses a read at a loading node, unless each of its keys is in a cache, or holds a string.
+    /// Rejects a read at a node that is still loading the cluster's data. The read is allowed if each of its keys is in a cache
+    /// database, or already holds a string.
     pub(super) async fn check_loaded(self, node: &NodeHandle) -> Result<(), Problem> {
         if node.health().is_loading() && !self.is_held(node)? {
             node.health().until_loaded().await?;
@@ -151,7 +155,7 @@ impl ReadScope<'_> {
     }
 }
 
-/// The keys as of one instant, with the context that a read of them returns.
+/// A snapshot of the keys, and the causal context that a read of this snapshot returns.
 pub(super) struct SessionState {
     pub(super) catching_up: CatchingUp,
     pub(super) snapshot: Arc<dyn Snapshot>,
@@ -163,7 +167,7 @@ pub(super) struct SessionState {
 pub(crate) fn wait(headers: &HeaderMap, options: &HttpOptions) -> Duration {
     let preferences = headers.get_all(PREFER).iter().filter_map(|value| value.to_str().ok());
     let wishes = preferences.flat_map(|value| value.split(',')).filter_map(|preference| {
-        // A preference can have parameters after a semicolon. `wait` has none that are known.
+        // A preference can have parameters after a semicolon. `wait` defines none, so they are ignored.
         let (name, wish) = preference.split(';').next()?.split_once('=')?;
         seconds(wish.trim().trim_matches('"')).filter(|_| name.trim().eq_ignore_ascii_case("wait"))
     });
@@ -177,7 +181,7 @@ fn seconds(text: &str) -> Option<Duration> {
     Some(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX))
 }
 
-/// A context, as text and as a header.
+/// The causal context of a state, encoded as text and as a header value.
 pub(super) struct StateContext {
     vector: VersionVector,
     pub(super) text: String,
@@ -192,7 +196,8 @@ impl StateContext {
     }
 }
 
-/// Caches the context of the current state. All reads until the next commit return the same one, so it is encoded once.
+/// Caches the encoded context of the current state. All reads until the next commit return the same context, so it is encoded
+/// once.
 pub(super) struct StateContexts(ArcSwap<StateContext>);
 
 impl StateContexts {

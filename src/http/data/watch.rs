@@ -1,11 +1,11 @@
 //! `GET /watch`: every change of a prefix or a key, exactly once and in causal order, as server-sent events.
 //!
-//! A watch reads this node's op log. There, each op comes after all ops that its writer knew, and keeps its position
-//! across restarts. So a client can resume with a [`Cursor`]: a log, a position in it, and the op at that position. The
-//! node stores nothing for the client.
+//! A watch reads this node's op log. In the log, each op comes after all its dependencies, and keeps its position across
+//! restarts. So a client can resume with a [`Cursor`]: a log, a position in it, and the op at that position. The node stores
+//! nothing for the client.
 //!
-//! A watch reads a small batch when the published view has new ops and the client has taken the previous batch. So a
-//! slow client costs no more than a fast one.
+//! A watch reads a small batch when the published view has new ops and the client has received the previous batch. So a slow
+//! client costs no more than a fast one.
 
 mod change;
 mod collections;
@@ -43,7 +43,7 @@ use crate::common::refusals::refusals;
 use crate::common::sse::{self, EventName, EventSender, StreamEnd};
 use crate::common::{blocking, query};
 
-/// A watch collects changes for this long. Under load, it sends a hundred pieces a second, not one per commit.
+/// A watch batches changes for this long. So under load, it sends a hundred pieces a second instead of one for each commit.
 const GATHER_TIME: Duration = Duration::from_millis(10);
 
 /// Events are sent together in pieces of about this size.
@@ -156,7 +156,7 @@ async fn current(node: &NodeHandle) -> Result<Arc<View>, Problem> {
     }
 }
 
-/// Returns the cursor of a visible position.
+/// Returns the cursor for a position in the log. Readers must already see that position.
 async fn cursor_at(state: &DataState, position: u64) -> Result<Cursor, Problem> {
     let log = state.node.disk().log_id();
     Ok(match op_at(&state.node, position).await? {
@@ -193,9 +193,9 @@ struct WatchStream {
     state: Arc<DataState>,
     keys: WatchedKeys,
     detail: CollectionDetail,
-    /// Up to where the log was read.
+    /// How far the watch has read the log.
     cursor: Cursor,
-    /// How many transferred states the node had installed when the watch began.
+    /// How many state transfers the node had installed when the watch began. A further one resets the watch.
     installations: u64,
     /// When the last event was sent.
     last_sent: Instant,
@@ -208,7 +208,7 @@ impl WatchStream {
         }
     }
 
-    /// Waits for new ops and sends their events, or sends the cursor if nothing was sent for long.
+    /// Waits for new ops and sends their events. If the watch has been idle for too long, sends the cursor as a keep-alive.
     async fn send_next(&mut self, events: &EventSender) -> Result<(), StreamEnd> {
         let DataState { node, options, watched_log, .. } = &*self.state;
         let silent_until = self.last_sent + options.watch_keep_alive;
@@ -243,7 +243,8 @@ impl WatchStream {
         Ok(())
     }
 
-    /// Takes the first changes, and returns their events. Collections are read on a blocking thread.
+    /// Removes changes from the front of the queue until their events fill a piece, and returns that piece. Collections are read
+    /// on a blocking thread.
     async fn next_piece(&self, changes: &mut VecDeque<Arc<LoggedChange>>) -> Result<Vec<u8>, Problem> {
         if !changes.iter().any(|change| change.needs_store(&self.keys)) {
             return piece(changes, |change| Ok(change.event(&self.keys)));
@@ -286,7 +287,7 @@ impl WatchStream {
     }
 }
 
-/// Takes changes until their events fill a piece.
+/// Removes changes from the front of the queue until their events fill a piece, and returns that piece.
 fn piece(
     changes: &mut VecDeque<Arc<LoggedChange>>,
     mut event: impl FnMut(&LoggedChange) -> Result<Option<Bytes>, Problem>,

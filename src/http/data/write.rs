@@ -1,4 +1,4 @@
-//! What all calls that write have in common: their headers and parameters, the waits, and the answer.
+//! The code that all write routes share: parsing headers and parameters, waiting, and building the response.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -27,7 +27,7 @@ use crate::common::options::HttpOptions;
 use crate::common::problem::{self, Kind, Problem};
 use crate::common::{headers, query, spans, view};
 
-/// Why the headers and parameters of a write can be refused.
+/// Why the headers and parameters of a write can be rejected.
 pub(super) const REFUSALS: &[Kind] = &[
     Kind::NotSupported,
     Kind::BadHeader,
@@ -53,7 +53,7 @@ pub(super) struct WriteRequest<'a> {
 }
 
 impl<'a> WriteRequest<'a> {
-    /// Parses the headers. [`set_parameters`](Self::set_parameters) must follow.
+    /// Parses the headers. The caller must then call [`set_parameters`](Self::set_parameters).
     pub(super) fn of(state: &'a DataState, headers: &HeaderMap) -> Result<Self, Problem> {
         headers::no_conditions(headers)?;
         Ok(Self {
@@ -74,7 +74,8 @@ impl<'a> WriteRequest<'a> {
         Ok(())
     }
 
-    /// Waits for the client's context, writes, and waits for acknowledgements. `held` counts the memory of the entries.
+    /// Waits for the client's causal context, writes the entries, and waits for acknowledgements. `held` is the reservation for
+    /// the memory of the entries.
     pub(super) async fn submit(self, entries: Vec<(Key, Change)>, held: Reservation) -> Result<WriteOutcome, Problem> {
         if let Some(sharding) = &self.state.options.sharding {
             entries.iter().try_for_each(|(key, _)| check_shard(sharding, key))?;
@@ -82,8 +83,8 @@ impl<'a> WriteRequest<'a> {
         self.submit_stored(entries, held).await
     }
 
-    /// Like [`submit`](Self::submit), but does not check the keys' slots. Use it for keys that the node has found in its store,
-    /// which after a restore may belong to other shards.
+    /// Like [`submit`](Self::submit), but does not check that the keys belong to this shard. Use it for keys that the node has
+    /// found in its own store. After a restore, such keys may belong to other shards.
     pub(super) async fn submit_stored(
         self,
         entries: Vec<(Key, Change)>,
@@ -154,8 +155,8 @@ fn trace_url(options: &HttpOptions, trace: Option<TraceContext>) -> Option<Strin
     Some(url.replace("{trace_id}", &view::trace_id(trace)?))
 }
 
-/// Returns the first key of each database with the majority setting that the entries write to. Other ordered databases accept
-/// writes that merge, so an HTTP write to them is no mistake.
+/// Returns the first key that the entries write in each ordered database that requires a quorum. An HTTP write to such a database
+/// causes a warning. Ordered databases that require no quorum accept concurrent writes anyway, so they cause no warning.
 fn ordered_keys(node: &NodeHandle, entries: &[(Key, Change)]) -> BTreeMap<usize, Key> {
     let mut keys = BTreeMap::new();
     if let Some(ordered) = node.ordering().settings().filter(|ordered| ordered.needs_majority) {
@@ -166,7 +167,7 @@ fn ordered_keys(node: &NodeHandle, entries: &[(Key, Change)]) -> BTreeMap<usize,
     keys
 }
 
-/// Refuses a large body before it is sent, if the node would refuse its write. The permit is dropped at once, so a body
+/// Rejects a large body before the client sends it, if admission would reject the write. The permit is dropped at once, so a body
 /// that never arrives does not block other writes.
 pub(super) fn admit_body(state: &DataState, headers: &HeaderMap) -> Result<(), Problem> {
     if let Some(bytes) = body::large_length(headers, &state.options.limits) {
@@ -233,7 +234,7 @@ impl WriteOutcome {
         })
     }
 
-    /// Returns an answer with the status and headers of this write.
+    /// Returns a response with the status and headers of this write.
     pub(super) fn answer_with(&self, body: &impl Serialize) -> Response {
         let mut response = view::json_with_context(body, &self.context);
         *response.status_mut() = self.status;

@@ -50,7 +50,8 @@ pub(super) fn schemas(limits: &HttpLimits, members: usize) -> Map<String, Value>
     serde_json::from_value(schemas).expect("it is an object")
 }
 
-/// Rules about several fields are only in the description: generators make unusable types of `anyOf`.
+/// Returns the schema of the body of `PATCH /set`. Rules that involve several fields appear only in the description, because
+/// client generators turn `anyOf` into unusable types.
 fn set_request(limits: &HttpLimits) -> Value {
     let HttpLimits { key_bytes, value_bytes, entries, .. } = limits;
     let key = json!({"type": "string", "minLength": 1, "maxLength": key_bytes});
@@ -94,7 +95,8 @@ fn set_request(limits: &HttpLimits) -> Value {
     })
 }
 
-/// The pattern of all values of `acks`. It is one type: some generated clients can't send a parameter of several types.
+/// Returns a regular expression for all values of `acks`. The parameter is a string even for numbers, because some generated
+/// clients can't send a parameter that has several types.
 fn acks_pattern(members: usize) -> String {
     let numbers: String = (1..=members).map(|number| format!("{number}|")).collect();
     format!("^({numbers}majority|all)$")

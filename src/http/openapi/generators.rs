@@ -1,4 +1,4 @@
-//! Changes the document as generators of clients need it.
+//! Adapts the OpenAPI document to the needs of client generators.
 
 use serde::{Serialize, Serializer};
 use serde_json::Value;
@@ -17,7 +17,8 @@ pub(super) fn widen(value: &mut Value) {
     }
 }
 
-/// Makes one object of a schema that flattens inline ones. Generators would make several types of it.
+/// Merges an `allOf` of inline schemas, which `#[serde(flatten)]` produces, into one object schema. Otherwise client generators
+/// would create several types for it.
 pub(super) fn join_inline(schema: &mut Value) {
     let Some([inlines @ .., own]) = schema.get_mut("allOf").and_then(Value::as_array_mut).map(Vec::as_mut_slice) else {
         return;
@@ -40,8 +41,8 @@ fn has_integer(kind: &Value) -> bool {
     kind == "integer" || kind.as_array().is_some_and(|kinds| kinds.iter().any(has_integer))
 }
 
-/// Serializes a document with text before other content types. Generators take the first type of an answer, and the
-/// node sends text to a client that does not ask for another.
+/// Serializes the document so that `text/*` comes before other content types. Client generators use the first content type of a
+/// response, and the node sends text unless the client asks for another type.
 pub(super) struct TextFirst<'a>(pub(super) &'a Value);
 
 impl Serialize for TextFirst<'_> {

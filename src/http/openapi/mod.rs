@@ -1,12 +1,12 @@
-//! `GET /openapi.json`: the client API for programs, as OpenAPI 3.1.
+//! `GET /openapi.json`: the machine-readable description of the client API, as OpenAPI 3.1.
 //!
-//! An attribute at each handler describes its parameters and answers, and [`Api`] lists all handlers. This module adds
-//! what attributes can't express: refusals ([`refusals`]), the limits of this node ([`bounds`]), what applies to all
-//! answers, and what generators of clients need ([`generators`]). What a handler decides is described at the handler
-//! only.
+//! An attribute on each handler describes its parameters and responses, and [`Api`] lists all handlers. This module adds what
+//! attributes can't express: error responses ([`refusals`]), the limits of this node ([`bounds`]), the headers that all responses
+//! share, and adaptations for client generators ([`generators`]). Anything specific to one handler is described only at that
+//! handler.
 //!
-//! A new call needs an attribute and a line in [`Api`]; the tests report what is missing. The document is made once, for the
-//! first request. The tests of the API check all their answers against it.
+//! A new route needs an attribute and a line in [`Api`]; the tests report what is missing. The node builds the document once, for
+//! the first request. The API tests check all their responses against the document.
 
 mod bounds;
 mod generators;
@@ -96,7 +96,7 @@ pub(super) fn router(options: Arc<HttpOptions>, members: usize) -> Router {
     Router::new().route(routes::OPENAPI, get(async move |uri: Uri, headers: HeaderMap| document(&made, &uri, &headers)))
 }
 
-/// The document of a node, as it is sent.
+/// The serialized OpenAPI document of a node.
 struct Document {
     bytes: Bytes,
     etag: HeaderValue,
@@ -134,7 +134,7 @@ fn whole(bounds: Map<String, Value>) -> Value {
     document
 }
 
-/// Gives `/keys/{key}` the answers of `GET /read` and `PATCH /set` that are not refusals.
+/// Copies the responses of `GET /read` and `PATCH /set` to `/keys/{key}`, except for the problems.
 fn complete_key_route(paths: &mut Value) {
     let read = paths[routes::READ]["get"]["responses"].clone();
     let set = paths[routes::SET]["patch"]["responses"].clone();
@@ -149,10 +149,11 @@ fn complete_key_route(paths: &mut Value) {
     paths[routes::KEY]["put"]["requestBody"]["required"] = false.into();
 }
 
-/// Headers that only some answers have.
+/// Headers that only some responses have.
 const OPTIONAL_HEADERS: [&str; 3] = ["Causeway-Catching-Up", "Causeway-Expires", "Idempotency-Replayed"];
 
-/// Adds what applies to every answer. Headers are required unless they say otherwise.
+/// Adds the headers and links that an operation's responses share with others. Marks a header as required, unless it already has
+/// that flag or is in [`OPTIONAL_HEADERS`].
 fn complete(operation: &mut Value) {
     if let Some(body) = operation.get_mut("requestBody") {
         body["required"] = true.into();
@@ -181,7 +182,7 @@ fn complete(operation: &mut Value) {
     }
 }
 
-/// Links to the calls that can continue a session.
+/// Returns the OpenAPI links to the operations that can continue a causal session.
 fn links() -> Value {
     let to = |call: &str| {
         json!({

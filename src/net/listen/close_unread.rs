@@ -1,5 +1,6 @@
-//! Ends connections on which an answer was sent before the request's body was read to its end, since the next request
-//! can't be found there. The answer must say so, else the client sends its next request on a closing connection.
+//! Closes a connection if a response was sent before the request body was read to its end, because the start of the next request
+//! can't be found then. The response must announce this with `connection: close`. Otherwise the client would send its next
+//! request on a closing connection.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -17,7 +18,7 @@ use hyper::Request;
 use hyper::body::{Frame, Incoming, SizeHint};
 use tower::Service;
 
-/// Answers a request, and adds `connection: close` if the handler did not read the body to its end.
+/// Passes a request to the router. Adds `connection: close` to the response if the handler did not read the body to its end.
 pub(super) fn answer(
     mut router: Router,
     request: Request<Incoming>,

@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 
 use super::{ConnectionRefusal, Endpoints, ListenOptions, ListenerEnd, WireProtocol, close_unread, serve_protocol};
 
-/// The read buffer of a connection: limits the memory that a client takes if it sends faster than its handler reads.
+/// The size of a connection's read buffer. It limits the memory for a client that sends faster than the handler reads.
 const BUFFER_BYTES: usize = 64 * 1024;
 /// The size limit of a request's head (request line and headers), which must fit into the buffer.
 const MAX_HEAD_BYTES: usize = BUFFER_BYTES;
@@ -19,7 +19,7 @@ const MAX_HEAD_BYTES: usize = BUFFER_BYTES;
 const TOO_MANY: &str = r#"{"type":"/problems/overloaded","title":"Too much at once","status":503,"detail":"this node has reached its connection limit (CAUSEWAY_MAX_CONNECTIONS)","setting":"CAUSEWAY_MAX_CONNECTIONS"}"#;
 const TLS_NEEDED: &str = r#"{"type":"/problems/tls-needed","title":"This port speaks TLS","status":400,"detail":"use https:// instead of http:// here"}"#;
 
-/// Serves a router as [`serve_protocol`] does.
+/// Serves a router over HTTP/1.1. See [`serve_protocol`].
 pub async fn serve(
     listener: TcpListener,
     router: Router,
@@ -27,8 +27,8 @@ pub async fn serve(
     shutdown: impl Future<Output = ()>,
 ) -> ListenerEnd {
     let mut builder = http1::Builder::new();
-    // A client that has closed its sending direction still gets its answer. The price: hyper notices that a client is gone
-    // only when it writes the answer. Until then, the request counts as under way, like the work that it caused.
+    // A client that has half-closed its connection still gets its response. In exchange, hyper notices that a client is gone only
+    // when it writes the response. Until then, the request counts as in flight, and its work continues.
     builder
         .half_close(true)
         .timer(TokioTimer::new())
@@ -65,8 +65,8 @@ impl WireProtocol for Http {
     ) {
         let service = service_fn(|request| close_unread::answer(self.router.clone(), request));
         let mut connection = self.builder.serve_connection(TokioIo::new(stream), service);
-        // An error means that the client does not speak HTTP, is too slow, or is gone. hyper has answered if it could,
-        // and a log line for each client would flood the log.
+        // An error means that the client does not speak HTTP, is too slow, or is gone. hyper has already sent an error response
+        // if it could. The error is not logged, because a line for each client would flood the log.
         let _: Result<(), hyper::Error> = tokio::select! {
             biased;
             ended = poll_fn(|cx| connection.poll_without_shutdown(cx)) => ended,

@@ -1,7 +1,7 @@
 //! Restricts a listener to some of this machine's addresses.
 //!
-//! A container on two networks has an address on each, and they change when it is reconnected. So a listener for only
-//! one of the networks binds to all addresses, and checks for each connection which address it came in on.
+//! A container on two networks has an address on each, and these addresses change when the container is reconnected. So a
+//! listener that serves only one of the networks binds to all addresses, and checks the local address of each connection.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -36,7 +36,7 @@ struct ResolvedName {
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The least time between two look-ups, however many connections come in on a wrong address.
+/// The minimum time between two DNS lookups, however many connections arrive on a wrong address.
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(100);
 
 impl LocalFilter {

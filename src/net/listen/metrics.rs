@@ -1,4 +1,4 @@
-//! Metrics of listeners: open and refused connections, and failed TLS handshakes.
+//! Metrics of listeners: open and rejected connections, and failed TLS handshakes.
 
 use prometheus::{
     IntCounter, IntGauge, Registry, opts, register_int_counter_with_registry, register_int_gauge_with_registry,

@@ -1,9 +1,13 @@
 //! The accept loop: serves the connections of clients and of peers in HTTP, or in another [`WireProtocol`].
 //!
-//! Promises: connections, the size and duration of request heads, and the time to take an answer are limited. If there
-//! are too many connections, the next one gets an answer that says so. A stop ends in bounded time. A client that does
-//! not speak HTTP, or TLS where that is needed, loses its connection (hyper answers a bare `400` or `431`) and affects
-//! nobody else. It knows nothing of keys or ops.
+//! Guarantees:
+//! - The number of connections, the size of a request head, and the time to send a head or to read a response are limited.
+//! - A connection over the limit gets a response that says so. On a TLS port, it is closed without a response.
+//! - A shutdown ends in bounded time.
+//! - A client that does not speak HTTP, or TLS where that is required, loses its connection and affects no other client. For
+//!   invalid HTTP, hyper sends a bare `400` or `431`.
+//!
+//! This module knows nothing of keys or ops.
 
 mod close_unread;
 mod http;
@@ -40,22 +44,22 @@ use crate::security::tls::Acceptor;
 /// The limits and components of a listener.
 #[derive(Clone, Debug)]
 pub struct ListenOptions {
-    /// Open connections at a time. The next one gets a refusal and is closed.
+    /// The maximum number of open connections. A further connection is rejected and closed.
     pub max_connections: usize,
     /// How long a connection may be idle. A request's head counts as idle time until it is complete, so a client that
     /// sends it slowly holds the connection no longer than one that sends nothing.
     pub idle_timeout: Duration,
     /// How long the TLS handshake may take.
     pub handshake_timeout: Duration,
-    /// How long a client may read nothing, or next to nothing, of an answer. Longer than a watch waits for a slow
-    /// client, so that the watch can still tell the client why it ends.
+    /// How long a client may read nothing, or almost nothing, of a response. This is longer than the timeout of a watch for a
+    /// slow client, so that the watch can still tell the client why it ends.
     pub write_timeout: Duration,
-    /// How long requests under way may take to finish after the listener stops.
+    /// How long requests in flight may take to finish after the listener stops.
     pub stop_grace: Duration,
-    /// The threads that serve the connections; without them, the runtime that calls [`serve_protocol`].
+    /// The threads that serve the connections. With `None`, the runtime that calls [`serve_protocol`] serves them.
     pub workers: Option<Arc<Workers>>,
     pub express: Option<ExpressThread>,
-    /// Accepts connections on these addresses of this machine only.
+    /// If set, the listener accepts connections only on these local addresses.
     pub only_local: Option<LocalFilter>,
     /// Provides the TLS configuration; without it, connections are not encrypted.
     pub tls: Option<Acceptor>,
@@ -85,12 +89,12 @@ pub struct ListenerEnd {
     pub cut: usize,
 }
 
-/// For how long, and how much, the listener reads and discards after the last answer if the client still sends. Closing
-/// at once would reset the connection, and the client could lose the answer.
+/// The limits of a lingering close: for how long, and how many bytes, the listener reads and discards after the last response.
+/// Closing while the client still sends would reset the connection, and the client could lose the response.
 const LINGER: Duration = Duration::from_secs(1);
 const LINGER_BYTES: u64 = 64 * 1024 * 1024;
 
-/// How many connections can get a refusal at a time. Beyond that, a connection is closed without an answer.
+/// How many rejected connections can be sent an error response concurrently. Further ones are closed without a response.
 const MAX_REFUSALS: usize = 256;
 
 /// The two ends of a connection.
@@ -101,19 +105,19 @@ pub struct Endpoints {
     pub descriptor: RawFd,
 }
 
-/// Why a connection is not served. Its answer is not encrypted.
+/// Why a connection is not served. The error response is sent without encryption.
 #[derive(Clone, Copy, Debug)]
 pub enum ConnectionRefusal {
     TooMany,
     TlsNeeded,
 }
 
-/// What a listener speaks on its connections.
+/// The application protocol of a listener, such as HTTP or the Redis protocol.
 pub trait WireProtocol: Clone + Send + Sync + 'static {
-    /// Returns the only answer on a connection that is not served.
+    /// Returns the error response for a connection that is not served.
     fn refusal(why: ConnectionRefusal) -> String;
 
-    /// Serves a connection until it ends. Once `closing` is ready, finishes the request under way and returns.
+    /// Serves a connection until it ends. Once `closing` is ready, finishes the request in flight and returns.
     fn serve(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send,
@@ -122,7 +126,7 @@ pub trait WireProtocol: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = ()> + Send;
 }
 
-/// Serves `protocol` on `listener` until `shutdown` is ready. Then stops accepting, gives requests under way
+/// Serves `protocol` on `listener` until `shutdown` is ready. Then stops accepting, gives the requests in flight
 /// [`ListenOptions::stop_grace`] to finish, and returns.
 pub async fn serve_protocol<P: WireProtocol>(
     listener: TcpListener,
@@ -156,7 +160,8 @@ pub async fn serve_protocol<P: WireProtocol>(
             }
         } else {
             options.metrics.refused.inc();
-            // A refusal over TLS would cost more than serving other connections.
+            // On a TLS port, closes without a response. The response would need a handshake, which costs more than serving other
+            // connections.
             if options.tls.is_some() {
                 continue;
             }
@@ -196,14 +201,14 @@ impl<P: WireProtocol> Server<P> {
         tasks.spawn_on(connection, workers.next());
     }
 
-    /// Serves a connection on the express thread or on an ordinary one.
+    /// Serves a connection on the express thread if its first packet has the mark, and otherwise on an ordinary thread.
     async fn sort(mut self, stream: TcpStream, express: ExpressThread) {
         let is_express = tokio::select! {
             is_express = express.takes(&stream) => is_express,
             _ = self.stopping.wait_for(|stop| *stop) => false,
         };
         let workers = if is_express { Some(express.workers) } else { self.options.workers.clone() };
-        // If the listener cuts this task, the set ends the connection.
+        // If the listener aborts this task, dropping the `JoinSet` also aborts the connection's task.
         let mut task = JoinSet::new();
         self.spawn(stream, workers.as_deref(), &mut task);
         task.join_next().await;
@@ -215,7 +220,7 @@ impl<P: WireProtocol> Server<P> {
         {
             return;
         }
-        // Answers are written in one piece. With Nagle's algorithm, the last packet could wait for an acknowledgement.
+        // Disables Nagle's algorithm. Responses are written in one piece anyway, and the last packet must not wait for a TCP ACK.
         let _ = stream.set_nodelay(true);
         let write_timeout = self.options.write_timeout;
         let Some(acceptor) = &self.options.tls else {
@@ -266,9 +271,9 @@ impl Connection for WriteDeadline {
     }
 }
 
-/// Sends the refusal and closes the connection.
+/// Sends the rejection and closes the connection.
 async fn refuse(mut stream: TcpStream, answer: String) {
-    // Wait for a request first: clients take an answer without a request for a broken connection.
+    // Waits for a request first, because clients treat a response without a request as a broken connection.
     let mut beginning = [0; 1024];
     if !matches!(timeout(LINGER, stream.read(&mut beginning)).await, Ok(Ok(1..))) {
         return;
@@ -278,7 +283,7 @@ async fn refuse(mut stream: TcpStream, answer: String) {
     }
 }
 
-/// Closes the connection such that the client can still read its last answer.
+/// Closes the connection so that the client can still read its last response. See [`LINGER`].
 async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
     let drain = async {
         stream.shutdown().await?;

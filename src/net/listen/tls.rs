@@ -30,7 +30,7 @@ pub(super) enum AcceptedStream {
     Closed,
 }
 
-/// Performs the handshake, which may take `within`. `write_timeout` is passed to [`WriteDeadline`].
+/// Performs the handshake, with the timeout `within`. `write_timeout` is passed to [`WriteDeadline`].
 pub(super) async fn begin<P: WireProtocol>(
     stream: TcpStream,
     config: Arc<ServerConfig>,
@@ -46,12 +46,12 @@ pub(super) async fn begin<P: WireProtocol>(
             refuse(stream, P::refusal(ConnectionRefusal::TlsNeeded)).await;
             return AcceptedStream::HandshakeFailed;
         }
-        // The deadline must be below TLS, where it sees all bytes that are sent.
+        // `WriteDeadline` must wrap the TCP stream, below TLS, so that it sees all bytes that are sent.
         let stream = WriteDeadline::new(stream, write_timeout);
         match TlsAcceptor::from(config).accept(stream).into_fallible().await {
             Ok(stream) => AcceptedStream::Tls(Box::new(stream)),
             Err((_, stream)) => {
-                // rustls's alert with the reason is on its way.
+                // rustls has sent an alert with the reason. Linger, so that the client can read it.
                 linger(stream).await;
                 AcceptedStream::HandshakeFailed
             }

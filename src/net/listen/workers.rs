@@ -16,12 +16,12 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-/// How many I/O events a thread takes from the kernel at a time. If there are more connections than it can keep up
-/// with, a thread that takes all events looks at every connection before it gives the first answer. With this limit,
-/// new events wait behind answers, not before them.
+/// How many I/O events a thread takes from the kernel at a time. Without a limit, an overloaded thread would process the events
+/// of all its connections before it sends the first response. With the limit, finished responses go out before further events are
+/// taken.
 const EVENTS_PER_TICK: usize = 32;
 
-/// The threads. When this is dropped, they end, and so do all tasks on them.
+/// The serving threads. Dropping this value stops the threads and all their tasks.
 #[derive(Debug)]
 pub struct Workers {
     workers: Vec<WorkerThread>,
@@ -51,7 +51,7 @@ impl Workers {
         self.workers.iter().map(|worker| worker.runtime.clone())
     }
 
-    /// Returns the runtime for the next connection: each in turn.
+    /// Returns the runtime for the next connection, round-robin.
     pub(super) fn next(&self) -> &Handle {
         let index = self.next.fetch_add(1, Ordering::Relaxed) % self.workers.len();
         &self.workers[index].runtime
@@ -85,13 +85,13 @@ impl WorkerThread {
 }
 
 const SEARCHED_BYTES: usize = 1024;
-/// A connection that is silent for so long is an ordinary one.
+/// A connection that sends nothing for this long is served by an ordinary thread.
 const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Serves the few connections whose requests must not wait behind those of clients.
+/// A separate thread for the few connections whose requests must not wait behind those of clients.
 ///
-/// Such a connection may share its port with clients, and must not touch their threads even for its handshake. So it shows a
-/// mark in its first packet. The mark only chooses the thread, and gives no right.
+/// Such a connection may share its port with clients, but must not use their threads, not even for its TLS handshake. So its
+/// first packet contains the text `mark`. The mark only selects the thread, and grants no permission.
 #[derive(Clone, Debug)]
 pub struct ExpressThread {
     pub mark: &'static str,

@@ -1,7 +1,7 @@
-//! Limits how slowly a client may read its answers, since unread bytes hold memory here and in the kernel.
+//! Limits how slowly a client may read its responses, since unread bytes hold memory here and in the kernel.
 //!
-//! When a write has to wait, a deadline begins: [`MIN_PROGRESS_BYTES`] must be sent before it, and again before the
-//! next one, until everything is written. Must not cost anything while writes don't wait.
+//! When a write has to wait, a deadline starts. The connection must send [`MIN_PROGRESS_BYTES`] before that deadline. This
+//! repeats until everything is written. The check must cost nothing while writes don't wait.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -12,7 +12,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
 
-/// How much must be sent before a deadline. The kernel reports room only when there is much of it.
+/// How many bytes must be sent before each deadline. The kernel reports a socket as writable only when much of its buffer is
+/// free.
 const MIN_PROGRESS_BYTES: usize = 64 * 1024;
 
 /// A connection whose writes fail when they make too little progress.
@@ -25,7 +26,7 @@ pub(super) struct WriteDeadline {
 /// The deadline of a write that had to wait.
 struct StalledWrite {
     deadline: Pin<Box<Sleep>>,
-    /// Bytes that were sent since then.
+    /// The bytes that were sent since the write began to wait.
     sent: usize,
 }
 
@@ -87,7 +88,7 @@ impl AsyncWrite for WriteDeadline {
         self.stream.is_write_vectored()
     }
 
-    /// Called when everything is written, so the deadline ends.
+    /// The caller flushes when it has written everything, so this cancels the deadline.
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.waiting = None;
         Pin::new(&mut self.stream).poll_flush(context)

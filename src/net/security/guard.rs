@@ -1,8 +1,8 @@
-//! The guard of the replication endpoint. If the cluster has a secret, it refuses requests without a valid signature,
-//! and signs the answers.
+//! The middleware that guards the replication endpoint. If the cluster has a secret, the guard rejects requests without a valid
+//! signature, and signs the responses.
 //!
-//! Promises: a request without a valid signature costs no more than reading its headers. A handler sees the end of a
-//! body only if it is the body that was signed. For each node and reason, refusals are logged once in [`LOG_INTERVAL`]. This
+//! Guarantees: a request without a valid signature costs no more than reading its headers. A handler reaches the end of a body
+//! only if the body matches the signature. For each node and reason, at most one rejection is logged in [`LOG_INTERVAL`]. This
 //! module must not know what the calls do.
 
 use std::io;
@@ -28,7 +28,7 @@ use super::auth::{
 /// The path of the call that asks for the challenge of signed requests.
 pub const HELLO_CALL: &str = "/replication/v1/hello";
 
-/// After a refusal is logged, the same node and reason are not logged again for this long.
+/// After a rejection is logged, the same node and reason are not logged again for this long.
 const LOG_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The beginning of the `WWW-Authenticate` header, before the reason.
@@ -40,13 +40,13 @@ pub struct PeerGuard(Arc<GuardInner>);
 
 struct GuardInner {
     gate: RequestVerifier,
-    /// The number of refused requests, by reason.
+    /// The number of rejected requests, by reason.
     refusals: IntCounterVec,
     lines: Throttle<(Option<u32>, &'static str)>,
 }
 
 impl PeerGuard {
-    /// `boot` are random bits of this process. Each node needs a registry of its own.
+    /// `boot` is a random number that identifies this process. Each node needs a registry of its own.
     pub fn new(keys: SharedKeyring, boot: u64, registry: &Registry) -> Self {
         let refusals = register_int_counter_vec_with_registry!(
             "causeway_peer_refusals_total",
@@ -55,7 +55,7 @@ impl PeerGuard {
             registry
         );
         let refusals = refusals.expect("this is valid, and each node has a registry of its own");
-        // Creates the series of each reason now, so that scrapes show 0 before the first refusal.
+        // Creates the series of each reason now, so that scrapes show 0 before the first rejection.
         RejectReason::ALL.iter().for_each(|why| drop(refusals.with_label_values(&[why.reason()])));
         Self(Arc::new(GuardInner {
             gate: RequestVerifier::new(keys, boot),
@@ -64,7 +64,7 @@ impl PeerGuard {
         }))
     }
 
-    /// Returns the counts of refused requests, by [reason](RejectReason::reason).
+    /// Returns the counts of rejected requests, by [reason](RejectReason::reason).
     pub fn refusals(&self) -> IntCounterVec {
         self.0.refusals.clone()
     }
@@ -120,7 +120,7 @@ pub fn reason_of(wanted: &str) -> Option<&str> {
     wanted.strip_prefix(SCHEME)
 }
 
-/// The refusal of a request with an `Origin` header. Peers never send that header. Browsers do, on behalf of any web page.
+/// Returns the rejection of a request with an `Origin` header. Peers never send that header, but browsers send it for web pages.
 fn from_a_page() -> Response {
     const PROBLEM: &str = r#"{"type":"/problems/cross-origin","title":"From a page of another origin","status":403,"detail":"web pages may not make this request"}"#;
     as_problem(StatusCode::FORBIDDEN, PROBLEM)
@@ -131,7 +131,7 @@ fn as_problem(status: StatusCode, problem: impl Into<String>) -> Response {
     (status, headers, problem.into() + "\n").into_response()
 }
 
-/// Passes a request on or refuses it, and signs the answer.
+/// Passes a request on or rejects it, and signs the response.
 pub async fn guard(State(guard): State<PeerGuard>, mut request: Request, next: Next) -> Response {
     if request.headers().contains_key(ORIGIN) {
         return from_a_page();

@@ -1,5 +1,5 @@
-//! Access to a node: request signatures of peers, tokens of clients, TLS, and the files that these need. No
-//! message, log line or trace shows what such a file contains.
+//! Access control for a node: request signatures of peers, tokens of clients, TLS, and the files that these need. No message, log
+//! line or trace shows the content of such a file.
 
 pub mod auth;
 pub mod guard;

@@ -1,8 +1,9 @@
 //! Files with secrets, client tokens and certificates: the node reads them at its start, and again after each change.
 //!
-//! Promises: the content of a file is never shown. An invalid file changes nothing: the previous content stays in
-//! force, and the error is logged once. A file that is just being written is read only when it no longer changes. Must
-//! not know what secrets are for ([`crate::security::auth`], [`crate::security::tls`]).
+//! Guarantees: the content of a file is never shown. An invalid file is ignored: the node keeps the previous content, and logs
+//! the error once. A file that is being written is read only after it has stopped changing.
+//!
+//! This module must not know how the secrets are used ([`crate::security::auth`], [`crate::security::tls`]).
 
 mod provide;
 mod tls;
@@ -30,7 +31,7 @@ use crate::security::tls::InvalidTlsFile;
 /// How often the node checks whether a file has changed.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// A file whose check takes longer counts as invalid, because the node misses its changes.
+/// If checking a file takes longer than this, the file counts as invalid, because the node can't notice changes to it.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The size limit of a file with secrets.
@@ -104,8 +105,8 @@ pub fn read_tokens(path: &Path) -> Result<Tokens, SecretsError> {
     Ok(Tokens::parse(&text::decode(&bytes(path, MAX_TOKENS_BYTES)?)?)?)
 }
 
-/// Returns the text of a file with secrets, with its UTF-8 byte order mark if it has one. That mark is part of the first secret,
-/// so a node that dropped it would derive other keys than its peers do from the same file.
+/// Returns the text of a file with secrets, including its UTF-8 byte order mark if it has one. That mark is part of the first
+/// secret. A node that dropped the mark would derive different keys from the same file than its peers.
 pub fn read_secret_text(path: &Path) -> Result<String, SecretsError> {
     let bytes = bytes(path, MAX_BYTES)?;
     let mark = if bytes.starts_with(UTF8_BOM.as_bytes()) { UTF8_BOM } else { "" };
@@ -121,13 +122,14 @@ fn bytes(path: &Path, max_bytes: u64) -> Result<Vec<u8>, SecretsError> {
 
 /// Prevents core dumps of this process, since they would contain the secrets.
 pub fn keep_out_of_core_dumps() -> io::Result<()> {
-    // The limit is one byte if that is allowed. With 0, Linux still passes the dump to a program if the system has one
-    // for core dumps.
+    // Sets the limit to one byte, if the hard limit allows that. With a limit of 0, Linux still pipes the dump to a core dump
+    // handler, if the system has one.
     let least = getrlimit(Resource::Core).maximum.map_or(1, |maximum| maximum.min(1));
     Ok(setrlimit(Resource::Core, Rlimit { current: Some(least), maximum: Some(least) })?)
 }
 
-/// Changes when the file is written or replaced, or when its permissions change. `None`: there is no readable file.
+/// The metadata of a file, to detect changes. It changes when the file is written or replaced, or when its permissions change.
+/// `None` means that the metadata can't be read.
 type FileStamp = Option<(u64, u64, u64, [i64; 4])>;
 
 fn stamp(path: &Path) -> FileStamp {
@@ -136,17 +138,17 @@ fn stamp(path: &Path) -> FileStamp {
     Some((found.dev(), found.ino(), found.len(), times))
 }
 
-/// Reads the files again and puts their content in force. If a file is invalid, nothing changes.
+/// Reads the files again and applies their content. If a file is invalid, nothing changes.
 type Reload = Box<dyn FnMut(WasInvalid) -> Result<(), InvalidFile> + Send>;
 
 /// Whether the previous attempt found an invalid file.
 type WasInvalid = bool;
 
-/// Watches files that belong together, and keeps the node up to date with them.
+/// Polls files that belong together, and reloads them after a change.
 struct FileWatch {
     paths: Vec<PathBuf>,
     reload: Reload,
-    /// The state of the files when they were last read, and when they were last checked.
+    /// The stamps of the files when they were last read (`read`), and when they were last checked (`seen`).
     read: Vec<FileStamp>,
     seen: Vec<FileStamp>,
     invalid_gauge: IntGauge,
@@ -174,8 +176,8 @@ impl FileGauges {
     }
 }
 
-/// Returns the keys of a node. They come from the secrets that its file had at the start, and change with the file
-/// for as long as the current runtime lasts.
+/// Returns the keyring of a node. `file` has the path of the secrets file and the secrets that it had at the start. A task on the
+/// current runtime updates the keyring whenever the file changes.
 pub fn start(file: Option<(PathBuf, Secrets)>, cluster: &str, gauges: &FileGauges) -> SharedKeyring {
     let Some((path, secrets)) = file else { return SharedKeyring::default() };
     let keyring = Keyring::new(&secrets, cluster);
@@ -294,8 +296,8 @@ impl FileWatch {
             return;
         };
         if matches!(invalid.why, SecretsError::Io(_) | SecretsError::UnusableTls(InvalidTlsFile::OutOfDate(_))) {
-            // The cause may pass without a change to the file (too many open files, a network file system that was
-            // away, a date), so try again at the next check.
+            // The cause may disappear without a change to the file: too many open files, an unreachable network file system, or a
+            // certificate that is not valid yet. So retry at the next check.
             self.read.clear();
         }
         let path = invalid.path.display();
@@ -308,13 +310,13 @@ impl FileWatch {
     }
 }
 
-/// Logs the names of the tokens in force.
+/// Logs the names of the accepted tokens.
 fn log_tokens(what: &str, tokens: &Tokens) {
     let names = tokens.names().collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>().join(",");
     tracing::info!(names, "{what}: the accepted tokens are {names}");
 }
 
-/// Logs the names of the keys in force.
+/// Logs the ids of the signing key and of the accepted keys.
 fn log_keys(what: &str, keyring: &Keyring) {
     let keys = keyring.ids().map(|id| id.to_string()).collect::<Vec<_>>().join(",");
     let signing = keyring.signing_id().map_or_else(|| "none".to_owned(), |id| id.to_string());
@@ -419,7 +421,7 @@ mod tests {
         assert_ne!(stamp(&path), before);
     }
 
-    /// A rolling upgrade needs the same keys from the same file.
+    /// During a rolling upgrade, old and new nodes must derive the same keys from the same file.
     #[test]
     fn utf8_byte_order_mark_stays_part_of_the_secret() {
         let (_directory, path) = file_with_one_secret();

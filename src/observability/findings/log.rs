@@ -1,4 +1,4 @@
-//! Logs a finding when two checks in a row have it, and again when it is over.
+//! Logs a finding when two consecutive checks report it, and again when it is resolved.
 
 use causeway_status::Finding;
 

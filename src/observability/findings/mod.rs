@@ -1,4 +1,5 @@
-//! The regular check for findings. It passes the symptoms of components outside the `node` crate to the node, and logs the findings.
+//! The periodic check for findings. It passes the symptoms of components outside the `node` crate to the node, and logs the
+//! findings.
 
 mod log;
 mod rules;
@@ -17,7 +18,7 @@ use crate::START_TIMEOUT;
 
 const INTERVAL: Duration = Duration::from_secs(3);
 
-/// After a link has failed or returned, the node's history gets this many extra verdicts, at this interval.
+/// After a link has failed or recovered, the node computes its findings this many extra times, at `EXTRA_INTERVAL`.
 const EXTRA_VERDICTS: u32 = 8;
 const EXTRA_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -30,7 +31,7 @@ pub fn spawn_workers(inspector: &Inspector, sources: SymptomSources) {
         .spawn();
 }
 
-/// The regular check.
+/// Runs the periodic check.
 struct FindingWorker {
     inspector: Inspector,
     sources: SymptomSources,
@@ -46,9 +47,10 @@ impl Worker for FindingWorker {
     async fn work(&mut self) -> WorkerState {
         let inspector = self.inspector.clone();
         self.rules.apply(&inspector, &self.sources);
-        // Fetches fresh reports, because a peer's last report may be some seconds old and name a fault that is over. A node whose
-        // disk is stalled also needs them, to know whether a peer still serves clients. If the backup seems stale, the follower
-        // may have reported a newer horizon to a peer.
+        // Fetches fresh reports from the peers in three cases:
+        // - There are findings. A peer's last report may be some seconds old, and name a fault that is over.
+        // - The disk is stalled. The node must know whether a peer still serves clients.
+        // - The backup seems stale. The backup agent may have reported a newer horizon to a peer.
         if self.log.has_findings() || inspector.node().health().disk_stall().is_some() || inspector.is_backup_stale() {
             inspector.ask_reachable_peers().await;
         }
@@ -60,7 +62,8 @@ impl Worker for FindingWorker {
     }
 }
 
-/// With the regular check alone, the history would miss a short partition, and show a long one as up to three seconds too long.
+/// Runs extra checks after a link has failed or recovered. With the periodic check alone, the history of findings would miss a
+/// short partition, and would overstate a long one by up to three seconds.
 struct PartitionWorker {
     inspector: Inspector,
     were_unreachable: Vec<bool>,
@@ -73,7 +76,7 @@ impl Worker for PartitionWorker {
     const START_DELAY: Duration = EXTRA_INTERVAL;
 
     async fn work(&mut self) -> WorkerState {
-        // The links of a node that was frozen show no change, but its peers have missed it.
+        // If this process was paused, its own links show no change, but its peers have seen it as unreachable.
         let was_frozen = self.fell_asleep.elapsed() > INTERVAL;
         let are_unreachable =
             Vec::from_iter(self.inspector.node().view().links.iter().map(|link| link.unreachable_since.is_some()));

@@ -1,4 +1,4 @@
-//! The symptoms that show only over several checks, or come from components that have no handle of the node, such as TLS.
+//! Detects the symptoms that take several checks to appear, and those of components without a `NodeHandle`, such as TLS.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -20,7 +20,7 @@ const VOTER_LAG_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the symptom lasts after the last lost span. Lost spans harm no client, so this is shorter than the lifetime of an incident.
 const LOST_SPANS_LIFETIME: Duration = Duration::from_secs(30);
 
-/// The metrics of the components that have no handle of the node, and so can't report their own symptoms.
+/// The metrics of the components that have no `NodeHandle`, and so can't report their own symptoms.
 pub struct SymptomSources {
     pub files: FileGauges,
     pub peer_refusals: IntCounterVec,
@@ -73,7 +73,7 @@ impl SymptomRules {
             }
         };
         for (reason, count) in counts_by_label(&sources.peer_refusals) {
-            // Each peer signs with an outdated challenge once after this node's restart. That refusal is no fault.
+            // Each peer signs with an outdated challenge once after this node's restart. That rejection is no fault.
             if reason != RejectReason::OtherChallenge.reason() {
                 let text = format!("requests to the port for peers had no valid signature ({reason})");
                 record(FindingKind::PeersRefused, &text, count);

@@ -1,4 +1,4 @@
-//! Logs when this node's clock is far behind its newest write, and when that has ended.
+//! Logs when this node's clock is far behind the timestamp of its newest write, and again when the clock has caught up.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -12,7 +12,7 @@ use super::NodeMetrics;
 
 /// How often the clock is checked.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Time synchronization may set a clock back by so much.
+/// Time synchronization may set a clock back by this much without a warning.
 const NOISE_MS: u64 = 1_000;
 
 pub struct ClockWorker {
@@ -57,7 +57,8 @@ enum ClockChange {
 impl ClockWatch {
     fn check(&mut self, newest: WallMs, now: WallMs) -> Option<ClockChange> {
         let behind = newest.0.saturating_sub(now.0);
-        // A peer's fast clock can move this node's timestamps ahead by up to `MAX_REMOTE_AHEAD_MS`, which is no setback.
+        // A peer's fast clock can move this node's timestamps ahead by up to `MAX_REMOTE_AHEAD_MS`. That does not mean that this
+        // node's clock was set back.
         let is_behind = if self.is_behind { behind > 0 } else { behind > MAX_REMOTE_AHEAD_MS + NOISE_MS };
         if is_behind == std::mem::replace(&mut self.is_behind, is_behind) {
             return None;

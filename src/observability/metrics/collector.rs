@@ -217,7 +217,7 @@ impl NodeCollector {
         gauge("causeway_delivery_buffer_bytes", "Size of ops that wait for dependencies.", status.view.waiting_bytes);
         gauge("causeway_max_delivery_buffer_ops", "Limit for ops in the delivery buffer.", replica.max_waiting_ops);
         gauge("causeway_max_delivery_buffer_bytes", "Size limit of the delivery buffer.", replica.max_waiting_bytes);
-        // `http` registers this metric for other limits. The registry demands the same help text in both places.
+        // [`crate::requests`] registers this metric for other limits. The registry requires the same help text in both places.
         let help = "Requests refused because the node was overloaded, by limit.";
         scrape.counter("causeway_overload_refusals_total", help, &[("limit", "waiting")], status.refused_requests);
         scrape.counter(

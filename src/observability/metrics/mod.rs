@@ -36,7 +36,7 @@ const REPLICATION_SECONDS: [f64; 18] = [
     0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 60.0, 300.0, 1800.0, 7200.0, 86400.0,
 ];
 
-/// The outcome of a push that was answered.
+/// The value of the label `outcome` for a successful push.
 const OK: &str = "ok";
 
 /// Counts what a node does.
@@ -131,7 +131,7 @@ impl Observer for NodeMetrics {
         if visible.from.is_none() {
             self.newest_own_timestamp.store(timestamp.0, Ordering::Relaxed);
         }
-        // The primary gets its ordered writes from itself.
+        // Skips the primary's own ordered writes, whose `from` is this node.
         if visible.from.is_some_and(|from| from != self.options.replica.node) {
             self.apply_seconds.observe(seconds_since(timestamp, wall_now()));
         }

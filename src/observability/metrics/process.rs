@@ -1,6 +1,6 @@
-//! Metrics of the process, under the names that Prometheus's own clients use, and the number of its tasks.
+//! Metrics of the process, under the names that the official Prometheus client libraries use, and the number of tokio tasks.
 //!
-//! Promises: values that the system does not provide are left out.
+//! A value that the system does not provide is left out.
 
 use std::fs;
 
@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 use super::scrape::{self, Scrape};
 use crate::usage;
 
-/// Registers the metrics. `runtimes` must be all that have tasks.
+/// Registers the metrics. `runtimes` must include every tokio runtime of the process that runs tasks.
 pub fn register(registry: &Registry, runtimes: Vec<Handle>) {
     scrape::register(registry, move |scrape| {
         let tasks: usize = runtimes.iter().map(|runtime| runtime.metrics().num_alive_tasks()).sum();
@@ -33,7 +33,7 @@ fn add_procfs(scrape: &mut Scrape) {
         scrape.gauge("process_threads", "Threads.", &[], threads as f64);
     }
     if let Ok(open) = fs::read_dir("/proc/self/fd") {
-        // One of them is this directory.
+        // Subtracts the descriptor that `read_dir` itself has opened.
         scrape.gauge("process_open_fds", "Open files and connections.", &[], open.count().saturating_sub(1) as f64);
     }
 }

@@ -1,4 +1,4 @@
-//! Logs once when a limit is reached and once on recovery, not for each refused request.
+//! Logs once when a limit is reached and once on recovery, not for each rejected request.
 
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ use tokio::time::Instant;
 /// How often limits are checked.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// An overload is over after this time without a refusal.
+/// An overload is over after this time without a rejection.
 const RECOVERY_TIME: Duration = Duration::from_secs(5);
 
-/// A limit past which requests are refused.
+/// A limit beyond which the node rejects requests.
 pub struct LimitWatch {
-    /// Names what there is too much of, for the log.
+    /// Completes the phrase "too many …" in log lines.
     pub what: &'static str,
-    /// Returns the number of refusals so far.
+    /// Returns the number of rejections so far.
     pub refused: Box<dyn Fn() -> u64 + Send>,
 }
 
@@ -31,7 +31,7 @@ pub struct LimitWorker {
 
 impl LimitWorker {
     pub fn new(limits: Vec<LimitWatch>, inspector: Inspector) -> Self {
-        // The count begins at 0, so refusals before the first check are included.
+        // The count begins at 0, so rejections before the first check are included.
         let limits = limits.into_iter().map(|limit| (limit, OverloadWatch::default())).collect();
         Self { inspector, limits, reserve: DiskReserveWatch::default(), was_stalled: false }
     }
@@ -74,7 +74,7 @@ impl Worker for LimitWorker {
 #[derive(Debug, Default)]
 struct OverloadWatch {
     refused: u64,
-    /// When the overload began, the number of refusals before it, and when the last refusal was seen.
+    /// When the overload began, the number of rejections before it, and when the last rejection was seen.
     since: Option<(Instant, u64, Instant)>,
 }
 
@@ -106,7 +106,7 @@ impl OverloadWatch {
     }
 }
 
-/// Logs when the node reaches its disk reserve and refuses writes, and when it accepts them again.
+/// Logs when the node reaches its disk reserve and rejects writes, and when it accepts them again.
 #[derive(Debug, Default)]
 struct DiskReserveWatch {
     /// When the disk reserve was last reached; `None` after the recovery was logged.

@@ -1,10 +1,10 @@
-//! The failed attempts to reach one peer: which are remembered, and which become spans.
+//! Tracks the failed push attempts to one peer, and decides which of them are exported as spans.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-/// The least time between two spans for failed attempts to one peer. The first attempt after a success need not wait.
+/// The minimum time between two spans for failed attempts to one peer. The first failure after a success is exempt.
 pub(super) const FAILED_PUSH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The most spans for failed attempts to one peer in any minute, including the first after a success.
@@ -12,15 +12,15 @@ pub const MAX_FAILED_PUSHES_A_MINUTE: usize = 12;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// How many attempts are remembered for each peer: those of the last half hour, if it is away for good.
+/// How many attempts are remembered for each peer. That covers the last half hour if the peer stays unreachable.
 const MAX_REMEMBERED: usize = 4096;
 
-/// How many attempts a span shows from the start and from the end of its time.
+/// A span shows this many of the first failed attempts in its period, and this many of the last.
 const MAX_SHOWN: usize = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct FailedAttempt {
-    /// Counts the failed attempts to this peer.
+    /// The sequence number among the failed attempts to this peer.
     pub(super) number: u64,
     pub(super) at: SystemTime,
     pub(super) error_type: &'static str,
@@ -43,9 +43,9 @@ pub(super) struct FailedAttempts {
 /// The failed attempts in a period.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct AttemptSummary {
-    /// The number of attempts. It is too low if the first of them are forgotten.
+    /// The number of attempts. It is too low if the earliest attempts are no longer remembered.
     pub(super) count: u64,
-    /// The first and the last.
+    /// The earliest and the latest attempts in the period, at most [`MAX_SHOWN`] of each.
     pub(super) first: Vec<FailedAttempt>,
     pub(super) last: Vec<FailedAttempt>,
 }
@@ -76,7 +76,8 @@ impl FailedAttempts {
         self.last.push_back(failed);
     }
 
-    /// Decides whether the span of the last failed attempt is exported: the first after a success, then some.
+    /// Decides whether the span of the latest failed attempt is exported. The first failure after a success is exported, and then
+    /// one in each [`FAILED_PUSH_INTERVAL`]. [`MAX_FAILED_PUSHES_A_MINUTE`] limits both.
     pub(super) fn should_export(&mut self, at: SystemTime) -> bool {
         let since = |before: Option<&SystemTime>| before.and_then(|before| at.duration_since(*before).ok());
         let is_full = self.shown.len() == MAX_FAILED_PUSHES_A_MINUTE;

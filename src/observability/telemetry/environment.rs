@@ -22,9 +22,9 @@ use percent_encoding::percent_decode_str;
 pub struct TraceOptions {
     /// The collector: `http://HOST:PORT` or `https://HOST:PORT`, OTLP over gRPC.
     pub endpoint: String,
-    /// For `https://`, a file in PEM with the authority to trust instead of the system's.
+    /// For `https://`, a PEM file with the CA to trust instead of the system's CAs.
     pub authority: Option<String>,
-    /// For `https://`, files in PEM with the certificate to show, and its key.
+    /// For `https://`, the PEM files with the client certificate and its key.
     pub identity: Option<(String, String)>,
     /// How long one export may take.
     pub timeout: Duration,
@@ -36,7 +36,7 @@ pub struct TraceOptions {
     pub max_queue: usize,
     /// How many spans one export has at most.
     pub max_batch: usize,
-    /// How long spans wait for others before an export.
+    /// How long spans are batched before an export.
     pub delay: Duration,
 }
 

@@ -15,7 +15,8 @@ use prometheus::IntCounter;
 use super::spans::LEFT_OUT;
 use super::{TelemetryError, TraceOptions};
 
-/// A port for HTTP/1.1 gives errors that don't name this cause, such as "frame with invalid size" or "broken pipe".
+/// Added to the warning about a failed export. If the endpoint is an HTTP/1.1 port, the errors don't name that cause: they say
+/// "frame with invalid size" or "broken pipe".
 const REMEDY: &str = "OTEL_EXPORTER_OTLP_ENDPOINT must name a collector's port for OTLP over gRPC, usually 4317. A node \
                       does not speak OTLP over HTTP, usually at 4318";
 

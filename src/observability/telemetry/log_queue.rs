@@ -1,5 +1,5 @@
-//! The queue between the threads that log and standard error. A write to a pipe that nobody reads waits for ever, so only the
-//! thread `log` writes. A full queue drops new lines, and the thread later logs how many were lost.
+//! The queue between the threads that log and standard error. A write to a pipe that nobody reads blocks forever, so only the
+//! thread `log` writes. A full queue drops new lines, and that thread later logs how many were lost.
 //!
 //! The crate `tracing-appender` does not fit: it limits the number of lines but not their bytes, and prints to standard output if
 //! its last flush times out.

@@ -50,7 +50,8 @@ where
             lines.json().flatten_event(true).map_event_format(|line| TraceIdFormat { line, format }).boxed()
         }
     };
-    // Hides this program's spans from the formatter, so that a line shows only the ids of its span, whatever the log level.
+    // Hides Causeway's own spans from the formatter. So a line shows only the ids of its span, and not the span's fields, at
+    // every log level.
     let is_no_own_span = filter_fn(|metadata| !is_own_span(metadata));
     // `tracing` skips disabled levels cheaply only if both filters give a level hint. Otherwise each debug line of each library
     // would run the filters.
@@ -64,22 +65,22 @@ where
     (Registry::default().with(lines).with(spans), warnings)
 }
 
-/// Excludes the spans of libraries.
+/// Returns whether this is a span of Causeway, as opposed to an event or a library's span.
 fn is_own_span(metadata: &Metadata<'_>) -> bool {
     metadata.is_span() && metadata.target().starts_with("causeway")
 }
 
-/// Parses a filter, and returns a warning for each invalid directive. If there is one, the default level is `info` unless the
-/// filter sets another.
+/// Parses a filter, and returns a warning for each invalid directive. If a directive is invalid and the filter sets no default
+/// level, the default level is `info`.
 ///
-/// [`Targets`] gets one directive at a time, because it rejects a whole filter for one mistake.
+/// [`Targets`] parses one directive at a time here, because it would reject a whole filter for one mistake.
 fn targets(filter: &str) -> (Targets, Vec<String>) {
     // `openraft` is off by default, because it logs each lost call as an error. The node logs the important events itself.
     let mut targets = Targets::new().with_target("openraft", LevelFilter::OFF);
     let mut default = None;
     let mut warnings = Vec::new();
     for directive in filter.replace(char::is_whitespace, "").split(',').filter(|directive| !directive.is_empty()) {
-        // A log filter can't select spans or fields, which stand in brackets.
+        // Rejects directives with brackets, which select spans or fields. The log filter does not support them.
         let parsed = directive.parse::<Targets>().ok().filter(|_| !directive.contains('['));
         let level = parsed.as_ref().and_then(Targets::default_level);
         // `Targets` takes any bare word for a module, but the word may be a misspelled level.

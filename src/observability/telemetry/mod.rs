@@ -1,9 +1,10 @@
 //! Telemetry: logs and spans.
 //!
-//! Work in progress has spans of the `tracing` library, and log lines are its events. [`Telemetry::init`] sends lines
-//! to the [`LogQueue`], with the ids of their span, and spans to a collector if one is configured ([`TraceOptions`]).
-//! [`Telemetry`] also watches one node as its [`Observer`]. It logs once that a peer is away or back, and it continues
-//! the trace of a client's write with these spans:
+//! The code uses the `tracing` library: work in progress has spans, and log lines are events. [`Telemetry::init`] sends the lines
+//! to the [`LogQueue`], with the ids of their span. It sends the spans to a collector, if one is configured ([`TraceOptions`]).
+//!
+//! [`Telemetry`] is also the [`Observer`] of one node. It logs once when a peer becomes unreachable, and once when the peer is
+//! back. It continues the trace of a client's write with the spans below. A write is *recorded* if its trace is sampled.
 //!
 //! - `replicate nodeN`, on the writing node: from the write's acceptance to nodeN's acknowledgement, with the failed
 //!   attempts in between as events. Its data is stored with the op, so a restart loses only the attempts before it.
@@ -12,12 +13,12 @@
 //!   Attempts that delivered recorded writes are all exported. Of the failed ones, the first after a success is
 //!   exported, then one every [`attempts::FAILED_PUSH_INTERVAL`], at most [`MAX_FAILED_PUSHES_A_MINUTE`].
 //!
-//! All are children of the write's own span, not of each other: a span is exported when it ends, and a span whose
-//! parent is never exported looks broken.
+//! All these spans are children of the write's own span, not of each other. A span is exported only when it ends, and a span
+//! whose parent is never exported looks broken.
 //!
-//! Promises: no request, node or sender waits for telemetry. If a collector is away or slow, spans are lost and one
-//! line is logged. Queues are bounded; events that don't fit are counted and logged. Without a collector, no span is
-//! made and no op is read. Must not influence what is sent.
+//! Guarantees: no request, node or sender waits for telemetry. If a collector is unreachable or slow, spans are lost and one line
+//! is logged. Queues are bounded; events that don't fit are counted and logged. Without a collector, no span is made and no op is
+//! read. Telemetry must not influence what the node sends to its peers.
 
 mod attempts;
 mod environment;
@@ -116,8 +117,8 @@ impl Telemetry {
         Ok(telemetry)
     }
 
-    /// Starts to watch `node`. With `traces`, must be called on a tokio runtime that lasts until the shutdown, since
-    /// the exporter's connection lives there.
+    /// Starts the telemetry of `node`. With `traces`, call this on a tokio runtime that lasts until the shutdown, because the
+    /// exporter's connection runs on that runtime.
     pub fn start(node: NodeId, cluster: &str, traces: Option<TraceOptions>) -> Result<Self, TelemetryError> {
         match traces {
             Some(traces) => Self::with_exporter(node, cluster, &traces, exporter::connect(&traces)?),
@@ -179,10 +180,10 @@ impl Telemetry {
         }
     }
 
-    /// Exports what is left, for at most `timeout`. Returns `false` if something was not exported.
+    /// Exports the remaining spans, for at most `timeout`. Returns `false` if some were not exported.
     pub async fn shutdown(self, timeout: Duration) -> bool {
         let Some(ExportPipeline { provider, worker, .. }) = self.spans else { return true };
-        // This thread is abandoned if it takes too long, so that the shutdown never waits for a collector.
+        // The blocking thread is abandoned after the timeout, so that a slow collector can't delay the shutdown any longer.
         let end = spawn_blocking(move || worker.stop() && provider.shutdown_with_timeout(timeout).is_ok());
         matches!(tokio::time::timeout(timeout, end).await, Ok(Ok(true)))
     }
@@ -220,7 +221,7 @@ fn provider(resource: Resource, traces: &TraceOptions, exporter: impl SpanExport
         .build()
 }
 
-/// Records the span of every request that has one: [`Telemetry::sampler`] has already decided about it.
+/// A sampler that records every server span. A request gets such a span only if [`Telemetry::sampler`] has already sampled it.
 #[derive(Clone, Debug)]
 struct SampleAll {
     /// Decides about all other spans.

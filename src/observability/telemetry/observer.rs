@@ -1,4 +1,4 @@
-//! The observer that the node and its senders call. It returns at once.
+//! The observer that the node and its senders call. Its methods return at once, and leave the work on spans to another thread.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,7 +33,7 @@ impl SpanQueue {
     }
 }
 
-/// The `error.type` of a push that the peer refused because it lists this node as removed.
+/// The `error.type` of a push that the peer rejected because it lists this node as removed.
 const REMOVED: &str = "removed";
 
 const UNREACHABLE: [&str; 3] = ["lookup", "connect", "connect-timeout"];
@@ -43,12 +43,12 @@ pub(super) struct TelemetryObserver {
     /// The node that is watched.
     own: NodeId,
     pub(super) spans: Option<SpanQueue>,
-    /// The last failure of each link, logged as the reason when the peer is away.
+    /// The last failure of each link. It is logged as the reason when the peer becomes unreachable.
     failures: Mutex<BTreeMap<LinkId, AttemptFailure>>,
     /// Links whose peer lists this node as removed, and for which that was logged.
     removed: Mutex<BTreeSet<LinkId>>,
     started: Instant,
-    /// The links whose peer has answered, or for which a warning says that it has not.
+    /// The links whose peer has responded at least once, or has already caused a warning because it has not.
     known: Mutex<BTreeSet<LinkId>>,
     /// Since when the delivery buffer is full.
     full_since: Mutex<Option<Instant>>,
@@ -73,7 +73,7 @@ impl TelemetryObserver {
         }
     }
 
-    /// Warns of a peer that has not answered within [`START_TIMEOUT`].
+    /// Warns once about a peer that has not responded within [`START_TIMEOUT`] after this node's start.
     fn record_first_answer(&self, attempt: &PushAttempt) {
         let is_decided = attempt.error.is_none() || self.started.elapsed() >= START_TIMEOUT;
         if is_decided
@@ -92,7 +92,8 @@ impl TelemetryObserver {
         self.failures.lock().insert(attempt.link, failure);
     }
 
-    /// Logs once that a peer refuses this node as removed, until the peer accepts a push again.
+    /// Warns when a peer rejects a push because it lists this node as removed. Does not warn again until that peer has accepted a
+    /// push.
     fn record_removed(&self, attempt: &PushAttempt) {
         let mut removed = self.removed.lock();
         match &attempt.error {

@@ -1,5 +1,5 @@
-//! Finds the ops whose trace is recorded. This node's own recent writes are remembered, so that they need not be read
-//! from the log when they are sent and acknowledged.
+//! Finds the *recorded* ops: those whose trace is sampled. This node's own recent writes are cached, so that they need not be
+//! read from the log when they are sent and acknowledged.
 
 use std::collections::VecDeque;
 use std::sync::OnceLock;
@@ -11,7 +11,7 @@ use causeway_protocol::replica::{Op, OpRange, TraceContext};
 use causeway_storage::BatchLimit;
 use parking_lot::Mutex;
 
-/// The data that spans need of an op whose trace is recorded.
+/// The fields of a sampled op that its spans need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SampledOp {
     pub(super) dot: Dot,
@@ -55,11 +55,11 @@ const MAX_BATCH: usize = 256;
 /// How many ops are read from the log at a time.
 const READ: BatchLimit = BatchLimit { ops: 256, bytes: 1 << 20 };
 
-/// How many ops of a push are searched for recorded ones, and how many of these its span names.
+/// How many ops of a push are searched for sampled ones, and how many of the sampled ones the push's span refers to.
 const MAX_SEARCHED: u64 = 256;
 const MAX_LINKED: usize = 33;
 
-/// Finds recorded ops in memory, else in the log.
+/// Finds sampled ops in the cache, or else in the log.
 #[derive(Default)]
 pub(super) struct RecordedOps {
     recent: Mutex<RecentOps>,
@@ -69,16 +69,16 @@ pub(super) struct RecordedOps {
 impl RecordedOps {
     /// Sets the node whose log has the ops that are not in memory.
     pub(super) fn attach(&self, handle: NodeHandle) {
-        // This is called once for a node.
+        // `set` fails only on a second call, and each node calls this once.
         let _ = self.handle.set(handle);
     }
 
-    /// Remembers whether a write is recorded.
+    /// Adds a write of this node to the cache, which remembers whether its trace is sampled.
     pub(super) fn record(&self, op: &Op) {
         self.recent.lock().record(op);
     }
 
-    /// Returns recorded ops from the start of these ranges, at most [`MAX_LINKED`].
+    /// Returns the first sampled ops in these ranges, at most [`MAX_LINKED`].
     pub(super) fn first_of(&self, ranges: &[OpRange]) -> Vec<SampledOp> {
         let mut found = Vec::new();
         let mut left = MAX_SEARCHED;
@@ -94,7 +94,7 @@ impl RecordedOps {
         found
     }
 
-    /// Returns the recorded ops in a range. The iterator fetches them in batches, and holds no lock in between.
+    /// Returns the sampled ops in a range. The iterator fetches them in batches, and holds no lock in between.
     pub(super) fn in_range(&self, mut range: OpRange) -> impl Iterator<Item = SampledOp> {
         let batches = std::iter::from_fn(move || {
             let rest = (range.count() > 0).then_some(range)?;
@@ -106,7 +106,8 @@ impl RecordedOps {
         batches.flatten()
     }
 
-    /// Reads the start of a range from the log. Ops that are missing or can't be read get no spans.
+    /// Reads the start of a range from the log. Returns the sampled ops, and the last counter that the read has covered. Ops that
+    /// are missing or can't be read get no spans.
     fn read(&self, range: OpRange) -> (Vec<SampledOp>, u64) {
         let Some(handle) = self.handle.get() else { return (Vec::new(), range.last) };
         match handle.disk().ops(&[range], READ) {
@@ -123,7 +124,7 @@ impl RecordedOps {
     }
 }
 
-/// A range of one origin's ops, and which of them are recorded.
+/// A range of one origin's ops, and the sampled ops in that range.
 #[derive(Debug, Default)]
 struct RecentOps {
     window: Option<OpRange>,
@@ -149,8 +150,9 @@ impl RecentOps {
         self.sampled.push_back(sampled);
     }
 
-    /// Returns the recorded ops from the start of a range up to a counter; ask again for the rest. Returns an error
-    /// with the last counter to look up elsewhere if the start is unknown.
+    /// Looks up the start of a range in the cache. `Ok` has the sampled ops, and the last counter that they cover; call again for
+    /// the rest of the range. `Err` means that the start is not cached, and has the last counter that the caller must read from
+    /// the log.
     fn start_of(&self, range: OpRange) -> Result<(Vec<SampledOp>, u64), u64> {
         let window = self.window.filter(|window| window.origin == range.origin).ok_or(range.last)?;
         if range.first > window.last || range.last < window.first {

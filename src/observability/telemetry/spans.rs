@@ -22,8 +22,8 @@ pub(super) struct Spans {
 }
 
 impl Spans {
-    /// Makes the span of an op that became visible here; `is_late`: without its messages. At the primary, an op of the group
-    /// comes `from` this node.
+    /// Makes the span of an op that became visible on this node. `is_late` means that the op came too late for its pub/sub
+    /// messages to be delivered. At the primary, `from` is this node for an op of the Raft group.
     pub(super) fn apply(&self, op: &SampledOp, from: NodeId, received: WallMs, is_late: bool, at: SystemTime) {
         let mut attributes = self.attributes(op);
         attributes.push(KeyValue::new("causeway.from", i64::from(from.0)));
@@ -33,7 +33,8 @@ impl Spans {
         self.emit(&op.trace, span, time(received), at);
     }
 
-    /// Makes the span of an op that was written here and reached a peer; `by_state`: by a state transfer.
+    /// Makes the span of an op that this node wrote and a peer has acknowledged. `by_state` means that the peer got the op
+    /// through a state transfer.
     pub(super) fn replicate(
         &self,
         op: &SampledOp,
@@ -66,13 +67,14 @@ impl Spans {
     /// Makes a span with its start and end, as a child of the write's span.
     fn emit(&self, write: &TraceContext, span: SpanBuilder, start: SystemTime, end: SystemTime) {
         let parent = Context::new().with_remote_span_context(span_context(write));
-        // The start may come from a clock that is ahead: another node's, or the hybrid one.
+        // The start may lie after the end, because it comes from another node's clock or from the hybrid logical clock.
         let mut span = self.tracer.build_with_context(span.with_start_time(start.min(end)), &parent);
         span.end_with_timestamp(end);
     }
 }
 
-/// Returns the span of an attempt that begins now, in the trace of the first of these ops; without ops, a disabled one.
+/// Returns the span of a push attempt that begins now. The span belongs to the trace of the first op, and links to the traces of
+/// the others. Without ops, returns a disabled span.
 pub(super) fn push(own: NodeId, peer: &str, address: &str, ops: &[SampledOp]) -> Span {
     let Some((first, others)) = ops.split_first() else { return Span::none() };
     let span = info_span!(
@@ -93,19 +95,20 @@ pub(super) fn push(own: NodeId, peer: &str, address: &str, ops: &[SampledOp]) ->
     span
 }
 
-/// Spans with this attribute are not exported: whether a span is wanted may be known only when it ends.
+/// Spans with this attribute are not exported. Sampling can't do this, because the decision depends on how the attempt ends.
 pub(super) const LEFT_OUT: &str = "causeway.left_out";
 
 pub(super) fn name(peer: NodeId) -> String {
     format!("node{peer}")
 }
 
-/// Returns the end of a millisecond. Wall times are rounded down, so no span begins before the request that it follows.
+/// Converts a wall time to the end of its millisecond. Wall times are rounded down, so a span could otherwise begin before the
+/// request that caused it.
 pub(super) fn time(wall: WallMs) -> SystemTime {
     UNIX_EPOCH + Duration::from_millis(wall.0 + 1)
 }
 
-/// Returns the first and the last failed attempts, and the number of those in between.
+/// Returns span events for the first and the last failed attempts, and one event with the number of attempts in between.
 fn events(attempts: &AttemptSummary) -> Vec<Event> {
     let mut events: Vec<Event> = attempts.first.iter().map(failed).collect();
     let left_out = attempts.count - (attempts.first.len() + attempts.last.len()) as u64;

@@ -129,8 +129,8 @@ impl SpanWorkerState {
     }
 }
 
-/// Keeps bursts (a peer that catches up) from overflowing the exporter's queue, which drops what does not fit: this
-/// thread waits for the exporter now and then. Nobody waits for this thread.
+/// Makes this thread wait for the exporter after a fixed number of spans. Otherwise a burst, as when a peer catches up, would
+/// overflow the exporter's queue, which drops the excess. The wait delays no request, because nothing waits for this thread.
 struct ExportBackpressure {
     provider: SdkTracerProvider,
     health: Arc<ExportHealth>,
@@ -141,7 +141,7 @@ struct ExportBackpressure {
 impl ExportBackpressure {
     fn record(&mut self) {
         self.since += 1;
-        // Without a collector, the spans are lost anyway.
+        // Does not wait while exports fail, because the spans are lost anyway.
         if self.since >= self.burst && !self.health.is_failing() {
             // [`ExportHealth`] has logged a failure already.
             let _ = self.provider.force_flush();
@@ -150,7 +150,7 @@ impl ExportBackpressure {
     }
 }
 
-/// Logs, but not too often, that events were lost.
+/// Logs that events were lost, at most once in [`LOST_LOG_INTERVAL`].
 struct LostEvents {
     count: IntCounter,
     /// How many lost events were logged.

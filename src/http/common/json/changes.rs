@@ -11,7 +11,7 @@ use crate::common::ttl;
 
 const FIELDS: &[&str] = &["values", "base64", "add", "touch", "ttl"];
 
-/// The changes of `{"values": {"key": "value", "gone": null}, "add": {"visits": 1}, "ttl": 60}` and the like.
+/// Parses a body such as `{"values": {"key": "value", "gone": null}, "add": {"visits": 1}, "ttl": 60}`, and returns its changes.
 pub(crate) fn changes(text: &str, limits: &HttpLimits) -> Result<Vec<(Key, Change)>, Problem> {
     let findings = &JsonFindings::default();
     let mut body = SetBody { limits, findings, changes: Vec::new(), first_field: None, ttl: None };
@@ -21,7 +21,7 @@ pub(crate) fn changes(text: &str, limits: &HttpLimits) -> Result<Vec<(Key, Chang
         return Err(first_field.map_or_else(|| missing("values", "send it, or 'base64', 'add' or 'touch'"), no_entries));
     }
     distinct(changes.iter().map(|(key, _)| key))?;
-    // The time to live may come after the keys.
+    // Applies the time to live only now, because the field `ttl` may come after the keys in the body.
     for (_, change) in &mut changes {
         match (change, ttl) {
             (Change::Set(_, ExpiryChange::Set(own)) | Change::Touch(own), Some(ttl)) => *own = ttl,
@@ -41,7 +41,7 @@ struct SetBody<'a> {
     limits: &'a HttpLimits,
     findings: &'a JsonFindings,
     changes: Vec<(Key, Change)>,
-    /// The first field that is for keys.
+    /// The first field in the body other than `ttl`. If the body has no keys, the error names this field.
     first_field: Option<&'static str>,
     ttl: Option<Ttl>,
 }
@@ -89,7 +89,7 @@ impl JsonShape for &mut SetBody<'_> {
     }
 }
 
-/// What an object has for each key.
+/// The kind of the values in an object that maps keys to values.
 #[derive(Clone, Copy, PartialEq)]
 enum EntryKind {
     Text,
@@ -97,7 +97,7 @@ enum EntryKind {
     Amount,
 }
 
-/// The object in the field `name`.
+/// Parses the object in the field `name`, and adds its entries to `body`.
 struct Entries<'a, 'b> {
     name: &'static str,
     kind: EntryKind,
@@ -133,7 +133,7 @@ impl JsonShape for Entries<'_, '_> {
     }
 }
 
-/// The change of `key`; `None` if it is invalid.
+/// Parses the value of `key` into a change. The output is `None` if the value is invalid.
 struct OneChange<'a> {
     key: &'a str,
     kind: EntryKind,
@@ -197,7 +197,7 @@ impl JsonShape for OneChange<'_> {
     }
 
     fn number(self, amount: f64) -> Self::Out {
-        /// The parser may have rounded a number with more digits.
+        /// The limit for an amount that is written as a float. The parser may have rounded a larger number.
         const MAX_EXACT: f64 = 1e14;
         match self.kind {
             EntryKind::Text | EntryKind::Base64 => self.other("a number"),
@@ -209,7 +209,7 @@ impl JsonShape for OneChange<'_> {
     }
 }
 
-/// A time to live; `None` if it is invalid.
+/// Parses the field `ttl`. The output is `None` if the value is invalid.
 struct TtlField<'a>(&'a JsonFindings);
 
 impl JsonShape for TtlField<'_> {

@@ -1,10 +1,11 @@
-//! The table of all kinds of refusals: status, end of the `type`, and title. All else is derived from it.
+//! The table of all kinds of problems. Each row has the name, the status, the last segment of the `type`, and the title. The
+//! functions of [`Kind`] are generated from the table.
 
 use axum::http::StatusCode;
 
 macro_rules! kinds {
     ($($name:ident $status:ident $slug:literal $title:literal,)*) => {
-        /// A documented kind of refusal.
+        /// A documented kind of error response.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(crate) enum Kind {
             $($name,)*

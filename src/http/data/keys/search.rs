@@ -1,5 +1,5 @@
-//! Searches the keys of one Redis database by a pattern. Few keys may match, so a request reads only a limited number of
-//! them, and tells its client where to go on.
+//! Searches the keys of one Redis database by a pattern. Few keys may match, so a request reads only a limited number of keys,
+//! and tells its client where to continue.
 
 use causeway_node::{Glob, NodeHandle};
 use causeway_protocol::replica::DatabaseSet;
@@ -15,7 +15,7 @@ pub(in crate::data) const MAX_WORK: usize = 10_000;
 /// Reading or comparing this number of bytes costs one more unit of work.
 const BYTES_PER_WORK_UNIT: usize = 4 << 10;
 
-/// Returns the work to read a value, and to match its name against a pattern.
+/// Returns the units of work that it costs to read a value, and to match its name against a pattern.
 pub(in crate::data) fn work(value_bytes: usize, name_bytes: usize, pattern_bytes: usize) -> usize {
     1 + (value_bytes + name_bytes * pattern_bytes) / BYTES_PER_WORK_UNIT
 }
@@ -36,7 +36,8 @@ impl KeySearch {
         Ok(Some(Self { database, pattern: query::pattern(pattern.unwrap_or("*"))? }))
     }
 
-    /// Returns the prefix to walk over: the fixed start of the pattern as a stored key if that begins with `prefix`, or else `prefix`.
+    /// Returns the prefix to scan. That is the literal start of the pattern, in the form of a stored key, if it begins with
+    /// `prefix`. Otherwise it is `prefix`.
     pub(super) fn narrow(&self, prefix: &str) -> String {
         let own = stored_prefix(self.database, &Glob::checked(&self.pattern).prefix());
         if own.starts_with(prefix) { own } else { prefix.to_owned() }
@@ -60,7 +61,7 @@ impl KeySearch {
     }
 }
 
-/// A walk over the stored keys with a prefix. Without a search, it finds all of them and has no limit.
+/// A scan of the stored keys with a prefix. If `search` is `None`, the scan returns all these keys, and has no limit of work.
 pub(super) struct SearchWalk<'a> {
     snapshot: &'a dyn Snapshot,
     prefix: &'a str,

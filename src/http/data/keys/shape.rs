@@ -30,7 +30,7 @@ pub(super) struct ValueShape {
     estimate: Option<i64>,
 }
 
-/// A key as a walk has found it: its long strings are not loaded.
+/// A key as a scan returns it, with its long strings not loaded.
 pub(super) struct WalkedKey<'a> {
     pub(super) snapshot: &'a dyn Snapshot,
     pub(super) key: &'a str,

@@ -1,11 +1,15 @@
 //! The `change` events of a watch.
 //!
-//! A client keeps each value of a key under a dot. A counter or a collection has several siblings, and the client holds
-//! it under the dot of one of them. So an entry that changes such a value names them all in `replaces`. If a write leaves
-//! a rest of such a value, the rest gets an entry of its own, with the dot of a sibling that stays.
+//! An event has *entries*. Each entry sets or deletes one value of a key. A client stores each value under a dot, and `replaces`
+//! lists the dots of the values that the client must drop.
 //!
-//! If a session is ended after an op, the op's entry has no value, and replaces all values of the key. A later op may remove the
-//! stale sibling, so that older values are shown again. Each of them then gets an entry of its own, as a rest does.
+//! A counter or a collection consists of several siblings, and the client stores it under the dot of one of them. So an entry
+//! that changes such a value lists all these siblings in `replaces`. A write may delete such a value only in part. The remainder
+//! (the *rest*) then gets its own entry, with the dot of a sibling that remains.
+//!
+//! In a session database, a stale sibling hides all values of its key: the session has *ended*. If that is the state after an op,
+//! the op's entry has no value, and replaces all values of the key. A later op may delete the stale sibling, so that older values
+//! are visible again. Each of these values then gets its own entry, like a rest.
 
 use std::sync::{Arc, OnceLock};
 
@@ -122,13 +126,13 @@ impl<'a> EntryView<'a> {
 
 /// The entries of an event for one entry of an op.
 struct KeyEntries<'a> {
-    /// The value that the op wrote; `None` if it only removes.
+    /// The value that the op wrote; `None` if the op only deletes.
     written: Option<EntryView<'a>>,
-    /// One entry for each counter or collection of the key that the op has removed only in part, with the value that remains.
+    /// One entry for each counter or collection of the key that the op has deleted only in part, with the value that remains.
     rests: Vec<EntryView<'a>>,
     replaces: Vec<Dot>,
     is_ended: bool,
-    /// Whether the entry shows values again that a stale write had hidden.
+    /// Whether the op makes values visible again that a stale write had hidden.
     reveals: bool,
 }
 
@@ -158,11 +162,12 @@ impl<'a> KeyEntries<'a> {
         entries
     }
 
-    /// Adds the string or the counter that the entry has written or left.
+    /// Adds the string or the counter that the op's entry has written, or the part of a counter's sum that remains after it.
     fn add_value(&mut self, entry: &'a Entry, sum: Option<EntrySum>) {
         let key = &*entry.key;
         let mut written = match &entry.value {
-            // Clients see a counter's sum, never one node's part. An add has no sum if its counter had expired when the op arrived.
+            // Clients see a counter's sum, never a single counter shard. An add has no sum if its counter had expired when the op
+            // arrived.
             _ if entry.is_add() => sum.map(|sum| EntryView::of_sum(key, sum)),
             Some(Value::String(string)) => Some(EntryView::of_value(key, &ShownValue::String(string.clone()))),
             _ => None,
@@ -181,8 +186,8 @@ impl<'a> KeyEntries<'a> {
         self.rests.extend(rest);
     }
 
-    /// Adds the values that the entry has made visible again. Skips those that the entry also changes, because the event has them
-    /// anyway.
+    /// Adds the values that the op has made visible again. Skips a value that the op also changes, because the event already has
+    /// an entry for it.
     fn add_revealed(&mut self, entry: &'a Entry, position: u64, reader: &mut CollectionReader) -> Result<(), Problem> {
         for value in reader.earlier_values(&entry.key, position)? {
             let dot = Some(value.dot.to_string());
@@ -226,7 +231,7 @@ impl<'a> KeyEntries<'a> {
         Ok(())
     }
 
-    /// Appends the entries to `views`, the written value last. Appends nothing if the op only removes hidden elements.
+    /// Appends the entries to `views`, the written value last. Appends nothing if the op only deletes hidden elements.
     fn finish(self, entry: &'a Entry, views: &mut Vec<EntryView<'a>>) {
         let Self { written, rests, replaces, is_ended, reveals: _ } = self;
         let is_delete = rests.is_empty() && (is_ended || !entry.changes_elements() || !replaces.is_empty());
@@ -239,7 +244,7 @@ impl<'a> KeyEntries<'a> {
     }
 }
 
-/// Iterates over the types of the collections that an entry writes, or of which it removes elements.
+/// Iterates over the types of the collections that an entry writes to, or deletes elements from.
 fn changed_collections(entry: &Entry) -> impl Iterator<Item = CollectionType> {
     let is_changed = |kind: &CollectionType| {
         entry.collection_type() == Some(*kind)
@@ -258,18 +263,20 @@ impl LoggedChange {
         self.position
     }
 
-    /// Returns the cursor of a client that has this change.
+    /// Returns the cursor from which a client resumes after this change.
     pub(super) fn cursor(&self) -> Cursor {
         Cursor::AfterOp { position: self.position, dot: self.op.dot, log: self.log }
     }
 
-    /// Whether the event for a watch needs [`Self::event_with`].
+    /// Returns whether the event for these keys must read from the store. If so, use [`Self::event_with`] instead of
+    /// [`Self::event`].
     pub(super) fn needs_store(&self, keys: &WatchedKeys) -> bool {
         let reveals = |index| self.notes_of(index).iter().any(|note| note.fact == EntryFact::Revealed);
         self.watched(keys).any(|(index, entry)| changed_collections(entry).next().is_some() || reveals(index))
     }
 
-    /// Returns the event for a watch that [needs no store](Self::needs_store); `None` if the op changes no value of its keys.
+    /// Returns the event for a watch of `keys`; `None` if the op changes none of their values. Use this only if
+    /// [`Self::needs_store`] is false.
     pub(super) fn event(&self, keys: &WatchedKeys) -> Option<Bytes> {
         let event = || {
             let mut views = Vec::new();

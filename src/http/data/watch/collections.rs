@@ -13,7 +13,8 @@ use crate::common::problem::Problem;
 use crate::common::query;
 use crate::common::view::ValueBudget;
 
-/// An element counts at least so many bytes for the limit, so that no event reads a very long collection.
+/// Each element counts as at least this many bytes against the size limit, so that no event reads a very large number of
+/// elements.
 const MIN_ELEMENT_BYTES: usize = 16;
 
 /// What an event shows of a collection.
@@ -38,17 +39,18 @@ pub(super) struct CollectionReader<'a> {
     snapshot: &'a dyn Snapshot,
     now: WallMs,
     pub(super) detail: CollectionDetail,
-    /// Every write to a collection sends all of it, so its limit is that of one value.
+    /// The size limit of one collection in an event. It equals the limit of one value, because every write to a collection sends
+    /// the whole collection.
     max_bytes: usize,
     max_event_bytes: usize,
-    /// For the collections of the present event.
+    /// The bytes that the collections of the current event may still take.
     budget: ValueBudget,
     encoded: BTreeMap<(Key, CollectionType), EncodedValue>,
 }
 
-/// What a key holds of one type of collection.
+/// The current state of a key's collection of one type.
 pub(super) struct CurrentCollection {
-    /// The dots under which a client may hold the collection from before the op, in order of arrival.
+    /// The dots under which a client may have stored the collection before the op, in order of arrival.
     pub(super) earlier_heads: Vec<Dot>,
     /// The collection and its expiry; `None` if readers see none.
     pub(super) shown: Option<(Collection, Option<WallMs>)>,
@@ -104,7 +106,7 @@ impl<'a> CollectionReader<'a> {
             self.encoded.insert(id.clone(), EncodedValue::of_collection(packed.as_deref()));
         }
         let value = &self.encoded[&id];
-        // The limit also bounds the time for an event, so a collection that was read in vain counts, too.
+        // The budget also bounds the time that an event takes. So a collection that turned out to be too large counts, too.
         let bytes = if value.too_large { self.max_bytes } else { value.base64.as_ref().map_or(0, String::len) };
         Ok(if self.budget.takes(bytes) { value.clone() } else { too_large })
     }

@@ -4,8 +4,9 @@
 //! The op alone does not identify the log: other nodes may have it at the same position, after other ops. The log's id
 //! alone does not identify its content: a restored copy has the id of the original.
 //!
-//! Where a log continues after an installed state, or after all its ops were dropped, there is no op to name. The
-//! cursor of such a position is valid only until the node stops, because no copy can be restored while it runs.
+//! Directly after a state transfer, or after the log was trimmed completely, the position has no op that a cursor could name. The
+//! cursor of such a position names the node's process instead, and is valid only until the node stops. That is safe, because
+//! nobody can restore a copy of the log while the process runs.
 
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
@@ -26,7 +27,7 @@ pub(super) enum Cursor {
     Start,
     /// After this op of this log.
     AfterOp { position: u64, dot: Dot, log: LogId },
-    /// After a position of this log without an op, in this process of the node.
+    /// After a position of this log that has no op. Valid only in this process of the node.
     AfterPosition { position: u64, process: ProcessId, log: LogId },
 }
 
@@ -37,13 +38,14 @@ pub(crate) struct ProcessId(u64);
 impl ProcessId {
     /// Returns a random id.
     pub(crate) fn new() -> Self {
-        // Each `RandomState` has other random keys, so the hash is another number each time.
+        // Each `RandomState` has different random keys, so the hash differs each time.
         Self(RandomState::new().hash_one(()))
     }
 }
 
 impl Cursor {
-    /// Returns the cursor of a request: from the header, which reconnecting clients send, otherwise from the parameter.
+    /// Returns the cursor of a request. The header `Last-Event-ID`, which reconnecting clients send, takes precedence over the
+    /// parameter `after`.
     pub(super) fn given(headers: &HeaderMap, after: Option<&str>) -> Result<Option<Self>, Problem> {
         let text = match single(headers, LAST_EVENT_ID, || bad("the header Last-Event-ID is given more than once"))? {
             None => after,
@@ -52,7 +54,7 @@ impl Cursor {
         text.map(Self::parse).transpose()
     }
 
-    /// Only the spelling that this node writes is valid.
+    /// Parses a cursor. Accepts only the canonical form, which `Display` writes.
     fn parse(text: &str) -> Result<Self, Problem> {
         let cursor = if text == "0" { Some(Self::Start) } else { Self::parse_fields(text) };
         let cursor = cursor.filter(|cursor| cursor.to_string() == text);

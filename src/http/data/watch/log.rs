@@ -1,8 +1,8 @@
 //! Reads the log for all watches, and decodes the newest ops once for all of them.
 //!
-//! Watches near the end of the log share a bounded cache of decoded ops. If it does not reach far enough, one of them
-//! reads the next batch for all. A watch that is farther behind reads alone, and decodes only ops that may contain its
-//! prefix. Nothing is read before a watch asks for it.
+//! Watches near the end of the log share a bounded cache of decoded ops. If the cache lacks the next ops, one watch reads the
+//! next batch for all of them. A watch that is farther behind reads on its own, and decodes only the ops that may contain its
+//! prefix. The log is read only when a watch asks for ops.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,8 +23,8 @@ use crate::common::problem::{Kind, Problem};
 /// The size of one read.
 const BATCH: BatchLimit = BatchLimit { ops: 256, bytes: 256 << 10 };
 
-/// Limits of the cache: the number of ops, and their bytes in the log. The newest op stays whatever its size. The text
-/// of an op's event may be cached as well; it does not count.
+/// The limits of the cache: the number of ops, and their bytes in the log. The newest op always stays, whatever its size. The
+/// encoded event of an op may be cached as well, and does not count against the limit.
 const RECENT_OPS: usize = 1024;
 const RECENT_BYTES: usize = 4 << 20;
 
@@ -32,11 +32,12 @@ const RECENT_BYTES: usize = 4 << 20;
 pub(super) struct ChangeBatch {
     /// The ops that may concern the watch, in order.
     pub(super) changes: Vec<Arc<LoggedChange>>,
-    /// Up to where the log was read.
+    /// How far the log was read.
     pub(super) end: Cursor,
 }
 
-/// How many watches that are far behind may read at once. If all clients reconnect together, others must not suffer.
+/// How many watches that are far behind may read the log concurrently. The limit protects other requests when many clients
+/// reconnect at once.
 const READERS: usize = 4;
 
 /// Reads the log for all watchers of a node.
@@ -61,8 +62,8 @@ impl Default for WatchedLog {
 }
 
 impl WatchedLog {
-    /// Returns the ops after `position` for a watch of `prefix`; `None` if the log no longer has them. `end` is a later
-    /// position that is visible.
+    /// Returns the next ops after `position` for a watch of `prefix`; `None` if the log no longer has them. `end` is a later
+    /// position that readers already see.
     pub(super) async fn after(
         &self,
         node: &NodeHandle,
@@ -70,7 +71,7 @@ impl WatchedLog {
         end: u64,
         prefix: &Arc<str>,
     ) -> Result<Option<ChangeBatch>, Problem> {
-        // An op is in the log a moment before readers see its keys.
+        // Reads no further than `end`, because an op is in the log shortly before readers see its keys.
         let limit = BatchLimit { ops: BATCH.ops.min((end - position) as usize), ..BATCH };
         if end - position > RECENT_OPS as u64 {
             let _reader = self.readers.acquire().await;
@@ -105,7 +106,8 @@ impl WatchedLog {
 }
 
 impl RecentChanges {
-    /// Adds ops that continue the cache. Newer ops after a gap replace it; older ones are ignored. Keeps the newest.
+    /// Appends ops that directly follow the cached ones. If the ops are newer but leave a gap, they replace the cache. If they
+    /// are older or overlap, they are ignored. Then evicts the oldest ops until the cache is within its limits.
     fn keep(&mut self, changes: &[Arc<LoggedChange>]) {
         let (Some(first), last) = (changes.first(), self.changes.back()) else { return };
         match last.map(|last| last.position()) {
@@ -139,7 +141,7 @@ async fn read_alone(
         }
         let log = node.disk().log_id();
         let end = Cursor::AfterOp { position: last.position, dot: last.dot, log };
-        // An op's bytes contain its keys unchanged.
+        // An encoded op contains its keys verbatim, so a substring search finds every op that may match the prefix.
         let prefix = memmem::Finder::new(prefix.as_bytes());
         let concerned = ops.iter().filter(|op| prefix.find(&op.bytes).is_some());
         let changes = concerned.map(|op| decode(log, op)).collect::<Result<_, _>>()?;
@@ -154,7 +156,8 @@ fn decode(log: LogId, stored: &StoredOp) -> Result<Arc<LoggedChange>, Problem> {
         tracing::error!(%dot, %error, "an op of the log can't be read");
         Problem::new(Kind::StorageUnreadable, format!("op {dot}: {error}"))
     })?;
-    // Watches show no messages, and many short ones take far more memory than the cache counts.
+    // Drops the op's pub/sub messages. Watches don't show them, and many short messages take far more memory than the cache
+    // counts.
     let op = Op { publication: None, ..op };
     Ok(Arc::new(LoggedChange::new(log, *position, op, notes.clone(), bytes.len())))
 }

@@ -5,7 +5,8 @@
 //! none <node>
 //! ```
 //!
-//! A node without a secret sends the second form. It proves nothing, but tells which node still needs the secret.
+//! A node without a secret sends the second form. That form proves nothing, but tells the receiver which node still lacks the
+//! secret.
 
 use std::fmt;
 use std::str::FromStr;
@@ -34,7 +35,8 @@ pub fn digest_of_pieces(body: &[impl AsRef<[u8]>]) -> Digest {
     Digest(hasher.finalize().into())
 }
 
-/// Identifies a receiving process: random bits of the process, and how often it has changed its challenge.
+/// Identifies a receiving process. `boot` is a random number of the process, and `epoch` counts how often the process has changed
+/// its challenge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Challenge {
     pub(super) boot: u64,
@@ -54,7 +56,7 @@ impl FromStr for Challenge {
         let (boot, epoch) = text.split_once('.').ok_or(())?;
         let boot = u64::from_str_radix(boot, 16).map_err(drop)?;
         let challenge = Self { boot, epoch: epoch.parse().map_err(drop)? };
-        // Only one spelling is valid, so equal challenges are also equal as text.
+        // Accepts only the canonical form, so that equal challenges are also equal as text.
         if challenge.to_string() == text { Ok(challenge) } else { Err(()) }
     }
 }
@@ -161,7 +163,7 @@ pub(super) fn unsigned(from: u32) -> String {
     format!("{UNSIGNED} {from}")
 }
 
-/// The key and the MAC of a request. The signature of its answer depends on both.
+/// The key and the MAC of a request. The signature of its response depends on both.
 #[derive(Clone, Debug)]
 pub(super) struct RequestSignature {
     pub(super) key: Arc<SigningKey>,
@@ -169,13 +171,13 @@ pub(super) struct RequestSignature {
 }
 
 impl RequestSignature {
-    /// Returns the header that signs this answer.
+    /// Returns the header that signs this response.
     pub(super) fn sign_answer(&self, status: u16, content_type: &[u8], body: &[u8]) -> String {
         let mac = tag(&self.key.answers, &self.answer_message(status, content_type, body));
         format!("{VERSION} {}", URL_SAFE_NO_PAD.encode(mac))
     }
 
-    /// Returns whether `header` signs this answer.
+    /// Returns whether `header` signs this response.
     pub(super) fn is_answer_proven(&self, header: &str, status: u16, content_type: &[u8], body: &[u8]) -> bool {
         let mac = header.strip_prefix(VERSION).and_then(|rest| rest.strip_prefix(' ')).and_then(decode::<32>);
         let message = self.answer_message(status, content_type, body);

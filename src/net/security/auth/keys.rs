@@ -8,7 +8,8 @@ use ring::{hkdf, hmac};
 
 use super::secrets::{self, Secrets};
 
-/// The salt of the key derivation. The zero byte ends each purpose, since the cluster's name follows it.
+/// The salt of the key derivation. Each purpose below ends with a zero byte, which separates it from the cluster's name that
+/// follows.
 const SALT: &[u8] = b"causeway peers v1";
 const REQUESTS: &[u8] = b"requests\0";
 const ANSWERS: &[u8] = b"answers\0";
@@ -16,7 +17,7 @@ const NAMES: &[u8] = b"names\0";
 
 const LONG_ENOUGH: &str = "as many bytes as one hash has can always be derived";
 
-/// Names a key without revealing anything about it.
+/// The fingerprint of a key. It identifies the key without revealing anything about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyId(pub(super) u64);
 
@@ -45,7 +46,7 @@ impl SigningKey {
     }
 }
 
-/// The length of a key's name, for HKDF.
+/// Tells HKDF the length of a [`KeyId`].
 struct KeyIdBytes;
 
 impl hkdf::KeyType for KeyIdBytes {
@@ -54,7 +55,7 @@ impl hkdf::KeyType for KeyIdBytes {
     }
 }
 
-/// Shows only the key's name.
+/// Shows only the key's id.
 impl fmt::Debug for SigningKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Key({})", self.id)
@@ -66,7 +67,7 @@ impl fmt::Debug for SigningKey {
 pub struct Keyring {
     pub(super) signing: Option<Arc<SigningKey>>,
     accepted: Vec<Arc<SigningKey>>,
-    /// Derived from other spellings of the same secrets.
+    /// The keys derived from other spellings of the same secrets: with or without quotes and a byte order mark.
     spellings: Vec<Arc<SigningKey>>,
     pub(crate) accepts_unsigned: bool,
 }
@@ -87,12 +88,12 @@ impl Keyring {
         Self { signing, accepted, spellings, accepts_unsigned: secrets.accept_none() }
     }
 
-    /// The names of all accepted keys, in the order of the file.
+    /// Returns the ids of all accepted keys, in the order of the file.
     pub fn ids(&self) -> impl Iterator<Item = KeyId> {
         self.accepted.iter().map(|key| key.id)
     }
 
-    /// The name of the key that signs; `None` if this node signs nothing.
+    /// Returns the id of the signing key; `None` if this node signs nothing.
     pub fn signing_id(&self) -> Option<KeyId> {
         self.signing.as_ref().map(|key| key.id)
     }

@@ -1,20 +1,21 @@
-//! Replay protection: each number of each series of a sender is accepted once.
+//! Replay protection. A sender numbers its requests within a *series*, and the receiver accepts each number of a series once.
 
 use std::collections::BTreeMap;
 
 use super::header::Challenge;
 use super::verifier::RejectReason;
 
-/// How many of a series' latest numbers are remembered. Requests can overtake each other; older ones are refused.
+/// How many of the latest numbers of a series are remembered. Requests may arrive out of order within this window. Older requests
+/// are rejected.
 pub(crate) const WINDOW: u64 = 64;
 
-/// How many series are remembered. Each peer has one for each of its requests at a time, and new ones after each start.
+/// How many series are remembered. A peer uses one series for each of its concurrent requests, and new series after each start.
 pub(crate) const MAX_SERIES: usize = 4096;
 
 /// The requests that a process has accepted under its current challenge.
 ///
 /// When there are too many series, the filter forgets all of them and changes its challenge. All requests accepted so far
-/// name the old challenge, so they stay refused.
+/// name the old challenge, so they stay rejected.
 #[derive(Debug)]
 pub(super) struct ReplayFilter {
     challenge: Challenge,
@@ -22,7 +23,7 @@ pub(super) struct ReplayFilter {
 }
 
 impl ReplayFilter {
-    /// `boot` are random bits of this process.
+    /// `boot` is a random number that identifies this process.
     pub(super) fn new(boot: u64) -> Self {
         Self { challenge: Challenge { boot, epoch: 0 }, windows: BTreeMap::new() }
     }
@@ -50,7 +51,8 @@ impl ReplayFilter {
     }
 }
 
-/// The highest number so far, and which of the latest [`WINDOW`] were accepted: the lowest bit is the highest number.
+/// A sliding window over a series: the highest number so far, and a bitmap of which of the latest [`WINDOW`] numbers were
+/// accepted. Bit 0 stands for the highest number.
 #[derive(Debug)]
 struct SequenceWindow {
     highest: u64,

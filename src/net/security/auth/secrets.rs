@@ -8,14 +8,14 @@ use causeway_util::text::BOM;
 /// An attacker could guess a shorter secret.
 const MIN_CHARACTERS: usize = 32;
 
-/// An exchange of secrets needs two.
+/// Rotating a secret needs only two, so this limit is generous.
 const MAX_SECRETS: usize = 16;
 
 /// The line that stands for unsigned requests.
 const NONE: &str = "none";
 
-/// The secrets of a cluster. The first signs, all are accepted. `None` is the line `none`, which stands for
-/// unsigned requests. A secret keeps its byte order mark and quotes.
+/// The secrets of a cluster. The node signs with the first secret, and accepts all of them. `None` is the line `none`, which
+/// stands for unsigned requests. A byte order mark or quotes in the file remain part of the secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secrets(Vec<Option<String>>);
 
@@ -95,7 +95,7 @@ pub(super) fn spellings(written: &str) -> impl Iterator<Item = String> {
     quoted.into_iter().flat_map(|text| [format!("{BOM}{text}"), text])
 }
 
-/// Shows only how many there are.
+/// Shows only the number of secrets.
 impl fmt::Debug for Secrets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Secrets({} of them)", self.0.len())

@@ -1,4 +1,4 @@
-//! The sender's side: signs requests to one peer, and verifies that the answers come from a node that knows the secret.
+//! The sender's side: signs requests to one peer, and verifies that the responses come from a node that knows the secret.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -14,14 +14,14 @@ pub struct RequestSigner {
     number: AtomicU64,
 }
 
-/// The signature of a request, which also verifies the answer.
+/// The signature of a request, which also verifies the response.
 #[derive(Debug)]
 pub struct SignedCall {
     header: String,
     signature: RequestSignature,
 }
 
-/// Why an answer is not proven to come from the peer.
+/// Why a response is not proven to come from the peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnverifiedAnswer {
     #[error("is not signed")]
@@ -33,7 +33,7 @@ pub enum UnverifiedAnswer {
 }
 
 impl RequestSigner {
-    /// `from` is this node; `series` are random bits.
+    /// `from` is the id of this node. `series` must be a random number.
     pub fn new(from: u32, series: u64) -> Self {
         Self { from, series, number: 0.into() }
     }
@@ -45,8 +45,8 @@ impl RequestSigner {
 
     /// Signs a request. Returns `None` if these keys sign nothing.
     ///
-    /// Without a challenge, the request is a hello: all other requests must name the challenge in its answer
-    /// ([`SignedCall::challenge`]).
+    /// Without a challenge, the request is a *hello*. The peer's response to a hello contains the challenge
+    /// ([`SignedCall::challenge`]), which all other requests must name.
     pub fn sign(
         &self,
         keys: &Keyring,
@@ -70,7 +70,7 @@ impl SignedCall {
         &self.header
     }
 
-    /// Verifies that this is the peer's answer to the request.
+    /// Verifies that this is the peer's response to the request.
     pub fn check(
         &self,
         header: Option<&str>,
@@ -83,7 +83,7 @@ impl SignedCall {
         if is_proven { Ok(()) } else { Err(UnverifiedAnswer::WrongMac) }
     }
 
-    /// Reads the challenge in the answer to a hello. The answer must be verified already.
+    /// Reads the challenge in the response to a hello. The response must be verified already.
     pub fn challenge(body: &[u8]) -> Result<Challenge, UnverifiedAnswer> {
         std::str::from_utf8(body).ok().and_then(|text| text.parse().ok()).ok_or(UnverifiedAnswer::NoChallenge)
     }

@@ -13,7 +13,7 @@ use itertools::Itertools;
 use percent_encoding::percent_decode_str;
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 
-/// No cluster needs more.
+/// A sanity limit for the number of tokens in the file.
 const MAX_TOKENS: usize = 10_000;
 
 const MAX_NAME_BYTES: usize = 64;
@@ -21,10 +21,10 @@ const MAX_NAME_BYTES: usize = 64;
 /// All tokens begin with this, so that a leaked token is easy to recognize.
 const TOKEN_PREFIX: &str = "causeway_";
 
-/// The length of the rest: 32 bytes in base64url.
+/// The length of a token after its prefix: 32 bytes in base64url.
 const TOKEN_CHARACTERS: usize = 43;
 
-/// Stands for all keys.
+/// In the file, this prefix stands for all keys.
 const ALL: &str = "*";
 
 /// A kind of request that a token allows. No scope includes another.
@@ -42,7 +42,7 @@ pub enum Scope {
 impl Scope {
     const ALL: [Self; 4] = [Self::Read, Self::Write, Self::Status, Self::Admin];
 
-    /// The scope's name in the file and in answers.
+    /// The scope's name in the file and in responses.
     pub fn name(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -108,7 +108,8 @@ impl fmt::Debug for Grant {
     }
 }
 
-/// Why a file with tokens is invalid. Never shows what the file contains: it may be a token in the place of its hash.
+/// Why a file with tokens is invalid. The error never shows the file's content, because a line may have a token instead of its
+/// hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidTokens {
     #[error("has no token")]
@@ -162,8 +163,8 @@ impl Tokens {
         }
     }
 
-    /// Returns the rights of a token, if the file has it. The time that this takes reveals something about hashes only,
-    /// and nobody can make a token from its hash.
+    /// Returns the rights of a token, if the file has it. The lookup need not run in constant time: its timing reveals only
+    /// something about the hashes, and nobody can derive a token from its hash.
     pub fn find(&self, token: &str) -> Option<Arc<Grant>> {
         self.0.get(&hash(token)).cloned()
     }
@@ -173,7 +174,7 @@ impl Tokens {
     }
 }
 
-/// Shows only how many there are.
+/// Shows only the number of tokens.
 impl fmt::Debug for Tokens {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Tokens({} of them)", self.0.len())
@@ -189,7 +190,7 @@ pub fn token_in(text: &str) -> Option<&str> {
     text.split_whitespace().map(trim_pasted).filter(|word| is_token(word)).exactly_one().ok()
 }
 
-/// Whether a text is a line of the file, or the hash at its end.
+/// Returns whether a text ends with a token's hash, as a line of the tokens file does.
 pub fn ends_with_hash(text: &str) -> bool {
     text.split_whitespace().next_back().and_then(from_hex).is_some()
 }
@@ -203,7 +204,7 @@ fn line(text: &str) -> Result<Grant, &'static str> {
     if name.len() > MAX_NAME_BYTES || !name.bytes().all(is_plain) {
         return Err("a name that is not 1 to 64 letters, digits, '.', '_' or '-'");
     }
-    // Names are logged, so a token must not be one.
+    // Names appear in the log, so a name must not be a token.
     if is_token(name) {
         return Err("a token in the place of its name");
     }
@@ -218,7 +219,7 @@ fn line(text: &str) -> Result<Grant, &'static str> {
     Ok(Grant { hash, name: name.to_owned(), scopes, prefixes })
 }
 
-/// BLAKE3's type parses any hash of 32 bytes.
+/// Parses a SHA-256 hash from hex. BLAKE3's parser works for any hash of 32 bytes.
 fn from_hex(text: &str) -> Option<TokenHash> {
     blake3::Hash::from_hex(text).ok().map(TokenHash::from)
 }
@@ -228,7 +229,8 @@ fn prefix(text: &str) -> Result<String, &'static str> {
     decoded(text).ok_or("a prefix that can't be decoded")
 }
 
-/// Refuses patterns and quoted strings, since no key begins with their `*` or quotes.
+/// Rejects a prefix that is written as a glob pattern or in quotes. The `*` or the quotes would be taken literally, and the
+/// prefix would not match the intended keys.
 pub fn check_prefix(text: &str) -> Result<(), &'static str> {
     if text != ALL && text.ends_with(ALL) {
         return Err("a prefix that ends with '*': cart/ already covers all keys below it (%2A for a '*' in keys)");
@@ -252,7 +254,8 @@ fn encoded(prefix: &str) -> String {
     prefix.bytes().map(encode).collect()
 }
 
-/// Makes a token from random bits. Returns it with its line for the file. Without prefixes, it covers all keys.
+/// Creates a token from random bits. Returns the token, and its line for the tokens file. Without prefixes, the token covers all
+/// keys.
 pub fn issue(
     random: [u8; 32],
     name: &str,
@@ -268,8 +271,8 @@ pub fn issue(
     Ok((token, line))
 }
 
-/// The clients that a running node admits: all, or those with a token of its file, which is read again after a change.
-/// Cheap to clone: all clones share the tokens.
+/// The clients that a running node admits: either all clients, or those with a token from the tokens file. The node reloads that
+/// file after each change. Cheap to clone: all clones share the tokens.
 #[derive(Clone, Debug, Default)]
 pub struct ClientAccess(Option<Arc<ArcSwap<Tokens>>>);
 

@@ -1,4 +1,4 @@
-//! The receiver's side: verifies a request by its head, then its body piece by piece, and signs the answer.
+//! The receiver's side: verifies a request by its head, then its body piece by piece, and signs the response.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::header::{Challenge, Digest, PeerHeader, RequestSignature, SignedHeade
 use super::keys::{KeyId, SharedKeyring, SigningKey};
 use super::replays::ReplayFilter;
 
-/// Accepts requests that prove to come from a node of the cluster.
+/// Accepts only requests that prove that they come from a node of the cluster.
 #[derive(Debug)]
 pub struct RequestVerifier {
     keys: SharedKeyring,
@@ -35,7 +35,7 @@ pub enum RejectReason {
     Malformed,
     #[error("the request does not match its signature")]
     WrongMac,
-    /// Signed for another process. The sender then asks for the challenge of this one.
+    /// The request is signed for another process. The sender reacts by asking for the current challenge.
     #[error("the request is signed for another process, or for this node before its restart")]
     OtherChallenge,
     /// Also covers a request that is too old for the replay filter.
@@ -46,7 +46,7 @@ pub enum RejectReason {
 }
 
 impl RejectReason {
-    /// One of each, for metrics.
+    /// One value of each variant, for metrics.
     pub const ALL: [Self; 8] = [
         Self::SecretMissing,
         Self::NoSecret,
@@ -58,7 +58,7 @@ impl RejectReason {
         Self::BodyAltered,
     ];
 
-    /// The stable name of the reason, for answers and metrics.
+    /// The stable name of the reason, for responses and metrics.
     pub fn reason(self) -> &'static str {
         match self {
             Self::SecretMissing => "secret-missing",
@@ -95,7 +95,7 @@ pub struct VerifiedHead {
 }
 
 impl RequestVerifier {
-    /// `boot` are random bits of this process.
+    /// `boot` is a random number that identifies this process.
     pub fn new(keys: SharedKeyring, boot: u64) -> Self {
         Self { keys, replays: Mutex::new(ReplayFilter::new(boot)) }
     }
@@ -165,7 +165,7 @@ impl VerifiedHead {
         BodyCheck { expected: self.body, hasher: Hasher::new() }
     }
 
-    /// Returns the header that signs the answer.
+    /// Returns the header that signs the response.
     pub fn sign_answer(&self, status: u16, content_type: &[u8], body: &[u8]) -> String {
         self.signature.sign_answer(status, content_type, body)
     }

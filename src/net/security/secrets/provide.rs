@@ -1,4 +1,4 @@
-//! Puts the cluster's secret into the file that its nodes read.
+//! Creates or copies the file with the cluster's secrets.
 
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
@@ -20,9 +20,11 @@ pub enum SecretOrigin<'a> {
     Kept,
 }
 
-/// Makes sure that the file at `path` has the cluster's secrets. It copies them from `source` if that file exists, else
-/// keeps those in `path`, else makes a new one. Readers see the old or the new content, never a part of it. An invalid
-/// file is an error and stays as it is, unless a valid `source` replaces it. New files get `mode`.
+/// Makes sure that the file at `path` has the cluster's secrets. If the file `source` exists, copies the secrets from there.
+/// Otherwise keeps the secrets in `path`, or generates a new secret if that file is missing, too.
+///
+/// Readers see the old or the new content, never a part of it. An invalid file is an error and stays unchanged, unless a valid
+/// `source` replaces it. New files get the permissions `mode`.
 pub fn provide<'a>(path: &Path, source: Option<&'a Path>, mode: u32) -> Result<SecretOrigin<'a>, InvalidFile> {
     if let Some(source) = source
         && let Some(secrets) = read_valid(source)?
@@ -57,15 +59,15 @@ fn write_error(path: &Path) -> impl Fn(io::Error) -> InvalidFile {
     move |error| InvalidFile::new(Role::Secrets, path, SecretsError::Write(error))
 }
 
-/// 256 random bits, as a line.
+/// Returns a new secret: 256 random bits in hex, with a line break.
 pub fn new_secret() -> io::Result<String> {
     let mut random = [0_u8; 32];
     getrandom::fill(&mut random).map_err(io::Error::other)?;
     Ok(random.map(|byte| format!("{byte:02x}")).concat() + "\n")
 }
 
-/// Writes a new file beside `path`, which `publish` then gives that name. After this returns, the file survives a power
-/// cut.
+/// Writes `text` to a temporary file next to `path`, and calls `publish`, which must rename or link that file to `path`. After
+/// this function returns, the file survives a power failure.
 pub fn write_atomically(
     path: &Path,
     text: &str,

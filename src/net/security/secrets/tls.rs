@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use super::{FileGauges, FileWatch, INTERVAL, InvalidFile, Role, SecretsError, bytes, gauge};
 use crate::security::tls::{ActiveTls, CertifiedIdentity, TlsMaterial, TrustedAuthorities};
 
-/// The size limit of a file in PEM. A node may trust many authorities.
+/// The size limit of a PEM file. It is large, because a node may trust many CAs.
 const MAX_PEM_BYTES: u64 = 1 << 20;
 
 /// The paths of the files for TLS that are configured.
@@ -20,7 +20,7 @@ const MAX_PEM_BYTES: u64 = 1 << 20;
 pub struct TlsFiles {
     /// The node's certificate, and its key.
     pub identity: Option<(PathBuf, PathBuf)>,
-    /// The authorities whose certificates are trusted.
+    /// The file with the certificates of the trusted CAs.
     pub authorities: Option<PathBuf>,
 }
 
@@ -67,8 +67,8 @@ pub fn clean_pem(bytes: &[u8]) -> String {
     text.lines().map(text::trim_pasted).collect::<Vec<_>>().join("\n")
 }
 
-/// Returns the TLS configuration of a node. It begins with `material`, which the files had at the start, and changes
-/// with the files for as long as the current runtime lasts.
+/// Returns the TLS configuration of a node. `material` is the content of the files at the start. A task on the current runtime
+/// updates the configuration whenever the files change.
 pub fn start_tls(files: TlsFiles, material: Arc<TlsMaterial>, gauges: &FileGauges) -> ActiveTls {
     let expiry = gauges.expiry.clone();
     let tls = ActiveTls::new(material.clone());
@@ -86,7 +86,7 @@ pub fn start_tls(files: TlsFiles, material: Arc<TlsMaterial>, gauges: &FileGauge
     let watch = FileWatch::new(paths, material, gauges.invalid_tls.clone(), read, move |material| {
         active.replace(material.clone());
         expiry.set(material);
-        // Log this last: when the line appears, the new files are in force.
+        // Logs last, so that the new files are already in use when the line appears.
         log_material("the files for TLS were reloaded", material);
     });
     tokio::spawn(watched("the reload of certificates", watch.run()));
@@ -95,7 +95,7 @@ pub fn start_tls(files: TlsFiles, material: Arc<TlsMaterial>, gauges: &FileGauge
 }
 
 fn read_replacement(files: &TlsFiles, current: &TlsMaterial) -> Result<Arc<TlsMaterial>, InvalidFile> {
-    // Only one error is logged at a time: the next one follows when that is corrected.
+    // Reports only the first error. The next one is logged after the operator has corrected the first.
     let material = read_tls(files).map_err(|mut invalid| invalid.swap_remove(0))?;
     if let Some((certificate, _)) = &files.identity {
         let checked = material.check_replaces(current, unix_time());
@@ -138,7 +138,7 @@ impl ExpiryMetrics {
     }
 }
 
-/// Logs which certificates are in force, and the warnings about them.
+/// Logs which certificates are in use, and the warnings about them.
 fn log_material(what: &str, material: &TlsMaterial) {
     let (expires, first_to_expire) =
         material.first_to_expire().map(|first| (first.validity.not_after, first.name)).unzip();

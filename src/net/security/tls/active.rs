@@ -1,4 +1,4 @@
-//! The TLS configuration in force, which can be replaced at any time.
+//! The current TLS configuration, which can be replaced at any time.
 
 use std::sync::Arc;
 
@@ -54,8 +54,8 @@ impl ActiveTls {
         self.0.borrow().material.clone()
     }
 
-    /// Returns the acceptor for a port that clients use; `None` if the port does not speak TLS. A node that has a
-    /// certificate never loses it, since the configured paths don't change while it runs.
+    /// Returns the acceptor for a port that clients use; `None` if the node has no certificate. A node that has a certificate
+    /// always has one, because the configured paths don't change while it runs.
     pub fn clients(&self) -> Option<Acceptor> {
         self.acceptor(false)
     }
@@ -70,7 +70,8 @@ impl ActiveTls {
         Some(Acceptor { tls: self.clone(), for_peers })
     }
 
-    /// Returns the configuration for calls to peers. After a replacement, it is a different allocation.
+    /// Returns the configuration for calls to peers. After a reload, it returns a new `Arc`, so callers can detect the reload by
+    /// comparing pointers.
     pub fn calls(&self) -> Arc<ClientConfig> {
         self.0.borrow().calls.clone()
     }
@@ -84,8 +85,9 @@ pub struct Acceptor {
 }
 
 impl Acceptor {
-    /// Returns the configuration for the next connection, and a future that completes when the connection should end.
-    /// That happens if the client's certificate was checked against authorities that have been replaced since.
+    /// Returns the configuration for the next connection, and a future that completes when that connection must close. If the
+    /// port requires client certificates, the future completes at the next reload, because the trusted CAs may have changed.
+    /// Otherwise it never completes.
     pub fn begin(&self) -> (Arc<ServerConfig>, impl Future<Output = ()> + use<>) {
         let mut replaced = self.tls.0.subscribe();
         let state = replaced.borrow_and_update().clone();

@@ -31,7 +31,7 @@ pub(super) fn check(identity: &CertifiedIdentity) -> Result<(), Error> {
     rustls::server::ParsedCertificate::try_from(identity.leaf()).map(drop)
 }
 
-/// Checks that a node with these authorities accepts the certificate of a peer, as a client and as a server.
+/// Checks that a node that trusts these CAs would accept `identity`, both as a client and as a server certificate.
 pub(super) fn check_as_peer(
     identity: &CertifiedIdentity,
     authorities: &TrustedAuthorities,
@@ -50,8 +50,7 @@ pub(super) fn verifier(authorities: &TrustedAuthorities) -> Arc<dyn ClientCertVe
     builder.build().expect("there is an authority, and no list of what is revoked")
 }
 
-/// Returns the configuration of a listener. With `client_auth`, the other side must show a certificate of these
-/// authorities.
+/// Returns the configuration of a listener. With `client_auth`, each client must present a certificate from one of these CAs.
 pub(super) fn server_config(
     identity: &CertifiedIdentity,
     client_auth: Option<&TrustedAuthorities>,
@@ -65,17 +64,18 @@ pub(super) fn server_config(
     let mut config = builder.with_single_cert(identity.chain.clone(), identity.key.clone_key())?;
     config.alpn_protocols = vec![HTTP.to_vec()];
     if client_auth.is_some() {
-        // A resumed session would not show the certificate again, which may have expired in the meantime.
+        // Disables session resumption. A resumed session would skip the check of the client's certificate, which may have
+        // expired.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
     }
     Ok(config)
 }
 
-/// Which servers a call trusts.
+/// Which servers a TLS client trusts.
 #[derive(Debug)]
 pub enum ServerTrust<'a> {
-    /// Servers with a certificate of these authorities for the called name; without authorities, no server.
+    /// Servers with a certificate for the called host name from one of these CAs. With `None`, no server is trusted.
     Authorities(Option<&'a TrustedAuthorities>),
     /// Servers with exactly this certificate, whatever it contains.
     Certificate(CertificateDer<'static>),
@@ -83,7 +83,7 @@ pub enum ServerTrust<'a> {
     Anybody,
 }
 
-/// Returns the configuration for calls. If the server asks for a certificate, the client presents `identity`.
+/// Returns the configuration for outgoing connections. If the server asks for a certificate, the client presents `identity`.
 pub fn calls(trust: ServerTrust<'_>, identity: Option<&CertifiedIdentity>) -> Result<ClientConfig, Error> {
     let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
     let builder = builder.expect(BOTH_VERSIONS);
@@ -105,7 +105,8 @@ pub fn calls(trust: ServerTrust<'_>, identity: Option<&CertifiedIdentity>) -> Re
     Ok(config)
 }
 
-/// Accepts only this certificate, or any if there is none. The server must prove in both cases that it has the key.
+/// Accepts only the pinned `certificate`, or any certificate if that is `None`. In both cases, the server must prove that it has
+/// the private key.
 #[derive(Debug)]
 struct PeerCertVerifier {
     certificate: Option<CertificateDer<'static>>,

@@ -8,8 +8,8 @@ use super::shown_time;
 
 const BOTH_PURPOSES: &str = "issue it with extendedKeyUsage = serverAuth, clientAuth";
 
-/// Explains why a call to a server failed; `None` if TLS is not the cause. `ca_setting` names the option or variable
-/// with the caller's authorities. In the text, "it" is the server.
+/// Explains why a call to a server failed; `None` if TLS is not the cause. `ca_setting` names the option or variable with the
+/// caller's trusted CAs. In the returned text, "it" is the server.
 pub fn explain(error: &(dyn std::error::Error + 'static), ca_setting: &str) -> Option<String> {
     Some(match tls_cause(error)? {
         Error::InvalidCertificate(why) => format!("its certificate {}", certificate_fault(why, ca_setting)),
@@ -75,13 +75,13 @@ fn wrong_name(expected: &str, presented: &[String]) -> String {
     if presented.is_empty() {
         return format!("names no host, since the common name does not count: {remedy}");
     }
-    // rustls has them as `DnsName("a")` and `IpAddress(10.0.0.1)`.
+    // rustls formats the names as `DnsName("a")` and `IpAddress(10.0.0.1)`.
     let bare = presented.iter().map(|name| name.split(['(', ')']).nth(1).unwrap_or(name).trim_matches('"'));
     let names = bare.collect::<Vec<_>>().join(", ");
     format!("is for {}, not for {expected}: use such a name, or {remedy}", names.escape_debug())
 }
 
-/// rustls has no variants for these errors of its verifier, only their names.
+/// Explains an error of the certificate verifier by the error's name. rustls has no enum variants for these errors.
 fn broken_rule(name: &str) -> String {
     let fault = match name {
         "CaUsedAsEndEntity" => {
@@ -100,7 +100,8 @@ fn broken_rule(name: &str) -> String {
     fault.to_owned()
 }
 
-/// An alert tells less than the server knows: rustls and OpenSSL use each for several faults.
+/// Explains a TLS alert from the server. The text may list several causes, because rustls and OpenSSL use one alert for several
+/// faults.
 fn explain_alert(alert: AlertDescription) -> String {
     let fault = match alert {
         AlertDescription::CertificateRequired => {

@@ -1,4 +1,4 @@
-//! The dates of all certificates that a node depends on: its own, the issuers in its chain, and the trusted authorities.
+//! The validity periods of all certificates that a node depends on: its own, the issuers in its chain, and the trusted CAs.
 
 use rustls::pki_types::CertificateDer;
 
@@ -22,7 +22,8 @@ impl TlsMaterial {
         self.dated_certificates().min_by_key(|certificate| certificate.validity.not_after)
     }
 
-    /// Checks that this material does not replace a chain that is valid with one that is not. `now` is in seconds since 1970.
+    /// Fails if this material has a chain that is expired or not valid yet, while the chain in `current` is valid. `now` is in
+    /// seconds since 1970.
     pub(crate) fn check_replaces(&self, current: &Self, now: i64) -> Result<(), InvalidTlsFile> {
         match self.dates_that_exclude(now) {
             Some(dates) if current.dates_that_exclude(now).is_none() => Err(InvalidTlsFile::OutOfDate(dates)),
@@ -30,13 +31,13 @@ impl TlsMaterial {
         }
     }
 
-    /// Returns the dates of the first certificate in the node's chain that is not valid.
+    /// Returns the validity period of the first certificate in the node's chain that is not valid at `now`.
     fn dates_that_exclude(&self, now: i64) -> Option<Validity> {
         let mut dates = self.identity.as_ref()?.chain.iter().filter_map(validity);
         dates.find(|dates| !(dates.not_before..=dates.not_after).contains(&now))
     }
 
-    /// Returns the node's chain and the trusted authorities. Leaves out certificates whose dates can't be read.
+    /// Returns the node's chain and the trusted CAs. Leaves out certificates whose dates can't be read.
     pub(crate) fn dated_certificates(&self) -> impl Iterator<Item = DatedCertificate> {
         let chain = self.identity.iter().flat_map(|identity| identity.chain.iter().zip(1..));
         let chain = chain.map(|(certificate, number)| match number {
@@ -65,7 +66,7 @@ fn label(certificate: &CertificateDer<'_>, number: usize) -> String {
 }
 
 impl DatedCertificate {
-    /// Describes a certificate that is not valid, or not for long. `now` is in seconds since 1970.
+    /// Returns a warning if the certificate has expired, is not valid yet, or expires soon. `now` is in seconds since 1970.
     pub(crate) fn warning(&self, now: i64) -> Option<String> {
         let Self { name, validity: Validity { not_before, not_after }, remedy } = self;
         if now > *not_after {

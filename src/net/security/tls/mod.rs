@@ -1,12 +1,13 @@
-//! TLS: parses certificates and keys, and provides the configurations that are in force.
+//! TLS: parses certificates and keys, and provides the current rustls configurations.
 //!
-//! [`TlsMaterial`] is the checked content of the files. [`ActiveTls`] puts it in force: listeners ask it at each
-//! connection ([`Acceptor`]), and senders at each call to a peer ([`ActiveTls::calls`]), so changed files apply from
-//! the next connection on. rustls speaks TLS 1.2 and 1.3 with `ring`, which also computes the request signatures.
+//! [`TlsMaterial`] is the validated content of the files. [`ActiveTls`] holds the material that is in use. Listeners ask it for
+//! each connection ([`Acceptor`]), and senders for each call to a peer ([`ActiveTls::calls`]). So changed files apply from the
+//! next connection on. rustls speaks TLS 1.2 and 1.3 with `ring`, which also computes the request signatures.
 //!
-//! Promises: a certificate is never in force without its own key. Keys are never shown. A client certificate counts for
-//! its connection only: where certificates are demanded, no session is resumed. Must not read files
-//! ([`crate::security::secrets`] reads and watches them), nor know who listens or calls.
+//! Guarantees: a certificate is never used without its matching key. Keys are never shown. A client certificate is valid for its
+//! connection only: a port that requires certificates resumes no session.
+//!
+//! This module must not read files ([`crate::security::secrets`] reads and watches them), nor know who listens or calls.
 
 mod active;
 mod configs;
@@ -26,7 +27,7 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, Error, InconsistentKeys};
 pub use validity::{Validity, validity};
 
-/// The setting with the authorities that a node trusts.
+/// The setting that names the file with a node's trusted CAs.
 pub const CA_SETTING: &str = "CAUSEWAY_TLS_CA_FILE";
 
 const KEY_KINDS: &str = "use RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519";
@@ -83,7 +84,8 @@ impl CertifiedIdentity {
         }
     }
 
-    /// Says why callers of `host` refuse the certificate, if it lacks that name. The text continues "the certificate …".
+    /// If the certificate is not valid for the name `host`, explains why clients reject it. The text continues "the certificate
+    /// …".
     pub fn name_fault(&self, host: &str) -> Option<String> {
         let name = ServerName::try_from(host.trim_matches(['[', ']'])).ok()?;
         match rustls::client::verify_server_name(&ParsedCertificate::try_from(self.leaf()).ok()?, &name) {
@@ -126,12 +128,12 @@ impl TrustedAuthorities {
         Ok(Self { certificates, roots: roots.into() })
     }
 
-    /// Whether a node with these authorities accepts a peer that shows only this certificate.
+    /// Returns whether a node that trusts these CAs accepts a peer that presents only this certificate, without intermediates.
     pub fn have_issued(&self, certificate: &CertificateDer<'_>) -> bool {
         configs::verifier(self).verify_client_cert(certificate, &[], UnixTime::now()).is_ok()
     }
 
-    /// Returns the usable authorities of this machine, or those that `SSL_CERT_FILE` names. There may be none.
+    /// Returns the usable CAs of the system's trust store, or those in `SSL_CERT_FILE`. There may be none.
     pub fn of_system() -> Self {
         let certificates = rustls_native_certs::load_native_certs().certs;
         let mut roots = RootCertStore::empty();
@@ -139,7 +141,7 @@ impl TrustedAuthorities {
         Self { certificates, roots: roots.into() }
     }
 
-    /// Returns the authorities of both.
+    /// Returns the union of both sets of CAs.
     pub fn and(mut self, other: Self) -> Self {
         std::sync::Arc::make_mut(&mut self.roots).roots.extend_from_slice(&other.roots.roots);
         self.certificates.extend(other.certificates);
@@ -157,7 +159,7 @@ pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, InvalidT
     }
 }
 
-/// Describes an error in PEM. The error's own text shows the line, which may be the whole key.
+/// Describes an error in PEM. Don't use the error's own text: it quotes the line, which may contain the whole private key.
 fn describe_pem_error(error: &pem::Error) -> &'static str {
     match error {
         pem::Error::MissingSectionEnd { .. } => "a section has no END line",
@@ -175,14 +177,15 @@ fn bad_certificate(why: &CertificateError) -> InvalidTlsFile {
 /// The certificates and keys that a node uses for TLS; none by default.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct TlsMaterial {
-    /// The certificate that the node shows at its listeners, and in its calls to peers.
+    /// The certificate that the node presents on its ports, and in its calls to peers.
     pub identity: Option<CertifiedIdentity>,
-    /// The authorities of which one must have issued a peer's certificate.
+    /// The trusted CAs. One of them must have issued a peer's certificate.
     pub authorities: Option<TrustedAuthorities>,
 }
 
 impl TlsMaterial {
-    /// Describes what will not work, or not for long, although the files are valid. `now` is in seconds since 1970.
+    /// Returns warnings about files that parse correctly but will make connections fail, now or soon. `now` is in seconds since
+    /// 1970.
     pub fn warnings(&self, now: i64) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.dated_certificates().filter_map(|certificate| certificate.warning(now)));
         if let (Some(identity), Some(authorities)) = (&self.identity, &self.authorities)
