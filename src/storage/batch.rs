@@ -9,7 +9,7 @@ use super::StoredOp;
 #[derive(Default)]
 pub struct CommitBatch {
     pub(super) appends: Vec<Append>,
-    /// One for each append.
+    /// The encoded ops, one for each of `appends`.
     pub(super) ops: Vec<StoredOp>,
     pub(super) large_values: Vec<LargeValue>,
     /// Whether the commit may end before its ops are on the disk.

@@ -1,6 +1,6 @@
 //! Damage: which components of a store (the keys, the log) are known to have unreadable records.
 //!
-//! Promises: each read that finds damage notes it, so that it can be reported and repaired. The note goes when the
+//! Promises: each read that finds damage records it, so that the node can report and repair it. The damage is forgotten when the
 //! damaged data is replaced or dropped. An I/O error is not damage: it says nothing about what the disk holds.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,11 +23,11 @@ pub struct Damage {
 #[derive(Clone, Debug, Default)]
 pub(super) struct DamageCount(Arc<AtomicU64>);
 
-/// Notes the damage of one component of a store.
+/// Records the damage of one component of a store.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DamageTracker {
     is_damaged: Arc<AtomicBool>,
-    /// If no peer can repair the damage, the operator must know this key.
+    /// The first key that was found damaged. The operator must know this key if no peer can repair the damage.
     first_key: Arc<OnceLock<String>>,
     found: DamageCount,
 }
@@ -48,7 +48,7 @@ impl DamageTracker {
         Self { is_damaged: Arc::default(), first_key: Arc::default(), found }
     }
 
-    /// Returns the outcome of a read, and notes it if it is damage.
+    /// Returns the outcome of a read unchanged. If the outcome is a damage error, first records the damage.
     pub(super) fn track_damage<T>(&self, outcome: Result<T, StorageError>) -> Result<T, StorageError> {
         outcome.map_err(|error| self.record(error))
     }

@@ -7,7 +7,7 @@ use causeway_protocol::types::Number;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryNote {
-    /// The index of the entry. An entry can have several notes.
+    /// The index of the entry in its op. An entry can have several notes.
     pub entry: u32,
     pub fact: EntryFact,
 }
@@ -27,8 +27,8 @@ pub enum EntryFact {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntrySum {
     pub sum: Number,
-    /// The two dots under which a client may hold the previous sum. Both name parts of the counter that this op did not write:
-    /// the part that arrived last (which a watch reports), and the newest by the clock (which a read reports).
+    /// The two dots under which a client may hold the previous sum. Both name counter shards that this op did not write: the shard
+    /// that arrived last (which a watch reports), and the newest shard by the clock (which a read reports).
     pub previous: Option<[Dot; 2]>,
 }
 

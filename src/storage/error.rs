@@ -18,10 +18,10 @@ pub enum StorageError {
     /// The content of a record is not valid. The text omits `key`, because errors are logged.
     #[error("{record} is damaged: {problem}")]
     Damaged { record: String, problem: String, key: Option<String> },
-    /// A [limited snapshot](crate::Snapshot::limited) would have to read more than it may.
+    /// A read of a [limited snapshot](crate::Snapshot::limited) would exceed the snapshot's limit.
     #[error("the read needs more bytes from files than its limit allows")]
     ReadLimit,
-    /// A peer's state can't be used: neither it nor this node's log has all ops that this node had.
+    /// A peer's state can't be used: this node had some ops that are neither in that state nor in this node's log.
     #[error("the peer's state can't be used: {0}")]
     Unfit(String),
 }
@@ -53,7 +53,7 @@ pub enum OpenError {
     OldFormat { path: PathBuf, found: u32, oldest: u32 },
     #[error("{path} is not empty and holds no causeway data: move {name} out of it, or choose another directory")]
     Foreign { path: PathBuf, name: PathBuf },
-    /// It holds a file of Redis, and no causeway data.
+    /// The directory holds a Redis file, and no Causeway data.
     #[error("move {file} out of the data directory. It {}", REDIS_FILE_REMEDY)]
     RedisFile { file: PathBuf },
     #[error("{path} holds data already; a backup is restored into an empty directory")]
@@ -61,7 +61,7 @@ pub enum OpenError {
     /// A backup is being restored there, or a restore was interrupted.
     #[error("{path} holds an unfinished restore; wait for `causeway restore`, or run it again")]
     Restoring { path: PathBuf },
-    /// Its files are damaged or don't match.
+    /// The directory's files are damaged, or don't match each other.
     #[error(
         "{path} is damaged: {problem}; move the directory away and start with an empty one (its peers send their \
          data, and writes that only this node had are lost), or restore a backup"

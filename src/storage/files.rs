@@ -1,4 +1,4 @@
-//! File operations whose results, with the names of the files, survive a power cut. Each error names its file and a remedy.
+//! File operations whose results, including the file names, survive a power cut. Each error names its file and a remedy.
 
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, DirEntry, File};
@@ -60,7 +60,7 @@ pub(super) fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 
-/// Adds the file and a remedy to an error, unless it has them. The kind stays.
+/// Adds the path and a remedy to an error, unless the error already has them. Keeps the error's kind.
 pub(super) fn named(path: &Path, error: io::Error) -> io::Error {
     if error.get_ref().is_some_and(|inner| inner.is::<FileError>()) {
         return error;
@@ -79,7 +79,7 @@ impl<T, E: Into<io::Error>> FileResult<T> for Result<T, E> {
     }
 }
 
-/// Whether a name is one that other programs leave in directories.
+/// Whether a file name is a *stray*: a name that other software, such as a file server or a desktop, leaves in directories.
 pub(super) fn is_stray(name: &OsStr) -> bool {
     name.as_encoded_bytes().starts_with(b".") || STRAY_NAMES.iter().any(|stray| name == *stray)
 }
@@ -108,7 +108,7 @@ pub(super) fn check_writable(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Checks that the next start would find something at this path.
+/// Checks that a file or directory still exists at this path, so that the node's next start would find it.
 pub(super) fn check_exists(path: &Path) -> io::Result<()> {
     // Uses `access`, because after a `stat` Linux updates the file's times at its next write, which slows a short commit down.
     check_found(path, rustix::fs::access(path, Access::EXISTS).map(|()| true).map_err(Into::into))
@@ -133,13 +133,13 @@ fn check_found(path: &Path, is_found: io::Result<bool>) -> io::Result<()> {
     )))
 }
 
-/// Creates a file with these bytes atomically: writes it under the name `unfinished`, then renames it. Returns it open
+/// Atomically creates a file with these bytes: writes the file under the name `unfinished`, then renames it. Returns the file, open
 /// for reading and writing.
 pub(super) fn create(directory: &Path, unfinished: &str, path: &Path, bytes: &[u8]) -> io::Result<File> {
     create_with_mode(directory, unfinished, path, &[bytes], USUAL_MODE)
 }
 
-/// Like [`create`], for content in pieces, and with at most these permissions.
+/// Like [`create`], but takes the content in pieces. The file gets at most the permissions in `mode`.
 pub(super) fn create_with_mode(
     directory: &Path,
     unfinished: &str,
@@ -186,7 +186,8 @@ pub(super) fn write_all_at(file: &File, mut buffers: &mut [IoSlice], mut offset:
     Ok(())
 }
 
-/// Removes a directory with everything in it, if it exists. A stray that can't be removed stays, with the directories above it.
+/// Removes a directory with all its content, if it exists. A [stray](is_stray) file that can't be removed stays, and so
+/// do its parent directories.
 pub(super) fn remove_dir(path: &Path) -> io::Result<()> {
     if fs::remove_dir_all(path).is_ok() {
         return Ok(());
@@ -215,7 +216,7 @@ pub(super) fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path).and_then(|directory| directory.sync_all()).at(path)
 }
 
-/// Makes a file durable, or a directory with all names and contents below it. Does nothing if there is neither.
+/// Syncs a file, or recursively syncs a directory with all names and contents in it. Does nothing if the path is neither.
 pub(super) fn sync_all(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         entries(path)?.iter().try_for_each(|entry| sync_all(&entry.path()))?;
@@ -225,12 +226,12 @@ pub(super) fn sync_all(path: &Path) -> io::Result<()> {
     File::open(path).and_then(|file| file.sync_all()).at(path)
 }
 
-/// Makes the names in a directory durable, and the path to it: a killed process may have just created any part of that path.
+/// Syncs a directory and its ancestors, because a killed process may have just created any of them.
 pub(super) fn sync_path(directory: &Path) -> io::Result<()> {
     sync_dir(directory)?;
     let device = fs::metadata(directory).at(directory)?.dev();
     let path = directory.canonicalize().at(directory)?;
-    // This user has created nothing on another file system, or in a directory that it can't write.
+    // This user can't have created anything on another file system, or in a directory without write permission.
     let may_have_changed = |parent: &&Path| {
         fs::metadata(parent).is_ok_and(|found| found.dev() == device) && check_writable(parent).is_ok()
     };

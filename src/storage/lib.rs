@@ -1,7 +1,7 @@
 //! Storage: an op log and an embedded engine.
 //!
-//! A commit is atomic. It is durable before any reader sees it, unless it [skips its sync](CommitBatch::skips_sync). A snapshot shows the whole state as of one commit. A
-//! record that can't be read is an error, never "not found".
+//! A commit is atomic. It is durable before any reader sees it, unless it [skips its sync](CommitBatch::skips_sync). A snapshot shows
+//! the whole state as of one commit. A record that can't be read is an error, never "not found".
 //!
 //! The store is [`DiskStorage`]. This crate must not decide anything about causality.
 
@@ -53,7 +53,7 @@ pub struct StoreIdentity {
     pub node: NodeId,
 }
 
-/// The methods of a store that tests wrap, to hold them up or make them fail. [`disk`](Self::disk) has the others.
+/// The methods of a store that tests wrap, to delay them or make them fail. [`disk`](Self::disk) gives access to the other methods.
 pub trait Storage: KeyStates + Send + Sync + 'static {
     fn disk(&self) -> &DiskStorage;
 
@@ -65,16 +65,16 @@ pub trait Storage: KeyStates + Send + Sync + 'static {
     /// Returns the whole state as of the last commit.
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError>;
 
-    /// Drops the sections of the log that end at or before `through`, except what a hold or a state transfer needs. Also
-    /// drops some [garbage](DiskStorage::has_garbage). Call only between commits. Returns the version vector of the ops that the
-    /// state includes but the log no longer has.
+    /// Drops the sections of the log that end at or before `through`, except those that a pin or a state transfer still needs. Also
+    /// drops some [garbage](DiskStorage::has_garbage). Call only between commits. Returns the *log start vector*: the version vector
+    /// of the ops that the state includes but the log no longer has.
     fn trim(&self, through: u64) -> Result<VersionVector, StorageError>;
 
-    /// The damage found so far. Costs next to nothing.
+    /// Returns the damage found so far. The call is very cheap.
     fn damage(&self) -> Damage;
 
-    /// Begins a state transfer: builds a new state from a peer's, beside the present one. Commits and readers see
-    /// nothing of it before it is installed. Earlier builders become invalid.
+    /// Begins a state transfer: returns a builder that makes a new state from a peer's state, beside the current one. Commits and
+    /// readers don't see the new state until it is installed. Earlier builders become invalid.
     fn begin_state_transfer(&self, peer: TransferredState, basis: MergeBase)
     -> Result<Box<StateBuilder>, StorageError>;
 
@@ -86,12 +86,12 @@ pub trait Storage: KeyStates + Send + Sync + 'static {
 pub enum MergeBase {
     /// The whole state.
     State,
-    /// Only the ops in the log, because the keys can't all be read. The peer's state must include all ops that the log
-    /// no longer has: else it is [unfit](StorageError::Unfit).
+    /// Only the ops in the log, because some keys can't be read. The peer's state must include all ops that the log no longer has;
+    /// otherwise that state is [unfit](StorageError::Unfit).
     Log,
 }
 
-/// A closed range of the log, which is dropped as a whole.
+/// A range of the log to which no more ops are appended. A trim drops it as a whole.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSection {
     /// The position of its last op.
@@ -112,8 +112,8 @@ pub struct DiskSpace {
     pub free: u64,
 }
 
-/// The random id of a log. It is drawn when the log is created, and never changes. A copied data directory has the id
-/// of the original.
+/// The random id of a log. It is generated when the log is created, and never changes. A copy of a data directory has
+/// the same id as the original.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogId(pub u64);
 
@@ -138,7 +138,7 @@ pub trait Snapshot: Send + Sync {
     /// The position of the last op that the state includes.
     fn position(&self) -> u64;
 
-    /// Returns the version vector of the last commit with a sync, if later ones have skipped theirs.
+    /// Returns the version vector of the last synced commit. Returns `None` unless later commits have skipped their sync.
     fn last_synced(&self) -> Option<&VersionVector>;
 
     /// Returns a snapshot of the same state that may read at most `file_bytes` from files. With 0, it reads only from the write
@@ -151,7 +151,7 @@ pub trait Snapshot: Send + Sync {
     /// The siblings of `key`; empty if there is no such key.
     fn siblings(&self, key: &str) -> Result<Siblings, StorageError>;
 
-    /// The records of keys and elements. The record of a key includes its long values, unlike in a walk.
+    /// Returns a reader for the records of keys and elements. Unlike a walk, the reader returns a key's record with its long values.
     fn records(&self) -> &dyn KeyStates;
 
     /// Iterates over the keys that start with `prefix` and come after `after`, in byte order. Reads no long values: see
@@ -163,16 +163,16 @@ pub trait Snapshot: Send + Sync {
     /// Like [`walk`](Self::walk), but only the keys that the filter accepts come with their siblings. The others have none.
     fn walk_with<'a>(&'a self, prefix: &str, after: Option<&str>, filter: KeyFilter<'a>) -> StoredKeys<'a>;
 
-    /// Returns the siblings that a walk has found, with all their values.
+    /// Loads the long values that a walk has left out of `siblings`, and returns the complete siblings.
     fn load(&self, key: &str, siblings: Siblings) -> Result<Siblings, StorageError>;
 
-    /// Returns the records after `after`, in order: as many as `limit` allows (`limit.ops` counts records), at least
-    /// one, if there is any.
+    /// Returns the records after `after`, in order, as many as `limit` allows (`limit.ops` counts records). Returns at least one
+    /// record, unless none is left.
     fn chunk(&self, after: Option<&Address>, limit: BatchLimit) -> Result<KeyChunk, StorageError>;
 
-    /// Returns at most `limit` keys that `is_wanted` accepts and whose [removal](causeway_protocol::types::KeySummary) is due,
-    /// the earliest first. A removal is due if it has the same writer and kind as `through`, and is not later. Keys that are
-    /// not due cost no time.
+    /// Returns at most `limit` keys that `is_wanted` accepts and that are due for [reaping](causeway_protocol::types::KeySummary),
+    /// the earliest first. A key is due if its reap time has the same writer and kind as `through`, and is not later. Keys that are
+    /// not due don't slow the call down.
     fn keys_to_reap(
         &self,
         through: ReapTime,
@@ -184,7 +184,7 @@ pub trait Snapshot: Send + Sync {
     fn walk_conflicts(&self, prefix: &str, after: Option<&str>) -> StoredKeys<'_>;
 }
 
-/// Keys with their siblings, which may have expired. The store reads them as they are asked for.
+/// An iterator over keys with their siblings, which may have expired. The store reads them lazily.
 pub type StoredKeys<'a> = Box<dyn Iterator<Item = Result<(Key, Siblings), StorageError>> + 'a>;
 
 pub type KeyFilter<'a> = Box<dyn Fn(&str) -> bool + 'a>;
@@ -198,7 +198,7 @@ pub struct KeyChunk {
     pub is_last: bool,
 }
 
-/// The limits of one batch. A single op may exceed the bytes.
+/// The limits of one batch. A batch with a single op may exceed `bytes`.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchLimit {
     pub ops: usize,
@@ -206,7 +206,7 @@ pub struct BatchLimit {
     pub bytes: usize,
 }
 
-/// Ops or records, as many as a limit allows.
+/// A batch of ops or records that accepts items until it reaches its limit.
 struct LimitedBatch<T> {
     limit: BatchLimit,
     items: Vec<T>,
@@ -238,7 +238,7 @@ pub struct StoredOp {
     pub dot: Dot,
     /// `format::op` bytes.
     pub bytes: Bytes,
-    /// In the order of the op's entries. They are not sent to peers.
+    /// The notes for the op's entries, in the order of the entries. Notes are not sent to peers.
     pub notes: Vec<EntryNote>,
 }
 

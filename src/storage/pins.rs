@@ -1,16 +1,16 @@
-//! Holds tell garbage collection which old data is still in use. The op log has holds on positions, and the engine on sequence
-//! numbers. Both drop only data below the lowest hold.
+//! Pins tell garbage collection which old data is still in use. The op log has pins on positions, and the engine has pins on sequence
+//! numbers. Both drop only data below the lowest pin.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// The held positions, each with the number of its holds. Clones share them.
+/// The pinned positions, each with its number of pins. All clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct GcPins(Arc<Mutex<BTreeMap<u64, usize>>>);
 
-/// Keeps the data from a position on, until it is dropped.
+/// Protects the data from a position onwards against garbage collection, until this pin is dropped.
 #[derive(Debug)]
 pub struct GcPin {
     pub(super) position: u64,
@@ -18,7 +18,8 @@ pub struct GcPin {
 }
 
 impl GcPins {
-    /// Holds a position. Reads it under the lock, so that [`lowest`](Self::lowest) can't pass it meanwhile.
+    /// Pins a position. Calls `position` under the lock, so that a concurrent [`lowest`](Self::lowest) can't return a
+    /// higher position.
     pub(super) fn pin(&self, position: impl FnOnce() -> u64) -> GcPin {
         let mut pinned = self.0.lock();
         let position = position();
@@ -26,7 +27,7 @@ impl GcPins {
         GcPin { position, pins: self.clone() }
     }
 
-    /// Returns the lowest held position, but at most `limit`. Reads the limit under the lock.
+    /// Returns the lowest pinned position, but at most `limit`. Calls `limit` under the lock.
     pub(super) fn lowest(&self, limit: impl FnOnce() -> u64) -> u64 {
         let pinned = self.0.lock();
         let limit = limit();

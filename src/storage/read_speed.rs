@@ -23,9 +23,10 @@ const TAKEN_OFF_MICROS: u64 = 25;
 const MAX_DELAY_MICROS: u64 = 8 * MAX_ADDED_MICROS;
 const SLOW_FOR: Duration = Duration::from_secs(10);
 
-/// How many slow reads the clients may have under way. Each kind of background work gets as many, so that it keeps up with them.
+/// The maximum number of slow reads that clients may have in flight. Each kind of background work gets the same number, so that it
+/// keeps up with the clients.
 pub const PARALLEL_READS: usize = 32;
-/// Limits the memory of the old records that a commit holds while it reads them in parallel.
+/// How many old records a commit reads in parallel at one time. This bounds the memory that these records take.
 pub(crate) const KEYS_READ_AT_ONCE: usize = 256;
 
 #[derive(Debug)]
@@ -61,8 +62,8 @@ impl ReadSpeed {
         self.is_slow.store(true, Relaxed);
     }
 
-    /// Runs and times one read, which takes at most `usual` if it does not reach the disk. While reads are slow, it also registers
-    /// a wait for the disk, so that a read that hangs counts as a stall.
+    /// Runs and times one read. `usual` is the longest time that the read takes if it does not reach the disk. While reads are slow,
+    /// this method also registers a wait for the disk, so that a read that hangs counts as a stall.
     pub(crate) fn read<T>(&self, usual: Duration, read: impl FnOnce() -> T) -> T {
         let _wait = self.is_slow().then(|| self.waits.begin());
         self.time(usual, read)
@@ -90,7 +91,7 @@ impl ReadSpeed {
                 .for_each(|index| *results[index].lock() = Some(read(&items[index])));
         };
         thread::scope(|scope| {
-            // If a thread can't start, the others do its part.
+            // If a thread can't be spawned, the other threads do its share of the work.
             for _ in (1..PARALLEL_READS).take_while(|_| next.load(Relaxed) + 1 < items.len()) {
                 let _ = thread::Builder::new().name("read-ahead".to_owned()).spawn_scoped(scope, work);
             }

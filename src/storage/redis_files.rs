@@ -1,12 +1,12 @@
-//! Recognizes the files of Redis and Valkey, which people give to a command or put into a data directory.
+//! Recognizes Redis and Valkey files, which users may pass to a command or put into a data directory.
 
 use std::path::Path;
 
-/// Follows the name of such a file in a message.
+/// The advice that an error message gives after the name of a Redis file.
 pub const REDIS_FILE_REMEDY: &str = "holds data of Redis, which Causeway can't read from a file: start redis-server \
     with it, and run `causeway copy redis://REDIS:PORT redis://NODE:PORT` (docs/redis/moving.md)";
 
-/// Whether this is the usual name of a snapshot, of an append-only file, or of the directory of these.
+/// Whether the path has the usual name of a Redis snapshot, an append-only file, or the directory of append-only files.
 pub fn has_redis_name(path: &Path) -> bool {
     let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
     extension == "rdb" || extension == "aof" || path.ends_with("appendonlydir")

@@ -10,24 +10,24 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// A longer wait for the disk is a *stall*.
+/// A wait for the disk that lasts longer than this is a *stall*.
 pub const MAX_DISK_WAIT: Duration = Duration::from_secs(10);
 
-/// A longer wait is *long*. Peers give up a push after this time.
+/// A wait that lasts longer than this is a *long wait*. A peer's push times out after the same time.
 const LONG_WAIT: Duration = Duration::from_secs(2);
-/// The disk is slow while two long waits, one after the other, have ended within this time. One proves little: the process may have
-/// been frozen.
+/// The disk counts as slow while two consecutive long waits have both ended within this time. A single long wait proves little,
+/// because the process may have been frozen.
 const SLOW_FOR: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Default)]
 pub struct DiskWaits {
     /// The last two long waits that did not overlap, the older one first.
     long_waits: Mutex<[Option<Range<Instant>>; 2]>,
-    /// The start of each wait that is under way.
+    /// The start time of each wait that is in progress.
     starts: Mutex<Vec<Instant>>,
 }
 
-/// A wait that lasts until this is dropped.
+/// A guard for one wait for the disk. The wait ends when the guard is dropped.
 #[must_use]
 pub(crate) struct DiskWait<'a> {
     waits: &'a DiskWaits,
@@ -78,7 +78,7 @@ impl DiskWaits {
 }
 
 impl DiskWait<'_> {
-    /// Begins the wait anew, because its work has advanced.
+    /// Resets the start time of the wait, because its work has made progress.
     pub(crate) fn renew(&mut self) {
         *self = self.waits.begin();
     }

@@ -10,13 +10,12 @@ use causeway_protocol::format::backup::BackupHead;
 
 use super::{BackupCheck, BackupError, BackupSummary, COMPRESSION_LEVEL};
 
-/// A backup that is being written to `PATH.unfinished`. If it is dropped before [`finish`](Self::finish), it removes
-/// this file.
+/// A backup that is being written to `PATH.unfinished`. Dropping it before [`finish`](Self::finish) removes that file.
 pub struct BackupFile {
     path: PathBuf,
     unfinished: PathBuf,
     file: File,
-    /// Writes to the same file, if the backup is compressed.
+    /// The compressor, which writes to `file`. `None` if the backup is not compressed.
     encoder: Option<zstd::Encoder<'static, File>>,
     checked: BackupCheck,
     replaces: bool,
@@ -90,8 +89,8 @@ impl BackupFile {
         Ok(summary)
     }
 
-    /// Whether the unfinished file is still this one: another backup with `replaces` may have put its own in this
-    /// place.
+    /// Whether the unfinished path still leads to this backup's file. Another backup with `replaces` may have replaced
+    /// that file with its own.
     fn is_own(&self) -> bool {
         let id = |file: Metadata| (file.dev(), file.ino());
         let found = fs::symlink_metadata(&self.unfinished).map(id);

@@ -1,5 +1,5 @@
-//! Backup files: writes what a node sends, checks it, and makes a data directory from it. An [`archive`] is the folder of a
-//! continuous backup.
+//! Backup files: this module writes the backup that a node sends, checks it, and builds a data directory from it. An [`archive`] is
+//! the directory of a continuous backup.
 //!
 //! A file with its final name is complete, on disk, and was checked byte by byte. A restore checks the whole backup
 //! before it writes anything. This module must not talk to a node: its callers pass the bytes.
@@ -29,14 +29,14 @@ pub use crate::{REDIS_FILE_REMEDY, has_redis_name};
 /// How many bytes are read from a file at once.
 const BLOCK_BYTES: usize = 64 << 10;
 
-/// The level of Zstandard. Higher levels make ops only a little smaller, and take much longer.
+/// The compression level for Zstandard. Higher levels make ops only a little smaller, and take much longer.
 const COMPRESSION_LEVEL: i32 = 1;
 
 /// Where a backup comes from, and how large it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupSummary {
     pub cluster: String,
-    /// The node that made it.
+    /// The node that made the backup.
     pub node: u32,
     /// When the backup was taken, in cluster time.
     pub taken: SystemTime,
@@ -49,7 +49,7 @@ pub struct BackupSummary {
 /// Why a backup could not be written, read or restored.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// The backup is damaged or incomplete, or the file is no backup.
+    /// The backup is damaged or incomplete, or the file is not a backup.
     #[error("{path}: {problem} (in the part that begins at byte {at})")]
     Damaged {
         path: PathBuf,
@@ -64,7 +64,7 @@ pub enum BackupError {
     InUse { path: PathBuf },
     #[error("{path} is compressed: unpack it with gzip -d first")]
     Compressed { path: PathBuf },
-    /// The file is one of Redis, such as `dump.rdb`.
+    /// The file is a Redis file, such as `dump.rdb`.
     #[error("{path} {}", REDIS_FILE_REMEDY)]
     OfRedis { path: PathBuf },
     #[error(
@@ -123,7 +123,7 @@ pub fn read_head(path: &Path) -> Result<BackupHead, BackupError> {
     checked.whole_head().cloned()
 }
 
-/// Passes a file to `take`, block by block. Unpacks a file of Zstandard, and refuses one of gzip or of Redis.
+/// Passes a file to `take`, block by block. Decompresses a Zstandard file, and rejects a gzip file or a Redis file.
 pub fn each_block(path: &Path, mut take: impl FnMut(&[u8]) -> Result<(), BackupError>) -> Result<(), BackupError> {
     let mut blocks = BackupBlocks::open(path)?;
     while let Some(block) = blocks.next()? {
@@ -237,8 +237,8 @@ pub fn has_op(head: &BackupHead, dot: Dot) -> bool {
     head.state.ancestry.covers(&head.state.vector, dot)
 }
 
-/// Returns the first ops in the history of a backup. They identify its cluster better than the name does, because many clusters
-/// have the default name.
+/// Returns the earliest ops that the state in a backup includes. They identify the backup's cluster better than its name does,
+/// because many clusters have the default name.
 pub fn first_ops(head: &BackupHead) -> BTreeSet<Dot> {
     head.state.ancestry.first_ops(&head.state.vector)
 }

@@ -12,7 +12,7 @@ use crate::{
     DirectoryBuilder, DiskOptions, DiskStorage, Snapshot, Storage, StorageError, StoreIdentity, TransferredState,
 };
 
-/// The data directory that a restore makes. It must be empty or missing, and stays so after an error.
+/// The data directory that a restore creates. It must be empty or missing, and is left that way after an error.
 #[derive(Clone, Copy)]
 pub struct RestoreTarget<'a> {
     pub directory: &'a Path,
@@ -24,9 +24,9 @@ pub struct RestoreTarget<'a> {
 #[derive(Clone, Copy)]
 pub enum RestoredCluster<'a> {
     OfBackup,
-    /// The backup must be of the cluster with this name.
+    /// The backup must come from the cluster with this name.
     Expected(&'a str),
-    /// If the backup has another name, the directory begins a new cluster, with another id.
+    /// If the backup comes from a cluster with another name, the directory begins a new cluster with this name and a new id.
     Renamed(&'a str),
 }
 
@@ -55,7 +55,7 @@ pub struct RestoredState {
 
 /// Makes a data directory from a backup file.
 pub fn restore(file: &Path, target: RestoreTarget<'_>, now: WallMs) -> Result<RestoredState, BackupError> {
-    // A pipe can be read only once, so its damage shows during the restore.
+    // Checks only a regular file in advance. A pipe can be read only once, so any damage shows during the restore.
     if file.metadata().map_err(BackupError::file(file))?.is_file() {
         check(file)?;
     }
@@ -66,7 +66,7 @@ pub(super) struct Restoration {
     builder: DirectoryBuilder,
     summary: BackupSummary,
     cluster_id: Option<ClusterId>,
-    /// The ops that the store has so far.
+    /// The version vector and the ancestry of the ops that the store has so far.
     state: TransferredState,
     /// The cluster time of `state`.
     pub(super) time: WallMs,
@@ -74,7 +74,7 @@ pub(super) struct Restoration {
 }
 
 impl Restoration {
-    /// Adds those keys of a backup that the filter accepts.
+    /// Begins a restore, and adds the keys of the backup that `filter` accepts.
     pub(super) fn begin(
         file: &Path,
         target: RestoreTarget<'_>,
@@ -107,7 +107,7 @@ impl Restoration {
         Ok(Self { builder, summary: checked.summary()?, cluster_id, state, time, ops: 0 })
     }
 
-    /// Applies those of the next ops that the backup lacks.
+    /// Applies the next ops, and skips those that the backup already includes.
     pub(super) fn apply(&mut self, mut ops: Vec<Op>) -> Result<(), BackupError> {
         let TransferredState { vector, ancestry } = &mut self.state;
         ops.retain(|op| !ancestry.covers(vector, op.dot));

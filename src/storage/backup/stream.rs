@@ -10,8 +10,8 @@ use super::{BackupCheck, BackupError, BackupSummary};
 /// The path that stands for standard output.
 const STANDARD_OUTPUT: &str = "-";
 
-/// A backup that is checked while it is written to a stream. If it is incomplete, the reader has received a part of it
-/// already: only the exit code tells of the failure.
+/// A backup that is checked while it is written to a stream. If the backup turns out to be incomplete, the reader has already
+/// received a part of it, and only the exit code reports the failure.
 pub struct BackupStream {
     path: PathBuf,
     to: Box<dyn Write + Send>,

@@ -1,4 +1,4 @@
-//! Conflicts, due removals and sums are found after any ops in any commits.
+//! Conflicts, keys that are due for reaping and sums are found after any ops in any commits.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

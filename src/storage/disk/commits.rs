@@ -1,4 +1,4 @@
-//! The changes of a store, one at a time: commits, and the work between them.
+//! The operations that change a store, which run one at a time: commits, and the work between commits.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::{CommitBatch, StorageError};
 const GC_READ_PER_BYTE: usize = 2;
 const GC_READ_PER_TRIM_BYTES: usize = 16 << 20;
 
-/// What a commit needs and changes. Its lock puts commits in order.
+/// The state that a commit reads and changes. The mutex around it serializes commits.
 pub(crate) struct CommitState {
     pub(super) appender: Appender,
     pub(super) keys: Arc<KeyStore>,
@@ -33,7 +33,7 @@ pub(crate) struct CommitState {
     pub(super) ancestry: Ancestry,
     /// The version vector of the ops that the state includes but the log does not have.
     pub(super) log_start_vector: VersionVector,
-    /// Whether a commit failed. What is on disk is then unknown, so nothing may follow.
+    /// Whether a commit has failed. The content of the disk is then unknown, so no further commit may run.
     pub(super) failed: bool,
     pub(super) value_file_gc: ValueFileGc,
 }
@@ -56,7 +56,8 @@ impl CommitState {
         let wait = engine.directory.waits.begin();
         let durable =
             appender.append(&batch.ops, checkpoint, batch.skips_sync, || base(keys, before, log_start_vector))?;
-        // A commit that only writes to caches does not check the lock file. The node's regular check of its directory does that.
+        // A commit that only writes to cache databases does not check the lock file. The node's periodic check of its
+        // directory does that.
         if !batch.skips_sync {
             engine.directory.check_lock()?;
         }
@@ -72,8 +73,8 @@ impl CommitState {
         }
         change(keys, batch, checkpoint, pointers)?;
         if checkpoint.suspects.postponed != before.suspects.postponed {
-            // The clean-up of a cache is no longer postponed. Without this flush, the node would find it postponed again after a
-            // crash. It would repeat the clean-up, and so remove the values that it has written to the cache since.
+            // The clean-up of a cache database is no longer postponed. Without this flush, the node would find the clean-up postponed
+            // again after a crash. The node would then repeat it, and so delete the values that it has written to the cache since.
             flush_if_it_fits(engine, checkpoint)?;
         }
         if engine.is_full() {
@@ -85,9 +86,9 @@ impl CommitState {
         appender.publish(durable)
     }
 
-    /// If the clean-up of one of `caches` is newly postponed, flushes a checkpoint that says so. This must happen before the log
-    /// gets the ops that caused the postponement, because a replay can't derive it from them. Skips the flush if the disk has no
-    /// room: the node is then emptying its caches anyway.
+    /// If the clean-up of one of `caches` is newly postponed, flushes a checkpoint that says so. This must happen before the log gets
+    /// the ops that caused the postponement, because a replay can't derive the postponement from these ops. Skips the flush if the
+    /// disk is too full: the node is then emptying its caches anyway.
     fn store_postponed(&mut self, caches: DatabaseSet) -> Result<(), StorageError> {
         let stored = self.checkpoint.suspects.postponed;
         self.checkpoint.suspects.postponed = stored.union(caches);
@@ -111,7 +112,7 @@ impl CommitState {
         Ok(())
     }
 
-    /// Continues the log after `position` in a new file. If that fails and the file may exist, no commit may follow.
+    /// Begins a new log segment after `position`. If that fails and the new file may exist, all later commits fail.
     pub(super) fn rotate(&mut self, position: u64, base: Base) -> Result<(), StorageError> {
         let _wait = self.keys.engine().directory.waits.begin();
         self.failed = true;
@@ -120,7 +121,7 @@ impl CommitState {
         outcome
     }
 
-    /// Drops the sections of the log up to a position. Returns the new floor.
+    /// Drops the sections of the log up to a position. Returns the new log start vector.
     pub(super) fn drop_log(&mut self, log: &OpLog, through: u64) -> Result<VersionVector, StorageError> {
         let before = self.log_start_vector.clone();
         let _wait = self.keys.engine().directory.waits.begin();
@@ -163,13 +164,13 @@ fn flush_if_it_fits(engine: &Engine, checkpoint: &Checkpoint) -> Result<(), Stor
     if engine.seal_if_it_fits(checkpoint) { engine.compactor.wait_for_flush() } else { Ok(()) }
 }
 
-/// The base of a log file that continues after this state.
+/// Returns the base for a log segment that begins after the state of `checkpoint`.
 pub(super) fn base(keys: &KeyStore, checkpoint: &Checkpoint, log_start_vector: &VersionVector) -> Base {
     let Checkpoint { vector, hlc, .. } = checkpoint.clone();
     Base { generation: keys.generation.number, vector, log_start_vector: log_start_vector.clone(), hlc, leaped: false }
 }
 
-/// Changes the keys in memory.
+/// Applies a commit to the keys in memory: to the caches, and to the engine's write buffer.
 fn change<'a>(
     keys: &KeyStore,
     batch: &'a CommitBatch,

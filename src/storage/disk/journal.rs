@@ -1,4 +1,5 @@
-//! The file `group`: the journal of a member of the consensus group. This module does not look into its records.
+//! The file `group`, which is the journal (the Raft log and state) of a member of the consensus group. This module does
+//! not interpret its records.
 
 use std::fs::{self, File};
 use std::io;
@@ -13,9 +14,10 @@ use crate::files::{self, FileResult};
 
 pub(super) const JOURNAL: &str = "group";
 const UNFINISHED_JOURNAL: &str = "group.new";
-/// An empty file, which says that the node once had a journal.
+/// An empty marker file, which says that the node once had a journal.
 const DELETED_MARK: &str = "group.removed";
-/// An empty file, which says that the node's last settings for its journal needed no majority. Releases up to 0.8.0 don't write it.
+/// An empty marker file, which says that the node last used its journal with settings that don't require a quorum. Releases up to
+/// 0.8.0 don't write this file.
 const NO_MAJORITY_MARK: &str = "group.no-majority";
 
 /// The file is extended with this many zeros at a time. Most appends then keep its length, so their sync need not write its metadata.
@@ -31,7 +33,7 @@ pub struct JournalFile {
 
 struct OpenJournal {
     file: File,
-    /// Where the next record goes. Zeros follow up to `length`.
+    /// The offset for the next record. From there up to `length`, the file has zeros.
     end: u64,
     length: u64,
 }
@@ -44,7 +46,7 @@ impl DiskStorage {
 }
 
 impl JournalFile {
-    /// Returns `None` if there is no file.
+    /// Reads the whole journal. Returns `None` if the file does not exist.
     pub fn read(&self) -> io::Result<Option<Vec<u8>>> {
         let path = self.directory.path().join(JOURNAL);
         match fs::read(&path) {
@@ -53,13 +55,13 @@ impl JournalFile {
         }
     }
 
-    /// Removes the file durably, if there is one, and leaves a mark. Returns whether the mark exists.
+    /// Durably removes the journal, if it exists, and leaves a marker file. Returns whether the marker exists.
     pub fn remove(&self) -> io::Result<bool> {
         let directory = self.directory.path();
         let path = directory.join(JOURNAL);
         let mark = directory.join(DELETED_MARK);
         if fs::exists(&path).at(&path)? {
-            // Unlike a new file, a rename also works on a full disk.
+            // Renames the journal to make the marker, because a rename works on a full disk, while creating a file may not.
             fs::rename(&path, &mark).at(&path)?;
             files::sync_dir(directory)?;
             fs::write(&mark, []).at(&mark)?;
@@ -67,18 +69,18 @@ impl JournalFile {
         fs::exists(&mark).at(&mark)
     }
 
-    /// Removes the mark that [`remove`](Self::remove) has left, if there is one.
+    /// Removes the marker file that [`remove`](Self::remove) has left, if there is one.
     pub fn clear_deleted_mark(&self) -> io::Result<()> {
         files::remove_file(&self.directory.path().join(DELETED_MARK))
     }
 
-    /// Whether the node has or had a journal, and no mark says that it needed no majority.
+    /// Whether the node may have required a quorum: it has or had a journal, and no marker file says that it did not require one.
     pub fn may_have_needed_majority(&self) -> io::Result<bool> {
         Ok((self.has(JOURNAL)? || self.has(DELETED_MARK)?) && !self.has(NO_MAJORITY_MARK)?)
     }
 
-    /// Stores whether the node's settings need a majority. Works on a full disk: a mark that has no room waits for the journal's
-    /// next write.
+    /// Stores whether the node's settings require a quorum. Works on a full disk: if the marker file can't be written now, the next
+    /// [`replace`](Self::replace) writes it.
     pub fn set_needs_majority(&mut self, needs_majority: bool) -> io::Result<()> {
         let has_mark = self.has(NO_MAJORITY_MARK)?;
         self.is_mark_due = !needs_majority && !has_mark;
@@ -106,7 +108,7 @@ impl JournalFile {
         fs::exists(&path).at(&path)
     }
 
-    /// Replaces the file by the pieces, atomically and durably.
+    /// Replaces the content of the journal with `pieces`, atomically and durably.
     pub fn replace(&mut self, pieces: &[Bytes]) -> io::Result<()> {
         let waits = self.directory.waits.clone();
         let _wait = waits.begin();

@@ -9,7 +9,7 @@
 //! store replays the ops that the log has after that commit. So a commit needs only one sync, and opening notices if
 //! log and keys don't match.
 //!
-//! The keys could change during the sync, but the handover to another thread costs more than it saves.
+//! Another thread could change the keys during the sync, but the handover to that thread costs more than it saves.
 //!
 //! No other process may open the directory or change its files.
 
@@ -86,13 +86,14 @@ pub struct DiskOptions {
     pub collection_bytes: u64,
     /// Buffer for changes that are not in a table yet.
     pub write_buffer_bytes: u64,
-    /// Commits wait while the full buffers that are not flushed yet have this many bytes. One large op can overfill a buffer.
+    /// Commits wait while the sealed write buffers, which are full but not flushed yet, have this many bytes in total. The limit is
+    /// in bytes, because one large op can overfill a buffer.
     pub sealed_bytes: u64,
     /// Buffer for the newest ops, which peers need next.
     pub tail_bytes: usize,
     /// The size at which the op log begins a new file.
     pub segment_bytes: u64,
-    /// The least [capacity](BlockCounts::capacity) of a block of a list or a sorted set.
+    /// The minimum [capacity](BlockCounts::capacity) of a block in the block counts of a collection.
     pub block_elements: u64,
 }
 
@@ -130,7 +131,8 @@ impl Default for DiskOptions {
     }
 }
 
-/// One node's data on disk. Can be open only once at a time, in one process. Reads never wait for a commit.
+/// One node's data on disk. Only one `DiskStorage`, in one process, can have a directory open at a time. Reads never
+/// wait for a commit.
 pub struct DiskStorage {
     log_id: LogId,
     shared: SharedComponents,
@@ -143,8 +145,8 @@ pub struct DiskStorage {
 }
 
 impl DiskStorage {
-    /// Opens the data of `identity` in `path`, or creates an empty store. Also returns what the store holds. Can be
-    /// interrupted at any point and repeated.
+    /// Opens the data of `identity` in `path`, or creates an empty store. Also returns the recovered state. It is safe to interrupt
+    /// this call at any point, and to repeat it.
     pub fn open(path: &Path, identity: &StoreIdentity) -> Result<(Self, Recovered), OpenError> {
         Self::open_with(path, identity, DiskOptions::default())
     }
@@ -244,8 +246,8 @@ impl DiskStorage {
         self.shared.log.sections()
     }
 
-    /// Sets whether this node reaches none of its peers. No peer could then repair a new value, so the store keeps a second copy
-    /// of each, besides the one in the log.
+    /// Sets whether this node is partitioned from all its peers. No peer could then repair a new large value, so the store writes a
+    /// second copy of each such value, besides the copy in the log.
     pub fn set_partitioned(&self, is_partitioned: bool) {
         self.is_partitioned.store(is_partitioned, Relaxed);
     }
@@ -254,8 +256,8 @@ impl DiskStorage {
     /// these ops only by state transfer, so this method first writes the keys to disk. Call only between commits.
     /// Returns the same version vector as [`trim`](Storage::trim).
     ///
-    /// If ops are still appended to the damaged section, this call only closes it, and the next call drops it. Peers get the
-    /// newest ops meanwhile, which matters if the damage has also hit the keys.
+    /// If the damaged section is the active one, this call only closes it, and the next call drops it. Peers can fetch the newest ops
+    /// meanwhile, which matters if the keys are damaged, too.
     pub fn drop_damaged_log(&self) -> Result<VersionVector, StorageError> {
         let mut commits = self.lock_commits()?;
         let Some((through, with_last)) = self.shared.log.damaged_through() else {
@@ -292,12 +294,12 @@ impl DiskStorage {
         &self.generations.directory.read_speed
     }
 
-    /// Keeps all ops committed from now on in the log, until the hold is dropped.
+    /// Keeps all ops committed from now on in the log, until the returned pin is dropped.
     pub fn pin_log(&self) -> LogPin {
         self.shared.pins.pin(|| self.shared.published.load().position())
     }
 
-    /// Brings a built state up to the end of the log and replaces the present state with it. The change is atomic, also
+    /// Brings a built state up to the end of the log and replaces the current state with it. The change is atomic, also
     /// on disk: a restart finds the old state or the new one. Call only between commits. After an error, the store
     /// continues with the old state. If the error also broke the log, all later commits fail, and a restart may find
     /// either state.
@@ -310,8 +312,8 @@ impl DiskStorage {
         Ok(installed)
     }
 
-    /// Checks that no other program has taken away a file or directory that the next start needs. After an error, all
-    /// commits fail. A commit itself checks only the lock file, and that its log file exists.
+    /// Checks that no other process has deleted or moved a file or directory that the next start needs. After an error, all commits
+    /// fail. A commit itself checks only the lock file, and that its log file exists.
     pub fn check_in_place(&self) -> Result<(), StorageError> {
         let mut commits = self.lock_commits()?;
         let _wait = self.waits().begin();
@@ -328,7 +330,7 @@ impl DiskStorage {
         self.log_id
     }
 
-    /// The encoded bytes of the ops in these ranges that the log has.
+    /// Returns the total encoded size of the ops in these ranges. Ops that the log does not have count as 0.
     pub fn op_bytes(&self, ranges: &[OpRange]) -> Result<u64, StorageError> {
         self.shared.log.op_bytes(ranges)
     }
@@ -342,7 +344,7 @@ impl DiskStorage {
         Ok(self.shared.log.size())
     }
 
-    /// Returns the size of all files. During a stall, it returns the last result, because the disk might not answer.
+    /// Returns the size of all files. During a stall, returns the previous result, because the disk might not respond.
     pub fn disk_bytes(&self) -> Result<u64, StorageError> {
         if self.waits().stall().is_none() {
             self.last_disk_bytes.store(directory::bytes(&self.path)?, Relaxed);
@@ -367,7 +369,7 @@ impl Drop for DiskStorage {
         if let Err(error) = self.sync_log() {
             tracing::warn!("the last writes to caches may not be on the disk: {error}");
         }
-        // When the directory is opened again, no thread of this store may be at work in it.
+        // Waits for the threads that remove files, because none of them may still be running when the directory is opened again.
         self.generations.remover.wait();
     }
 }
@@ -376,7 +378,7 @@ impl Drop for DiskStorage {
 fn create(path: &Path, claimed: &Arc<LockedDirectory>, options: DiskOptions) -> Result<(), StorageError> {
     let unfinished = path.join(UNFINISHED_STORE);
     files::remove_dir(&unfinished)?;
-    // The data directory may be a mount point that all users can read.
+    // Makes the store's directory private, because the data directory may be a mount point that all users can read.
     files::create_private_dir(&unfinished)?;
     fs::create_dir(unfinished.join(LOG)).at(&unfinished)?;
     oplog::create(&unfinished.join(LOG))?;
@@ -393,7 +395,7 @@ impl Storage for DiskStorage {
 
     fn commit(&self, batch: &CommitBatch, checkpoint: &Checkpoint) -> Result<(), StorageError> {
         let mut commits = self.lock_commits()?;
-        // Reset only after success: it stays set if the engine panics.
+        // Clears the flag only after success, so that it stays set if the engine panics.
         commits.failed = true;
         check_order(commits.appender.last_position(), &batch.appends, checkpoint)?;
         commits.write(batch, checkpoint, self.is_partitioned.load(Relaxed))?;
@@ -413,7 +415,7 @@ impl Storage for DiskStorage {
         if keys.engine().wants_flush() {
             keys.engine().seal_for_maintenance(checkpoint);
         }
-        // Publishes a new snapshot, because the present one keeps the tables from before the last compaction on the disk.
+        // Publishes a new snapshot, because the current one keeps the tables from before the last compaction on the disk.
         self.publish(&commits);
         let through = self.shared.pins.lowest(|| through);
         let ends =
@@ -437,7 +439,7 @@ impl Storage for DiskStorage {
         peer: TransferredState,
         basis: MergeBase,
     ) -> Result<Box<StateBuilder>, StorageError> {
-        // Waits for a state that is being installed: the builder must not begin from one that is about to be replaced.
+        // The lock waits for any installation in progress. The builder must not begin from a state that is about to be replaced.
         let commits = self.lock_commits()?;
         // The builder holds the published snapshot for a long time, so publish one that holds no sealed write buffers.
         self.publish_flushed(&commits)?;

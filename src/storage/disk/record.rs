@@ -17,9 +17,9 @@ use crate::StorageError;
 pub(crate) enum RecordKey<'a> {
     /// Holds the siblings of a client's key.
     Siblings(&'a str),
-    /// Belongs to an [element](super::elements::layout) of a client's key. A long key is encoded as its hash.
+    /// A record for an [element](super::elements::layout) of a client's key. A long client's key is encoded as its hash.
     Element(&'a str, &'a [u8]),
-    /// Says that a client's key has more than one value. Holds nothing.
+    /// Marks a client's key that has more than one value. The record's value is empty.
     Conflict(&'a str),
     /// Holds the parents of an incarnation.
     Ancestry(Origin),
@@ -27,17 +27,18 @@ pub(crate) enum RecordKey<'a> {
     Checkpoint,
     /// Holds the usage of all [value files](super::values::value_files).
     FileUsage,
-    /// Says that the [migration](super::migration::elements) of the elements has begun. Holds nothing.
+    /// Marks that the [migration](super::migration::elements) of the elements has begun. The record's value is empty.
     Layout,
-    /// Holds the position of the checkpoint with which the counts were saved.
+    /// Holds the position of the checkpoint with which the block counts were saved.
     CountsPosition,
     /// Holds the [counts](super::elements::counts) of a collection, by the prefix of its elements.
     Counts(CollectionType, &'a [u8]),
-    /// Lists a client's key for removal. Holds that key, which may be too long for the engine's: only its hash is encoded.
+    /// A record of the reap index. The engine key has only a hash of the client's key, which may be too long for it. The record's
+    /// value is the client's key.
     ReapTime(ReapTime, &'a str),
-    /// Holds an unfinished [sweep](super::elements::gc), by its id.
+    /// Holds an unfinished [GC pass](super::elements::gc), by its id.
     GcPass(u64),
-    /// Fills a block of a table. Without it, the records before it would share a block with a large value.
+    /// Fills up a block of a table. Without this padding, the records before it would share a block with a large value.
     Padding,
     /// Holds the out-of-line value that an op wrote to a client's key.
     Value(Dot, &'a str),
@@ -45,7 +46,7 @@ pub(crate) enum RecordKey<'a> {
 
 /// The first key after all clients' keys: UTF-8 never has this byte, or a higher one.
 const AFTER_CLIENTS: &[u8] = &[0xfd];
-/// Ends the key in the record of an element. UTF-8 never has it.
+/// Terminates the client's key within the engine key of an element. UTF-8 never has this byte.
 const END_OF_KEY: u8 = 0xff;
 const MAX_KEY_BYTES_OF_ELEMENTS: usize = 256;
 const ANCESTRY_TAG: &[u8] = b"\xffancestry/";
@@ -78,7 +79,7 @@ impl<'a> RecordKey<'a> {
         }
     }
 
-    /// Inlined, so that a read or write of siblings uses the client's key at no cost.
+    /// Returns the engine key. Always inlined, so that a read or write of siblings uses the client's key directly, at no cost.
     #[inline(always)]
     pub(super) fn encode(self) -> Cow<'a, [u8]> {
         let tag = self.tag();
@@ -113,7 +114,7 @@ pub(super) fn pair(node: NodeId, number: u64) -> [u8; PAIR_BYTES] {
     bytes
 }
 
-/// The records that are listed together. Each section is sorted and flushed separately from the others.
+/// A range of engine keys. No listing crosses from one section into another, and each section is sorted and flushed separately.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Section {
     Keys,
@@ -180,19 +181,21 @@ pub(super) fn gc_passes_range() -> RecordRange {
     GC_PASS_TAG.into()..RecordKey::GcPass(u64::MAX).encode().into()
 }
 
-/// The removals that have the writer of `through`, and are not later.
+/// Returns the range of the reap index with the same kind and writer as `through`, up to and including the time of `through`.
 pub(super) fn reap_range(through: ReapTime) -> RecordRange {
     let bound = |at: WallMs| [RecordKey::ReapTime(through, "").tag(), &pair(through.writer, at.0)].concat();
     bound(WallMs(0))..bound(WallMs(through.at.0.saturating_add(1)))
 }
 
-/// The records of one `kind` for the clients' keys with the prefix, after `after`. `None` if there can't be any.
+/// Returns the range of the records of one `kind` for the clients' keys that begin with `prefix` and come after `after`. Returns
+/// `None` if no key can match.
 pub(super) fn prefix_range<'a>(
     kind: fn(&'a str) -> RecordKey<'a>,
     prefix: &str,
     after: Option<&str>,
 ) -> Option<RecordRange> {
-    // The engine panics if a key is too long. No stored key is, so a shortened bound has the same keys after it.
+    // Shortens long bounds, because the engine panics if a key is too long. No stored key is that long, so the same
+    // keys follow a shortened bound.
     let cut = |key: &str| [kind("").tag(), &key.as_bytes()[..key.len().min(MAX_KEY_BYTES)]].concat();
     let first = match after {
         Some(after) if after >= prefix => [cut(after), vec![0]].concat(),

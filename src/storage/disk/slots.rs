@@ -1,5 +1,5 @@
-//! The file `slots` records which slots a shard owns, as a line such as `0-8191`. They never change, because no client could reach
-//! a stored key outside of its cluster's slots.
+//! The file `slots` records which hash slots a shard owns, as a line such as `0-8191`. The slots never change, because no client
+//! could reach a stored key outside of its cluster's slots.
 
 use std::ops::RangeInclusive;
 use std::{fs, io};
@@ -13,9 +13,9 @@ const UNFINISHED_SLOTS: &str = "slots.new";
 const ALL: &str = "0-16383";
 
 impl DiskStorage {
-    /// Records the node's slots, or fails if the directory already owns other slots. `None` stands for a node without a map, which
-    /// owns all slots. A directory without the file counts as owning all slots, too. But if it has no keys, or was just restored
-    /// from a backup, it accepts any slots.
+    /// Records the node's slots, or fails if the directory already owns other slots. `None` stands for a node without a shard map,
+    /// which owns all slots. A directory without the file `slots` counts as owning all slots, too. But such a directory accepts any
+    /// slots if it has no keys, or was just restored from a backup.
     pub fn claim_slots(&self, slots: Option<&RangeInclusive<u16>>, has_keys: bool) -> Result<(), OpenError> {
         let directory = &self.generations.directory;
         let path = directory.path().join(SLOTS);

@@ -23,7 +23,7 @@ use super::values::out_of_line;
 use super::values::pages::PagedValue;
 use crate::{BatchLimit, KeyChunk, KeyFilter, LimitedBatch, Snapshot, StorageError, StoredKeys};
 
-/// More records might not fit into the caches.
+/// The maximum number of records that one `preload` reads. More records might not fit into the caches.
 const MAX_LOADED: usize = 1_024;
 
 #[derive(Clone)]
@@ -38,7 +38,7 @@ pub(crate) struct DiskSnapshot {
 }
 
 impl DiskSnapshot {
-    /// Takes a snapshot of the engine's present state, which is as of this checkpoint.
+    /// Takes a snapshot of the engine's current state, which is as of this checkpoint.
     pub(super) fn take(keys: Arc<KeyStore>, checkpoint: &Checkpoint, last_synced: Option<Arc<VersionVector>>) -> Self {
         let Checkpoint { position, vector, .. } = checkpoint;
         let tables_version = keys.engine().compactor.tables_version();
@@ -104,7 +104,8 @@ impl DiskSnapshot {
         })
     }
 
-    /// Whether a newer snapshot would read other tables. The old ones stay on disk for this one.
+    /// Whether the tables have changed since this snapshot was taken. The replaced tables stay on the disk until the
+    /// snapshot is dropped.
     pub(super) fn reads_old_tables(&self) -> bool {
         self.tables_version != self.engine().compactor.tables_version()
     }
@@ -340,7 +341,8 @@ impl KeyStates for DiskSnapshot {
         };
         let may_miss = |it: &Address| it.element.is_some() || self.keys.hot.get(&it.key, self.position).is_none();
         let records = Vec::from_iter(records.take(MAX_LOADED).filter(may_miss));
-        // The caches soon evict what was read only once. The caller meets any error again.
+        // Reads each record twice, because the caches soon evict an entry that was read only once. Ignores errors, because the
+        // caller's own read gets them again.
         speed.read_all(&records, |record| drop(read(record).and(read(record))));
     }
 

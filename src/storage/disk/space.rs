@@ -1,4 +1,4 @@
-//! What a node asks and tells its store in order to get disk space and memory back.
+//! The methods with which a node makes its store free disk space and memory.
 
 use std::sync::Arc;
 
@@ -17,16 +17,16 @@ impl DiskStorage {
         published.reads_old_tables() || engine.wants_flush() || !engine.sparse_files(self.log_start()).is_empty()
     }
 
-    /// Returns how many sweeps are unfinished: one for each bulk removal whose space is not freed yet, one for a migration,
-    /// and one for each collection whose counts need a walk.
+    /// Returns how many GC passes are unfinished: one for each bulk delete whose space is not freed yet, one for a migration, and one
+    /// for each collection whose block counts need a walk.
     pub fn gc_passes(&self) -> usize {
         let published = self.shared.published.load();
         let queued = published.engine().gc_passes.lock().len();
         queued + published.engine().counts.unfinished()
     }
 
-    /// Continues the block counts, and runs one round of a sweep if the store has room for it. Returns `false` if it did neither.
-    /// Commits don't wait while the round searches for records. Calls must not overlap.
+    /// Continues to count unfinished block counts, and runs one round of a GC pass if maintenance is allowed now. Returns `false` if
+    /// it did neither. Commits don't wait while the round searches for records. Calls must not overlap.
     pub fn run_gc_round(&self) -> Result<bool, StorageError> {
         let commits = self.lock_commits()?;
         let keys = commits.keys.clone();
@@ -64,7 +64,7 @@ impl DiskStorage {
         self.publish_flushed(&commits)
     }
 
-    /// Lets commits wait until the full write buffers are flushed, so that the next snapshot keeps at most one in memory.
+    /// Blocks commits until the sealed write buffers are flushed, so that the next snapshot keeps at most one buffer in memory.
     pub fn flush_full_buffers(&self) -> Result<(), StorageError> {
         self.publish_flushed(&*self.lock_commits()?)
     }
@@ -75,7 +75,8 @@ impl DiskStorage {
         Ok(())
     }
 
-    /// Sets whether the node refuses writes for lack of space. The store then rewrites much to free a little.
+    /// Sets whether the node rejects writes for lack of disk space. The store then collects garbage even if it must rewrite much data
+    /// to free a little space.
     pub fn set_low_on_space(&self, is_low: bool) {
         self.shared.published.load().engine().compactor.set_low_on_space(is_low);
     }
@@ -85,13 +86,13 @@ impl DiskStorage {
         self.shared.published.load().engine().bytes()
     }
 
-    /// Returns the size of the section of the log that ops are appended to.
+    /// Returns the size of the log's active section, to which ops are appended.
     pub fn open_section_bytes(&self) -> u64 {
         self.shared.log.open_bytes()
     }
 
-    /// Ends the section that ops are appended to, so that a trim can drop it. Call only between commits. Returns the
-    /// same version vector as a trim.
+    /// Closes the log's active section, so that a trim can drop it. Does nothing while maintenance is not allowed. Call only between
+    /// commits. Returns the log start vector, as a trim does.
     pub fn close_log_section(&self) -> Result<VersionVector, StorageError> {
         let mut commits = self.lock_commits()?;
         if self.open_section_bytes() > 0 {

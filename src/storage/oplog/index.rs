@@ -1,6 +1,5 @@
-//! The index of the op log, in memory. It has an anchor for the first op of each origin in each block of a segment,
-//! so that finding an op or a position reads at most about one block. A log of 1 GiB with three origins needs
-//! about 2 MB.
+//! The in-memory index of the op log. The index is sparse: it has an *anchor* for the first op of each origin in each block of a
+//! segment. So finding an op or a position reads at most about one block. A log of 1 GiB with three origins needs about 2 MB.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +8,10 @@ use causeway_protocol::replica::OpRange;
 
 use crate::{LogSize, StorageError};
 
-/// Larger blocks make the index smaller, and the way from an anchor to an op longer.
+/// The size of a block. Larger blocks make the index smaller, but lengthen the scan from an anchor to an op.
 const BLOCK_BYTES: u64 = 64 << 10;
 
-/// A place in the log. Places have the same order as positions.
+/// A location in the log's files. Locations sort in the same order as the positions of their ops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LogPlace {
     /// The segment, by the position of its first op.
@@ -20,17 +19,17 @@ pub(super) struct LogPlace {
     pub(super) offset: u64,
 }
 
-/// One op of an origin, and where it is.
+/// An entry of the index: one op of an origin, and its location.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Anchor {
     pub(super) counter: u64,
     pub(super) position: u64,
     pub(super) place: LogPlace,
-    /// The bytes of the origin's earlier ops in the log.
+    /// The total size of the origin's earlier ops in the log.
     pub(super) before: u64,
 }
 
-/// The ops of one origin in the log, without a gap from the first anchor on.
+/// The index of one origin. The log has all ops of the origin from the first anchor up to `last`, without a gap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct OriginIndex {
     pub(super) anchors: Vec<Anchor>,
@@ -39,30 +38,30 @@ pub(super) struct OriginIndex {
     pub(super) bytes: u64,
 }
 
-/// All origins that have ops in the log.
+/// The index of all origins that have ops in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct LogIndex {
     pub(super) origins: BTreeMap<Origin, OriginIndex>,
     leap: Option<StateLeap>,
 }
 
-/// The place where another node's state was installed. The log never had the ops that came with the state, so an origin
-/// may have a gap here. Its ops before the gap are of no use any more, and count as gone.
+/// The point in the log at which a state transfer installed another node's state. The log never had the ops that came with that
+/// state, so an origin may have a gap here. The origin's ops before the gap are then useless, and count as dropped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct StateLeap {
-    /// The first segment after it.
+    /// The first segment after the installation.
     segment: u64,
     /// The version vector of the installed state.
     vector: VersionVector,
 }
 
 impl LogIndex {
-    /// Notes that the segments from this one on come after an installed state.
+    /// Records that the segments from `segment` onwards come after an installed state.
     pub(super) fn leap(&mut self, segment: u64, vector: VersionVector) {
         self.leap = Some(StateLeap { segment, vector });
     }
 
-    /// Adds an op of so many bytes at the end.
+    /// Adds an op of size `bytes` at the end of the index.
     pub(super) fn record(&mut self, dot: Dot, position: u64, place: LogPlace, bytes: u64) -> Result<(), StorageError> {
         let of_origin = self.continued_by(dot, place.segment)?;
         let is_same_block = |anchor: &Anchor| {
@@ -88,7 +87,8 @@ impl LogIndex {
         Ok(())
     }
 
-    /// Returns the index of an op's origin, to which the caller adds the op. It is empty after a gap.
+    /// Returns the index of an op's origin, to which the caller then adds the op. If the op follows a gap that an installed state has
+    /// left, the returned index is empty.
     fn continued_by(&mut self, dot: Dot, segment: u64) -> Result<&mut OriginIndex, StorageError> {
         let known = self.origins.entry(dot.origin).or_default();
         if !known.anchors.is_empty() && goes_on(self.leap.as_ref(), known, dot, segment)? {
@@ -97,7 +97,7 @@ impl LogIndex {
         Ok(known)
     }
 
-    /// The index of the last segment alone.
+    /// Returns a copy of the index that covers only `segment`, which must be the last segment.
     pub(super) fn of_last_segment(&self, segment: u64) -> LogIndex {
         let of_segment = |(origin, all): (&Origin, &OriginIndex)| {
             let from = all.anchors.partition_point(|anchor| anchor.place.segment < segment);
@@ -108,7 +108,7 @@ impl LogIndex {
         Self { origins: self.origins.iter().filter_map(of_segment).collect(), leap: None }
     }
 
-    /// Removes the segments before this one.
+    /// Removes the anchors of all segments before `segment`.
     pub(super) fn forget_before(&mut self, segment: u64) {
         self.origins.retain(|_, of_origin| {
             let gone = of_origin.anchors.partition_point(|anchor| anchor.place.segment < segment);
@@ -128,7 +128,7 @@ impl LogIndex {
         (first <= last).then_some(OpRange { first, last, ..*range })
     }
 
-    /// The anchor from which to read on to find an op of the log.
+    /// Returns the anchor at which a scan for the op `dot` must begin.
     pub(super) fn anchor(&self, dot: Dot) -> Option<Anchor> {
         let anchors = &self.origins.get(&dot.origin)?.anchors;
         let behind = anchors.partition_point(|anchor| anchor.counter <= dot.counter);
@@ -158,7 +158,8 @@ impl LogIndex {
     }
 }
 
-/// Whether an op continues its origin after an installed state, and not after the last op in the log.
+/// Returns `true` if an op continues its origin after an installed state, and `false` if it directly follows the origin's last op in
+/// the log. Fails if the op does neither.
 fn goes_on(leap: Option<&StateLeap>, known: &OriginIndex, dot: Dot, segment: u64) -> Result<bool, StorageError> {
     let last = known.last;
     if dot.counter == last + 1 {
@@ -171,7 +172,7 @@ fn goes_on(leap: Option<&StateLeap>, known: &OriginIndex, dot: Dot, segment: u64
     let is_between = |leap: &&StateLeap| {
         leap.segment <= segment && known.anchors.last().is_some_and(|anchor| anchor.place.segment < leap.segment)
     };
-    // A vector leaves out origins that others imply.
+    // The counter may be 0, because a version vector leaves out the origins that its other entries imply.
     let goes_on = |leap: &StateLeap| [0, dot.counter - 1].contains(&leap.vector.get(dot.origin));
     if leap.filter(is_between).is_some_and(goes_on) { Ok(true) } else { Err(missing(dot.origin.dot(last + 1))) }
 }

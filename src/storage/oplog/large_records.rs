@@ -1,4 +1,5 @@
-//! The large records of a segment that are in memory. The senders for all peers read a new op at the same time, and share it here.
+//! The large records of a segment that are in memory. The senders for all peers read a new op at the same time, so they
+//! share one copy of it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -7,7 +8,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-/// A longer record is shared.
+/// A record that is longer than this is shared among its readers.
 pub(super) const LARGE_RECORD_BYTES: usize = 1 << 20;
 
 /// The records by their offsets. Each stays in memory for as long as a reader holds a slice of it.
@@ -27,7 +28,8 @@ impl LargeRecords {
         Some(Bytes::from_owner(SharedRecord(self.0.lock().get(&offset)?.upgrade()?)))
     }
 
-    /// Other readers wait during `read`, so that they find its result.
+    /// Returns the shared record at `offset`, or calls `read` to load it. Other readers wait during `read`, and then
+    /// share its result.
     pub(super) fn get_or_read(&self, offset: u64, read: impl FnOnce() -> io::Result<Vec<u8>>) -> io::Result<Bytes> {
         let mut records = self.0.lock();
         let record = match records.get(&offset).and_then(Weak::upgrade) {

@@ -1,7 +1,7 @@
 //! The op log: every op this node has, in order of arrival, in files that are only appended to.
 //!
-//! Promises: a commit is there as a whole or not at all, and durable once [`Appender::append`] returns, unless it skips its
-//! sync. A read returns what was written, or an error. The log is also the store's journal: each start replays the ops that the keys lack
+//! Promises: a commit is atomic. It is durable once [`Appender::append`] returns, unless it skips its sync. A read returns what was
+//! written, or an error. The log is also the store's write-ahead log: each start replays the ops that the stored keys lack
 //! ([`OpLog::replay`]). This module must not know what ops do to keys.
 //!
 //! The log is a directory of *segments* ([`segment`]). A segment begins with the state before it ([`Base`]), which also
@@ -10,10 +10,11 @@
 //! that a sync rarely has to store a new file length. A full segment gets a *summary* beside it, so that a start reads
 //! only the last segment.
 //!
-//! A power cut can leave any pieces of what was not synced: of one commit, or of all that have skipped their [sync](syncs). Each commit
-//! names the offset up to which the segment was synced when it began. So if a later commit names an offset behind a broken
-//! record, that record was once on the disk: the log is damaged, and opening fails. Otherwise no commit from there on was
-//! acknowledged as durable, and opening removes them. (Damage to the commits of the very last sync looks the same.)
+//! After a power cut, any pieces of the unsynced data may be on the disk. That data is one commit, or all commits that have skipped
+//! their [sync](syncs). Each commit stores the offset up to which the segment was synced when the commit began. So if a later commit
+//! stores an offset beyond a broken record, that record was once on the disk: the log is damaged, and opening fails. Otherwise no
+//! commit from the broken record onwards was acknowledged as durable, and opening removes these commits. (Damage to the commits of
+//! the very last sync looks the same.)
 
 mod index;
 mod large_records;
@@ -54,18 +55,20 @@ use super::damage::DamageCount;
 use super::files::{self, FileResult};
 use super::{LogSize, StorageError, StoredOp};
 
-/// How far files are filled with zeros ahead of the last commit.
+/// How many bytes of zeros are preallocated after the last commit.
 const PREALLOCATE_BYTES: u64 = 1 << 20;
-/// The zeros of one write. Linux may cache a long write as one large folio, and each sync then walks over all its blocks.
+/// The buffer for one write of zeros. It is small, because Linux may cache a long write as one large folio, and each sync then walks
+/// over all blocks of that folio.
 static ZEROS: [u8; 16 << 10] = [0; _];
-/// After a commit of this size, the file is not filled: writing each byte twice would cost more than the syncs save.
+/// After a commit of at least this size, the log preallocates nothing: writing each byte twice would cost more than the
+/// faster syncs save.
 const LARGE_COMMIT_BYTES: u64 = 64 << 10;
 
 /// The committed part of the log, for readers.
 #[derive(Debug)]
 pub(super) struct OpLog {
     committed: RwLock<Committed>,
-    /// The last segment that was found damaged, by the position of its first op; 0: none.
+    /// The newest segment that was found damaged, identified by the position of its first op. 0 if no damage was found.
     damaged: AtomicU64,
     appended_bytes: AtomicU64,
     found: DamageCount,
@@ -73,7 +76,7 @@ pub(super) struct OpLog {
 
 #[derive(Debug)]
 struct Committed {
-    /// By the position of their first op.
+    /// The segments, keyed by the position of their first op.
     segments: BTreeMap<u64, CommittedSegment>,
     index: LogIndex,
     tail: LogTail,
@@ -84,21 +87,21 @@ struct Committed {
 #[derive(Clone, Debug)]
 struct CommittedSegment {
     segment: Arc<Segment>,
-    /// Where its last commit ends.
+    /// The offset at which the segment's last commit ends.
     end: u64,
-    /// The position of its last op; if it is empty, that of the op before it.
+    /// The position of the segment's last op. For an empty segment, the position of the last op before it.
     last: u64,
 }
 
-/// The end of the log, to which commits are appended.
+/// The writer of the log, which appends commits to the last segment.
 #[derive(Debug)]
 pub(super) struct Appender {
     directory: PathBuf,
     log: Arc<OpLog>,
     segment: Arc<Segment>,
-    /// Where the next commit goes.
+    /// The file offset for the next commit.
     end: u64,
-    /// How far the file is filled with zeros.
+    /// The offset up to which the file is preallocated with zeros.
     preallocated: u64,
     /// The position of the next op.
     next: u64,
@@ -110,14 +113,14 @@ pub(super) struct Appender {
 #[must_use]
 pub(super) struct DurableCommit<'a> {
     ops: &'a [StoredOp],
-    /// For each op, where its record begins in the file, and where its own bytes do.
+    /// For each op, the file range of its record's head: from the start of the record to the start of the op's own bytes.
     heads: Vec<Range<u64>>,
     segment: Arc<Segment>,
     end: u64,
 }
 
 impl DurableCommit<'_> {
-    /// Returns the file: the position of its first op, and its path.
+    /// Returns the segment file that has the commit, as the position of its first op and its path.
     pub(super) fn file(&self) -> (u64, &Path) {
         (self.segment.first, &self.segment.path)
     }
@@ -128,9 +131,9 @@ impl DurableCommit<'_> {
     }
 }
 
-/// Receives what the log holds, commit by commit.
+/// Receives the content of the log during a replay, commit by commit.
 pub(super) trait Replay {
-    /// An op of the commit, `format::op` bytes.
+    /// Receives one op of the current commit, as `format::op` bytes.
     fn op(&mut self, position: u64, bytes: &[u8]) -> Result<(), StorageError>;
 
     fn end(&mut self, commit: &CommitRecord) -> Result<(), StorageError>;
@@ -166,8 +169,8 @@ impl OpLog {
         Ok(())
     }
 
-    /// Returns the start of a segment that nearly all ops newer than `recent` come after. Looks only at the last
-    /// segments that have `max_bytes` together.
+    /// Returns a position at the start of a segment, such that nearly all ops newer than `recent` come after that position. Searches
+    /// backwards, and stops once the searched segments have `max_bytes` in total.
     pub(super) fn position_before(&self, recent: Hlc, max_bytes: u64) -> Result<u64, StorageError> {
         let committed = self.committed.read();
         let mut position = committed.next - 1;
@@ -218,8 +221,8 @@ impl OpLog {
         first.map_or_else(VersionVector::new, |base| base.vector.clone())
     }
 
-    /// The position up to which the log must be dropped to lose all known damage, and whether that includes the segment
-    /// that is appended to. `None`: no damage is known.
+    /// Returns the position up to which the log must be dropped to get rid of all known damage. Also returns whether that includes
+    /// the active segment, to which commits are appended. Returns `None` if no damage is known.
     pub(super) fn damaged_through(&self) -> Option<(u64, bool)> {
         let first = self.damaged.load(Ordering::SeqCst);
         let committed = self.committed.read();
@@ -228,7 +231,7 @@ impl OpLog {
         Some((section.unwrap_or(committed.next - 1), section.is_none()))
     }
 
-    /// Notes that a segment can't be read.
+    /// Records that a segment can't be read.
     fn record_damage(&self, segment: &Segment) {
         self.damaged.fetch_max(segment.first, Ordering::SeqCst);
         self.found.count();
@@ -268,9 +271,9 @@ impl Appender {
         self.end
     }
 
-    /// Appends ops to the log, with the clock reading and totals of the checkpoint. `base` returns
-    /// the state before them, for a new segment. After an error, nothing may be appended: what is on disk is unknown
-    /// until the log is opened again.
+    /// Appends ops to the log, with the clock reading and the totals of the checkpoint. If a new segment begins, calls
+    /// `base` for the state before the ops. After an error, the caller must not append again: the content of the disk
+    /// is unknown until the log is reopened.
     pub(super) fn append<'a>(
         &mut self,
         ops: &'a [StoredOp],
@@ -317,13 +320,13 @@ impl Appender {
         Ok(DurableCommit { ops, heads, segment: self.segment.clone(), end: self.end })
     }
 
-    /// Checks that the next start would find the file that is appended to, and all that was written to it.
+    /// Checks that the next start would find the active segment, with all commits that were written to it.
     pub(super) fn check_in_place(&self) -> io::Result<()> {
         self.syncs.check()?;
         files::check_same_file(&self.segment.path, &self.segment.file)
     }
 
-    /// `start` is that of the commit that was just written.
+    /// Extends the file with zeros, if a small commit has passed the preallocated range. `start` is the offset of that commit.
     fn preallocate(&mut self, start: u64) -> io::Result<()> {
         let Segment { file, .. } = &*self.segment;
         if self.end > self.preallocated && self.end - start < LARGE_COMMIT_BYTES {
@@ -351,9 +354,9 @@ impl Appender {
         Ok(())
     }
 
-    /// Continues after `position` in a new segment, whose base is the end of the log or an installed state. After an
-    /// error, the segment may exist: see [`may_have_rotated`](Self::may_have_rotated). If not, commits can be appended
-    /// as before.
+    /// Begins a new segment after `position`. Its `base` describes either the end of the log or an installed state.
+    /// After an error, the new segment may exist: see [`may_have_rotated`](Self::may_have_rotated). If it does not
+    /// exist, the caller can append commits as before.
     pub(super) fn rotate(&mut self, position: u64, base: Base) -> Result<(), StorageError> {
         let leap = base.leaped.then(|| base.vector.clone());
         self.begin_segment(position + 1, Some(base))?;

@@ -20,8 +20,8 @@ use crate::StorageError;
 use crate::damage::DamageCount;
 use crate::files::{self, FileResult};
 
-/// Opens a log whose segments get about `segment_bytes`, and keeps about `tail_bytes` of its newest ops in memory.
-/// After an error, the log has the same ops as before.
+/// Opens the log in a directory. Each segment grows to about `segment_bytes`, and about `tail_bytes` of the newest ops stay in
+/// memory. After an error, the log has the same ops as before.
 pub(crate) fn open(
     directory: &Path,
     segment_bytes: u64,
@@ -76,7 +76,7 @@ fn open_segments(directory: &Path) -> Result<Vec<Arc<Segment>>, StorageError> {
     for (first, path) in segment::list(directory)? {
         segments.push(Arc::new(open_segment(&path, first)?));
     }
-    // Without a base, the state before a segment is unknown, unless it is the very first.
+    // The log must begin with a segment that has a base, or with the very first segment. Otherwise the state before it is unknown.
     if segments.first().is_some_and(|segment| segment.base.is_none() && segment.first > 1) {
         let based = segments.iter().position(|segment| segment.base.is_some());
         let problem = format!("its beginning is missing before {}", segments[0].path.display());
@@ -88,7 +88,8 @@ fn open_segments(directory: &Path) -> Result<Vec<Arc<Segment>>, StorageError> {
     Ok(segments)
 }
 
-/// Checks that a segment can come next, where `expected` is the next position.
+/// Checks that a segment begins at the position `expected`, or later if it follows an installed state. Records such a
+/// state in the index.
 fn begin(segment: &Segment, expected: Option<u64>, index: &mut LogIndex) -> Result<(), StorageError> {
     let first = segment.first;
     let leaped = segment.base.as_ref().filter(|base| base.leaped);
@@ -104,16 +105,16 @@ fn begin(segment: &Segment, expected: Option<u64>, index: &mut LogIndex) -> Resu
     }
 }
 
-/// The complete commits from the start of a segment on.
+/// The result of scanning a segment: its complete commits, from the start of the segment.
 struct SegmentScan {
-    /// Up to where the segment was synced when the last of them began.
+    /// The offset up to which the segment was synced when the last complete commit began.
     synced: u64,
-    /// Where the last of them ends.
+    /// The offset at which the last complete commit ends.
     end: u64,
-    /// The position after it.
+    /// The position of the next op after that commit.
     next: u64,
     index: LogIndex,
-    /// Where the first invalid record is. A commit that was interrupted may have left it.
+    /// The offset of the first invalid record, if there is one. An interrupted commit may have left that record.
     broken: Option<u64>,
 }
 
@@ -161,7 +162,7 @@ fn scan_whole(segment: &Arc<Segment>) -> Result<SegmentSummary, StorageError> {
     if end == bytes { Ok(SegmentSummary { end, last: next - 1, index }) } else { Err(broken(segment, end)) }
 }
 
-/// Scans the segment that is appended to. Also returns the bytes after its last commit: an interrupted one, or zeros.
+/// Scans the active segment. Also returns the bytes after its last complete commit, which are an interrupted commit or zeros.
 fn scan_last(segment: &Arc<Segment>) -> Result<(SegmentScan, Vec<u8>), StorageError> {
     let bytes = segment.file_bytes()?;
     let scan = scan(segment, bytes)?;
@@ -172,12 +173,11 @@ fn scan_last(segment: &Arc<Segment>) -> Result<(SegmentScan, Vec<u8>), StorageEr
     }
 }
 
-/// Cuts off `rest`, which follows the last commit at `end`, unless it is zeros. Returns how far the file
-/// goes then. Afterwards, all that was read is durable: a killed process may have left data that only the system's
-/// memory has.
+/// Truncates the segment at `end`, where its last commit ends, unless the bytes that follow (`rest`) are all zeros. Returns the
+/// resulting length of the file. Also syncs the file, because a killed process may have left data that is only in the page cache.
 ///
-/// If a sync of that process failed, another sync is not enough, because Linux takes the lost data for written. Only
-/// the commits after `synced` can be affected, so this function writes them again.
+/// If a sync of that process failed, another sync is not enough, because Linux treats the lost pages as written. Only the commits
+/// after `synced` can be affected, so this function writes them again.
 fn settle(segment: &Segment, synced: u64, end: u64, rest: &[u8]) -> io::Result<u64> {
     const PIECE_BYTES: u64 = 1 << 20;
     for offset in (synced..end).step_by(PIECE_BYTES as usize) {

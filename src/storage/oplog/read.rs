@@ -24,7 +24,7 @@ use crate::{BatchLimit, LimitedBatch, StorageError, StoredOp};
 type OpBatch = LimitedBatch<StoredOp>;
 
 impl OpLog {
-    /// Returns the ops of these ranges that the log has, as many as fit.
+    /// Returns the ops of these ranges that the log has, as many as `limit` allows.
     pub(crate) fn ops(&self, ranges: &[OpRange], limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
         let mut batch = OpBatch::new(limit);
         let committed = self.committed.read();
@@ -47,7 +47,7 @@ impl OpLog {
         self.committed.read().tail.has(ranges)
     }
 
-    /// Returns the ops after a position, as many as fit.
+    /// Returns the ops after a position, as many as `limit` allows.
     pub(crate) fn ops_after(&self, position: u64, limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
         self.retained_ops_after(position.max(self.start()), limit)
     }
@@ -87,7 +87,7 @@ impl OpLog {
         }
     }
 
-    /// The bytes of the ops of these ranges that the log has.
+    /// Returns the total size of the ops in these ranges. Ops that the log does not have count as 0.
     pub(crate) fn op_bytes(&self, ranges: &[OpRange]) -> Result<u64, StorageError> {
         let mut bytes = 0;
         for range in ranges {
@@ -104,7 +104,7 @@ impl OpLog {
         Ok(bytes)
     }
 
-    /// The bytes of an origin's ops in the log before one of its ops.
+    /// Returns the total size of an origin's ops in the log before the op `way.to`.
     fn bytes_before(&self, way: PathToOp) -> Result<u64, StorageError> {
         let PathToOp { to, before: mut bytes, walk } = way;
         let Some(walk) = walk else { return Ok(bytes) };
@@ -152,8 +152,8 @@ impl OpLog {
         Ok(())
     }
 
-    /// Handles a scan that did not find the op `missing`. That is an error, unless the log was trimmed meanwhile. After a trim,
-    /// this batch or the next gets the ops that are left.
+    /// Handles a scan that did not find the op `missing`. That is an error, unless the log was trimmed meanwhile. After a trim, the
+    /// remaining ops go into this batch if it is still empty, and otherwise into the caller's next batch.
     fn scan_again(
         &self,
         wanted: BTreeMap<Origin, OpRange>,
@@ -170,8 +170,8 @@ impl OpLog {
         }
     }
 
-    /// Walks from the anchor before the first wanted op. `None` if the log has no wanted op any more, or if it lost some
-    /// and the batch would get a gap.
+    /// Returns a walk that begins at the anchor before the first wanted op. Returns `None` if the log no longer has any wanted op, or
+    /// if a trim has dropped some of them and the batch would get a gap.
     fn walk_to_first(&self, wanted: &mut BTreeMap<Origin, OpRange>, batch: &OpBatch) -> Option<RecordWalk> {
         let committed = self.committed.read();
         let left = committed.left(wanted);
@@ -184,7 +184,7 @@ impl OpLog {
         wanted.values().filter_map(place).min().map(|place| committed.walk(place))
     }
 
-    /// Returns the first segment that begins at the bound `from` or later, up to its last commit.
+    /// Returns the first segment that begins at the bound `from` or later, with the end of its last commit.
     fn segment(&self, from: Bound<u64>) -> Option<CommittedSegment> {
         self.committed.read().segments.range((from, Bound::Unbounded)).next().map(|(_, file)| file.clone())
     }
@@ -196,7 +196,7 @@ impl Committed {
         wanted.iter().filter_map(|(origin, range)| Some((*origin, self.index.clip(range)?))).collect()
     }
 
-    /// Where the first record is.
+    /// Returns the location of the log's first record.
     fn first_place(&self) -> LogPlace {
         let first = self.segments.values().next().expect("there is always a segment to append to");
         LogPlace { segment: first.segment.first, offset: first.segment.start }
@@ -207,7 +207,7 @@ impl Committed {
         file.segment.walk(place.offset, file.end)
     }
 
-    /// How to count the bytes before an op, which is in the log or will be the next of its origin.
+    /// Plans how to count the bytes of an origin's ops before the op `to`. That op must be in the log, or be the origin's next op.
     fn path_to(&self, to: Dot) -> Result<PathToOp, StorageError> {
         let all = self.index.origins.get(&to.origin).filter(|all| all.last < to.counter).map(|all| all.bytes);
         if let Some(before) = all {
@@ -238,11 +238,11 @@ enum ScanOutcome<'s> {
     End,
 }
 
-/// The bytes of an op, and the shared record that has them if it is large.
+/// The bytes of an op. For a large op, also the shared record that contains these bytes.
 struct OpBytes<'s>(&'s [u8], Option<Bytes>);
 
 impl LogScan<'_> {
-    /// Continues with `walk`, unless the scan is farther already.
+    /// Continues with `walk`, unless the scan has already passed the start of that walk.
     fn skip_to(&mut self, walk: RecordWalk) {
         let place = |walk: &RecordWalk| LogPlace { segment: walk.segment.first, offset: walk.offset() };
         if place(&walk) > place(&self.walk) {
@@ -296,7 +296,7 @@ fn merge_tail(committed: &Committed, wanted: Vec<OpRange>, batch: &mut OpBatch) 
     }
 }
 
-/// Reads the ops of a file that has left the log.
+/// Reads the ops of a segment file that was trimmed from the log, but still exists as a value file.
 pub(crate) struct LogFileReader(RecordWalk);
 
 impl LogFileReader {

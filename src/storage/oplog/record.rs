@@ -10,7 +10,7 @@ use causeway_protocol::types::{Decimal, Number};
 
 use crate::{EntryFact, EntryNote, EntrySum, StoredOp};
 
-/// The bytes of length and checksum.
+/// The size of a record's header: the length and the checksum.
 pub(super) const HEADER_BYTES: usize = 8;
 const OP: u8 = 1;
 const COMMIT: u8 = 2;
@@ -22,7 +22,7 @@ const COMMIT_AFTER_UNSYNCED: u8 = 5;
 
 /// An [`EntryNote`] as nine numbers: the entry, the low and the high half of a sum, and two dots or zeros.
 pub(super) type NoteBytes = [[u8; 8]; 9];
-/// Flags in the high half of a note's first number, which tell the kind of the note. A sum that is a whole number has none.
+/// Flags in the high half of a note's first number, which tell the kind of the note. The note for an integer sum has no flag.
 const DECIMAL_FLAG: u64 = 1 << 32;
 const ENDED_FLAG: u64 = 2 << 32;
 const REVEALED_FLAG: u64 = 4 << 32;
@@ -36,27 +36,27 @@ pub(super) enum LogRecord<'a> {
         bytes: &'a [u8],
         notes: &'a [NoteBytes],
     },
-    /// Ends a commit, which has the ops since the last such record. Without it, they don't count.
+    /// Ends a commit, which consists of the ops since the previous commit record. Ops without a commit record after them are ignored.
     Commit(CommitRecord),
-    /// The state before the segment, as `format::base` bytes. Only the first record is one.
+    /// The state before the segment, as `format::base` bytes. Only the first record of a segment can be a base.
     Base(&'a [u8]),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CommitRecord {
-    /// Where in the segment its first op is.
+    /// The offset of the commit's first op in the segment.
     pub(super) start: u64,
-    /// Up to where the segment was on the disk when the commit began. Mostly, that is its start.
+    /// The offset up to which the segment was synced when the commit began. It usually equals `start`.
     pub(super) synced: u64,
-    /// The position of its last op.
+    /// The position of the commit's last op.
     pub(crate) position: u64,
-    /// The highest clock reading after it.
+    /// The highest clock reading after the commit.
     pub(crate) hlc: Hlc,
-    /// The counts after it.
+    /// The numbers of keys, conflicts and siblings after the commit.
     pub(crate) totals: Totals,
 }
 
-/// Writes the record of an op, up to the op's bytes.
+/// Writes the head of an op's record, which is everything before the op's own bytes.
 pub(super) fn write_op_head(buffer: &mut Vec<u8>, salt: u32, op: &StoredOp) {
     write(buffer, salt, &op.bytes, |buffer| {
         buffer.push(if op.notes.is_empty() { OP } else { OP_WITH_NOTES });
@@ -114,7 +114,8 @@ pub(super) fn write_commit(buffer: &mut Vec<u8>, salt: u32, commit: &CommitRecor
     });
 }
 
-/// Writes a record without the [frame](causeway_protocol::format::frame) at its end, if it has one.
+/// Writes a record to `buffer`. If the record ends with a [frame](causeway_protocol::format::frame), the length and the checksum
+/// cover that frame, but the caller must write the frame itself.
 fn write(buffer: &mut Vec<u8>, salt: u32, frame: &[u8], body: impl FnOnce(&mut Vec<u8>)) {
     let start = buffer.len();
     buffer.extend_from_slice(&[0; HEADER_BYTES]);
@@ -172,7 +173,7 @@ fn read(body: &[u8]) -> Option<LogRecord<'_>> {
     }
 }
 
-/// Whether a commit ends in `bytes` that began when the segment was synced beyond `offset`.
+/// Whether `bytes` contains the record of a commit that began when the segment was already synced beyond `offset`.
 pub(super) fn has_commit_synced_beyond(offset: u64, bytes: &[u8], salt: u32) -> bool {
     [(COMMIT, COMMIT_BYTES), (COMMIT_AFTER_UNSYNCED, COMMIT_BYTES + 8)].into_iter().any(|(kind, length)| {
         bytes.windows(HEADER_BYTES + length).any(|window| {
@@ -182,8 +183,8 @@ pub(super) fn has_commit_synced_beyond(offset: u64, bytes: &[u8], salt: u32) -> 
     })
 }
 
-/// Continues a checksum over a valid frame. A frame ends with its own CRC-32, so the CRC-32 of every frame is the same, and a
-/// long one need not be read.
+/// Extends a checksum over a valid frame. A frame ends with its own CRC-32, so the CRC-32 over a whole frame is a constant. That
+/// saves reading a long frame.
 fn with_frame(checksum: u32, frame: &[u8]) -> u32 {
     const RESIDUE: u32 = 0x2144_df1c;
     const LONG_BYTES: usize = 16 << 10;

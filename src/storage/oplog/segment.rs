@@ -13,14 +13,14 @@ use super::large_records::{LARGE_RECORD_BYTES, LargeRecords};
 use super::record::{self, LogRecord};
 use crate::files::{self, FileResult};
 
-/// The start of a segment with a base.
+/// The first bytes of a segment that has a base.
 const MAGIC: &[u8; 16] = b"causeway oplog 2";
-/// The start of a segment without one. Directories of format 3 have them.
+/// The first bytes of a segment without a base. Data directories of format 3 have such segments.
 const BASELESS_MAGIC: &[u8; 16] = b"causeway oplog 1";
 
 const HEADER_BYTES: usize = 32;
 
-/// The maximum length of a base. A damaged one may claim more.
+/// The maximum length of a base record. The header of a damaged record may state a greater length.
 const MAX_BASE_BYTES: usize = 16 << 20;
 
 const ENDING: &str = "ops";
@@ -35,12 +35,12 @@ const MAX_READ_BYTES: usize = 256 << 10;
 pub(super) struct Segment {
     pub(super) file: File,
     pub(super) path: PathBuf,
-    /// The position of its first op, which may not exist yet.
+    /// The position of the segment's first op. That op may not exist yet.
     pub(super) first: u64,
     pub(super) salt: u32,
-    /// The state before it. `None`: it is the very first, or its state is not known.
+    /// The state before the segment. `None` if this is the very first segment, or if that state is unknown.
     pub(super) base: Option<Base>,
-    /// Where its first commit begins.
+    /// The offset at which the segment's first commit begins.
     pub(super) start: u64,
     pub(super) large_records: LargeRecords,
 }
@@ -63,7 +63,7 @@ impl Segment {
         directory.join(format!("{first:020}.{ENDING}"))
     }
 
-    /// Opens a segment; `None` if the file does not begin like a segment of that name.
+    /// Opens a segment. Returns `None` if the file does not begin with the valid header of a segment whose first position is `first`.
     pub(super) fn open(path: &Path, first: u64) -> io::Result<Option<Self>> {
         let file = File::options().read(true).write(true).open(path)?;
         let Some(found) = read_some(&file, 0, HEADER_BYTES)? else { return Ok(None) };
@@ -84,16 +84,15 @@ impl Segment {
         Ok(self.file.metadata().at(&self.path)?.len())
     }
 
-    /// Deletes its files, durably.
+    /// Durably deletes the segment and its summary.
     pub(super) fn delete(&self) -> io::Result<()> {
-        // The segment goes last: a start can read one without a summary, but would never delete a summary without its
-        // segment.
+        // Deletes the segment last. A start can read a segment without a summary, but would never delete a summary without a segment.
         files::remove_file(&self.summary_path())?;
         files::remove_file(&self.path)?;
         self.path.parent().map_or(Ok(()), files::sync_dir)
     }
 
-    /// Walks through the records from `offset` on, where one must begin, up to `end`.
+    /// Returns a walk over the records from `offset` up to `end`. A record must begin at `offset`.
     pub(super) fn walk(self: &Arc<Self>, offset: u64, end: u64) -> RecordWalk {
         RecordWalk {
             segment: self.clone(),
@@ -129,7 +128,7 @@ pub(super) fn list(directory: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     Ok(found)
 }
 
-/// The base of a segment, and where it ends; `None` if it is not valid.
+/// Reads the base of a segment, and returns it with the offset of its end. Returns `None` if the base is invalid.
 fn read_base(file: &File, salt: u32) -> io::Result<Option<(Base, u64)>> {
     let Some(bytes) = read_some(file, HEADER_BYTES, record::HEADER_BYTES)? else { return Ok(None) };
     let length = bytes.first_chunk().map_or(0, record::length);
@@ -144,7 +143,7 @@ fn read_base(file: &File, salt: u32) -> io::Result<Option<(Base, u64)>> {
     Ok(base.map(|base| (base, (HEADER_BYTES + length) as u64)))
 }
 
-/// Reads `length` bytes; `None` if the file ends before.
+/// Reads `length` bytes at `offset`. Returns `None` if the file is too short.
 fn read_some(file: &File, offset: usize, length: usize) -> io::Result<Option<Vec<u8>>> {
     let mut bytes = vec![0; length];
     match file.read_exact_at(&mut bytes, offset as u64) {
@@ -177,7 +176,7 @@ pub(super) struct RecordWalk {
 }
 
 pub(super) enum RecordOutcome<'w> {
-    /// A record, and where it begins.
+    /// A record, with its offset in the file.
     Record(u64, LogRecord<'w>),
     End,
     /// Bytes that are not a valid record.
@@ -190,7 +189,7 @@ impl RecordWalk {
         self.start + self.at as u64
     }
 
-    /// Whether the next `advance` reads from the file: a good time to continue elsewhere.
+    /// Whether the buffer is used up, so that the next `advance` reads from the file. Skipping ahead then wastes no buffered data.
     pub(super) fn is_drained(&self) -> bool {
         self.at == self.buffer.len()
     }
@@ -236,7 +235,8 @@ impl RecordWalk {
         Ok(RecordOutcome::Record(offset, record))
     }
 
-    /// Reads until the buffer has `wanted` bytes from here on; `false` if the walk ends before.
+    /// Reads until the buffer has `wanted` bytes from the current offset. Returns `false` if fewer bytes are left
+    /// before the walk's end.
     fn fill(&mut self, wanted: usize) -> io::Result<bool> {
         if self.buffer.len() - self.at >= wanted {
             return Ok(true);

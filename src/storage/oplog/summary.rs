@@ -1,5 +1,5 @@
-//! The summary of a full segment: its part of the index, so that a start need not read the segment. If it is missing or
-//! damaged, the start is only slower.
+//! The summary of a full segment: a file with the segment's part of the index, so that a start need not read the segment. A missing
+//! or damaged summary only makes the start slower.
 
 use std::fs;
 use std::io;
@@ -11,25 +11,25 @@ use super::index::{Anchor, LogIndex, LogPlace, OriginIndex};
 use super::segment::Segment;
 use crate::files::FileResult;
 
-/// Version 1 had anchors without positions.
+/// The version of the summary's format. Version 1 has anchors without positions, and is ignored.
 const VERSION: u8 = 2;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct SegmentSummary {
-    /// Where its last commit ends: the length of the file.
+    /// The offset at which the segment's last commit ends, which is also the length of the segment's file.
     pub(super) end: u64,
-    /// The position of its last op.
+    /// The position of the segment's last op.
     pub(super) last: u64,
     pub(super) index: LogIndex,
 }
 
-/// Writes a summary without a sync: [`read`] recognizes what a power cut left incomplete.
+/// Writes a summary without a sync. If a power cut leaves the summary incomplete, [`read`] ignores it.
 pub(super) fn write(segment: &Segment, end: u64, last: u64, index: LogIndex) -> io::Result<()> {
     let path = segment.summary_path();
     fs::write(&path, encode(segment, &SegmentSummary { end, last, index })).at(&path)
 }
 
-/// Reads a summary; `None` if there is none that fits the segment as it is.
+/// Reads a segment's summary. Returns `None` if the summary is missing or damaged, or does not match the segment.
 pub(super) fn read(segment: &Segment) -> io::Result<Option<SegmentSummary>> {
     let bytes = match fs::read(segment.summary_path()) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -1,7 +1,7 @@
 //! The syncs of the log's last segment. A commit, a flush and the node's timer may each need one, on their own threads.
 //!
-//! Linux reports a failed write-back to only one of the threads that sync a file, and then takes the lost pages for written. So
-//! syncs take turns, and after one has failed, all fail.
+//! Linux reports a failed write-back to only one of the threads that sync a file, and then treats the lost pages as written. So only
+//! one sync runs at a time, and after one sync has failed, all later syncs fail.
 
 use std::io;
 use std::sync::Arc;
@@ -27,17 +27,17 @@ struct UnsyncedCommits {
 }
 
 impl LogSyncs {
-    /// Returns where the commits begin that may not be on the disk, if there are any.
+    /// Returns the offset of the first commit that may not be on the disk yet, if there is such a commit.
     pub(super) fn unsynced_from(&self) -> Option<u64> {
         self.unsynced.lock().as_ref().map(|commits| commits.start)
     }
 
-    /// Notes a commit that was written. All commits of earlier segments must be synced.
+    /// Records a commit that was written, but not synced yet. All commits of earlier segments must already be synced.
     pub(super) fn record_commit(&self, segment: &Arc<Segment>, start: u64, end: u64) {
         self.unsynced.lock().get_or_insert_with(|| UnsyncedCommits { segment: segment.clone(), start, end }).end = end;
     }
 
-    /// Returns when all commits that were noted before the call are on the disk.
+    /// Returns when all commits that were recorded before the call are on the disk.
     pub(crate) fn sync(&self) -> io::Result<()> {
         let _guard = self.sync_lock.lock();
         self.check()?;

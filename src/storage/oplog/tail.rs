@@ -16,20 +16,20 @@ fn memory_of(op: &StoredOp) -> usize {
 
 #[derive(Debug)]
 pub(super) struct LogTail {
-    /// In order of their positions, without a gap.
+    /// The ops in order of their positions, without a gap.
     ops: VecDeque<StoredOp>,
-    /// For each origin that has some of them.
+    /// An index for each origin that has ops in the tail.
     origins: BTreeMap<Origin, OriginTail>,
     bytes: usize,
     max_bytes: usize,
 }
 
-/// The ops of one origin, without a gap.
+/// The ops of one origin in the tail, which have consecutive counters.
 #[derive(Debug)]
 struct OriginTail {
-    /// The counter of the first.
+    /// The counter of the origin's first op in the tail.
     first: u64,
-    /// Their positions in the log.
+    /// The log positions of the origin's ops.
     positions: VecDeque<u64>,
 }
 
@@ -70,7 +70,7 @@ impl LogTail {
         ranges.iter().all(|range| self.get(range.origin.dot(range.first)).is_some())
     }
 
-    /// The ops from a position on; `None` if the tail does not have it.
+    /// Returns the ops from `position` onwards. Returns `None` if the tail does not have the op at that position.
     pub(super) fn from(&self, position: u64) -> Option<impl Iterator<Item = &StoredOp>> {
         let index = self.index(position).filter(|index| *index < self.ops.len())?;
         Some(self.ops.range(index..))

@@ -16,7 +16,7 @@ impl OpLog {
         self.committed.read().sections().into_iter().map(|(section, _)| section).collect()
     }
 
-    /// Returns the bytes of the commits in the segment that is appended to.
+    /// Returns the size of the commits in the active segment, to which commits are appended.
     pub(crate) fn open_bytes(&self) -> u64 {
         self.committed.read().segments.values().next_back().map_or(0, |file| file.end - file.segment.start)
     }

@@ -14,10 +14,10 @@ use super::timeline::{ArchiveTimeline, BatchWindow, DatedWalk, TOLERANCE_MS};
 use super::{Archive, ArchiveEvent, ArchivePlace, OPS};
 use crate::backup::BackupError;
 
-/// The widest [`BatchWindow`] while the follower keeps up. In a wider window, a writer's wrong clock can shift an op's date by a
-/// lot.
+/// The widest [`BatchWindow`] while the backup agent keeps up. In a wider window, a writer's wrong clock can shift an
+/// op's date by a large amount.
 const USUAL_WINDOW_MS: u64 = 3_000;
-/// A node whose horizon is this far behind its time is cut off.
+/// A node counts as partitioned if its horizon is this far behind its own time.
 pub const PARTITIONED_MS: u64 = 10_000;
 
 /// Why a restore may differ from the cluster at the moment that was asked for.
@@ -29,11 +29,11 @@ pub enum RestoreDoubt {
     Unfinished(BackupError),
     /// The restore leaves out an op that was written at this earlier time, according to its writer's clock.
     EarlierWrite(WallMs),
-    /// The clocks contradict each other around the moment.
+    /// The clocks contradict each other around the requested moment.
     WrongClock,
 }
 
-/// The end of a restore.
+/// The point in a chain at which a restore ends.
 #[derive(Debug)]
 pub struct ChainCut {
     /// The place after the last batch that the restore includes completely.
@@ -49,7 +49,7 @@ struct CutSearch<'a> {
     walk: DatedWalk<'a>,
     moment: WallMs,
     next: Option<Dot>,
-    /// The origins that have an op beyond the cut. Their further ops have later times, so the search need not decode them.
+    /// The origins that have an op beyond the cut. Their later ops have later times, so the search need not decode these ops.
     passed: BTreeSet<Origin>,
     earlier_write: Option<WallMs>,
     has_wrong_clock: bool,
@@ -61,7 +61,7 @@ struct CutSearch<'a> {
 }
 
 impl CutSearch<'_> {
-    /// Returns whether the chain goes on.
+    /// Processes the next event of the walk. Returns `false` at the end of the chain.
     fn advance(&mut self) -> Result<bool, BackupError> {
         match self.walk.advance()? {
             Some(ArchiveEvent::Batch(batch)) => self.record(&batch).map(|()| true),
@@ -96,8 +96,9 @@ impl CutSearch<'_> {
         }
     }
 
-    /// A node whose clock is behind gives its ops the time of the last op that it has seen. So an op with the time of another
-    /// origin's op, or with a time before its window, may have been written at any later moment of that window.
+    /// Records an op that the restore includes, and whether its writer's clock may have been slow. A node whose clock is behind gives
+    /// its ops the time of the last op that it has seen. So an op with the same time as another origin's op, or with a time before
+    /// its window, may have been written at any later moment of that window.
     fn record_included(&mut self, origin: Origin, written: WallMs, window: BatchWindow) {
         let is_borrowed = self.newest.is_some_and(|(other, time)| other != origin && time == written);
         self.slow_op_before = (is_borrowed || written <= window.earliest).then_some(window.latest);
@@ -159,7 +160,7 @@ impl Archive {
         Ok(ChainCut { place, next: search.next, time: moment.min(covered), doubts })
     }
 
-    /// Whether the walk has failed because the last op file names a successor.
+    /// Whether the walk has failed only because the last op file, which is intact, names a successor that is missing.
     fn lacks_only_the_next_file(&self, walk: &DatedWalk<'_>) -> bool {
         let last = self.last_number();
         let is_whole = |mut reader: OpFileReader| reader.read_to_end().is_ok() && reader.has_ended;

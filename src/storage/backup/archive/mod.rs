@@ -1,4 +1,4 @@
-//! An *archive* is the folder of a continuous backup. It has numbered op files, and a backup for some of the numbers.
+//! An *archive* is the directory of a continuous backup. It has numbered op files, and a backup for some of the numbers.
 //!
 //! ```text
 //! 7.backup.zst   7.ops   8.ops   9.backup.zst   9.ops   10.ops   |   11.backup.zst   11.ops
@@ -6,12 +6,12 @@
 //!                                \--------- chain 9 --------/
 //! ```
 //!
-//! A *chain* is a backup with the op files from its number up to the next gap. The backup is taken after its op file has begun, so
-//! it has all earlier ops, and may have the first ones of that file. The ops are in causal order. So the backup with any prefix of
-//! them is a state that a node could have shown.
+//! A *chain* is a backup with the op files from its number up to the next gap. The backup is taken after the op file with its number
+//! has begun. So the backup has all earlier ops, and may have the first ops of that file. The ops are in causal order. So the backup
+//! plus any prefix of the ops is a state that a node could have shown.
 //!
-//! Only the last op file grows. Each batch is synced before the next is written, so a crash can tear only the last one. A new file
-//! gets its name after its head is on the disk, and a backup after the op files have all of its ops.
+//! Only the last op file grows. Each batch is synced before the next is written, so a crash can tear only the last batch. A new op
+//! file gets its final name after its head is on the disk. A backup gets its final name after the op files have all of its ops.
 
 mod cut;
 mod op_file;
@@ -45,7 +45,7 @@ const OPS: &str = ".ops";
 const BACKUP: &str = ".backup.zst";
 const DIGITS: usize = 10;
 
-/// The files that an archive had when it was opened. A follower may add to it meanwhile.
+/// The files that an archive had when it was opened. A backup agent may add to the archive meanwhile.
 pub struct Archive {
     directory: PathBuf,
     op_files: BTreeSet<u64>,
@@ -89,7 +89,8 @@ impl Archive {
         self.backups.iter().rev().find_map(head)
     }
 
-    /// Deletes the files that are not needed to restore `time` or a later moment. First checks the whole backup that becomes the oldest.
+    /// Deletes the files that are not needed to restore `time` or a later moment. Before that, fully verifies the
+    /// backup that will become the oldest.
     pub fn drop_before(self, time: WallMs) -> Result<(), BackupError> {
         let heads = self.backups.iter().filter_map(|number| Some((*number, self.backup_head(*number).ok()?)));
         let needed = heads.take_while(|(_, head)| head.taken <= time).last().map(|(number, _)| number);
@@ -102,8 +103,8 @@ impl Archive {
         Ok(())
     }
 
-    /// Returns the first ops in the history of the newest chain. They identify the cluster: each of its nodes has one of them,
-    /// unless the node is empty.
+    /// Returns the earliest ops that the state of the newest chain includes. They identify the cluster: each of its nodes has one of
+    /// these ops, unless the node is empty.
     pub fn first_ops(&self) -> Result<BTreeSet<Dot>, BackupError> {
         let Some(newest) = self.backups.last() else { return Ok(BTreeSet::new()) };
         let mut first = first_ops(&self.backup_head(*newest)?);
@@ -138,7 +139,7 @@ impl Archive {
         read_head(&existing(self.path(number, BACKUP))?)
     }
 
-    /// Returns the numbers of the chains, also of those whose backup is missing.
+    /// Returns the numbers of all chains, including the chains whose backup is missing.
     fn chains(&self) -> BTreeSet<u64> {
         let named = self.op_files.iter().filter_map(|number| self.head(*number)?.backup);
         named.filter(|number| Some(*number) >= self.first_number()).chain(self.backups.iter().copied()).collect()

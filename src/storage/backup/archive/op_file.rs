@@ -12,9 +12,9 @@ use crate::backup::BackupError;
 
 pub(super) struct OpFileReader {
     pub(super) frames: OpFileFrames,
-    /// The file's head. Its `start` moves on with each batch.
+    /// The file's head. The reader advances the head's `start` to the end of each batch that it reads.
     pub(super) head: OpFileHead,
-    /// The length of the head and of the batches so far.
+    /// How many bytes the head and the batches that were read so far take in the file.
     pub(super) bytes: u64,
     /// Whether the reader has reached an `End` frame, which means that another op file follows.
     pub(super) has_ended: bool,
@@ -29,7 +29,7 @@ impl OpFileReader {
         }
     }
 
-    /// Returns `None` after the last whole batch.
+    /// Returns the next batch, or `None` after the last complete batch.
     pub(super) fn next(&mut self) -> Result<Option<ArchivedBatch>, BackupError> {
         match self.frames.next()? {
             Some(OpFileFrame::Batch(batch)) => {
@@ -54,7 +54,7 @@ impl OpFileReader {
 
 pub(super) struct OpFileFrames {
     pub(super) path: PathBuf,
-    /// Ends where the file ended when it was opened.
+    /// Reads only up to the length that the file had when it was opened.
     from: Take<BufReader<File>>,
     position: u64,
 }
@@ -66,7 +66,8 @@ impl OpFileFrames {
         Ok(Self { path, from: BufReader::new(file).take(length), position: 0 })
     }
 
-    /// Returns `None` at the end, also if the last frame is torn: cut short, or with blocks that a power cut has left unwritten.
+    /// Returns the next frame, or `None` at the end of the file. Also returns `None` for a last frame that is torn: truncated, or
+    /// with blocks that a power cut has left unwritten.
     fn next(&mut self) -> Result<Option<OpFileFrame>, BackupError> {
         let Ok(prefix) = <[u8; PREFIX_BYTES]>::try_from(self.read(PREFIX_BYTES as u64)?) else { return Ok(None) };
         let decoded = match OpFileFrame::length(prefix) {

@@ -1,4 +1,4 @@
-//! Restores a moment of an archive.
+//! Restores the state at a given moment from an archive.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ pub struct ArchiveChain {
     pub number: u64,
     point: RestorePoint,
     pub cut: ChainCut,
-    /// Why newer backups were of no use.
+    /// The errors that made the search skip newer backups.
     pub bypassed: Vec<BackupError>,
 }
 
@@ -170,8 +170,9 @@ impl Archive {
         state.finish(now)
     }
 
-    /// Restores the keys that `has_key` accepts, with the entries that `filter` leaves in each op. It replays the chain up to the
-    /// last of the `wanted` ops, or up to a gap. The `deletes` are among these ops, and must lie before that gap.
+    /// Builds a temporary store with the keys that `has_key` accepts. `filter` may remove entries from each op before it is applied.
+    /// Replays the chain up to the last of the `wanted` ops, or up to a gap. The `deletes` are among the wanted ops, and the call
+    /// fails if one of them lies beyond a gap.
     pub fn temporary_state(
         &self,
         chain: &ArchiveChain,

@@ -1,4 +1,4 @@
-//! What an archive covers, which flushes it has, and what is wrong with it.
+//! Surveys an archive: which times it covers, which flushes of databases it contains, and which faults it has.
 
 use std::ops::RangeInclusive;
 
@@ -16,7 +16,7 @@ const NAMED_KEYS: usize = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum SurveyDepth<'a> {
-    /// Finds the flushes. It unpacks no ops, and reads only the heads of backups.
+    /// Finds the flushes of databases. Decompresses no ops, and reads only the heads of backups.
     Flushes,
     /// Finds all ops that have deleted a key with this prefix, in any database.
     Deletes(&'a str),
@@ -24,10 +24,10 @@ pub enum SurveyDepth<'a> {
     AllBytes,
 }
 
-/// A flush, or another op that has deleted keys.
+/// A flush of a database, or another op that has deleted keys.
 pub struct ListedDelete {
     pub summary: KeyDeletes,
-    /// The [date](super::timeline) of its first op.
+    /// The [date](super::timeline) of the delete's first op.
     pub date: WallMs,
     /// The first keys that have the prefix of [`SurveyDepth::Deletes`].
     pub names: Vec<Key>,
@@ -35,8 +35,8 @@ pub struct ListedDelete {
 
 #[derive(Default)]
 pub struct ArchiveSurvey {
-    /// The time ranges for which the archive has all writes that a majority of the nodes had. A gap lies between each range and
-    /// the next.
+    /// The time ranges for which the archive has all writes that a majority of the nodes had. The archive has a gap
+    /// between each range and the next.
     pub covered: Vec<RangeInclusive<WallMs>>,
     pub deletes: Vec<ListedDelete>,
     pub faults: Vec<BackupError>,
@@ -66,7 +66,8 @@ impl Archive {
         if survey.covered.is_empty() && survey.faults.is_empty() {
             survey.faults.push(self.no_chain());
         }
-        // If the follower has dropped old files during the survey, that may have caused the faults. Then survey the remaining files again.
+        // If the backup agent has dropped old files during the survey, that may have caused the faults. Then survey the
+        // remaining files again.
         match Self::open(&self.directory) {
             Ok(rest) if !survey.faults.is_empty() && rest.first_number() > self.first_number() => rest.survey(depth),
             _ => survey,

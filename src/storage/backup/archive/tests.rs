@@ -20,7 +20,7 @@ fn dot(counter: u64) -> Dot {
     Origin::new(NodeId(0), Incarnation(7)).dot(counter)
 }
 
-/// Returns an answer with one op, whose counter is also its time.
+/// Returns a response with one op, whose counter is also its time.
 fn answer(counter: u64, value: &str) -> FetchedOps {
     let time = WallMs(counter);
     let entry = Entry::new(counter.to_string().into(), Some(value.into()), Vec::new());

@@ -23,11 +23,11 @@ use crate::backup::{BackupError, has_op};
 
 /// The cluster times of two nodes can differ by this much.
 pub(super) const TOLERANCE_MS: u64 = 1_000;
-/// A clock jump shows as a leap forward at one of its ends, and as a step back at the other. The leap may be larger than the step
-/// by this much, because real time passes between batches, usually two seconds.
+/// A clock jump shows as a leap forward at one of its ends, and as a step back at the other. The leap may be larger than the step by
+/// this much, because real time passes between batches, usually two seconds.
 const MAX_SURPLUS_MS: u64 = 10_000;
 
-/// Batches whose times contradict those of their neighbours.
+/// A series of batches whose times contradict the times of the batches around them.
 #[derive(Debug)]
 struct ClockJump {
     places: Range<ArchivePlace>,
@@ -119,7 +119,7 @@ pub(super) struct DatedWalk<'a> {
     timeline: &'a ArchiveTimeline,
     /// The window of the last batch.
     pub(super) window: BatchWindow,
-    /// The ops so far include all that a majority had at this time.
+    /// The ops that the walk has passed include all ops that a majority of the nodes had at this time.
     pub(super) horizon: WallMs,
 }
 
@@ -142,7 +142,7 @@ impl<'a> DatedWalk<'a> {
 
 impl Archive {
     /// Returns the first moment that a chain can restore. That is the time of its backup, or later: the last ops in the backup may
-    /// have reached the follower a little after it was taken, and then have later dates.
+    /// have reached the backup agent a little after it was taken, and then have later dates.
     pub(super) fn beginning(&self, number: u64, timeline: &ArchiveTimeline) -> Result<WallMs, BackupError> {
         let head = self.backup_head(number)?;
         let mut beginning = timeline.time_at(ArchivePlace::start_of(number), head.taken);

@@ -63,7 +63,7 @@ impl ArchiveWalk<'_> {
         self.place
     }
 
-    /// Decodes the ops of the last batch.
+    /// Decodes the ops of `batch`, which must be the batch that the walk returned last.
     pub fn ops(&self, batch: &ArchivedBatch) -> Result<Vec<Op>, BackupError> {
         let unreadable = |why: String| {
             BackupError::incomplete(&self.archive.path(self.place.file, OPS), format!("has an unreadable write: {why}"))

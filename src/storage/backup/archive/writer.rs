@@ -1,4 +1,4 @@
-//! Adds to an archive.
+//! Writes an archive: appends batches of ops, and begins new chains.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, TryLockError};
@@ -26,10 +26,11 @@ const UNFINISHED_OPS: &str = "ops.unfinished";
 const FILE_BYTES: u64 = 16 << 20;
 const FILE_MS: u64 = 60 * 60 * 1_000;
 
-/// An answer without ops is stored this often, so that the archive of an idle cluster still passes `--max-age`.
+/// A response without ops is stored at this interval, so that the archive of an idle cluster still passes the check `--max-age`.
 const IDLE_MS: u64 = 2_000;
 
-/// A chain's op files may reach this size before a new backup is due, however small its backup is: replaying that much is quick.
+/// A chain's op files may reach this size before a new backup is due, however small the chain's backup is. Replaying
+/// that much is quick.
 pub(super) const MIN_CHAIN_BYTES: u64 = 4 << 20;
 
 pub struct ArchiveWriter {
@@ -52,7 +53,7 @@ struct GrowingFile {
     end: OpFileHead,
 }
 
-/// A chain that waits for its backup.
+/// A chain whose first op file has begun, and whose backup is not finished yet.
 pub struct BegunChain {
     pub backup: BackupFile,
     number: u64,
@@ -60,7 +61,7 @@ pub struct BegunChain {
 }
 
 impl BegunChain {
-    /// Checks and syncs the backup, after its last byte.
+    /// Checks and syncs the backup. Call after its last byte was written.
     pub fn sync(&mut self) -> Result<BackupHead, String> {
         let head = self.backup.sync().map_err(|error| error.to_string())?;
         match head.state.ancestry.includes(&head.state.vector, &self.start) {
@@ -82,7 +83,8 @@ impl ArchiveWriter {
             Err(TryLockError::WouldBlock) => return Err(BackupError::InUse { path: directory.to_owned() }),
             Err(TryLockError::Error(error)) => return Err(BackupError::file(directory)(error)),
         }
-        // A killed follower may have left names that are not durable. It has synced each file before it named it.
+        // A killed backup agent may have left file names that are not durable. The contents are durable, because the agent syncs each
+        // file before it renames it.
         files::sync_path(directory).map_err(BackupError::file(directory))?;
         for entry in files::all_entries(directory).map_err(BackupError::file(directory))? {
             if entry
@@ -103,7 +105,7 @@ impl ArchiveWriter {
         })
     }
 
-    /// Prepares to continue the last file. After an error, the writer works, but needs a new chain.
+    /// Prepares to append to the last op file. After an error, the writer is still usable, but must begin a new chain.
     pub fn resume(&mut self) -> Result<(), BackupError> {
         if self.archive.is_empty() {
             return Ok(());
@@ -142,7 +144,7 @@ impl ArchiveWriter {
         self.last.as_ref().map(|last| &last.end)
     }
 
-    /// Leaves a gap in the archive: begins a new op file at the state of the node that gave this answer.
+    /// Leaves a gap in the archive: begins a new op file at the state of the node that sent this response.
     pub fn restart_at(&mut self, answer: &FetchedOps) -> Result<(), BackupError> {
         let start = ArchivedMoment { vector: answer.vector.clone(), time: answer.time, horizon: WallMs(0) };
         self.begin_file(OpFileHead {
@@ -154,7 +156,8 @@ impl ArchiveWriter {
         })
     }
 
-    /// Stores an answer that continues the [end](Self::end), durably. After an error, nothing of it is stored.
+    /// Durably stores a response that continues from the archive's [end](Self::end). After an error, nothing of the
+    /// response is stored.
     pub fn append(&mut self, answer: &FetchedOps) -> Result<(), BackupError> {
         let last = self.last.as_ref().expect("an answer continues an end");
         let horizon = if answer.supply == OpSupply::All { answer.horizon } else { WallMs(0) };
@@ -165,7 +168,7 @@ impl ArchiveWriter {
         {
             return Ok(());
         }
-        // Ignore the previous horizon if it lies after the answer's time, because it then came from a clock that was ahead.
+        // Ignore the previous horizon if it lies after the response's time, because it then came from a clock that was ahead.
         let known = Some(before.horizon).filter(|known| *known <= answer.time.plus(TOLERANCE_MS)).unwrap_or_default();
         let horizon = horizon.max(known).min(answer.time);
         let end = ArchivedMoment { vector: answer.vector.clone(), time: answer.time, horizon };
@@ -217,7 +220,7 @@ impl ArchiveWriter {
         Ok(BegunChain { backup: BackupFile::create_compressed(&self.archive.path(number, BACKUP))?, number, start })
     }
 
-    /// Whether the op files have all ops of the begun chain's backup. Until then, these ops may get lost with their node.
+    /// Whether the op files have all ops of the begun chain's backup. Until they do, these ops may be lost if their node fails.
     pub fn has_reached(&self, backup: &BackupHead) -> bool {
         let mut ancestry = backup.state.ancestry.clone();
         self.ancestry.iter().for_each(|(origin, parents)| ancestry.insert(origin, parents));

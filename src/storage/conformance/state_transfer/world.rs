@@ -122,7 +122,7 @@ impl World {
         // The result must equal that of delivering the peer's ops.
         let mut delivered = self.own.clone();
         let missed = delivered.lacks(&peer, usize::MAX);
-        // The floor must include the ops that only the peer's state has.
+        // The log start vector must include the ops that only the peer's state has.
         let log_start_vector: VersionVector = missed.iter().map(|op| op.dot).collect();
         missed.into_iter().for_each(|op| drop(delivered.deliver(op)));
         let Checkpoint { vector, totals, hlc, .. } = delivered.checkpoint.clone();
@@ -183,7 +183,7 @@ impl World {
         }
         let conflicts: Vec<_> = held.into_iter().filter(|(_, siblings)| siblings.len() > 1).collect();
         assert_eq!(snapshot.conflicts("", None, 99).unwrap(), conflicts);
-        // The log has all later ops without a gap, and each earlier one that the floor does not cover.
+        // The log has all later ops without a gap, and each earlier one that the log start vector does not cover.
         assert_eq!(store.log_start(), installed.checkpoint.position);
         let since = store.ops_after(0, ALL).unwrap();
         let positions = installed.checkpoint.position + 1..=own.checkpoint.position;

@@ -1,19 +1,19 @@
-//! A *stretch* has all records of one key in a range of addresses. They lie in one piece of memory, in their stored encoding.
+//! A *cached range* has all records of one key in a range of addresses. The records lie in one buffer, in their stored encoding.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 
 use causeway_protocol::format::siblings::EncodedRecord;
 
-/// A range of the bytes of [addresses](causeway_protocol::types::Name).
+/// A range of [addresses](causeway_protocol::types::Name), whose bounds are given as bytes.
 pub(crate) type Addresses = Range<Vec<u8>>;
 
 #[derive(Clone, Default)]
 pub(crate) struct CachedRange {
     pub(crate) addresses: Addresses,
-    /// The address and the encoding of each record, also of those that were replaced.
+    /// The address and the encoding of each record. The bytes of replaced records stay here, unused.
     bytes: Vec<u8>,
-    /// In the order of the addresses.
+    /// The offsets of each record in `bytes`, in address order.
     records: VecDeque<RecordOffsets>,
     /// The index after the record that was written last. An op writes in address order, so `put` looks here before it searches.
     next_put: usize,
@@ -27,7 +27,8 @@ struct RecordOffsets {
 }
 
 impl CachedRange {
-    /// The size at which a walk ends a stretch. It is small, because a commit must copy a stretch to change it while a reader holds it.
+    /// The size at which a walk ends a cached range and begins the next. It is small, because a commit must copy a range in order to
+    /// change it while a reader holds it.
     pub(crate) const FULL_BYTES: usize = 16 << 10;
     /// The size limit of a cached record. The engine reads a larger record about as quickly as the cache would.
     pub(crate) const MAX_RECORD_BYTES: usize = 4 << 10;
@@ -88,7 +89,7 @@ impl CachedRange {
         Some(self.address(*if is_reverse { self.records.front() } else { self.records.back() }?))
     }
 
-    /// `None` removes the record.
+    /// Inserts or replaces the record at `address`. An `encoding` of `None` removes the record.
     pub(super) fn put(&mut self, address: &[u8], encoding: Option<&[u8]>) {
         let is_next = self.records.get(self.next_put).is_some_and(|next| self.address(*next) == address);
         let place = if is_next { Ok(self.next_put) } else { self.search(address) };
@@ -107,7 +108,7 @@ impl CachedRange {
         }
     }
 
-    /// Whether the next stretch adjoins this one, and both fit into one.
+    /// Whether `next` begins where this range ends, and the records of both fit into one range.
     pub(super) fn can_append(&self, next: &Self) -> bool {
         let fits = self.is_empty() || next.is_empty() || self.used_bytes() + next.used_bytes() <= Self::FULL_BYTES;
         fits && self.addresses.end == next.addresses.start
@@ -125,7 +126,7 @@ impl CachedRange {
         self.addresses.end.clone_from(&next.addresses.end);
     }
 
-    /// Moves the records into a new stretch without spare capacity. `self` becomes empty, and keeps its buffers for further records.
+    /// Moves the records into a new range without spare capacity. `self` becomes empty, and keeps its buffers for further records.
     pub(crate) fn take(&mut self, addresses: Addresses) -> Self {
         let taken = Self { addresses, bytes: self.bytes.clone(), records: self.records.clone(), next_put: 0 };
         self.clear();

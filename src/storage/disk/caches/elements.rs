@@ -1,4 +1,4 @@
-//! A versioned cache for elements. It keeps the [stretches](CachedRange) that walks have passed, and each write corrects them.
+//! A versioned cache for elements. It keeps the [ranges](CachedRange) that walks have read, and each write updates these ranges.
 //!
 //! ```text
 //! the list            a b c d e f g h
@@ -8,10 +8,11 @@
 //! LRANGE 0 4         [a b c d e] [g h i]     reads only d and e from the engine
 //! ```
 //!
-//! Promises: readers find what the engine holds at their read version, by the same rules as for [hot keys](super::hot_keys);
-//! memory is bounded. Sweeps don't correct the cache, so it must not be used for a key that has masks, or during a migration.
+//! Promises: readers find what the engine holds at their read version, by the same rules as for [hot keys](super::hot_keys); memory
+//! is bounded. GC passes don't update the cache, so it must not be used for a key that has masks, or during a migration.
 //!
-//! Eviction uses the CLOCK algorithm: a *hand* goes from shard to shard, and drops the stretches that were not used since its last visit.
+//! Eviction uses the CLOCK algorithm: a *hand* goes from shard to shard, and drops the ranges that were not used since
+//! its last visit.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher;
@@ -28,9 +29,9 @@ use crate::disk::engine::SeqNo;
 /// The cache's capacity divided by this size gives the number of shards, so that evicting from one shard is quick. It is no limit
 /// for a shard: one key may fill the whole cache.
 const SHARD_BYTES: usize = 128 << 10;
-/// The most stretches of one key. They lie in a sorted vector, so this limit bounds the time of an insert.
+/// The maximum number of cached ranges for one key. The ranges lie in a sorted vector, so this limit bounds the time of an insert.
 const MAX_CACHED_RANGES: usize = 4_096;
-/// The memory that a stretch takes in the tables of a shard, besides its key.
+/// The memory that a cached range takes in the tables of a shard, besides its key.
 const ENTRY_BYTES: usize = 256;
 
 pub(crate) struct ElementCache {
@@ -43,15 +44,15 @@ pub(crate) struct ElementCache {
 
 #[derive(Default)]
 struct ElementShard {
-    /// The first read version that has the last write to a key of this shard, cached or not.
+    /// The first read version that includes the last write to any key of this shard, whether that key is cached or not.
     changed: SeqNo,
-    /// The stretches of a key are in order, and don't overlap.
+    /// The cached ranges of each key. A key's ranges are sorted, and don't overlap.
     keys: HashMap<ElementPrefix, Vec<CachedRangeSlot>, RandomState>,
 }
 
 struct CachedRangeSlot {
     cached_range: Arc<CachedRange>,
-    /// The stretch is valid from this read version on.
+    /// The cached range is valid from this read version on.
     since: SeqNo,
     is_used: bool,
 }
@@ -67,7 +68,7 @@ impl CachedRangeSlot {
     }
 }
 
-/// Returns the index of the stretch that has an address, or else of the next one.
+/// Returns `Ok` with the index of the cached range that contains `address`, or else `Err` with the index of the next range.
 fn search(all: &[CachedRangeSlot], address: &[u8]) -> Result<usize, usize> {
     let index = all.partition_point(|cached| *cached.cached_range.addresses.end <= *address);
     if all.get(index).is_some_and(|cached| *cached.cached_range.addresses.start <= *address) {
@@ -88,7 +89,7 @@ impl ElementCache {
         &self.shards[self.hasher.hash_one(prefix) as usize % self.shards.len()]
     }
 
-    /// Returns the stretch whose range has an address.
+    /// Returns the cached range that contains `address`, if that range is valid at the read version `version`.
     pub(crate) fn around(&self, prefix: &ElementPrefix, address: &[u8], version: SeqNo) -> Option<Arc<CachedRange>> {
         let mut shard = self.shard(prefix).lock();
         let all = shard.keys.get_mut(prefix)?;
@@ -96,7 +97,7 @@ impl ElementCache {
         all[index].read_at(version)
     }
 
-    /// Returns the first stretch that a walk over a range meets.
+    /// Returns the first cached range that a walk over `range` would reach, if that cached range is valid at `version`.
     pub(crate) fn first_in(
         &self,
         prefix: &ElementPrefix,
@@ -115,8 +116,8 @@ impl ElementCache {
         if *start < range.end && range.start < *end { cached.read_at(version) } else { None }
     }
 
-    /// Adds a stretch that was read at `version`, unless a later write has changed the shard, or another walk has already cached
-    /// an overlapping stretch.
+    /// Caches a range that was read at `version`. Does nothing if a later write has changed the shard, or if another walk has already
+    /// cached an overlapping range.
     pub(crate) fn keep(&self, prefix: &ElementPrefix, cached_range: CachedRange, version: SeqNo) {
         let mut shard = self.shard(prefix).lock();
         if shard.changed > version || cached_range.addresses.is_empty() {
@@ -161,7 +162,7 @@ impl ElementCache {
         self.bytes.fetch_sub(dropped.weight(prefix), Relaxed);
     }
 
-    /// Begins a write to a key that readers will see from `version` on. Returns whether the key has cached stretches. If so, the
+    /// Begins a write to a key that readers will see from `version` on. Returns whether the key has cached ranges. If so, the
     /// caller must [`put`](Self::put) each record that it writes.
     pub(crate) fn begin_write(&self, prefix: &ElementPrefix, version: SeqNo) -> bool {
         let mut shard = self.shard(prefix).lock();
@@ -169,17 +170,18 @@ impl ElementCache {
         shard.keys.contains_key(prefix)
     }
 
-    /// Like [`begin_write`](Self::begin_write), but drops all stretches of the key, so that the caller need not correct them.
+    /// Like [`begin_write`](Self::begin_write), but drops all cached ranges of the key, so that the caller need not correct them.
     pub(crate) fn forget(&self, prefix: &ElementPrefix, version: SeqNo) {
         self.begin_write(prefix, version);
         let dropped = self.shard(prefix).lock().keys.remove(prefix);
         dropped.iter().flatten().for_each(|cached| self.release(prefix, cached));
     }
 
-    /// Writes a record to the stretch that has its address, or removes it for `None`. Returns whether the key has stretches left.
+    /// Writes a record to the cached range that contains its address, or removes the record if `encoding` is `None`. Returns whether
+    /// the key still has cached ranges.
     ///
-    /// A stretch that becomes empty or too large is dropped. So the walks of a queue return to the engine now and then, and tell
-    /// its [empty ranges](super::empty_ranges) of the tombstones.
+    /// A range that becomes empty or too large is dropped. So the walks over a queue read from the engine now and then, and record
+    /// the queue's tombstones as [empty ranges](super::empty_ranges).
     pub(crate) fn put(&self, prefix: &ElementPrefix, address: &[u8], encoding: Option<&[u8]>) -> bool {
         let mut shard = self.shard(prefix).lock();
         let version = shard.changed;
@@ -204,7 +206,8 @@ impl ElementCache {
     }
 
     fn evict(&self) {
-        // The hand goes around at most twice: the first pass clears `is_used`, and the second drops each stretch that was not used since.
+        // The hand goes around at most twice: the first pass clears `is_used`, and the second drops each cached range
+        // that was not used since.
         for _ in (0..2 * self.shards.len()).take_while(|_| self.bytes.load(Relaxed) > self.max_bytes) {
             let keys = &mut self.shards[self.hand.fetch_add(1, Relaxed) % self.shards.len()].lock().keys;
             keys.retain(|prefix, all| {

@@ -1,6 +1,6 @@
-//! Ranges of keys that hold nothing but tombstones, as a queue leaves them. A [`Listing`] that took long to cross such a range
-//! records it. Later listings read around it, in both directions. A write into the range cuts it. A bulk removal records
-//! its ranges at once.
+//! A cache of key ranges that hold only tombstones, such as those that a queue leaves behind. A [`Listing`] (a range scan) records
+//! such a range if crossing it took long. Later listings skip the range, in both directions. A write into the range *cuts* it into
+//! two pieces. A bulk delete records its ranges at once.
 //!
 //! A [`ShownListing`] does the same for the hidden elements of a collection.
 //!
@@ -20,18 +20,19 @@ use parking_lot::Mutex;
 /// A listing records a range if crossing it took at least this long: the time to read about a hundred tombstones.
 const MIN_SCAN: Duration = Duration::from_micros(100);
 
-/// If crossing a range took at least this long, the range counts as if a bulk removal had taken one record for each microsecond.
+/// If crossing a range took at least this long, the range is valued as if a bulk delete had deleted one record for each microsecond.
 const LONG_SCAN: Duration = Duration::from_millis(50);
 
-/// The default limit of ranges. At the limit, the less useful half is dropped: the ranges with the fewest removed records, then the oldest.
+/// The default limit for the number of ranges. At the limit, the less useful half is dropped: first the ranges with the fewest
+/// deleted records, then the oldest.
 const MAX_RANGES: usize = 1_024;
 
-/// The number of records that take about as long to read as a range takes to skip. A smaller bulk removal records no range. A
-/// piece of a cut range with at least this many removed records keeps both its sides at the next cut.
+/// The number of records that take about as long to read as a range takes to skip. A smaller bulk delete records no range. If a piece
+/// of a cut range has at least this many deleted records, the next cut keeps both sides of that piece.
 const MIN_REMOVED: u64 = 64;
 
-/// The time after a bulk removal by which compaction has usually dropped its records. The pieces of its ranges with fewer than
-/// `SMALL_PIECE_RECORDS` removed records then only slow listings down, and are forgotten.
+/// The time after a bulk delete by which compaction has usually dropped the deleted records. After this time, pieces with fewer than
+/// `SMALL_PIECE_RECORDS` deleted records only slow listings down, so the cache drops them.
 const PIECES_KEPT: Duration = Duration::from_secs(300);
 const SMALL_PIECE_RECORDS: u64 = 65_536;
 
@@ -54,7 +55,7 @@ struct RangeState {
     max_ranges: usize,
     /// The position of the last commit.
     position: u64,
-    /// By their first key. They don't overlap.
+    /// The empty ranges, keyed by their first key. They don't overlap.
     ranges: BTreeMap<Vec<u8>, EmptyRange>,
     /// The listings that may record a range, by id.
     listings: BTreeMap<u64, RecordingListing>,
@@ -69,9 +70,10 @@ struct EmptyRange {
     /// The range is empty in all snapshots from this position on.
     since: u64,
     keeps: KeptSide,
-    /// About how many records bulk removals took from it.
+    /// The estimated number of records that bulk deletes have deleted from the range.
     removed: u64,
-    /// Set for a run of hidden elements. The range is then empty only for readers that see this life of the collection.
+    /// Set if the range is a run of hidden elements. The range is then empty only for readers of the collection's life
+    /// that began at this time.
     life: Option<WallMs>,
 }
 
@@ -99,7 +101,8 @@ fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
 }
 
 impl RangeState {
-    /// Records a range, and merges it with the ranges that it overlaps or adjoins. A neighbour of another life is dropped instead.
+    /// Records a range, and merges it with the ranges that it overlaps or adjoins. A neighbour with a different `life`
+    /// is dropped instead.
     fn record(&mut self, Range { mut start, mut end }: Keys, mut since: u64, mut removed: u64, life: Option<WallMs>) {
         if start >= end {
             return;
@@ -141,7 +144,7 @@ impl RangeState {
         }
     }
 
-    /// Takes a written key out of the range that has it.
+    /// Cuts a written key out of the empty range that contains it, if there is one.
     fn cut(&mut self, key: &[u8]) {
         let around = self.ranges.range::<[u8], _>(up_to(key)).next_back().filter(|(_, range)| *range.end > *key);
         let Some((start, range)) = around.map(|(start, range)| (start.clone(), range.clone())) else { return };
@@ -207,14 +210,15 @@ impl EmptyRanges {
         Self(RangeState { max_ranges, ..RangeState::default() }.into())
     }
 
-    /// Notes that the commit at `position` empties the range `keys`, which had `records` records. Call before [`written`](Self::written).
+    /// Records that the commit at `position` empties the range `keys`, which had `records` records. Call before
+    /// [`written`](Self::written).
     pub(crate) fn removed(&self, position: u64, keys: Keys, records: u64) {
         if records >= MIN_REMOVED {
             self.0.lock().record(keys, position, records, None);
         }
     }
 
-    /// Notes the keys that a commit writes. Must be called before the commit at `position` is visible.
+    /// Cuts the keys that a commit writes out of the empty ranges. Call before the commit at `position` becomes visible.
     pub(crate) fn written(&self, position: u64, keys: impl Iterator<Item = impl AsRef<[u8]>>) {
         self.written_by(position, &[], keys, |key| key);
     }
@@ -238,14 +242,16 @@ impl EmptyRanges {
         if state.forgets_pieces_at.is_none() {
             return changes.for_each(|change| state.write(key_of(change).as_ref()));
         }
-        // Shuffles the keys, because a cut assumes that each side has half of the removed records. For sorted keys, that is far off.
+        // Shuffles the keys, because a cut assumes that each side has half of the deleted records. With sorted keys,
+        // that estimate would be far off.
         let mut changes = Vec::from_iter(changes);
         fastrand::Rng::with_seed(position).shuffle(&mut changes);
         changes.into_iter().for_each(|change| state.write(key_of(change).as_ref()));
     }
 }
 
-/// The records of a range of keys in one snapshot. `R` reads a subrange, in the listing's direction.
+/// An iterator over the records of a key range in one snapshot, which skips known empty ranges and records new ones. The function `R`
+/// reads a subrange, in the listing's direction.
 pub(crate) struct Listing<R, I> {
     ranges: Arc<EmptyRanges>,
     read: R,
@@ -253,7 +259,7 @@ pub(crate) struct Listing<R, I> {
     position: u64,
     life: Option<WallMs>,
     subrange: Option<I>,
-    /// The keys after those of `subrange`.
+    /// The range that remains to be read after `subrange`.
     rest: Keys,
     /// `None` if the listing records no more ranges, or if its snapshot was outdated when it began.
     recording: Option<Recording>,
@@ -261,7 +267,7 @@ pub(crate) struct Listing<R, I> {
 
 struct Recording {
     id: u64,
-    /// The keys after the last one that was found.
+    /// The range that remains after the last key that the listing has found.
     ahead: Keys,
     found: usize,
     min_scan: Duration,
@@ -283,7 +289,7 @@ impl<R, I> Listing<R, I> {
         Self { ranges, read, is_reverse, position, life: None, subrange: None, rest: keys, recording }
     }
 
-    /// Returns the keys between the last one that was found and the next, or the end of the listing.
+    /// Returns the range between the last key that was found and `next`. If `next` is `None`, the range extends to the listing's end.
     fn crossed(&self, next: Option<&[u8]>) -> Option<Keys> {
         let Range { start, end } = self.recording.as_ref()?.ahead.clone();
         let crossed = match next {
@@ -307,7 +313,7 @@ impl<R, I> Listing<R, I> {
         }
     }
 
-    /// Notes the next key, or the end of the listing.
+    /// Advances the recording past the key that was found. `None` stands for the end of the listing.
     fn found(&mut self, key: Option<&[u8]>, is_sparse: bool) {
         let Some(Recording { ahead, found, .. }) = &mut self.recording else { return };
         *found += usize::from(!is_sparse);

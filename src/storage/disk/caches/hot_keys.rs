@@ -3,10 +3,10 @@
 //! Promises: readers find what the engine holds at their read version; memory is bounded. Commits and readers hold a
 //! shard's lock only for one look-up.
 //!
-//! An entry is valid from the position at which it was read or written, until a commit writes the key. A commit
-//! replaces the entry *before* the commit becomes visible. So a reader of an older state may find an entry that is too
-//! new: it asks the engine. A reader adds an entry only if no commit has written to the shard since the state that it
-//! reads. Otherwise the key may have changed meanwhile, and the stale entry would stay.
+//! An entry is valid from the position at which it was read or written, until a commit writes the key. A commit replaces the entry
+//! *before* the commit becomes visible. So a reader of an older state may find an entry that is too new, and then reads from the
+//! engine. A reader adds an entry only if no commit has written to the shard since the reader's state. Otherwise the key may have
+//! changed meanwhile, and the stale entry would stay.
 
 use std::hash::BuildHasher;
 
@@ -16,9 +16,9 @@ use parking_lot::{Mutex, MutexGuard};
 use quick_cache::Weighter;
 use quick_cache::unsync::{Cache, DefaultLifecycle};
 
-/// Few enough shards that, with the default settings, each has room for the largest value.
+/// The number of shards. It is low enough that, with the default settings, the largest value fits into one shard.
 const SHARDS: u64 = 32;
-/// The memory that an entry takes besides its text: a slot of the cache, allocations, fields of siblings.
+/// The memory overhead of an entry besides its key and values: a slot of the cache, allocations, and fields of siblings.
 const ENTRY_BYTES: usize = 128;
 const SIBLING_BYTES: usize = size_of::<Sibling>() + 16;
 
@@ -82,7 +82,7 @@ impl HotKeyCache {
         let Some(value) = value else { return drop(shard.entries.remove(key)) };
         let Some(mut entry) = shard.entries.get_mut(key) else { return };
         let newer = VersionedEntry { position, value: value.clone() };
-        // A longer value is inserted anew, because only an insert evicts other entries to make room.
+        // A longer value is inserted again, because only an insert evicts other entries to keep the cache within its capacity.
         if memory_bytes(value) <= memory_bytes(&entry.value) {
             *entry = newer;
         } else {

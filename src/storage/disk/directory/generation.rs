@@ -1,8 +1,8 @@
-//! Generations of the keys, each an engine in its own directory. The op log names the present one. Others are being
-//! built, or were replaced and are still read by snapshots.
+//! A *generation* is one complete copy of the keys: an engine in its own directory. The op log names the current generation. Any
+//! other generation is being built, or was replaced and is still read by snapshots.
 //!
-//! Promises: the files of a generation that the log does not name are removed after its last reader. If the process is
-//! killed before that, the next start removes them.
+//! Promises: if the log does not name a generation, its files are removed when its last reader ends. If the process is killed before
+//! that, the next start removes them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -32,12 +32,12 @@ pub(crate) struct Generation {
     path: PathBuf,
     /// `None` only while the generation is being dropped.
     engine: Option<Engine>,
-    /// Whether the op log names this generation as the present one. If not, dropping the generation removes its files.
+    /// Whether the op log names this generation as the current one. If not, dropping the generation removes its files.
     stays: AtomicBool,
     remover: Arc<FileRemover>,
 }
 
-/// A generation that is read and written, with its caches.
+/// A generation that serves reads and writes, together with its caches.
 pub(crate) struct KeyStore {
     pub(crate) generation: Generation,
     pub(crate) hot: HotKeyCache,
@@ -60,7 +60,7 @@ pub(crate) struct Generations {
 }
 
 impl Generations {
-    /// Opens the generation that the log names. Creates it if it is the first and does not exist.
+    /// Opens the generation that the log names. If that is generation 0 and it does not exist, creates it.
     pub(crate) fn open(&self, number: u64) -> Result<Generation, StorageError> {
         let path = path(&self.store, number);
         if number > 0 && !path.try_exists().at(&path)? {

@@ -1,4 +1,4 @@
-//! What the identity file says of the node's place in its cluster.
+//! The facts about the node's cluster membership that the identity file stores.
 
 use causeway_protocol::format::identity::StoredRemovals;
 use causeway_protocol::replica::{ClusterId, DatabaseSet};
@@ -39,7 +39,7 @@ impl DiskStorage {
         self.generations.directory.identity.lock().cluster_id
     }
 
-    /// Whether this store was restored from a backup without a cluster id, and has not got one since.
+    /// Whether this store was restored from a backup that had no cluster id, and has not received a cluster id since.
     pub fn is_restored(&self) -> bool {
         self.generations.directory.identity.lock().is_restored
     }
@@ -51,7 +51,7 @@ impl DiskStorage {
             .update(|identity| (identity.cluster_id, identity.is_restored) = (Some(id), false))?)
     }
 
-    /// Records the session databases of this start, for [`stored_sessions`](super::stored_sessions).
+    /// Stores which databases are session databases in this run of the node. [`stored_sessions`](super::stored_sessions) reads them.
     pub fn store_sessions(&self, sessions: DatabaseSet) -> Result<(), StorageError> {
         let directory = &self.generations.directory;
         let bits = Some(sessions.0).filter(|bits| *bits != 0);

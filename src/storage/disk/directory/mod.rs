@@ -43,13 +43,13 @@ pub(crate) struct LockedDirectory {
     has_hard_links: OnceLock<bool>,
     /// The syncs of the op log. The log and the engines of all generations share this state.
     pub(super) log_syncs: Arc<LogSyncs>,
-    /// Holds the lock while it is open.
+    /// The lock file. The directory stays locked while this file is open.
     lock: File,
 }
 
 /// Locks the directory for this process, if it belongs to `identity`. An unused directory gets that identity.
 pub(super) fn claim(path: &Path, identity: &StoreIdentity) -> Result<LockedDirectory, OpenError> {
-    // Checked before the lock is created, so that a refused directory stays as it was.
+    // Checks before the lock file is created, so that a rejected directory stays unchanged.
     check(path, identity)?;
     let lock = lock(path)?;
     let stored = match check(path, identity)? {
@@ -92,7 +92,7 @@ pub(super) fn reserve(path: &Path) -> Result<File, OpenError> {
 pub fn reset_cluster_id(path: &Path) -> Result<Option<ClusterId>, OpenError> {
     let file = path.join(IDENTITY);
     let read = || migration::read_identity(path, &fs::read(&file).map_err(|error| io_error(&file, error))?);
-    // Reads before the lock is created, so that a directory of something else stays as it was.
+    // Reads the identity before the lock file is created, so that a directory that is no data directory stays unchanged.
     read()?;
     let _lock = lock(path)?;
     let stored = read()?;
@@ -101,7 +101,8 @@ pub fn reset_cluster_id(path: &Path) -> Result<Option<ClusterId>, OpenError> {
     Ok(stored.cluster_id)
 }
 
-/// Returns the session databases with which a node has last run on a directory. Opening the directory reports any fault.
+/// Returns the session databases with which a node last ran on a directory. Ignores errors, because opening the
+/// directory reports them.
 pub fn stored_sessions(path: &Path) -> DatabaseSet {
     let stored = fs::read(path.join(IDENTITY)).ok().and_then(|bytes| identity::decode(&bytes).ok());
     DatabaseSet(stored.and_then(|stored| stored.sessions).unwrap_or(0))
@@ -200,8 +201,8 @@ fn redis_file(directory: &Path) -> Option<PathBuf> {
     files::entries(directory).ok()?.iter().map(fs::DirEntry::path).find(|path| has_redis_name(path))
 }
 
-/// Creates the directory if it is missing, locks it, and makes all its data durable. A killed process may have left names and
-/// contents that only the kernel's cache has. A power cut would take them away, with all that was built on them.
+/// Creates the directory if it is missing, locks it, and syncs all its data. A killed process may have left file names and contents
+/// that are only in the page cache. A power cut would lose them, and with them all later writes that depend on them.
 fn lock(path: &Path) -> Result<File, OpenError> {
     fs::create_dir_all(path).and_then(|()| files::check_writable(path)).map_err(|error| io_error(path, error))?;
     let lock = path.join(LOCK);
@@ -217,7 +218,7 @@ fn lock(path: &Path) -> Result<File, OpenError> {
     Ok(file)
 }
 
-/// Writes the identity, with a new id for the log.
+/// Writes the identity file of a new directory, with a new random id for the log.
 fn begin(path: &Path, identity: &StoreIdentity) -> io::Result<StoredIdentity> {
     let log = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
     let StoreIdentity { cluster, node } = identity.clone();
@@ -247,7 +248,8 @@ fn write_identity(path: &Path, stored: &StoredIdentity) -> io::Result<()> {
     files::create(path, UNFINISHED_IDENTITY, &path.join(IDENTITY), &identity::encode(stored)).map(drop)
 }
 
-/// How often the test of hard links writes and reads. A file system's stale cache may expire in time for one read, but not for all.
+/// How many times the test of hard links writes and reads. A file system's stale cache may expire just before one read by chance, but
+/// not before all reads.
 const LINK_TEST_ROUNDS: u8 = 8;
 
 /// Returns whether both names of a hard link show each write at once. Logs the reason if not.
@@ -315,12 +317,12 @@ pub(super) fn space(path: &Path) -> io::Result<DiskSpace> {
     Ok(DiskSpace { size: bytes(found.f_blocks), free: bytes(found.f_bavail) })
 }
 
-/// Converts an I/O error into one of opening the store. It names `path`, unless the error already names a file.
+/// Converts an I/O error into an `OpenError`. The result names `path`, unless the error already names a file.
 pub(super) fn io_error(path: &Path, error: io::Error) -> OpenError {
     OpenError::Io { source: files::named(path, error) }
 }
 
-/// Converts an error of a store into one of opening it.
+/// Converts a `StorageError` that occurred while the store at `path` was opened into an `OpenError`.
 pub(super) fn unusable(path: &Path, error: StorageError) -> OpenError {
     let path = path.to_owned();
     match error {

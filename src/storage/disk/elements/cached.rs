@@ -1,5 +1,5 @@
-//! Walks over elements through their [cache](crate::disk::caches::elements). A walk reads only the ranges between the cached
-//! stretches from the engine, and caches the records that it has read there as new stretches.
+//! Walks over elements through their [cache](crate::disk::caches::elements). A walk reads from the engine only the ranges that are
+//! not cached, and then adds these ranges to the cache.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub(crate) struct CachedWalk<'a> {
     prefix: ElementPrefix,
     is_reverse: bool,
     subrange: Option<WalkedRange<'a>>,
-    /// The addresses after those of `subrange`.
+    /// The addresses that remain to be walked after `subrange`.
     rest: Addresses,
     /// The records that this walk has read from the engine, and not yet given to the cache.
     passed: CachedRange,
@@ -100,7 +100,7 @@ impl<'a> CachedWalk<'a> {
                     let next = if self.is_reverse { left.next_back() } else { left.next() };
                     next.map(|next| *current = next).is_some()
                 }
-                // A stretch must not span a record that could not be read.
+                // A cached range must not span a record that could not be read.
                 _ => self.advance_in_engine().inspect_err(|_| self.uncached = None)?,
             };
             if has_record {
@@ -125,7 +125,7 @@ impl<'a> CachedWalk<'a> {
         };
         EncodedRecord::open(encoding).map_err(|error| record_damage(&self.engine.reader, &self.prefix, error))?;
         if encoding.len() > CachedRange::MAX_RECORD_BYTES {
-            // This record is too large to cache. The walk stops caching the subrange, because each gap between two stretches
+            // This record is too large to cache. The walk stops caching the subrange, because each gap between two cached ranges
             // would cost later walks a seek.
             self.uncached = None;
         } else if self.uncached.is_some() {
@@ -186,7 +186,7 @@ impl<'a> CachedWalk<'a> {
         Some(WalkedRange::Stored { current: None, left })
     }
 
-    /// Caches the range up to the last record that was passed.
+    /// Caches the records in `passed`, as a range that ends with the last of them.
     fn keep_passed(&mut self) {
         if let Some(last) = self.passed.last_pushed(self.is_reverse)
             && let Some(uncached) = &mut self.uncached

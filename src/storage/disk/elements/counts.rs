@@ -1,13 +1,15 @@
-//! The [`BlockCounts`] of large lists, sorted sets and streams. Each write corrects them, and walks over the blocks that have become
-//! too large or unknown. It leaves the rest of a long walk to the task that sweeps.
+//! Maintains the [`BlockCounts`] of large lists, sorted sets and streams: the number of elements in each block of a collection, by
+//! which a read finds a rank. Each write updates the counts, and walks over the blocks whose counts have become too large or unknown.
+//! A write leaves the rest of a long walk to the background task that runs GC passes.
 //!
-//! All counts are in memory, at less than a byte for an element with a short name, and each read version has its own. The changed
-//! ones are saved with each checkpoint, and a replay corrects them like any write.
+//! All counts are in memory, and take less than a byte for each element with a short name. Each read version has its own counts.
+//! Changed counts are saved with each checkpoint, and a replay updates them like any other write.
 //!
-//! The counts include hidden elements until a reader needs those of the last life. These are not saved, because their format has no place
-//! for a life.
+//! The counts include the hidden elements of a collection's earlier, expired lives, until a reader requests counts for only the last
+//! life. Such counts are not saved, because the stored format has no field for a life.
 //!
-//! Only random choices need the counts of a set or a hash. So these begin when a reader asks for them, and are not saved.
+//! A set or a hash needs counts only for picking random elements. So its counts are created when a reader requests
+//! them, and are not saved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,13 +28,15 @@ use crate::disk::engine::read_versions::ReadVersion;
 use crate::disk::engine::{Engine, EngineWrite};
 use crate::disk::record::{self, RecordKey};
 
-/// A collection gets counts when it would fill so many blocks. It loses them when it fits into one.
+/// A collection gets counts when it would fill this many blocks. It loses the counts when it fits into one block.
 const MIN_BLOCKS: u64 = 2;
-/// A write walks over the records of so many blocks of a collection, and over two more records for each that it changes.
+/// The budget for a write's walk over one collection, in blocks. The write may also walk over two more records for each
+/// record that it changes.
 const WALKED_BLOCKS: u64 = 4;
-/// A write that changes more leaves the whole walk. It would sort the write buffer, while the op still takes its memory.
+/// A write that changes more records than this leaves the whole walk to the background task. The walk would sort the write buffer
+/// while the large op is still in memory.
 const MAX_WALKED_CHANGES: usize = 65_536;
-/// Reading so many bytes of a value counts as one more record.
+/// A walk charges one more record to its budget each time it reads this many bytes of a value.
 const BYTES_PER_RECORD: usize = 4 << 10;
 
 pub(super) type CountsId = (ElementPrefix, CollectionType);
@@ -41,11 +45,11 @@ pub(crate) struct CountsMaintenance {
     min_capacity: u64,
     /// The counts that were changed or dropped since the last checkpoint.
     unsaved: Mutex<BTreeSet<CountsId>>,
-    /// The counts that have blocks to walk over.
+    /// The counts that still have blocks to walk over, because these blocks are too large or unknown.
     unfinished: Mutex<BTreeSet<CountsId>>,
-    /// The counts that readers need for another life, with its beginning.
+    /// The counts that readers have requested, each with the start time of the life that must be counted.
     requested: Mutex<BTreeMap<CountsId, WallMs>>,
-    /// Whether a reader has asked for the counts of a set or a hash. Until then, their writes look for none.
+    /// Whether a reader has requested the counts of any set or hash. Until then, writes to sets and hashes skip the lookup of counts.
     counts_unranked: AtomicBool,
 }
 
@@ -65,7 +69,7 @@ impl CountsMaintenance {
         requested + self.unfinished.lock().len()
     }
 
-    /// Lets the task that sweeps count a collection, without the lives that began before `since`.
+    /// Asks the background task to count a collection. The counts will leave out the elements of lives that began before `since`.
     pub(crate) fn request(&self, key: &str, kind: CollectionType, since: WallMs) {
         self.counts_unranked.fetch_or(!kind.is_ranked(), Relaxed);
         self.requested.lock().insert((ElementPrefix::new(key), kind), since);
@@ -87,7 +91,7 @@ impl ReadVersion {
 }
 
 impl Engine {
-    /// Call after all records of a write are put.
+    /// Updates the block counts of the collections that a write has changed. Call after the write has put all its records.
     pub(crate) fn correct_counts(
         &self,
         states: &[(&str, &Siblings)],
@@ -121,7 +125,8 @@ impl Engine {
         let before = self.versions.elements();
         for ((key, kind), OrderChanges { bulk_deletes, records, is_large }) in changed {
             let id = (ElementPrefix::new(key), kind);
-            // A state transfer writes a key with its tally only after all its elements.
+            // A state transfer writes the key's record, which has the element counts, only after all elements. So `is_large` is still
+            // false while it fills a collection.
             let is_filled = || records.len() as u64 >= large && records.iter().all(|change| change.before.is_empty());
             let mut counts = match before.counts.get(&id) {
                 Some(counts) => BlockCounts::clone(counts),
@@ -130,7 +135,7 @@ impl Engine {
                 }
                 None => continue,
             };
-            // The removals come first, because a change in their extents may not show what it replaces.
+            // Applies the bulk deletes first, because a change inside a deleted range may not show the record that it replaces.
             for extent in bulk_deletes.iter().flat_map(|delete| &delete.extents) {
                 counts.forget(extent);
             }
@@ -146,7 +151,7 @@ impl Engine {
         }
     }
 
-    /// Begins the counts to which a record of the engine belongs, unless they exist. Call between writes.
+    /// Creates the block counts for the collection that has the engine key `stored`, unless they exist. Call between writes.
     pub(super) fn begin_counts_of(&self, stored: &[u8]) {
         if let Some(prefix) = ElementPrefix::of_stored(stored)
             && let Some(ElementPlace::Value(name)) = prefix.place(stored)
@@ -157,7 +162,8 @@ impl Engine {
         }
     }
 
-    /// Walks over some blocks that readers have requested or writes have left. Returns `false` if there are none. Call between writes.
+    /// Counts some blocks that readers have requested, or that writes have left uncounted. Returns `false` if there are no such
+    /// blocks. Call between writes.
     pub(crate) fn continue_counts(&self) -> bool {
         let requested = self.counts.requested.lock().pop_first();
         if let Some((id, since)) = requested {
@@ -183,7 +189,7 @@ impl Engine {
                 self.counts.unfinished.lock().insert(id.clone());
                 break;
             }
-            // The counts stay right, and the engine notes a damaged record. The next write tries again.
+            // After an error, the counts are still correct, and the engine has recorded any damage. The next write tries again.
             if self.walk_block(&id.0, &mut counts, block, &mut budget).is_err() {
                 break;
             }
@@ -192,7 +198,8 @@ impl Engine {
     }
 
     fn store_counts(&self, id: CountsId, counts: BlockCounts) {
-        // Without the counts of a life, the next write would count its hidden elements again.
+        // Counts for one life are kept even if the collection is small. Without them, the next write would count the
+        // hidden elements again.
         let few = if counts.life().is_some() { 0 } else { counts.capacity() };
         self.versions.change_elements(|state| {
             if counts.total() <= few && counts.next_to_walk().is_none() {
@@ -206,7 +213,8 @@ impl Engine {
         }
     }
 
-    /// Cuts half-full blocks off a block, until the rest is known and fits, or the budget of records is spent.
+    /// Walks over a block and splits half-full blocks off its front. Stops when the count of the rest is known and within the
+    /// capacity of a block, or when the budget of records is spent.
     fn walk_block(
         &self,
         prefix: &ElementPrefix,
@@ -243,7 +251,8 @@ impl Engine {
             counts.set(block, Some(before));
         }
         counts.split(block, &cuts);
-        // An empty first block would join the rest, and the next walk would begin at the same hidden records.
+        // Does not join an empty first block with the rest of the block, because the next walk would then begin at the
+        // same hidden records.
         if is_at_end || block > 0 || before > 0 {
             counts.join_if_small(block);
         }
@@ -265,7 +274,8 @@ impl Engine {
         }
     }
 
-    /// Reads the counts from the tables. Damage must not keep the node from starting: the engine notes it, and readers walk.
+    /// Loads the counts from the tables. Damage must not prevent the node from starting: the engine records the damage, and readers
+    /// walk over the elements instead of using counts.
     pub(crate) fn recover_counts(&self) -> Result<(), StorageError> {
         match self.track_damage(self.read_counts()) {
             Err(StorageError::Damaged { .. }) => Ok(()),
@@ -276,7 +286,7 @@ impl Engine {
     fn read_counts(&self) -> Result<(), StorageError> {
         let version = self.now();
         let Some(position) = self.get(&version, &RecordKey::CountsPosition.encode())? else { return Ok(()) };
-        // Release 0.3.0 writes to a directory of format 8 without correcting the counts.
+        // Release 0.3.0 writes to a directory of format 8 without updating the counts. They are then older than the checkpoint.
         let are_stale = *position != self.checkpoint(&version)?.position.to_be_bytes();
         let all = record::counts_range();
         let damaged = |problem: String| StorageError::damaged("the counts of a collection", problem);

@@ -1,8 +1,9 @@
-//! Garbage collection of elements. A bulk removal leaves their records in place, and a *mask* hides them from readers.
-//! A *sweep* rewrites the records in some ranges as readers see them, and then drops the mask. That changes nothing for readers,
-//! so it needs no op and no peer. A sweep without a removal [migrates](crate::disk::migration::elements) records.
+//! Garbage collection of elements. A bulk delete leaves the elements' records in place, and a *mask* hides them from readers. A *GC
+//! pass* rewrites the records in some ranges as readers see them, and then drops the mask. That changes nothing for readers, so it
+//! needs no op and no peer. A GC pass without a bulk delete [migrates](crate::disk::migration::elements) records.
 //!
-//! A sweep is a record of the engine, which each round changes together with the elements. So it survives any restart.
+//! A GC pass runs in short *rounds*. Its progress is a record in the engine, which each round writes together with the elements. So a
+//! pass survives any restart.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -26,25 +27,25 @@ const ROUND_BYTES: usize = 8 << 20;
 /// How many elements `find_gaps` reads from each end of a collection. This is more than a pop reads ahead.
 const GAP_SEARCH_ELEMENTS: usize = 64;
 
-/// Records of the engine; `None` deletes one.
+/// Writes to the engine, as keys with their values. A value of `None` deletes the record.
 type Rewrites = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
-/// The unfinished sweeps, with their ids. They take turns.
+/// The unfinished GC passes, with their ids. Their rounds run in round-robin order.
 pub(crate) type GcPassQueue = Mutex<VecDeque<(u64, GcPass)>>;
 
-/// One round of a sweep. Rounds must not overlap.
+/// One round of a GC pass. Rounds must not overlap.
 pub(crate) struct GcPassRound {
     id: u64,
     gc_pass: GcPass,
     version: ReadVersion,
-    /// The records that must be rewritten. Those of elements have their rewrites as of `version`.
+    /// The keys of the records that must be rewritten. For the record of an element, also its rewrites, computed as of `version`.
     found: Vec<(UserKey, Option<Rewrites>)>,
-    /// Where the next round continues, unless the range is done.
+    /// The key at which the next round continues. `None` if the range is done.
     next: Option<Vec<u8>>,
 }
 
 impl Engine {
-    /// Returns the id of the sweep.
+    /// Stores a new GC pass as a part of `write`, and queues it. Returns the id of the pass.
     pub(crate) fn add_gc_pass(&self, write: &EngineWrite, gc_pass: GcPass) -> u64 {
         let id = self.unique_number();
         write.put(&RecordKey::GcPass(id).encode(), Some(&gc_pass.encode()));
@@ -52,7 +53,7 @@ impl Engine {
         id
     }
 
-    /// Reads the sweeps from the tables.
+    /// Loads the unfinished GC passes from the tables, and restores their masks.
     pub(crate) fn recover_gc_passes(&self) -> Result<(), StorageError> {
         let version = self.now();
         let mut state = ElementState::default();
@@ -74,7 +75,7 @@ impl Engine {
         self.find_gaps()
     }
 
-    /// Finds the *gaps* at both ends of each masked collection: the ranges of removed records that reads skip. Gaps are not stored,
+    /// Finds the *gaps* at both ends of each masked collection: the ranges of deleted records that reads skip. Gaps are not stored,
     /// so the first write after a start would otherwise have to walk over these records.
     fn find_gaps(&self) -> Result<(), StorageError> {
         let version = self.now();
@@ -82,7 +83,7 @@ impl Engine {
             let Some(delete) = delete else { continue };
             for end in [End::First, End::Last] {
                 let names = NameRange::in_order(delete.kind).read_from(end);
-                // The engine notes a damaged record. That must not keep the node from starting.
+                // Ignores errors, because damage must not prevent the node from starting. The engine records the damage.
                 self.elements_at(&version, prefix_of(&ranges[0].start)?, &names)
                     .take(GAP_SEARCH_ELEMENTS)
                     .for_each(drop);
@@ -97,7 +98,7 @@ fn prefix_of(stored: &[u8]) -> Result<ElementPrefix, StorageError> {
 }
 
 impl GcPassRound {
-    /// Begins a round of the sweep whose turn it is, if there is any sweep. Call between writes.
+    /// Begins a round of the next GC pass in the queue. Returns `None` if there is no pass. Call between writes.
     pub(crate) fn begin(engine: &Engine) -> Option<Self> {
         let mut gc_passes = engine.gc_passes.lock();
         let (id, gc_pass) = gc_passes.front()?.clone();
@@ -105,7 +106,7 @@ impl GcPassRound {
         Some(Self { id, gc_pass, version: engine.now(), found: Vec::new(), next: None })
     }
 
-    /// Reads the next records. Writes may go on meanwhile.
+    /// Reads the next records of the pass, and collects those that must be rewritten. Writes may run concurrently.
     pub(crate) fn search(&mut self, engine: &Engine) -> Result<(), StorageError> {
         let range = self.gc_pass.ranges.last().expect("a sweep has a range");
         let mut bytes = 0;
@@ -142,7 +143,7 @@ impl GcPassRound {
         for (key, value) in all {
             write.put(&key, value.as_deref());
         }
-        // Begins the block counts of large collections: some round of the migration ends inside each of them.
+        // A migration also creates the block counts of large collections. It finds each of them, because some round ends inside it.
         if let (None, Some(next)) = (&self.gc_pass.delete, &self.next) {
             engine.begin_counts_of(next);
         }
@@ -170,7 +171,8 @@ impl GcPassRound {
         Ok(())
     }
 
-    /// Returns the writes that apply the masks to a record of the engine, and move it to its place in the current layout.
+    /// Returns the writes that apply the masks to one record of the engine, and that move the record to its key in the
+    /// current layout.
     fn rewrites(
         &self,
         engine: &Engine,

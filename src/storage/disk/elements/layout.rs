@@ -1,13 +1,14 @@
-//! Where the records of a key's elements lie in the engine. All begin with the same prefix.
+//! The layout of elements in the engine. The engine keys of all elements of one client's key begin with the same prefix.
 //!
 //! | after the prefix | holds |
 //! |---|---|
 //! | address | an element with a value, or a record of the score index |
 //! | `0x90`, address | an element that has only tombstones. No walk over the values meets it |
-//! | `0x91`, type, address | nothing: says that the element [carries resets](ResetNeed::Carried) |
-//! | `0x92`, type, origin, address | nothing: says that the element has a part of this origin |
+//! | `0x91`, type, address | no value: says that the element [carries resets](ResetNeed::Carried) |
+//! | `0x92`, type, origin, address | no value: says that the element has a counter shard of this origin |
 //!
-//! The last two are the *reset index*. Elements that await their [migration](crate::disk::migration::elements) have only the first row.
+//! The last two rows are the *reset index*. Elements that await their [migration](crate::disk::migration::elements) use
+//! only the first row.
 
 use std::borrow::Cow;
 use std::ops::{Bound, Range};
@@ -28,7 +29,7 @@ const SHARDS: u8 = 0x92;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ElementPrefix(Vec<u8>);
 
-/// What a key of the engine stands for.
+/// The kind of record that an engine key belongs to, with the name of its element.
 pub(super) enum ElementPlace {
     Value(Name),
     Tombstone(Name),
@@ -68,7 +69,7 @@ impl ElementPrefix {
         Self(RecordKey::Element(key, &[]).encode().into())
     }
 
-    /// Returns the prefix of one of the engine's keys.
+    /// Extracts the prefix from the engine key of an element.
     pub(super) fn of_stored(stored: &[u8]) -> Option<Self> {
         Some(Self(record::element_prefix(stored)?.into()))
     }
@@ -77,7 +78,7 @@ impl ElementPrefix {
         &self.0
     }
 
-    /// Reads a key of the engine that has this prefix.
+    /// Decodes an engine key that has this prefix.
     pub(super) fn place(&self, stored: &[u8]) -> Option<ElementPlace> {
         match stored.get(self.0.len()..)? {
             [TOMBSTONES, name @ ..] => Name::from_bytes(name).map(ElementPlace::Tombstone),
@@ -178,7 +179,8 @@ impl ElementPrefix {
         }
     }
 
-    /// Calls `put` with each record of the engine that changes with an element; `None` deletes one.
+    /// Calls `put` for each engine record that changes when an element changes from `before` to `after`. A value of
+    /// `None` deletes the record.
     pub(super) fn change(
         &self,
         name: &Name,
@@ -202,7 +204,8 @@ impl ElementPrefix {
         if !is_listed(before) && !is_listed(after) {
             return;
         }
-        // Most increments don't change the archived parts. Their listings then stay, so the archives need no unpacking.
+        // Most increments don't change the packed shards. The index entries of these shards then stay the same, so
+        // there is no need to unpack them.
         let [before, after] = match before.all_packed_shards().eq(after.all_packed_shards()) {
             true => [before, after].map(Cow::Borrowed),
             false => [before, after].map(Siblings::unpacked),

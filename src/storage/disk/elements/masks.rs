@@ -1,4 +1,4 @@
-//! The state that a reader of elements needs besides their records, such as the masks of bulk removals and the block counts.
+//! The state that a reader of elements needs besides their records, such as the masks of bulk deletes and the block counts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ pub(crate) struct ElementState {
     pub(super) counts: RedBlackTreeMapSync<CountsId, Arc<BlockCounts>>,
 }
 
-/// The bulk removals of a key whose records are not rewritten yet, each with the id of its sweep. Cheap to clone.
+/// The masks of a key's bulk deletes whose records are not rewritten yet, each with the id of its GC pass. Cheap to clone.
 #[derive(Clone, Default)]
 pub(super) struct KeyMasks(Option<Arc<BTreeMap<u64, Arc<DeleteMask>>>>);
 
@@ -42,7 +42,7 @@ impl ElementState {
         self.masks_of(&ElementPrefix::new(key)).0.map_or(0, |masks| masks.len())
     }
 
-    /// Whether the records of a key are stored as readers see them, so that no sweep will change one.
+    /// Whether the records of a key are stored as readers see them, so that no GC pass will change one.
     pub(super) fn is_settled(&self, prefix: &ElementPrefix) -> bool {
         !self.is_migrating && !self.masks.contains_key(prefix)
     }

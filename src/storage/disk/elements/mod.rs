@@ -1,7 +1,7 @@
-//! The records of elements. They always contain their values.
+//! The records of elements. An element's value is always stored inline, in its record.
 //!
-//! [`layout`] says where they lie. A bulk removal changes none of them at first: [`read`] shows them through its [`masks`], and
-//! [`gc`] rewrites them later. [`counts`] gives the elements their ranks, and clients read them through [`cached`].
+//! [`layout`] defines their keys in the engine. A bulk delete changes no record at first: [`read`] applies the delete's [`masks`] to
+//! the records, and [`gc`] rewrites them later. [`counts`] finds elements by rank, and clients read elements through [`cached`].
 
 pub(super) mod cached;
 pub(super) mod counts;

@@ -1,4 +1,4 @@
-//! Reads the records of elements. No caller sees a value that a bulk removal has taken.
+//! Reads the records of elements. All reads apply the masks, so no caller sees a value that a bulk delete has deleted.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -57,8 +57,8 @@ impl Engine {
     ) -> StoredElements {
         let walk = ElementWalk::new(self, version, prefix);
         let is_reverse = names.is_reverse;
-        // Until a sweep has moved them, tombstones may lie in a gap, which is only known to have no values. So a reader of
-        // tombstones must not skip the gaps of a key that is not settled.
+        // A gap is only known to have no values. It may still contain tombstones until a GC pass has moved them. So a reader of
+        // tombstones must not skip the gaps of a key that has masks or awaits its migration.
         let values: StoredElements = if names.has_tombstones && !version.elements.is_settled(&walk.prefix) {
             let values = walk.prefix.values(names);
             Box::new(walk.read(&*values.start..&*values.end, is_reverse, true).map_ok(|(_, element)| element))
@@ -157,8 +157,8 @@ impl ElementWalk {
         !self.masks.is_empty()
     }
 
-    /// Iterates upwards over the engine's records in a range. It skips the known gaps and runs, but no other record that is
-    /// masked or hidden.
+    /// Iterates in ascending order over the undecoded records in a range. Skips the known gaps and the known runs of hidden records,
+    /// but returns any other masked or hidden record.
     pub(super) fn undecoded<'a>(
         &'a self,
         engine: &Engine,

@@ -6,12 +6,12 @@ use causeway_protocol::replica::{AppliedDelete, RecordChange};
 use super::layout::ElementPrefix;
 use crate::disk::engine::{Engine, EngineWrite};
 
-/// A write of more records drops its key from the element cache instead of correcting the cached records. That many corrections
+/// A write of more records than this evicts its key from the element cache, instead of updating the cached records. That many updates
 /// would delay other writes, and perhaps no reader needs them.
 const MAX_CORRECTED_RECORDS: usize = 4_096;
 
 impl Engine {
-    /// Hides what the removals have taken, and plans their sweeps.
+    /// Adds the masks that hide the records of these bulk deletes, and queues a GC pass for each delete.
     pub(crate) fn put_bulk_deletes(&self, write: &EngineWrite, bulk_deletes: &[(&str, &AppliedDelete)]) {
         if bulk_deletes.is_empty() {
             return;
@@ -33,8 +33,8 @@ impl Engine {
         });
     }
 
-    /// Writes the changed elements. Call after [`put_bulk_deletes`](Self::put_bulk_deletes), because an element may lie in a gap that a
-    /// removal records, and must then cut that gap.
+    /// Writes the changed elements. Call after [`put_bulk_deletes`](Self::put_bulk_deletes): a written element may lie in a gap (an
+    /// empty range) that a bulk delete records, and the write must then cut that gap.
     pub(crate) fn put_elements(&self, write: &EngineWrite, elements: &[(&str, &[RecordChange])]) {
         for (key, changes) in elements {
             let prefix = ElementPrefix::new(key);

@@ -1,15 +1,15 @@
 //! Background work of the engine, on two threads: one flushes write buffers to tables, the other compacts tables.
 //!
-//! Promises: if one thread fails, both end and all later commits fail. Writers wait when the threads lag far behind, so
-//! memory and the number of tables that a read looks into stay bounded. A damaged table stops compaction, and a
-//! compaction that the disk has no room for waits; commits then continue until there are too many tables. If many
-//! records are tombstones, which listings have to skip, all tables are compacted. [`table_gc`] runs when nothing
-//! else is to do. Both wait for the end of a [mass deletion](super::mass_deletion).
+//! Promises: if one thread fails, both end and all later commits fail. Writers wait when the threads lag far behind, so memory and
+//! the number of tables that a read searches stay bounded. A damaged table stops compaction, and a compaction waits if the disk has
+//! too little free space for it. In both cases, commits continue until there are too many tables. If many records are tombstones,
+//! which listings have to skip, a full compaction runs. [`table_gc`] runs when there is no other work. Full compactions and
+//! `table_gc` wait for the end of a [mass deletion](super::mass_deletion).
 //!
-//! *Upkeep* is work that only frees space, and that no commit needs. It stops long before writers would have to wait.
+//! *Maintenance* is work that only frees space, and that no commit needs. It stops long before writers would have to wait.
 //!
-//! Another program can fill the disk, or use up a quota, in the middle of a flush or a compaction. That is no failure of the
-//! thread, which tries again each second. A writer that needs the result waits for one more try, and then gets the error.
+//! Another process can fill the disk, or use up a quota, in the middle of a flush or a compaction. The thread does not fail then, but
+//! retries each second. A writer that needs the result waits for one more attempt, and then gets the error.
 //!
 //! Most reads wait while the engine syncs its list of tables. A compaction that hangs counts as a stall only once writers wait for it.
 
@@ -42,12 +42,13 @@ use crate::disk::directory::{self, LockedDirectory};
 /// Writers wait when this many sealed write buffers are not flushed yet.
 const MAX_SEALED_BUFFERS: usize = 4;
 
-/// The number of tables at which level 0 is compacted. Each flush adds two or three. The compaction may rewrite all of the next
-/// level, which has room for the same number of tables.
+/// The number of tables at which level 0 is compacted. Each flush adds two or three tables. The compaction may rewrite all of level
+/// 1, whose capacity is the same number of tables.
 const L0_TABLES: u8 = 16;
-/// Writers wait when level 0 has this many layers of tables: a read may look into each, and into one table of each other level.
+/// Writers wait when level 0 reaches this *depth*, which is its number of sorted runs. A read may search one table of each run, and
+/// one table of each other level.
 const MAX_L0_DEPTH: usize = 20;
-/// Upkeep pauses while level 0 has at least this depth and a compaction is due.
+/// Maintenance pauses while level 0 has at least this depth and a compaction is due.
 const MAX_L0_DEPTH_FOR_MAINTENANCE: usize = MAX_L0_DEPTH / 2;
 
 /// Level 0 keeps growing while no compaction can run. From this depth on, a write buffer is flushed only when it is full.
@@ -66,11 +67,12 @@ const RECORDS_PER_TOMBSTONE: u64 = 16;
 /// The size of the tables that a compaction writes.
 const TABLE_BYTES: u64 = 32 << 20;
 
-/// The disk space that a leveled compaction must leave to flushes and commits. Half of the compaction's own size is enough if that is less.
+/// The disk space that a leveled compaction must leave free for flushes and commits. A small compaction needs a margin
+/// of only half its own size.
 const MARGIN_BYTES: u64 = 128 << 20;
-/// With less free space, compactions are kept smaller.
+/// With less free disk space than this, compactions are kept smaller.
 const AMPLE_BYTES: u64 = 2 << 30;
-/// With less free space, the compactor pauses after each compaction, so that readers let go of the replaced tables.
+/// With less free disk space than this, the compactor pauses after each compaction, so that readers can release the replaced tables.
 const TIGHT_BYTES: u64 = 1 << 30;
 
 /// How often the compactor polls. Nothing notifies it when readers release old tables, or when other programs free disk space.
@@ -88,7 +90,7 @@ struct CompactorShared {
     directory: Arc<LockedDirectory>,
     state: Mutex<CompactorState>,
     changed: Condvar,
-    /// Held to add a table to level 0. A rewritten table must not get above a newer one.
+    /// Held while a table is added to level 0, and during a rewrite. Otherwise a rewritten table could end up above a newer table.
     level_0: Mutex<()>,
     mass_deletion: Mutex<MassDeletion>,
     unfinished: UnfinishedTables,
@@ -109,14 +111,14 @@ struct CompactorState {
     /// Whether a leveled compaction waits for disk space.
     awaits_space: bool,
     is_low_on_space: bool,
-    /// Whether garbage collection waits for the records in the write buffer.
+    /// Whether garbage collection needs a flush, because the records that replace the garbage are still in the write buffer.
     wants_flush: bool,
     /// The id of the engine's list of tables after the last compaction or flush.
     tables_version: u64,
-    /// Tombstones that the last full compaction could not drop, because a snapshot was older.
+    /// The number of tombstones that the last full compaction could not drop, because an older snapshot still needed them.
     kept_tombstones: u64,
     failure: Option<String>,
-    /// Counts the flushes and compactions that have found the disk full.
+    /// The number of flushes and compactions that could not write their tables because the disk was full.
     full_disk_tries: u64,
     /// Whether the last flush or compaction that ran out of space hit a quota, rather than a full disk.
     is_over_quota: bool,
@@ -144,7 +146,7 @@ impl CompactorState {
 #[derive(Clone)]
 pub(crate) struct SealedBuffer {
     pub(crate) buffer: Arc<WriteBuffer>,
-    /// The position of its checkpoint, if it has one.
+    /// The log position of the checkpoint in the buffer, if the buffer has one.
     pub(crate) position: Option<u64>,
 }
 
@@ -195,7 +197,7 @@ impl Compactor {
         self.shared.changed.notify_all();
     }
 
-    /// Notes that the tables have a checkpoint of that position.
+    /// Records that the tables contain the checkpoint at this log position.
     pub(crate) fn has_checkpoint(&self, position: u64) {
         self.shared.state.lock().flushed_position = position;
     }
@@ -207,7 +209,7 @@ impl Compactor {
         (state.flushed_position, sealed.unwrap_or(state.flushed_position))
     }
 
-    /// Whether the flush of the newest buffer would let a compaction drop many tombstones, or much garbage.
+    /// Whether a flush of `buffer`, the active write buffer, would let a compaction drop many tombstones or much garbage.
     pub(crate) fn wants_flush(&self, buffer: &WriteBuffer) -> bool {
         let frees_space = self.shared.state.lock().wants_flush;
         // While compaction is behind, a flush would not lead to the full compaction that drops tombstones.
@@ -216,7 +218,7 @@ impl Compactor {
         ((frees_space && buffer.record_count() > 0) || drops_tombstones) && !self.shared.awaits_end_of_deletion()
     }
 
-    /// Whether writers are far from the limits at which they wait.
+    /// Whether maintenance may run, which requires that writers are far from the limits at which they wait.
     pub(crate) fn allows_maintenance(&self) -> bool {
         let tree = &self.shared.tree;
         let is_deep = tree.l0_run_count() >= MAX_L0_DEPTH_FOR_MAINTENANCE;
@@ -226,14 +228,14 @@ impl Compactor {
         !nears_max_depth && state.sealed.len() < MAX_SEALED_BUFFERS / 2
     }
 
-    /// Whether the disk and level 0 have room for the flush of a buffer that is not full.
+    /// Whether the free disk space and the depth of level 0 allow an early flush of `buffer`, before it is full.
     pub(crate) fn has_capacity_for(&self, buffer: &WriteBuffer) -> bool {
         let sealed = self.shared.state.lock().sealed_bytes();
         sealed + buffer.memory_bytes() < self.shared.free_bytes()
             && self.shared.tree.l0_run_count() < MAX_L0_DEPTH_FOR_EARLY_FLUSH
     }
 
-    /// Returns a number that changes soon after the tables do.
+    /// Returns a version number of the set of tables. The number changes soon after each flush or compaction.
     pub(crate) fn tables_version(&self) -> u64 {
         self.shared.state.lock().tables_version
     }
@@ -247,7 +249,7 @@ impl Compactor {
     pub(crate) fn spare_bytes(&self) -> u64 {
         let is_low = self.shared.state.lock().is_low_on_space;
         let capacity = is_low.then(|| self.shared.capacity()).filter(|capacity| !capacity.is_level_0_full);
-        // Only a quarter of the free space, because the next copy begins before the previous one has freed its file.
+        // Allows only a quarter of the free space, because the next copy begins before the previous one has freed its file.
         capacity.map_or(0, |capacity| capacity.free / 4)
     }
 
@@ -256,7 +258,8 @@ impl Compactor {
         self.wait_until(|_, state| state.sealed.is_empty())
     }
 
-    /// Waits until no leveled compaction is due, or none can run. One holds a block of each layer, and a block can have a long value.
+    /// Waits until no leveled compaction is due, or none can run. A compaction can take much memory: it holds one block of each
+    /// sorted run, and a block can contain a long value.
     pub(crate) fn wait_for_compactions(&self) -> Result<(), StorageError> {
         let is_due = || self.shared.space_for(&leveled(self.shared.free_bytes())).is_some();
         self.wait_until(|_, state| !state.limits_depth() || !is_due())
@@ -274,7 +277,7 @@ impl Compactor {
         self.shared.stop_compaction("a test says so");
     }
 
-    /// Holds compactions up, as a slow disk would, until the returned guard is dropped.
+    /// Blocks compactions, as a slow disk would, until the returned guard is dropped.
     #[cfg(test)]
     pub(crate) fn hold_compaction(&self) -> impl Drop + '_ {
         self.shared.compacting.lock()
@@ -310,8 +313,8 @@ impl Compactor {
                 let errno = if state.is_over_quota { Errno::DQUOT } else { Errno::NOSPC };
                 return Err(table_error(tree, io::Error::from(errno).into()));
             }
-            // For the detection of stalls, a flush notes its own waits for the disk. A compaction waits inside lsm-tree, where it
-            // can't. So this thread notes a wait in its place, and ends that wait whenever a new table shows progress.
+            // To detect stalls, a flush registers its own waits for the disk. A compaction can't, because it waits inside lsm-tree.
+            // So this thread registers a wait on behalf of the compaction, and ends that wait whenever a new table shows progress.
             let awaits_compaction = state.sealed.is_empty() || level_0.is_locked();
             let earlier_table = std::mem::replace(&mut next_table, tree.next_table_id());
             if awaits_compaction && next_table == earlier_table {
@@ -337,7 +340,7 @@ impl Drop for Compactor {
 }
 
 impl CompactorShared {
-    /// Runs work that writes tables. Returns `false` if it has found the disk full.
+    /// Runs work that writes tables. Returns `false` if the work failed because the disk was full.
     fn write_unless_full(&self, work: impl FnOnce() -> lsm_tree::Result<()>) -> Result<bool, StorageError> {
         let written = self.unfinished.track(&self.tree, work).map_err(|error| table_error(&self.tree, error))?;
         if let Err(error) = &written {
@@ -421,7 +424,7 @@ impl CompactorShared {
         Ok(())
     }
 
-    /// Whether the work that frees space waits, because a mass deletion is under way and the disk has room.
+    /// Whether the work that frees space must wait, because a mass deletion is in progress and the disk has enough free space.
     fn awaits_end_of_deletion(&self) -> bool {
         let size = TreeSize { records: self.tree.approximate_len() as u64, bytes: self.tree.disk_space() };
         let mut mass_deletion = self.mass_deletion.lock();
@@ -431,7 +434,7 @@ impl CompactorShared {
         is_awaited && !state.is_low_on_space && !state.awaits_space
     }
 
-    /// Returns the most bytes that the next leveled compaction writes, if one is due.
+    /// Returns an upper bound for the bytes that the next leveled compaction writes. Returns `None` if no compaction is due.
     fn space_for(&self, leveled: &Leveled) -> Option<u64> {
         let version = self.tree.current_version();
         match leveled.choose(&version, self.tree.tree_config(), &Default::default()) {
@@ -466,7 +469,7 @@ impl CompactorShared {
             && self.tree.disk_space() <= MAX_FULL_COMPACTION_BYTES
     }
 
-    /// Ends compaction: another try would meet the same damage, and leave unfinished tables on the disk.
+    /// Stops compaction permanently. Another attempt would hit the same damage, and leave unfinished tables on the disk.
     fn stop_compaction(&self, problem: &str) {
         tracing::error!("a table is damaged ({problem}): compaction has stopped");
         self.state.lock().is_stuck = true;
@@ -481,7 +484,8 @@ impl CompactorShared {
         state.goes_on() && !state.is_stuck
     }
 
-    /// Does something that may fail or, on a disk that returns nonsense, panic. Returns `None` if it did.
+    /// Runs work that may fail, or may panic if the disk returns corrupt data. In both cases, marks the engine as
+    /// failed and returns `None`.
     fn attempt<T, E: fmt::Display>(&self, what: &str, work: impl FnOnce() -> Result<T, E>) -> Option<T> {
         let problem = match catch_unwind(AssertUnwindSafe(work)) {
             Ok(Ok(result)) => return Some(result),
@@ -495,8 +499,9 @@ impl CompactorShared {
     }
 }
 
-/// Returns the strategy for a disk with `free` bytes available. A compaction of level 0 may rewrite 1 GiB, which the default disk
-/// reserve could not hold. So on a disk that fills up, the first two levels have half their size, and the others keep theirs.
+/// Returns the compaction strategy for a disk with `free` bytes available. A compaction of level 0 may rewrite 1 GiB,
+/// which is more than the default disk reserve. So on a nearly full disk, the first two levels get half their usual
+/// size, and the other levels keep their size.
 fn leveled(free: u64) -> Leveled {
     let leveled = Leveled::default().with_table_target_size(TABLE_BYTES);
     if free >= AMPLE_BYTES {

@@ -1,6 +1,6 @@
-//! The groups of keys that a write buffer sorts separately, so that a listing does not pay for the keys of another group. For
-//! example, the node lists the index of removals every second, and that must not sort the clients' keys. A commit lists a score
-//! index to split its blocks, and that must not sort the members by name.
+//! The groups of keys that a write buffer sorts separately, so that a listing does not pay for sorting the keys of another group. For
+//! example, the node lists the reap index every second, and that must not sort the clients' keys. A commit lists a score index to
+//! split its blocks, and that must not sort the members by name.
 
 use std::hash::BuildHasher;
 
@@ -8,7 +8,7 @@ use lsm_tree::UserKey;
 
 use crate::disk::record::{REAP_TAG, Section, element_prefix};
 
-/// What the addresses in a score index begin with, and the first address after them.
+/// The prefix of all addresses in a score index, and the first address after the index.
 const SCORES_START: &[u8] = &[0x80];
 const SCORES_END: &[u8] = &[0x81];
 
@@ -19,7 +19,7 @@ pub(super) enum KeyGroup {
     Scores,
     /// All other records of elements, ordered in the same way as `Scores`.
     Names,
-    /// The index of removals, without collections and sessions.
+    /// The reap index, without the entries for collections and sessions.
     ReapIndex,
 }
 
@@ -27,9 +27,9 @@ pub(super) enum KeyGroup {
 /// key's bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct GroupedKey {
-    /// The hash of the prefix of an element, or else the first bytes in which the keys of the group differ.
+    /// For an element, the hash of its prefix. For any other key, the first eight bytes in which the keys of the group can differ.
     first: u64,
-    /// The next bytes.
+    /// The next eight bytes of the key.
     second: u64,
     pub(super) key: UserKey,
 }
@@ -74,7 +74,7 @@ impl KeyGroup {
         }
     }
 
-    /// Returns the place of a key, or of a bound, in the order of this group.
+    /// Returns the sort key of a key, or of a range bound, within this group.
     pub(super) fn place(self, key: UserKey, hasher: &impl BuildHasher) -> GroupedKey {
         let (first, rest) = match (self, split(&key)) {
             (Self::Scores | Self::Names, Some((prefix, address))) => (hasher.hash_one(prefix), address),

@@ -1,5 +1,5 @@
-//! Notices a *mass deletion*, such as the flush of a database. The work that frees space waits for its end, because it would copy
-//! records that are about to be deleted, again and again.
+//! Detects a *mass deletion*, such as the flush of a database. The work that frees space waits until the mass deletion ends.
+//! Otherwise that work would repeatedly copy records that are about to be deleted.
 //!
 //! That wait has a limit. A client that keeps deleting missing keys writes tombstones, too, and may never stop.
 
@@ -7,18 +7,18 @@ use std::time::{Duration, Instant};
 
 use super::write_buffer::WriteBuffer;
 
-/// A mass deletion removes at least one in this many of the tree's records each second.
+/// A mass deletion deletes at least one in this many of the tree's records each second.
 const RECORDS_PER_LOST: u64 = 1_000;
-/// A mass deletion also removes at least this many records each second. This excludes small trees, which are quickly compacted.
+/// A mass deletion also deletes at least this many records each second. This excludes small trees, which are quickly compacted.
 const MIN_LOST_PER_SECOND: u64 = 5_000;
-/// The time over which the loss is measured.
+/// The period over which the rate of deletions is measured.
 const PERIOD: Duration = Duration::from_secs(1);
 /// The longest wait for a mass deletion is `MAX_WAIT`, plus `MAX_WAIT_PER_GIB` for each GiB of tables. That is half of the time
 /// within which docs/operating/limits.md promises free space.
 const MAX_WAIT: Duration = Duration::from_secs(30);
 const MAX_WAIT_PER_GIB: Duration = Duration::from_secs(60);
 
-/// What the tables hold, tombstones included.
+/// The size of all tables, including tombstones.
 #[derive(Clone, Copy)]
 pub(super) struct TreeSize {
     pub(super) records: u64,
@@ -26,13 +26,13 @@ pub(super) struct TreeSize {
 }
 
 pub(super) struct MassDeletion {
-    /// The [loss](loss_of) of all sealed buffers so far.
+    /// The total [loss](loss_of) (the net number of deletions) of all buffers that were sealed so far.
     sealed_loss: i64,
     period_began: Instant,
     loss_before_period: i64,
-    /// Whether a mass deletion was under way in the previous period.
+    /// Whether a mass deletion was in progress in the previous period.
     was_under_way: bool,
-    /// While a mass deletion is under way, when the wait for it ends.
+    /// The deadline of the wait for the current mass deletion. `None` if there is no mass deletion.
     awaited_until: Option<Instant>,
 }
 
@@ -50,7 +50,7 @@ impl MassDeletion {
         self.sealed_loss += loss_of(buffer);
     }
 
-    /// Whether a mass deletion is under way, and the wait for it is not over. Call it about once a second.
+    /// Whether a mass deletion is in progress, and the wait for its end has not timed out. Call about once a second.
     pub(super) fn is_awaited(&mut self, newest: &WriteBuffer, size: TreeSize, now: Instant) -> bool {
         if !self.is_under_way(newest, size.records, now) {
             self.awaited_until = None;

@@ -1,10 +1,10 @@
 //! The engine: one LSM tree that holds the state of the keys. The op log serves as its write-ahead log.
 //!
-//! Writes go to a write buffer in memory. When the buffer is full, the checkpoint is added as its last record and the
-//! buffer is sealed, to be flushed to a table. So the tables always hold the whole state as of one commit, and the
-//! checkpoint names that commit.
+//! Writes go to a write buffer (a memtable). When the buffer is full, the checkpoint is added as its last record, and the buffer is
+//! *sealed*: it becomes immutable, and waits to be flushed to a table. So the tables always hold the whole state as of one commit,
+//! and the checkpoint names that commit.
 //!
-//! Only this folder imports lsm-tree. It uses the following beyond the documented API, so check these before an upgrade.
+//! Only this directory imports lsm-tree. It uses the following beyond the documented API, so check these before an upgrade.
 //!
 //! | of lsm-tree | used for |
 //! |---|---|
@@ -66,14 +66,14 @@ use crate::StorageError;
 use crate::damage::DamageTracker;
 
 const MAX_OPEN_FILES: usize = 256;
-/// The limit of ranges in `element_gaps`, and in `hidden_runs`. Each range takes at most 1.2 KB of memory.
+/// The maximum number of ranges in each of `element_gaps` and `hidden_runs`. Each range takes at most 1.2 KB of memory.
 const MAX_ELEMENT_GAPS: usize = 8_192;
 
 pub(crate) struct Engine {
-    // Dropped first: that ends the threads that use the tree.
+    // Must be the first field: dropping it first stops the threads that use the tree.
     pub(super) compactor: Compactor,
     pub(super) reader: Arc<TreeReader>,
-    /// The sequence number of the next write. Compactions take numbers from it, too.
+    /// The sequence number of the next write. Compactions take numbers from this counter, too.
     seqno: SequenceNumberCounter,
     pub(super) versions: ReadVersions,
     /// The ranges of elements that have no values. Their positions are sequence numbers of the engine, not positions of the log.
@@ -85,28 +85,30 @@ pub(crate) struct Engine {
     pub(super) counts: CountsMaintenance,
     write_buffer_bytes: u64,
     sealed_bytes: u64,
-    /// The bytes of the values that the write buffer points to. They count towards the buffer's size, because a start replays them, too.
+    /// The total size of the large values in the log that the write buffer points to. They count towards the buffer's size, because a
+    /// start replays them, too.
     pointed_bytes: AtomicU64,
     pub(super) files: ValueFiles,
-    /// Stays locked for as long as the engine lives. Snapshots can keep it longer than the store.
+    /// Keeps the data directory locked for as long as the engine lives. A snapshot can keep the engine alive after the
+    /// store is dropped.
     pub(super) directory: Arc<LockedDirectory>,
 }
 
 #[derive(Default)]
 pub(crate) struct CommitChanges<'a> {
-    /// The last state of every key that the commit writes. Empty: the key is deleted.
+    /// The final siblings of each key that the commit writes. Empty siblings mean that the key is deleted.
     pub(super) states: Vec<(&'a str, &'a Siblings)>,
     /// The changed elements of each key, in the order of their ops.
     pub(super) elements: Vec<(&'a str, &'a [RecordChange])>,
     pub(super) bulk_deletes: Vec<(&'a str, &'a AppliedDelete)>,
     pub(super) indexes: IndexChanges,
     pub(super) pointers: NewPointers<'a>,
-    /// Other records; `None` removes one.
+    /// Any other records to write, as engine keys with their values. A value of `None` deletes the record.
     pub(super) records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
 impl<'a> CommitChanges<'a> {
-    /// Adds an update's changes of indexes and elements, and its bulk removals. The caller adds the key's siblings to `states`.
+    /// Adds an update's changes of indexes and elements, and its bulk deletes. The caller adds the key's siblings to `states`.
     pub(super) fn record(&mut self, KeyUpdate { key, before, after, bulk_deletes, elements, .. }: &'a KeyUpdate) {
         self.indexes.record(key, *before, *after);
         self.bulk_deletes.extend(bulk_deletes.iter().map(|delete| (&**key, delete)));
@@ -128,7 +130,7 @@ impl EngineWrite {
         self.seqno + 1
     }
 
-    /// `None` removes the record.
+    /// Adds a record to the write buffer. A `value` of `None` deletes the record.
     pub(super) fn put(&self, key: &[u8], value: Option<&[u8]>) {
         self.before.buffers[0].put(key, value, self.seqno);
     }
@@ -184,8 +186,8 @@ impl Engine {
         self.versions.now()
     }
 
-    /// Changes the keys in memory. Readers see the changes together, once they use a newer [read version](Self::now).
-    /// Writes must not overlap. After an error, none may follow.
+    /// Applies changes to the write buffer. Readers see all the changes together, once they use a newer [read version](Self::now).
+    /// Writes must not overlap. After an error, the caller must not write again.
     pub(super) fn write(&self, changes: CommitChanges) -> Result<(), StorageError> {
         let CommitChanges { states, elements, bulk_deletes, indexes, pointers, records } = changes;
         let write = self.begin_write();
@@ -209,7 +211,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Waits until there is room for a write. Fails if there never will be, or if the disk is too full to make room.
+    /// Waits until flushes and compactions have caught up enough for another write. Fails if they never will, or if the
+    /// disk is too full for them.
     pub(super) fn wait_for_capacity(&self) -> Result<(), StorageError> {
         self.compactor.wait_for_capacity(self.sealed_bytes)
     }
@@ -229,7 +232,7 @@ impl Engine {
         self.versions.buffers().iter().map(|buffer| buffer.memory_bytes()).sum()
     }
 
-    /// Returns the last write that all readers see, and that a restart finds in the tables.
+    /// Returns the sequence number of the last write that all readers see, and that a restart would find in the tables.
     pub(super) fn settled(&self) -> SeqNo {
         self.versions.oldest_needed().min(self.reader.tree.get_highest_persisted_seqno().unwrap_or(0))
     }
@@ -260,12 +263,12 @@ impl Engine {
         self.replace_buffer(Some(checkpoint.position));
     }
 
-    /// Seals the buffer before it is full, if its flush has room. Returns whether it did.
+    /// Seals the buffer before it is full, if the disk and level 0 have capacity for its flush. Returns whether it sealed the buffer.
     pub(super) fn seal_if_it_fits(&self, checkpoint: &Checkpoint) -> bool {
         self.compactor.has_capacity_for(&self.buffer()).then(|| self.seal(checkpoint)).is_some()
     }
 
-    /// Seals the buffer in order to free space, if [upkeep](compactor) may go on. Returns whether it did.
+    /// Seals the buffer in order to free space, if [maintenance](compactor) is allowed now. Returns whether it sealed the buffer.
     pub(super) fn seal_for_maintenance(&self, checkpoint: &Checkpoint) -> bool {
         self.allows_maintenance().then(|| self.seal(checkpoint)).is_some()
     }
@@ -288,12 +291,12 @@ impl Engine {
         }
     }
 
-    /// Whether the write buffer should be flushed, so that a compaction drops its tombstones and what it replaces.
+    /// Whether the write buffer should be flushed, so that a compaction can drop its tombstones and the records that it replaces.
     pub(super) fn wants_flush(&self) -> bool {
         self.compactor.wants_flush(&self.buffer())
     }
 
-    /// Returns the value files that are worth freeing, with a log that starts after `log_start`.
+    /// Returns the value files that are worth freeing, given that the log starts after the position `log_start`.
     pub(super) fn sparse_files(&self, log_start: u64) -> Vec<(u64, FileUsage)> {
         self.files.sparse(log_start, self.compactor.spare_bytes())
     }
@@ -308,7 +311,7 @@ impl Engine {
         self.reader.tree.pinned_block_index_size()
     }
 
-    /// Returns the path that the list of tables will have `ahead` versions after the present one.
+    /// Returns the path that the list of tables will have `ahead` versions after the current one.
     #[cfg(all(test, target_os = "linux"))]
     pub(super) fn list_path(&self, ahead: u64) -> std::path::PathBuf {
         let tree = &self.reader.tree;
@@ -322,7 +325,7 @@ impl Engine {
         files.count() > tree.table_count()
     }
 
-    /// Writes a record to a table as it is.
+    /// Writes a raw record, and flushes it to a table.
     #[cfg(test)]
     pub(super) fn plant(&self, key: &[u8], value: Vec<u8>) {
         self.begin_write().put(key, Some(&value));
@@ -334,7 +337,7 @@ impl Engine {
         self.reader.get(version, key)
     }
 
-    /// Returns the outcome of a read, and notes it if it is damage.
+    /// Returns the outcome of a read unchanged. If the outcome is a damage error, first records the damage.
     pub(super) fn track_damage<T>(&self, outcome: Result<T, StorageError>) -> Result<T, StorageError> {
         self.reader.damage.track_damage(outcome)
     }
@@ -353,8 +356,8 @@ impl Engine {
         self.reader.range(version, range.start.as_ref()..range.end.as_ref(), false)
     }
 
-    /// The checkpoint, which says as of which commit the state is. Before the first flush, it is that of an empty
-    /// store.
+    /// Reads the checkpoint, which names the commit whose state the engine holds. Before the first flush, returns the
+    /// checkpoint of an empty store.
     pub(super) fn checkpoint(&self, version: &ReadVersion) -> Result<Checkpoint, StorageError> {
         let Some(bytes) = self.get(version, &RecordKey::Checkpoint.encode())? else {
             return if self.reader.tree.table_count() == 0 {

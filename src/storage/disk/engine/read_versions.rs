@@ -1,4 +1,4 @@
-//! Read versions: which states of the engine are still read. The engine may drop what none of them needs.
+//! Read versions track which states of the engine still have readers. The engine may drop the data that no read version needs.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::StorageError;
 use crate::disk::elements::masks::ElementState;
 use crate::pins::{GcPin, GcPins};
 
-/// All read versions that are held.
+/// The registry of all read versions that are in use.
 #[derive(Clone)]
 pub(crate) struct ReadVersions {
     /// The sequence number of the engine's next write.
@@ -22,11 +22,11 @@ pub(crate) struct ReadVersions {
     elements: Arc<ArcSwap<ElementState>>,
 }
 
-/// A state of the engine: all writes with lower sequence numbers. It stays readable for as long as it is held.
+/// A state of the engine, which consists of all writes with a sequence number below `seqno`. It stays readable until it is dropped.
 #[derive(Clone)]
 pub(crate) struct ReadVersion {
     pub(crate) seqno: SeqNo,
-    /// The newest first. They take precedence over the tables.
+    /// The write buffers of this state, the newest first. Their records take precedence over those in the tables.
     pub(crate) buffers: Arc<Vec<Arc<WriteBuffer>>>,
     pub(crate) elements: Arc<ElementState>,
     pub(super) limit: Option<Arc<ReadLimit>>,
@@ -42,17 +42,18 @@ impl ReadVersion {
         self.limit.as_ref().is_some_and(|limit| limit.is_exceeded())
     }
 
-    /// Fails if the limit leaves less than `file_bytes`.
+    /// Fails if the read limit has fewer than `file_bytes` left.
     pub(crate) fn check_limit(&self, file_bytes: usize) -> Result<(), StorageError> {
         self.limit.as_ref().map_or(Ok(()), |limit| limit.check(file_bytes))
     }
 
-    /// Counts bytes of a file against the limit.
+    /// Charges bytes that are read from a file to the read limit. Fails if they exceed the limit.
     pub(crate) fn count_read(&self, file_bytes: usize) -> Result<(), StorageError> {
         self.limit.as_ref().map_or(Ok(()), |limit| limit.take(file_bytes))
     }
 
-    /// Lets go of the newest buffer if it is empty, because a large op may overfill it later. Call only between writes.
+    /// Releases the newest write buffer if it is empty, so that this version does not keep it in memory after a large op has
+    /// overfilled it. Call only between writes.
     pub(crate) fn for_reads(mut self) -> Self {
         if self.buffers[0].record_count() == 0 {
             self.buffers = self.buffers[1..].to_vec().into();
@@ -81,7 +82,8 @@ impl ReadVersions {
         self.buffers.load_full()
     }
 
-    /// Call after the tree has the buffer's table.
+    /// Removes the oldest write buffer from future read versions. Call only after the buffer was flushed and its tables
+    /// were added to the tree.
     pub(crate) fn remove_oldest_buffer(&self) {
         self.buffers.rcu(|buffers| buffers[..buffers.len() - 1].to_vec());
     }
@@ -90,14 +92,14 @@ impl ReadVersions {
         self.elements.load_full()
     }
 
-    /// Changes what later read versions know of the elements. Calls must not overlap.
+    /// Changes the element state (masks and block counts) that future read versions get. Calls must not overlap.
     pub(crate) fn change_elements(&self, change: impl FnOnce(&mut ElementState)) {
         let mut state = ElementState::clone(&self.elements.load());
         change(&mut state);
         self.elements.store(state.into());
     }
 
-    /// Holds the state after the last write.
+    /// Returns a read version that pins the state after the last write.
     pub(crate) fn now(&self) -> ReadVersion {
         // Take the buffers before the sequence number. If a buffer has just been flushed and removed, the sequence number is then
         // late enough to see its table.
@@ -106,7 +108,8 @@ impl ReadVersions {
         ReadVersion { seqno: pin.position, buffers, elements: self.elements(), limit: None, _pin: pin }
     }
 
-    /// The engine can drop what was replaced before this number: all read versions, also future ones, are later.
+    /// Returns the watermark for compactions: the engine may drop the records that were replaced before this sequence number. All
+    /// current and future read versions are newer.
     pub(crate) fn oldest_needed(&self) -> SeqNo {
         self.oldest_read().saturating_sub(1)
     }

@@ -1,5 +1,6 @@
-//! Hides other programs' files from the engine while it opens its directory. The engine refuses any unknown name among
-//! its tables, and deletes each file beside them whose name begins with `v`. It skips names that begin with `._`.
+//! Hides foreign files from lsm-tree while it opens its directory, by renaming them. lsm-tree rejects any unknown name
+//! in the directory of its tables, and deletes each unknown file in its main directory whose name begins with `v`. It
+//! skips names that begin with `._`.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
@@ -12,7 +13,7 @@ use crate::files::{self, FileResult};
 /// The prefix of a hidden name.
 const HIDDEN: &str = "._causeway-hid-";
 
-/// Gives the files their names back when it is dropped, also those that a killed process left hidden.
+/// A guard that restores the names of the hidden files when it is dropped, including files that a killed process left hidden.
 pub(crate) struct HiddenStrays([PathBuf; 2]);
 
 impl HiddenStrays {
@@ -32,7 +33,7 @@ fn hide(directory: &Path, disturbs: impl Fn(&OsStr) -> bool) -> io::Result<()> {
     for entry in files::all_entries(directory)?.into_iter().filter(|entry| disturbs(&entry.file_name())) {
         let hidden = OsString::from_iter([HIDDEN.into(), entry.file_name()]);
         match fs::rename(entry.path(), directory.join(hidden)) {
-            // NFS removes its own files once they are closed.
+            // The file may be gone already, because NFS removes its temporary files once they are closed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             other => other.at(&entry.path())?,
         }

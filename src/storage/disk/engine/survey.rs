@@ -1,6 +1,6 @@
-//! The survey: estimates how many bytes of each table are garbage. It takes the records at random offsets of the table as
-//! samples, and looks whether they were replaced or deleted. So a record counts with its size, and the estimate needs
-//! nothing from writers or from the time before a start.
+//! The survey estimates how many bytes of each table are garbage. It samples the records at random offsets of the table, and checks
+//! whether they were replaced or deleted. So each record is weighted by its size, and the estimate needs no help from writers and no
+//! state from before a restart.
 
 use std::collections::{HashMap, HashSet};
 use std::fs::File;
@@ -15,16 +15,16 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::table_runs::{TableRuns, first_record};
 use super::write_buffer::WriteBuffer;
 
-/// Each stretch of so many bytes has one sample. A smaller table counts as live.
+/// The survey takes one sample from each segment of this size in a table. A smaller table has no sample, and counts as live.
 const BYTES_PER_SAMPLE: u64 = 512 << 10;
 
-/// The bytes of some tables.
+/// The size of some tables, and the estimated garbage in them, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct TableUsage {
     pub(super) all: u64,
-    /// Records of which a table has a newer version, or a tombstone.
+    /// The bytes of records for which some table has a newer version or a tombstone.
     pub(super) replaced: u64,
-    /// The other tombstones.
+    /// The bytes of tombstones that don't count as `replaced`.
     pub(super) tombstones: u64,
 }
 
@@ -60,12 +60,12 @@ struct SurveyedTable {
 struct RecordSample {
     key: UserKey,
     seqno: SeqNo,
-    /// How much of the table it stands for.
+    /// How many bytes of the table this sample represents.
     bytes: u64,
 }
 
 impl GarbageSurvey {
-    /// Catches up with the tree. Reads only from the tables that are new, and from those above them.
+    /// Updates the survey for the tree's current tables. Reads only from the new tables, and from the tables above them.
     pub(super) fn update(&mut self, runs: &TableRuns) -> lsm_tree::Result<()> {
         let mut known = std::mem::take(&mut self.0);
         let new: HashSet<TableId> = runs.all().map(Table::id).filter(|id| !known.contains_key(id)).collect();
@@ -98,7 +98,8 @@ impl GarbageSurvey {
 }
 
 impl SurveyedTable {
-    /// Looks for the live samples of `table` in the tables that may tell something new.
+    /// Checks whether the live samples of `table` have become garbage. Searches only the tables that `is_news` accepts, because the
+    /// others were already searched.
     fn check(&mut self, table: &Table, runs: &TableRuns, is_news: impl Fn(&Table) -> bool) -> lsm_tree::Result<()> {
         for sample in std::mem::take(&mut self.live) {
             let above = runs.covering(&sample.key).take_while(|other| other.id() != table.id());
@@ -118,7 +119,8 @@ impl SurveyedTable {
     }
 }
 
-/// Takes samples from the index, which names the last record of each block. A large record always ends its block.
+/// Takes samples from a table's block index, which has the key of the last record in each block. A large record is
+/// always the last in its block.
 fn samples(table: &Table) -> lsm_tree::Result<Vec<RecordSample>> {
     let segments = table.metadata.file_size / BYTES_PER_SAMPLE;
     if segments == 0 {
@@ -126,24 +128,24 @@ fn samples(table: &Table) -> lsm_tree::Result<Vec<RecordSample>> {
     }
     let partitions = index_partitions(table)?;
     let index = || partitions.iter().flat_map(|partition| partition.iter().map(move |block| (partition, block)));
-    // The index and the filter shrink with the records, so a sample stands for its share of them, too.
+    // Each sample also represents its share of the index and the Bloom filter, because both shrink with the number of records.
     let bytes_each = table.metadata.file_size / segments;
     let segment = (index().map(|(_, block)| u64::from(block.size)).sum::<u64>() / segments).max(1);
-    // Even distances could fall in step with a pattern of deletes.
+    // Uses a pseudo-random offset in each segment, because evenly spaced samples could coincide with a regular pattern of deletes.
     let offset = |number: u64| number * segment + xxh3_64_with_seed(&number.to_le_bytes(), table.id()) % segment;
     let mut offsets = (0..segments).map(offset).peekable();
     let mut end = 0;
     let samples = index().filter_map(|(partition, block)| {
         end += u64::from(block.size);
         let hits = std::iter::from_fn(|| offsets.next_if(|offset| *offset < end)).count() as u64;
-        // The copy lets go of the index.
+        // Copies the key, so that the sample does not keep the index block in memory.
         let key = (hits > 0).then(|| UserKey::new(block.materialize(partition.as_slice()).end_key()))?;
         Some(RecordSample { key, seqno: block.seqno, bytes: hits * bytes_each })
     });
     Ok(samples.collect())
 }
 
-/// Reads the index of a table, past the cache. Releases up to 0.4.0 have written it as one block.
+/// Reads the index of a table, bypassing the block cache. In the tables of releases up to 0.4.0, the index is a single block.
 fn index_partitions(table: &Table) -> lsm_tree::Result<Vec<IndexBlock>> {
     let file = File::open(&*table.path)?;
     let read = |place| Block::from_file(&file, place, table.metadata.index_block_compression).map(IndexBlock::new);

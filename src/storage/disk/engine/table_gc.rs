@@ -1,8 +1,8 @@
 //! Garbage collection of tables: gives back the disk space of replaced and deleted records. Leveled compaction does that only while new
 //! writes push the tombstones down.
 //!
-//! If the [survey](super::survey) finds enough garbage, a small tree is compacted as a whole. A large tree, or one whose
-//! live records don't fit on the disk twice, is [rewritten](rewrite) a table at a time.
+//! If the [survey](super::survey) finds enough garbage, a small tree gets a full compaction. A large tree, or one whose live records
+//! don't fit on the disk twice, is [rewritten](rewrite) one table at a time.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,25 +15,27 @@ use super::survey::{GarbageSurvey, TableUsage};
 use super::table_runs::{TableRuns, first_record, range};
 use super::write_buffer::WriteBuffer;
 
-/// A full compaction of a larger tree would delay other compactions, and then writers.
+/// The largest tree that gets a full compaction. For a larger tree, it would delay other compactions, and then writers.
 pub(super) const MAX_FULL_COMPACTION_BYTES: u64 = 1 << 30;
 
-/// The most that a rewrite reads and writes. Flushes wait for it, and the engine begins a second table at 64 MiB.
+/// The maximum input and output of one rewrite. They are small, because flushes wait for a rewrite, and because lsm-tree begins a
+/// second table at 64 MiB.
 const MAX_REWRITE_INPUT_BYTES: u64 = 256 << 20;
 const MAX_REWRITE_OUTPUT_BYTES: u64 = 48 << 20;
 
-/// A rewrite frees its tables only when readers let go of them: after a second, or after a backup. Rewrites go on meanwhile
-/// until readers hold so many old lists of tables, or so little space is left.
+/// The tables that a rewrite replaces are freed only when readers release them: after a second, or after a backup. Rewrites continue
+/// meanwhile, until readers hold `MAX_HELD_VERSIONS` old lists of tables, or the free space falls below `MIN_FREE_BYTES_WHILE_HELD`.
 const MAX_HELD_VERSIONS: usize = 32;
 const MIN_FREE_BYTES_WHILE_HELD: u64 = 512 << 20;
 
-/// How much garbage is worth the work.
+/// The amount of garbage at which garbage collection is worth its cost.
 #[derive(Clone, Copy)]
 struct GarbageThreshold {
     bytes: u64,
-    /// The tables are rewritten if they have a byte of garbage in so many.
+    /// Tables are rewritten if at least one in this many of their bytes is garbage.
     one_in: u64,
-    /// Under load, leveled compaction may remove the garbage meanwhile.
+    /// How long garbage collection waits after the threshold is reached. Under load, leveled compaction may remove the
+    /// garbage meanwhile.
     delay: Duration,
 }
 
@@ -49,14 +51,16 @@ impl GarbageThreshold {
 #[derive(Clone, Copy)]
 pub(super) struct DiskCapacity {
     pub(super) free: u64,
-    /// Whether the node refuses writes for lack of space.
+    /// Whether the node rejects writes for lack of space.
     pub(super) is_low: bool,
-    /// Whether level 0 must not grow faster than the free space, because its compaction waits for that.
+    /// Whether level 0 is too deep, or its compaction waits for disk space. A rewrite must then free at least as much
+    /// as it adds to level 0.
     pub(super) is_level_0_full: bool,
 }
 
 impl DiskCapacity {
-    /// Leaves a margin for errors of the survey, and for writers. On a low disk, these add little.
+    /// Whether `bytes` of new tables fit on the disk, with a margin for errors of the survey and for concurrent writes. The margin is
+    /// smaller if the disk is low on space, because writers then add little.
     pub(super) fn fits(self, bytes: u64) -> bool {
         bytes + if self.is_low { bytes / 2 } else { bytes } < self.free
     }
@@ -64,7 +68,7 @@ impl DiskCapacity {
 
 #[derive(Debug, PartialEq)]
 pub(super) enum GcAction {
-    /// The records that replace the garbage are still in the write buffer.
+    /// Flush the write buffer, because it still has the records that replace the garbage.
     Flush,
     CompactAll,
     Rewrite(KeyRange),
@@ -73,7 +77,7 @@ pub(super) enum GcAction {
 #[derive(Default)]
 pub(super) struct TableGc {
     survey: GarbageSurvey,
-    /// All tables, at the last plan.
+    /// The usage of all tables, as of the last call of `plan`.
     pub(super) usage: TableUsage,
     due_since: Option<Instant>,
 }
@@ -104,17 +108,18 @@ impl TableGc {
         let may_hold_more = held_versions < MAX_HELD_VERSIONS && capacity.free >= MIN_FREE_BYTES_WHILE_HELD;
         let can_compact_all = threshold.is_reached(usage.garbage(), usage.all) && capacity.fits(usage.live());
         let is_small = can_compact_all && usage.all <= MAX_FULL_COMPACTION_BYTES;
-        // A rewritten table goes to level 0.
+        // A rewritten table goes to level 0. If that level is full, rewrite only tables that are at least half garbage.
         let one_in = if capacity.is_level_0_full { 2 } else { threshold.one_in };
         Ok(match self.best_range(&runs, one_in, capacity).filter(|_| !is_small) {
             Some(range) => (held_versions == 0 || may_hold_more).then_some(GcAction::Rewrite(range)),
-            // The engine would keep the garbage that a reader of older tables sees.
+            // Wait until no reader holds older tables, because a compaction would keep the garbage that such a reader can see.
             None if can_compact_all => (held_versions == 0).then_some(GcAction::CompactAll),
             None => (buffered > 0 && usage.garbage() + buffered >= threshold.bytes).then_some(GcAction::Flush),
         })
     }
 
-    /// Returns the range of the table whose rewrite frees most for its work. Tombstones may have to stay.
+    /// Returns the key range of the table whose rewrite frees the largest share of its bytes. Tombstones don't count as freed,
+    /// because they may have to stay.
     fn best_range(&self, runs: &TableRuns, one_in: u64, capacity: DiskCapacity) -> Option<KeyRange> {
         let worth = runs.all().map(range).filter(|range| key_after(range).is_some()).filter_map(|range| {
             let TableUsage { all, replaced, .. } = self.survey.usage(runs.inside(range));
@@ -126,11 +131,11 @@ impl TableGc {
     }
 }
 
-/// Replaces the tables inside a range by one with the records that are still needed. No other table may be added or
-/// removed meanwhile. A crash between its two changes of the tree only leaves these records twice.
+/// Replaces the tables inside a key range by one table with the records that are still needed. No other table may be added or removed
+/// meanwhile. The function first adds the new table, and then drops the old ones. A crash in between only leaves duplicate records.
 ///
-/// The engine can't be told which tables to compact. It can add a table, and drop all that lie inside a range. So the
-/// new table also gets the first key after the range.
+/// lsm-tree has no call to compact chosen tables. It can only add a table, and drop all tables that lie inside a range. So the new
+/// table also gets the first key after the range, which keeps it from being dropped with the old tables.
 pub(super) fn rewrite(tree: &AnyTree, outer: &KeyRange, oldest_needed: SeqNo) -> lsm_tree::Result<()> {
     let runs = TableRuns::of(tree);
     let is_inside = |table: &Table| outer.contains_range(range(table));
@@ -151,7 +156,8 @@ pub(super) fn rewrite(tree: &AnyTree, outer: &KeyRange, oldest_needed: SeqNo) ->
     if needed.peek().is_some() {
         let tables = tree.flush_to_tables(needed.chain([Ok(last)]))?.map_or_else(Vec::new, |(tables, _)| tables);
         tree.register_tables(&tables, None, None, &[], oldest_needed)?;
-        // The survey was far off, and the records took two tables. It will count the old ones as garbage.
+        // If the survey was far off, the records took two tables, and one of them lies inside the range. The old tables then stay,
+        // and the next survey counts them as garbage.
         if tables.iter().any(is_inside) {
             return Ok(());
         }

@@ -3,7 +3,7 @@
 use lsm_tree::table::filter::standard_bloom;
 use lsm_tree::{AbstractTree, AnyTree, InternalValue, KeyRange, SeqNo, Table};
 
-/// The newest run comes first. The tables of a run are in order, and don't overlap.
+/// The sorted runs of tables, the newest run first. The tables of a run are in key order, and don't overlap.
 pub(super) struct TableRuns(Vec<Vec<Table>>);
 
 impl TableRuns {
@@ -16,7 +16,7 @@ impl TableRuns {
         self.0.iter().flatten()
     }
 
-    /// Iterates over the tables whose range has the key, the newest first.
+    /// Iterates over the tables whose key range contains `key`, the newest first.
     pub(super) fn covering(&self, key: &[u8]) -> impl Iterator<Item = &Table> {
         let next = self.0.iter().filter_map(move |run| run.get(run.partition_point(|it| **range(it).max() < *key)));
         next.filter(move |table| range(table).contains_key(key))
@@ -35,7 +35,7 @@ pub(super) fn range(table: &Table) -> &KeyRange {
     &table.metadata.key_range
 }
 
-/// Returns the first record of a key that these tables have. It may be a tombstone.
+/// Returns the record of `key` from the first of these tables that has one. The record may be a tombstone.
 pub(super) fn first_record<'a>(
     mut tables: impl Iterator<Item = &'a Table>,
     key: &[u8],

@@ -22,11 +22,11 @@ const CURRENT_BYTES: usize = 25;
 const TRAILER_BYTES: usize = 38;
 const TRAILER: &[u8] = b"SFA!";
 
-/// Checks what the engine would not notice itself when it opens the directory.
+/// Checks the engine's directory for damage that lsm-tree would not notice when it opens the directory.
 pub(super) fn check(path: &Path) -> Result<(), StorageError> {
     let current = path.join("current");
     let tables = path.join(TABLES);
-    // The engine's own errors name no file.
+    // Checks the permissions here, because the errors of lsm-tree don't name a file.
     [path, &tables, &path.join(VALUE_FILES)].into_iter().try_for_each(files::check_writable)?;
     let found = match fs::read(&current) {
         // The tree does not exist yet.
@@ -50,7 +50,8 @@ pub(super) fn stored_version(path: &Path) -> Option<u64> {
     Some(u64::from_le_bytes(*current.first_chunk()?))
 }
 
-/// Adds a file to an error of the engine in a directory: a table that may not be opened, or else the folder of the tables.
+/// Adds a path to an I/O error of the engine in the directory `keys`. The path is that of a table whose permissions deny access, or
+/// else that of the tables' directory.
 pub(super) fn name_file(keys: &Path, error: io::Error) -> io::Error {
     let tables = keys.join(TABLES);
     let is_denied = |error: &io::Error| error.kind() == io::ErrorKind::PermissionDenied;
@@ -63,12 +64,12 @@ fn list(tables: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files::entries(tables)?.iter().filter(|entry| is_number(&entry.file_name())).map(|entry| entry.path()).collect())
 }
 
-/// Whether a name is a number, as that of a table is.
+/// Whether a file name is a number, like the name of a table.
 pub(super) fn is_number(name: &OsStr) -> bool {
     name.to_str().is_some_and(|name| name.parse::<u64>().is_ok())
 }
 
-/// Whether `current` fits the version file that it names.
+/// Whether the content of the file `current` has the right checksum for the version file that it names.
 fn fits_version(path: &Path, current: &[u8]) -> io::Result<bool> {
     let Ok(current) = <[u8; CURRENT_BYTES]>::try_from(current) else { return Ok(false) };
     let (number, rest) = current.split_first_chunk::<8>().expect("the length was checked");
@@ -84,8 +85,8 @@ fn fits_version(path: &Path, current: &[u8]) -> io::Result<bool> {
     Ok(checksum.checksum().into_u128() == u128::from_le_bytes(*expected) && kind == [0])
 }
 
-/// Whether a table's contents can be read without more memory than the file has bytes. Incomplete tables pass: the
-/// engine does not read them, or refuses them.
+/// Whether a table's table of contents is plausible, so that reading it takes no more memory than the file has bytes. An incomplete
+/// table passes this check, because lsm-tree either does not read it or rejects it.
 fn has_contents(table: &Path) -> io::Result<bool> {
     let file = File::open(table)?;
     let length = file.metadata()?.len();

@@ -44,7 +44,8 @@ impl TreeReader {
         Ok(found)
     }
 
-    /// The range must lie in one [section](crate::disk::record::Section).
+    /// Iterates over the records in a key range, as of a read version. The range must lie in one
+    /// [section](crate::disk::record::Section).
     pub(crate) fn range(&self, version: &ReadVersion, range: Range<&[u8]>, is_reverse: bool) -> Records {
         if range.is_empty() {
             return Box::new(std::iter::empty());
@@ -111,7 +112,8 @@ pub(crate) fn table_error(tree: &AnyTree, error: lsm_tree::Error) -> StorageErro
 /// Converts an error of the engine whose files are in the directory `keys`. The engine's error does not name the file.
 pub(crate) fn engine_error(keys: &Path, error: lsm_tree::Error) -> StorageError {
     match error {
-        // The two kinds mean that a file does not hold what was written. Others come from the disk or the system.
+        // `UnexpectedEof` and `InvalidData` mean that a file is damaged. All other kinds are errors of the disk or the
+        // operating system.
         lsm_tree::Error::Io(error)
             if !matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData) =>
         {

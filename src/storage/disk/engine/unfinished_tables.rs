@@ -1,4 +1,5 @@
-//! The tables of a flush or a compaction that found the disk full. The engine would delete them only at its next start.
+//! Tracks and deletes the tables that a flush or a compaction left unfinished because the disk was full. lsm-tree would delete them
+//! only at its next start.
 
 use std::io;
 
@@ -10,7 +11,7 @@ use crate::files;
 
 #[derive(Default)]
 pub(super) struct UnfinishedTables {
-    /// No unfinished table has a lower id. `None` if there are none.
+    /// A lower bound for the ids of the unfinished tables. `None` if there are no such tables.
     first: Mutex<Option<TableId>>,
 }
 
@@ -39,7 +40,8 @@ impl UnfinishedTables {
 
     /// Deletes the unfinished tables. Call only while no table is written.
     pub(super) fn remove(&self, tree: &AnyTree) -> io::Result<()> {
-        // A table that the newest list lacks may belong to an older list, which still has readers, or to the one on disk.
+        // Deletes nothing while another list of tables matters. A table that the newest list lacks may belong to an older list that
+        // still has readers, or to the list on disk.
         if tree.version_free_list_len() > 0 || !knows_its_list(tree) {
             return Ok(());
         }

@@ -1,8 +1,8 @@
-//! The write buffer: records that are not in a table yet. They are appended to one block of memory and found through a
-//! hash table; their keys are sorted only when a listing or the flush needs that. The engine's own buffer is a skip list,
-//! whose inserts and lookups cost several times as much.
+//! The write buffer (memtable): records that are not in a table yet. They are appended to one block of memory, and found through a
+//! hash table. Their keys are sorted only when a listing or the flush needs that. lsm-tree's own memtable is a skip list, whose
+//! inserts and lookups cost several times as much.
 //!
-//! One thread writes. It and the readers hold the lock only for one record, or for a few keys.
+//! Only one thread writes. The writer and the readers hold the lock only for one record, or for a few keys.
 
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
@@ -42,7 +42,7 @@ struct BufferContent {
     /// The key and the value of each record.
     bytes: Vec<u8>,
     records: Vec<BufferedRecord>,
-    /// The newest record of each key.
+    /// For each key, the index of its newest record.
     newest: HashTable<HashSlot>,
     tombstones: u64,
 }
@@ -54,12 +54,12 @@ struct BufferedRecord {
     is_tombstone: bool,
     is_newest: bool,
     seqno: SeqNo,
-    /// The key's record before this one.
+    /// The index of the previous record with the same key.
     previous: Option<u32>,
 }
 
 struct HashSlot {
-    /// Lets the table grow without reading the keys.
+    /// The hash of the record's key, stored so that the hash table can grow without reading the keys.
     hash: u32,
     record: u32,
 }
@@ -88,7 +88,7 @@ fn widen(hash: u32) -> u64 {
 }
 
 impl WriteBuffer {
-    /// Returns a buffer that does not move in memory until it holds about `bytes`.
+    /// Returns a buffer that does not reallocate until it holds about `bytes`.
     pub(crate) fn with_capacity(bytes: u64) -> Self {
         let content = BufferContent { bytes: Vec::with_capacity((bytes + bytes / 8) as usize), ..Default::default() };
         Self { content: content.into(), ..Self::default() }
@@ -131,7 +131,7 @@ impl WriteBuffer {
         self.read(key, SeqNo::MAX, |_| ()).is_some()
     }
 
-    /// Returns the key's last record before the write `seqno`, if this buffer has one.
+    /// Returns the value of the key's newest record with a sequence number below `seqno`, if this buffer has such a record.
     pub(crate) fn get(&self, key: &[u8], seqno: SeqNo) -> Option<BufferedValue> {
         self.read(key, seqno, |value| value.map(UserValue::from))
     }
@@ -146,8 +146,8 @@ impl WriteBuffer {
         Some(read((!record.is_tombstone).then(|| record.value(bytes))))
     }
 
-    /// Returns the records of a range before the write `seqno`, in order or in reverse. The range must not be empty,
-    /// and must lie in one section. Returns `None` if the buffer has no key in it.
+    /// Returns the records of a range that have sequence numbers below `seqno`, in order or in reverse. The range must not be empty,
+    /// and must lie in one section. Returns `None` if the buffer has no key in the range.
     pub(crate) fn range(
         self: Arc<Self>,
         Range { start, end }: Range<UserKey>,
@@ -208,7 +208,8 @@ impl WriteBuffer {
         sorted.records = count;
     }
 
-    /// Returns the newest record of each key, in order. Older read versions keep the buffer, so no table needs the others.
+    /// Returns the newest record of each key, in key order, for a flush. The table needs no older records, because older read
+    /// versions keep reading from this buffer.
     pub(crate) fn for_table(&self) -> impl Iterator<Item = InternalValue> {
         let content = self.content.read();
         let key = |index: usize| content.records[index].key(&content.bytes);

@@ -1,8 +1,8 @@
-//! The census: how many keys the Redis port shows in each database.
+//! The key counts: how many keys the Redis port shows in each database.
 //!
-//! The store reads all keys once, and from then on each commit corrects the counts. A [timeline](super::timeline) knows how
-//! many keys expire in each millisecond. The keys are read again only after a state transfer, or if the time goes back by over a minute.
-//! Nothing of this is on disk, and a store that is never asked does not count.
+//! The store reads all keys once, and from then on each commit updates the counts. A [timeline](super::timeline) tracks how many keys
+//! expire in each millisecond. The store reads the keys again only after a state transfer, or if the clock goes back by more than a
+//! minute. The counts are only in memory, and the store begins to count only when a caller first asks for them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,10 +19,10 @@ use crate::disk::snapshot::DiskSnapshot;
 use crate::read_speed::KEYS_READ_AT_ONCE;
 use crate::{CommitBatch, Snapshot, StorageError};
 
-/// How many keys a count adds to the timeline at once. Commits wait meanwhile.
+/// How many keys a full count adds to the timeline under one lock. Commits wait while that lock is held.
 const KEYS_PER_LOCK: usize = 1_024;
 
-/// A state, and the number of its keys at some time.
+/// A snapshot, and its number of keys in each database at a given time.
 pub struct CountedKeys {
     pub snapshot: Arc<dyn Snapshot>,
     pub databases: KeyCounts,
@@ -32,7 +32,7 @@ pub struct CountedKeys {
 pub(crate) struct KeyCountIndex {
     /// A commit is published under this lock, so the timeline always describes the published snapshot.
     state: Mutex<KeyCountState>,
-    /// Held while all keys are read.
+    /// Held during a full count, which reads all keys, so that only one such count runs at a time.
     counting: Mutex<()>,
 }
 
@@ -45,7 +45,8 @@ struct KeyCountState {
     last: Option<KeyCounts>,
 }
 
-/// Spans to add to a timeline, each with its database and its sign.
+/// The time spans in which keys are visible, to be applied to a timeline. Each span has its database, and a sign: 1
+/// adds it, -1 subtracts it.
 #[derive(Default)]
 struct KeyCountChanges(Vec<(usize, ShownSpan, i64)>);
 
@@ -106,11 +107,12 @@ impl DiskStorage {
         let mut state = self.key_counts.state.lock();
         match (changes, &mut state.timeline) {
             (Some(Ok(changes)), Some(timeline)) => changes.apply(timeline),
-            // The next count meets the unreadable record, and reports it.
+            // Without the commit's changes, the timeline is wrong, so drop it. If a record was unreadable, the next
+            // full count reports it.
             (_, timeline) => *timeline = None,
         }
         let _before = published.swap(Arc::new(after));
-        // Dropping a snapshot may delete tables.
+        // Releases the lock before the old snapshot is dropped, because that may delete tables.
         drop(state);
     }
 
@@ -121,7 +123,8 @@ impl DiskStorage {
         state.at(now).or(state.last)
     }
 
-    /// Returns the last commit's state with its counts at the cluster time `now`, unless the keys must be read for that.
+    /// Returns the last commit's snapshot with its key counts at the cluster time `now`. Returns `None` if that would
+    /// require reading all keys.
     pub fn counted_keys(&self, now: WallMs) -> Option<CountedKeys> {
         let mut state = self.key_counts.state.lock();
         state.at(now).map(|databases| CountedKeys { snapshot: self.shared.published.load_full(), databases })

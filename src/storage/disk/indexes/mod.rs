@@ -1,5 +1,6 @@
-//! Two indexes that spare a scan of all keys: the keys with a conflict, and the keys with an expiry in order of their
-//! removal. A write never reads them: the key's summary before the write says which records it had.
+//! Two indexes that avoid a scan of all keys. The conflict index has the keys with a conflict. The *reap index* has the
+//! keys with an expiry, in order of their reap time. A write never reads the indexes: the key's summary before the
+//! write says which index records the key had.
 
 pub(super) mod key_counts;
 mod moment_counts;
@@ -11,7 +12,8 @@ use indexmap::IndexMap;
 
 use super::record::RecordKey;
 
-/// For each written key that is or was in an index or out of line, its summary before the first and after the last write.
+/// The summaries of written keys before their first and after their last write. Covers only the keys that are or were in an index, or
+/// that may have out-of-line values.
 #[derive(Default)]
 pub(crate) struct IndexChanges(IndexMap<Key, (KeySummary, KeySummary), RandomState>);
 
@@ -27,7 +29,7 @@ impl IndexChanges {
         self.0.get(key).is_some_and(|(before, after)| may_be_out_of_line(before) || may_be_out_of_line(after))
     }
 
-    /// The changed records; `None` removes one.
+    /// Returns the index records that change, as engine keys with their values. A value of `None` deletes the record.
     pub(super) fn records(&self) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
         let mut records = Vec::new();
         for (key, (before, after)) in &self.0 {
@@ -42,7 +44,7 @@ impl IndexChanges {
         records
     }
 
-    /// The keys of the records that the written keys have in the index of removals.
+    /// Returns the engine keys of the reap index records that the written keys have after the writes.
     pub(super) fn reap_keys(&self) -> impl Iterator<Item = Vec<u8>> {
         self.0.iter().filter_map(|(key, (_, after))| Some(reap_key(after.reap_time?, key)))
     }

@@ -10,7 +10,8 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-/// A change decodes a block up to its moment, so blocks are short. A block outside of these sizes is split, or joins its predecessor.
+/// The allowed size of a block. Blocks are short, because a change decodes a block up to the changed moment. A longer block is split,
+/// and a shorter one is merged with its predecessor.
 const BLOCK_BYTES: RangeInclusive<usize> = 48..=192;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -19,7 +20,7 @@ pub(super) struct MomentCount {
     pub(super) count: i64,
 }
 
-/// The blocks by their starts. A block has the moments from its start up to the next start.
+/// The blocks, keyed by their start times. A block has the moments from its start up to the start of the next block.
 #[derive(Default)]
 pub(super) struct MomentCounts(BTreeMap<u64, Vec<u8>>);
 

@@ -6,7 +6,7 @@ use causeway_protocol::types::{KeyCount, KeyCounts, ShownSpan};
 
 use super::moment_counts::{MomentCount, MomentCounts};
 
-/// The timeline can answer a reader whose time is at most this far behind the latest time that was asked for.
+/// The timeline can answer a query for a time that is at most this far behind the latest time that was queried.
 const MAX_LAG_MS: u64 = 60_000;
 
 pub(super) struct Timeline {
@@ -25,7 +25,7 @@ struct DatabaseKeys {
 /// The number of keys over time, either for a database's lasting keys or for its expiring keys.
 #[derive(Default)]
 struct KeySeries {
-    /// As of the timeline's `now`.
+    /// The number of keys at the timeline's `now`.
     keys: i64,
     /// For expiring keys, the sum of their expiry times, from which the mean time to live follows.
     ends: i128,
@@ -54,7 +54,7 @@ impl Timeline {
         Self { now, forgotten: WallMs(now.0.saturating_sub(MAX_LAG_MS)), databases: Default::default() }
     }
 
-    /// Counts a key (`sign` 1), or takes it back (-1). The order of the calls does not matter.
+    /// Adds a key that is visible during `span` (`sign` 1), or subtracts it (-1). The order of the calls does not matter.
     pub(super) fn add(&mut self, database: usize, span: ShownSpan, sign: i64) {
         let keys = &mut self.databases[database];
         let series = if span.has_expiry { &mut keys.expiring } else { &mut keys.lasting };

@@ -1,6 +1,6 @@
-//! The migration of elements from format 8 to the present [layout](crate::disk::elements::layout). In format 8, a tombstone lies
-//! among the values, and there is no reset index. A [sweep](crate::disk::elements::gc) without a removal moves the tombstones and
-//! builds the index. New writes follow the present layout meanwhile.
+//! The migration of elements from format 8 to the current [layout](crate::disk::elements::layout). In format 8, tombstones lie among
+//! the values, and there is no reset index. A [GC pass](crate::disk::elements::gc) without a bulk delete moves the tombstones and
+//! builds the index. New writes use the current layout meanwhile.
 
 use causeway_protocol::format::bulk_delete::GcPass;
 
@@ -9,8 +9,8 @@ use crate::disk::engine::Engine;
 use crate::disk::record::{self, RecordKey};
 
 impl Engine {
-    /// Marks the engine as having the present layout, and plans the sweep of any older elements. Does nothing if the engine has
-    /// the mark. Call before the first write.
+    /// Marks the engine as having the current layout, and queues a GC pass that migrates any existing elements. Does nothing if the
+    /// engine is already marked. Call before the first write.
     pub(crate) fn begin_migration(&self) -> Result<(), StorageError> {
         let mark = RecordKey::Layout.encode();
         if self.get(&self.now(), &mark)?.is_some() {

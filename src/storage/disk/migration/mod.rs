@@ -1,10 +1,11 @@
-//! Migration: the formats of a data directory, and when a directory rises from one to the next.
+//! Migration: the formats of a data directory, and when a directory is upgraded from one format to the next.
 //!
-//! A new directory starts in the *base format*, which is the newest format of the previous release. An older directory rises to
-//! it when it is opened. So the previous release can open every directory, and a node can roll back.
+//! A new directory starts in the *base format*, which is the newest format of the previous release. An older directory is upgraded to
+//! the base format when it is opened. So the previous release can open every directory, and a node can roll back.
 //!
-//! A directory leaves the base format only when it stores a form of a newer protocol. No node writes such a form until all members
-//! speak that protocol. Other code says which protocol its data needs, and names no format.
+//! A directory leaves the base format only when it stores a *form* (a kind of op or record) that a newer protocol has
+//! introduced. No node writes such a form until all members speak that protocol. Other code only says which protocol
+//! its data needs, and never names a format.
 //!
 //! Raising the format rewrites only the identity file. [`elements`] and [`reap_index`] rewrite old records in the background.
 
@@ -24,7 +25,7 @@ use super::DiskStorage;
 use super::directory::{IDENTITY, LockedDirectory};
 use crate::{OpenError, StorageError};
 
-/// The oldest format that can be opened. Its log was never trimmed, and its keys had one generation.
+/// The oldest format that can be opened. In that format, the log was never trimmed, and the keys have only one generation.
 pub(super) const OLDEST_FORMAT: u32 = 3;
 
 /// A format that an open directory can have.
@@ -53,13 +54,13 @@ fn held_protocol(formats: &[DirectoryFormat], number: u32) -> MinProtocol {
     formats.iter().rfind(|format| format.number <= number).unwrap_or(&formats[0]).protocol
 }
 
-/// What a store remembers about the versions in its cluster.
+/// The protocol versions that a store remembers for its own data and for its peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredVersions {
     /// The newest protocol whose forms the store may hold. It exceeds the protocol of the previous release only after the store has
     /// received such a form.
     pub held: MinProtocol,
-    /// For the address of each peer that was heard, the newest version of the protocol that it last spoke.
+    /// For each peer that this node has heard from, by address: the newest protocol version that the peer last reported.
     pub peers: BTreeMap<String, u32>,
 }
 
@@ -75,7 +76,7 @@ impl DiskStorage {
         Ok(self.generations.directory.update(|identity| identity.peer_versions = peers)?)
     }
 
-    /// Returns what the peer at each address last reported of its caches.
+    /// Returns the settings for cache databases that each peer last reported, by the peer's address.
     pub fn peer_caches(&self) -> BTreeMap<String, CacheSettings> {
         let identity = self.generations.directory.identity.lock();
         let settings = |(address, bits): (&String, &u16)| {
@@ -94,7 +95,7 @@ impl DiskStorage {
         })?)
     }
 
-    /// Returns the session databases that the peer at each address last named.
+    /// Returns the session databases that each peer last reported, by the peer's address.
     pub fn peer_sessions(&self) -> BTreeMap<String, DatabaseSet> {
         let identity = self.generations.directory.identity.lock();
         identity.peer_sessions.iter().map(|(address, bits)| (address.clone(), DatabaseSet(*bits))).collect()
@@ -108,7 +109,7 @@ impl DiskStorage {
     }
 }
 
-/// Decodes the identity file of the directory at `path`. Refuses a format that this release can't open.
+/// Decodes the identity file of the directory at `path`. Rejects a format that this release can't open.
 pub(super) fn read_identity(path: &Path, bytes: &[u8]) -> Result<StoredIdentity, OpenError> {
     let path = path.to_owned();
     match identity::decode(bytes) {
@@ -130,12 +131,13 @@ impl LockedDirectory {
         self.raise_format(&FORMATS[0])
     }
 
-    /// Raises the format for the forms of a protocol. Call before an op or a sibling is written.
+    /// Raises the format, if necessary, so that the directory may hold the forms of the protocol `needed`. Call before
+    /// an op or a sibling is written.
     pub(super) fn allow(&self, needed: MinProtocol) -> io::Result<()> {
         self.raise_format(format_for(FORMATS, needed))
     }
 
-    /// Does nothing if the directory has this format or a newer one.
+    /// Raises the directory to `format`. Does nothing if the directory already has this format or a newer one.
     fn raise_format(&self, format: &DirectoryFormat) -> io::Result<()> {
         let DirectoryFormat { number: to, first_release, .. } = *format;
         let from = self.identity.lock().format;

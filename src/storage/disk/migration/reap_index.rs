@@ -1,5 +1,5 @@
-//! Corrects the index of removals. Earlier releases could remove the newest value of a key before older ones, and so listed some
-//! keys too early. A listing notes these records, and the next commit corrects them.
+//! Corrects the reap index. Earlier releases could reap the newest value of a key before its older values, so their index lists some
+//! keys too early. A listing of the index collects these stale records, and the next commit corrects them.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::disk::indexes::reap_key;
 
 const MAX_STALE_RECORDS: usize = 1_024;
 
-/// Records in the index of removals that are earlier than their keys say.
+/// The records of the reap index whose time is earlier than the actual reap time of their key.
 #[derive(Default)]
 pub(crate) struct StaleReapKeys(Mutex<BTreeMap<Vec<u8>, Key>>);
 
@@ -26,7 +26,7 @@ impl StaleReapKeys {
     }
 }
 
-/// Replaces the noted records, as a part of the commit at `position`. Skips a key that can't be read.
+/// Replaces the stale records that listings have collected, as a part of the commit at `position`. Skips a key that can't be read.
 pub(crate) fn correct(keys: &KeyStore, position: u64) -> Result<(), StorageError> {
     let engine = keys.engine();
     let mut records = Vec::new();

@@ -1,7 +1,7 @@
 //! Restoring a backup: builds a data directory from a saved state, and from the ops that have followed it.
 //!
-//! The files are built in a subdirectory. The directory itself gets its identity in the last step, by a rename. So no
-//! node can start on an unfinished one, whenever the restore is interrupted.
+//! The files are built in a subdirectory. The data directory itself gets its identity file in the last step, by a rename. So no node
+//! can start on an unfinished directory, no matter when the restore is interrupted.
 
 use std::fs::{self, File};
 use std::io;
@@ -26,11 +26,11 @@ pub(crate) struct DirectoryBuilder {
     path: PathBuf,
     identity: StoreIdentity,
     options: DiskOptions,
-    /// `None` once the store is closed.
+    /// The store that is being built, and the builder of its state. `None` once the store is closed.
     open_store: Option<(DiskStorage, Box<StateBuilder>)>,
     /// How many of the added keys have a value.
     keys: u64,
-    /// How many ops have followed the keys; `None` while further keys may come.
+    /// How many ops were applied after the keys. `None` while the caller may still add keys.
     ops: Option<u64>,
     _lock: File,
 }
@@ -65,7 +65,7 @@ impl DirectoryBuilder {
         Ok(())
     }
 
-    /// Applies the next ops, after the last key. The saved state must lack them.
+    /// Applies the next ops. Call only after the last key was added. The saved state must not include these ops.
     pub(crate) fn apply(&mut self, ops: Vec<Op>) -> Result<(), OpenError> {
         let unusable = |error| directory::unusable(&self.path, error);
         let (_, builder) = self.open_store.as_mut().expect("it is there until this is finished");
@@ -145,7 +145,7 @@ impl Drop for DirectoryBuilder {
     }
 }
 
-/// Removes an unfinished restore. The store goes first: without the subdirectory, it would look like foreign data.
+/// Removes an unfinished restore. Removes `store` first, because without the restore's subdirectory it would look like foreign data.
 fn remove_unfinished(path: &Path) -> io::Result<()> {
     if path.join(RESTORING).exists() {
         files::remove_dir(&path.join(STORE))?;

@@ -14,7 +14,7 @@ use crate::StorageError;
 use crate::disk::engine::Engine;
 use crate::oplog::{self, Appender, CommitRecord, OpLog, Replay};
 
-/// How much of the log's end is searched for idempotency keys, rounded up to whole files.
+/// How many bytes at the end of the log are searched for idempotency keys. The search rounds this up to whole segments.
 const RECENT_BYTES: u64 = 64 << 20;
 
 /// Brings the engine up to the end of the log.

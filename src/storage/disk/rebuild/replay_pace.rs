@@ -1,10 +1,10 @@
-//! Makes the replay of a state transfer end, however fast the node's clients write.
+//! Ensures that the log replay of a state transfer finishes, however fast the node's clients write.
 //!
-//! Until it ends, both nodes keep their logs, and the sender keeps the tables of its snapshot, with their filters in memory. So writes
-//! pause when they have more than half the bytes that the replay has handled. The replay then has at most about twice the work that it
-//! began with.
+//! Until the replay ends, both nodes keep their logs, and the sender keeps the tables of its snapshot, with their Bloom filters in
+//! memory. So writes pause when they have added more than half as many bytes as the replay has processed. The replay then has at most
+//! about twice the work that it began with.
 
-/// So many bytes may be written beyond that half, so that a short burst meets no pause.
+/// Writes may exceed half of the replayed bytes by this much, so that a short burst is not paused.
 const BURST_BYTES: u64 = 64 << 20;
 
 pub(super) struct ReplayPace {
@@ -13,7 +13,7 @@ pub(super) struct ReplayPace {
 }
 
 impl ReplayPace {
-    /// `appended_bytes` is the log's [count](crate::oplog::OpLog::appended_bytes).
+    /// Begins to pace a replay. `appended_bytes` is the log's current [count](crate::oplog::OpLog::appended_bytes) of appended bytes.
     pub(super) fn begin(appended_bytes: u64) -> Self {
         Self { appended_before: appended_bytes, replayed_bytes: 0 }
     }

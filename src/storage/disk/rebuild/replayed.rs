@@ -11,25 +11,26 @@ use crate::disk::engine::read_versions::ReadVersion;
 use crate::disk::engine::{CommitChanges, Engine};
 use crate::disk::record;
 
-/// How many ops and elements are replayed in one write, and how many bytes of values.
+/// The replay writes its changes to the engine once it has collected this many ops and elements, or this many bytes of values.
 const MAX_PER_WRITE: usize = 1_024;
 const MAX_BYTES_PER_WRITE: usize = 8 << 20;
-/// The most records that are read ahead at once. They may have the bytes of one write.
+/// The maximum number of records in one read-ahead. `MAX_BYTES_PER_WRITE` limits their total size.
 const MAX_RECORDS_AHEAD: usize = 65_536;
 
-/// The changes of replayed ops since the last write, collected for the next.
+/// The changes of replayed ops that are not written to the engine yet.
 pub(super) struct ReplayedChanges<'a> {
     engine: &'a Engine,
-    /// As of the last write.
+    /// The engine's state after the last write.
     version: ReadVersion,
     updates: Vec<KeyUpdate>,
-    /// The records after the updates.
+    /// The records of the changed keys, with `updates` applied.
     states: BTreeMap<Key, Siblings>,
     elements: BTreeMap<Key, BTreeMap<Name, Siblings>>,
     records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     /// Records that were [read ahead](Self::read_ahead), and that no op has changed since.
     ahead: BTreeMap<Address, Siblings>,
-    /// Whether the next op could not read these changes here, and needs them in the engine.
+    /// Whether the collected changes must be written to the engine before the next op, because that op could not read
+    /// them from this struct.
     is_unreadable: bool,
     /// The number of ops and elements, and the bytes of their values, since the last call of [`write`](Self::write).
     count: usize,
@@ -53,7 +54,8 @@ impl<'a> ReplayedChanges<'a> {
         }
     }
 
-    /// If reads are slow, reads the records that these ops name on several threads. Leaves errors to the replay.
+    /// If disk reads are slow, prefetches the records that these ops name, on several threads. Ignores errors, because
+    /// the replay gets them again.
     pub(super) fn read_ahead<'o>(&mut self, ops: impl Iterator<Item = &'o Op>) {
         let Self { engine, version, .. } = self;
         let speed = &engine.directory.read_speed;
@@ -82,19 +84,19 @@ impl<'a> ReplayedChanges<'a> {
         self.ahead.get(&address).cloned()
     }
 
-    /// Whether the changes should be written.
+    /// Whether so many changes have been collected that the caller should write them.
     pub(super) fn is_large(&self) -> bool {
         self.count >= MAX_PER_WRITE || self.bytes >= MAX_BYTES_PER_WRITE
     }
 
-    /// Replays an op; `apply` applies one of its entries to the records. Leaves the write of its changes to a later call, so that
-    /// the caller can free a large op first.
+    /// Replays an op, and calls `apply` for each of its entries. Only collects the op's changes, and a later call writes them. So the
+    /// caller can free a large op before that write.
     pub(super) fn op(
         &mut self,
         op: &Op,
         mut apply: impl FnMut(&Entry, &dyn KeyStates) -> Result<KeyUpdate, ApplyError>,
     ) -> Result<(), StorageError> {
-        // A bulk removal reads only the engine's records, and only the engine applies its mask. So the collected changes go to
+        // A bulk delete reads only the engine's records, and only the engine applies its mask. So the collected changes go to
         // the engine both before and after this op.
         let has_bulk_deletes = op.entries.iter().any(|entry| !entry.bulk_deletes.is_empty());
         if has_bulk_deletes || self.is_unreadable {
@@ -137,7 +139,7 @@ impl<'a> ReplayedChanges<'a> {
         self.updates.push(update);
     }
 
-    /// Writes the changes, once there is room.
+    /// Writes the collected changes to the engine. First waits until the engine has capacity for a write.
     pub(super) fn write(&mut self) -> Result<(), StorageError> {
         self.engine.wait_for_capacity()?;
         self.count = 0;

@@ -1,8 +1,8 @@
 //! Builds the state of a state transfer on disk, as a new generation of the keys.
 //!
-//! The peer's keys and this node's are merged one by one, in order. Then the ops that reached this node's log since are
-//! replayed. If this node's keys can't all be read, its whole log is replayed instead. The new state has no effect
-//! before the log names its generation.
+//! The peer's keys and this node's keys are merged one by one, in order. Then the builder replays the ops that have reached this
+//! node's log since the transfer began. If some of this node's keys can't be read, the builder replays the whole log instead of
+//! merging these keys. The new state has no effect until the log names its generation.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,9 +25,10 @@ use crate::disk::snapshot::DiskSnapshot;
 use crate::oplog::{self, OpLog};
 use crate::{BatchLimit, GcPins, LogPin, MergeBase, Snapshot, StorageError, StoredOp, TransferredState};
 
-/// Records that are written at once.
+/// The limits for the merged records in one write to the engine.
 const BATCH: BatchLimit = BatchLimit { ops: 1_024, bytes: 4 << 20 };
-/// Ops of the log that are replayed at once. A [pause](super::replay_pace) begins and ends only between two such batches, so they are short.
+/// The limits for one batch of replayed ops. Batches are small, because a [pause of writes](super::replay_pace) can begin or end only
+/// between two batches.
 const REPLAY_BATCH: BatchLimit = BatchLimit { ops: 1_024, bytes: 256 << 10 };
 
 /// How much of the log a replay has handled.
@@ -44,9 +45,9 @@ pub struct StateBuilder {
     incoming: IncomingState,
     /// This node's state when the transfer began, until it is merged; `None` if its keys can't all be read.
     own: Option<Arc<DiskSnapshot>>,
-    /// Keeps the ops in the log that are not replayed yet.
+    /// Prevents the log from dropping the ops that are not replayed yet.
     pin: LogPin,
-    /// Begins anew with the last chunk.
+    /// Decides when writes must pause for the replay. It is reset when the last chunk of the peer's state arrives.
     pace: ReplayPace,
     shared: SharedComponents,
 }
@@ -56,7 +57,7 @@ pub struct StateBuilder {
 pub(crate) struct SharedComponents {
     pub(crate) log: Arc<OpLog>,
     pub(crate) pins: GcPins,
-    /// As of the last commit.
+    /// The snapshot of the last commit.
     pub(crate) published: Arc<ArcSwap<DiskSnapshot>>,
     /// The number of the newest generation.
     pub(crate) newest: Arc<AtomicU64>,
@@ -110,7 +111,7 @@ impl StateBuilder {
             let mut ops = self.next_ops()?;
             let has_long_op = ops.iter().any(|op| op.bytes.len() > Op::LONG_ENCODING_BYTES);
             if has_long_op {
-                // Another large write may have to end first, and needs the memory.
+                // Frees the ops before the pause, because the pause may wait for another large write, which needs the memory.
                 drop(ops);
                 self.flush()?;
                 self.generation.engine().compactor.wait_for_compactions()?;
@@ -124,7 +125,8 @@ impl StateBuilder {
             let decode = |StoredOp { position, bytes, .. }| {
                 Ok((position, format::op::decode(&bytes).map_err(|error| oplog::unreadable(position, error))?))
             };
-            // If an op keeps too much of the peer's state, the transfer fails. The next one begins after the op.
+            // If an op needs too much memory for the values that it keeps from the peer's state, this transfer fails. The next
+            // transfer begins after that op.
             self.redo(ops.into_iter().map(decode).collect::<Result<_, StorageError>>()?, KeptBytes::DEFAULT_LIMIT)?;
             if has_long_op {
                 self.flush()?;
@@ -147,7 +149,8 @@ impl StateBuilder {
         self.pace.is_outrun(self.shared.log.appended_bytes())
     }
 
-    /// Applies ops that follow the peer's state, and are not in this node's log. Each comes with the position of its siblings.
+    /// Applies ops that follow the peer's state, and are not in this node's log. Each op comes with the position that
+    /// its siblings get.
     pub(super) fn continue_with(&mut self, ops: Vec<(u64, Op)>) -> Result<(), StorageError> {
         self.incoming.check_whole()?;
         self.generation
@@ -155,7 +158,7 @@ impl StateBuilder {
             .directory
             .allow(ops.iter().map(|(_, op)| op.min_protocol()).max().unwrap_or_default())?;
         self.redo(ops, usize::MAX)?;
-        // Finishes all sweeps now, because each remaining mask would slow all later ops on its key.
+        // Finishes all GC passes now, because each remaining mask would slow all later ops on its key.
         let engine = self.generation.engine();
         while let Some(mut round) = GcPassRound::begin(engine) {
             engine.wait_for_capacity()?;
@@ -186,11 +189,11 @@ impl StateBuilder {
         seal_if_full(engine)
     }
 
-    /// Completes the state and flushes it, for a node whose present state is as of `own` and whose log lacks `log_start_vector`.
-    /// No commit may come meanwhile.
+    /// Completes the new state and flushes it. `own` is the checkpoint of the node's current state, and `log_start_vector` covers the
+    /// ops that its log no longer has. No commit may run meanwhile.
     ///
-    /// Also returns what the replica installs, and the checkpoint that is stored. The stored one has this node's own
-    /// clock reading, because a restart continues from it: a peer's may be far ahead of the time.
+    /// Returns the generation, the state that the replica installs, and the stored checkpoint. The stored checkpoint has this node's
+    /// own clock reading, because a restart continues from that reading, and a peer's clock may be far ahead.
     pub(crate) fn finish(
         mut self,
         own: &Checkpoint,
@@ -219,7 +222,7 @@ impl StateBuilder {
         let mut written = PendingKeys::new(self.generation.engine());
         self.incoming.merge(own, keys, through, |key, siblings| written.add(key, siblings))?;
         if through.is_none() {
-            // This node's snapshot keeps replaced tables on the disk, and the replay can take minutes.
+            // Releases this node's snapshot, because it keeps replaced tables on the disk, and the replay can take minutes.
             self.own = None;
             self.pace = ReplayPace::begin(self.shared.log.appended_bytes());
         }
@@ -239,7 +242,7 @@ impl StateBuilder {
     pub fn replay_log<P>(&mut self, pause_writes: impl Fn() -> P) -> Result<ReplayedOps, StorageError> {
         self.check(&self.shared)?;
         self.incoming.check_whole()?;
-        // A statement of its own, because the snapshot must not last through the replay.
+        // Reads the position in a separate statement, so that the snapshot is released before the replay.
         let newest = self.shared.published.load().position();
         let replayed = self.replay_to(newest, pause_writes)?;
         // Flush now, so that the installation, which blocks commits, has little left to flush.
@@ -293,7 +296,8 @@ impl<'a> PendingKeys<'a> {
 /// Seals the write buffer if the last write has filled it.
 fn seal_if_full(engine: &Engine) -> Result<(), StorageError> {
     if engine.is_full() {
-        // Waits for the previous flush, so that the new state has at most two write buffers. The present state's buffers take memory, too.
+        // Waits for the previous flush, so that the new state has at most two write buffers. The current state's
+        // buffers take memory, too.
         engine.compactor.wait_for_flush()?;
         engine.seal_without_checkpoint();
     }

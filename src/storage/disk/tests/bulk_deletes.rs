@@ -1,4 +1,4 @@
-//! Bulk removals between two real replicas on real stores: masks, sweeps, the reset index, and the limits of one op.
+//! Bulk deletes between two real replicas on real stores: masks, GC passes, the reset index, and the limits of one op.
 
 use std::ops::Range;
 
@@ -16,7 +16,7 @@ use super::*;
 struct ModelledNode {
     node: StoredNode,
     key: String,
-    /// The records that follow from its ops, if each removal is carried out at once.
+    /// The records that follow from its ops, if each delete is carried out at once.
     model: BTreeMap<Name, Siblings>,
     /// Whether it does all deferred work after each input.
     resumes: bool,
@@ -121,7 +121,7 @@ impl ModelledNode {
         CausalContext::of_state(self.node.replica.view().vector)
     }
 
-    /// Returns the peer's statement in its answer.
+    /// Returns the peer state in the peer's response.
     fn push_to(&mut self, peer: &mut Self) -> PeerState {
         let answer = |effect| if let Effect::Pushed { outcome, .. } = effect { outcome.ok() } else { None };
         peer.feed(self.node.push()).into_iter().find_map(answer).unwrap().receiver
@@ -132,7 +132,7 @@ impl ModelledNode {
         keys.elements_to_write(&self.key, kind).unwrap().iter().map(|element| element.value.to_vec()).collect()
     }
 
-    /// Compares every way to read with the model. Returns how many records the engine needs for that after all sweeps.
+    /// Compares every way to read with the model. Returns how many records the engine needs for that after all GC passes.
     fn check(&self, kind: CollectionType) -> usize {
         let snapshot = self.store().snapshot().unwrap();
         let read =

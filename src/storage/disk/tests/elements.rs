@@ -1,4 +1,4 @@
-//! Elements, written by a real replica: reads in both directions, tallies, and the index of removals.
+//! Elements, written by a real replica: reads in both directions, element counts, and the reap index.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -96,7 +96,7 @@ fn check_reads(steps: u64) {
     }
 }
 
-/// Release 0.2.0 listed some keys for an earlier removal than this one does.
+/// Release 0.2.0 listed some keys for earlier reaping than this one does.
 #[test]
 fn stale_record_in_the_reap_index_is_corrected() {
     let mut subject = single_node();

@@ -31,7 +31,7 @@ fn flush_goes_on_when_the_disk_has_space_again() {
     store.write(OWN, &[("during", Some("v"))]);
 
     fs::remove_file(link).unwrap();
-    // A try that began before the removal may still fail.
+    // A try that began before the link was removed may still fail.
     store.free_write_buffers().or_else(|_| store.free_write_buffers()).unwrap();
     until_only_listed_tables_exist(&store);
     store.reopen();

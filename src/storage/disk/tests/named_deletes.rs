@@ -1,4 +1,4 @@
-//! The size up to which an op that removes a collection lists each element, instead of using a bulk removal.
+//! The size up to which an op that deletes a collection lists each element, instead of using a bulk delete.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ fn new_node() -> StoredNode {
     StoredNode::open(OnDisk::with(DiskOptions::default()), options(0), 0)
 }
 
-/// Replaces a set with these members. Returns whether the op has a bulk removal.
+/// Replaces a set with these members. Returns whether the op has a bulk delete.
 fn replace(node: &mut StoredNode, members: Range<u16>) -> bool {
     node.transact(|keys| {
         keys.delete("k").unwrap();

@@ -161,7 +161,7 @@ fn replay_of_a_long_op_pauses_writes() {
 
 #[test]
 fn writes_pause_only_while_they_outrun_the_replay() {
-    /// Notes the position up to which the log is free when the pause ends.
+    /// Records the position up to which the log is free when the pause ends.
     struct Pause<'a>(&'a DiskStorage, &'a RefCell<Vec<u64>>);
     impl Drop for Pause<'_> {
         fn drop(&mut self) {

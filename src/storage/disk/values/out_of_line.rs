@@ -1,6 +1,6 @@
-//! Out-of-line values: those that a key's record does not contain. A write that keeps such a value neither reads nor
-//! rewrites it. A value is out of line if it is in a [value file](super::value_files). Otherwise, a large value has a
-//! record of its own, and so have the longer values of a key that has several.
+//! Out-of-line values: values that a key's record does not contain. A write that keeps such a value neither reads nor rewrites it. A
+//! value is out of line if it is in a [value file](super::value_files), or if it has a record of its own in the engine. A large value
+//! outside of a value file gets such a record. So do the values of at least `MIN_BYTES` in a key with several values.
 
 use causeway_protocol::causality::Dot;
 use causeway_protocol::format::op::MAX_KEY_BYTES;
@@ -14,10 +14,10 @@ use crate::disk::engine::{Engine, EngineWrite, SeqNo};
 use crate::disk::record::RecordKey;
 use crate::read_speed::KEYS_READ_AT_ONCE;
 
-/// Smaller values of a conflict stay in the key's record: another lookup would cost more than rewriting them.
+/// In a key with several values, a value below this size stays in the key's record: another lookup would cost more than rewriting it.
 const MIN_BYTES: usize = 512;
 
-/// As large as a block of a table.
+/// The value of the padding record, which is as large as a block of a table.
 const PADDING: [u8; 4 << 10] = [0; _];
 
 fn wants_own_record(key: &str, sibling: &Sibling, min_bytes: usize) -> bool {
@@ -53,7 +53,7 @@ impl Engine {
             let stored = self.directory.read_speed.read_all(states, |(key, _)| self.key_record(&write.before, key));
             for (&(key, siblings), before) in states.iter().zip(stored) {
                 let before = match before {
-                    // Its old values stay in the store, unused.
+                    // Overwrites a damaged record. Its out-of-line values stay in the store, unused.
                     Err(StorageError::Damaged { .. }) => KeyRecord::default(),
                     other => other?,
                 };
@@ -64,7 +64,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Stores the value that the op `dot` wrote in the engine, if the key still points to it.
+    /// Replaces the key's pointer to the value that the op `dot` wrote by a copy of `value` in the engine. Does nothing if the key no
+    /// longer has that pointer.
     pub(crate) fn replace_pointer(&self, key: &str, dot: Dot, value: &Value) -> Result<(), StorageError> {
         let write = self.begin_write();
         let before = self.key_record(&write.before, key)?;

@@ -1,6 +1,7 @@
-//! Reads chunks of large values. A stored checksum covers a whole value, so the first read of a chunk reads and checks all of it,
-//! and notes its *pages* in a cache. For a value in a [value file](super::value_files), the cache has the checksum of each page,
-//! and later reads fetch only their pages. A table can't give a chunk of a value, so for such a value the cache has the bytes.
+//! Reads chunks of large values. A stored checksum covers a whole value, so the first read of a chunk reads and checks the whole
+//! value, and adds its *pages* to a cache. For a value in a [value file](super::value_files), the cache has the checksum of each
+//! page, and later reads fetch only the pages that they need. The engine can't read a chunk of a value in a table, so for such a
+//! value the cache has the bytes of the pages.
 //!
 //! A dot and a key always name the same bytes, so no entry becomes stale.
 
@@ -61,8 +62,8 @@ impl PageCache {
         Self(Cache::with_weighter(estimate, bytes, PageWeighter).into())
     }
 
-    /// Returns the pages of this range, unless one is not cached or can't be read as it was. A read of the whole value then
-    /// reports any damage.
+    /// Returns the pages that cover `range`. Returns `None` if a page is not cached, can't be read, or fails its checksum. The caller
+    /// then reads the whole value, which reports any damage.
     pub(crate) fn read(&self, files: &ValueFiles, value: &PagedValue, range: Range<usize>) -> Option<StringChunk> {
         let indexes = range.start / PAGE_BYTES..range.end.div_ceil(PAGE_BYTES);
         let pages: Vec<_> = indexes.clone().map(|index| self.page(files, value, index)).collect::<Option<_>>()?;
@@ -84,7 +85,7 @@ impl PageCache {
         }
     }
 
-    /// Takes all bytes of a value, which must have passed their check.
+    /// Adds all pages of a value to the cache. The caller must have verified the checksum of `whole`.
     pub(crate) fn keep(&self, value: &PagedValue, whole: &[u8]) {
         for (index, bytes) in whole.chunks(PAGE_BYTES).enumerate() {
             let page = match value.pointer {

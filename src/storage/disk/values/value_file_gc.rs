@@ -10,12 +10,13 @@ use crate::disk::engine::Engine;
 use crate::oplog::LogFileReader;
 use crate::{StorageError, files};
 
-/// A few files may wait: clients often replace their last values soon, which saves reading the files.
+/// Up to this many files may wait in the queue before commits help to empty them. Clients often replace a file's last values soon,
+/// which saves reading the file.
 const MAX_WAITING_FILES: usize = 4;
 
 #[derive(Default)]
 pub(crate) struct ValueFileGc {
-    /// The files to empty, the least used last.
+    /// The files to empty, in descending order of their used bytes. The last one is emptied first.
     queue: Vec<u64>,
     current: Option<(u64, LogFileReader)>,
 }
@@ -34,7 +35,7 @@ impl ValueFileGc {
         let settled = engine.settled();
         let mut paths = Vec::new();
         for (file, _) in unused.into_iter().filter(|(_, usage)| usage.lowered <= settled) {
-            // An open file would keep its disk space.
+            // Closes the file, because a deleted file keeps its disk space while it is open.
             self.current.take_if(|(current, _)| *current == file);
             engine.files.forget(file);
             paths.push(engine.files.path(file));
@@ -52,8 +53,8 @@ impl ValueFileGc {
         self.queue.len() > MAX_WAITING_FILES
     }
 
-    /// Reads about `bytes` of the chosen files, but stops when the write buffer is full. A file that can't be read stays
-    /// until clients have replaced its values.
+    /// Copies the live values from about `bytes` of the queued files into the engine. Stops early when the write buffer is full. A
+    /// file that can't be read stays until clients have replaced its values.
     pub(crate) fn advance(&mut self, engine: &Engine, mut bytes: usize) {
         while bytes > 0 && !engine.is_full() {
             let Some(file) = self.current.as_ref().map(|(file, _)| *file).or_else(|| self.queue.pop()) else { return };
@@ -71,7 +72,8 @@ impl ValueFileGc {
         }
     }
 
-    /// Returns the size of the op, or `None` if the file is done.
+    /// Copies the live large values of the file's next op into the engine. Returns the size of that op, or `None` if
+    /// the file is done.
     fn copy_next_op(&mut self, engine: &Engine, file: u64) -> Result<Option<usize>, StorageError> {
         if !engine.files.is_used(file) {
             return Ok(None);

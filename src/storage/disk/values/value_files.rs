@@ -1,5 +1,5 @@
-//! Value files: a large value is written only once, to the op log, and its key's record points there. The keys have a hard
-//! link to each such file, so the file outlives the trimming of the log.
+//! Value files: a large value is written only once, to the op log, and its key's record points there. The directory of the keys has a
+//! hard link to each such log segment. That link is a *value file*, and it outlives the trimming of the log.
 //!
 //! The store counts the bytes of each file that records point to, and saves the counts with each checkpoint. A count may
 //! be too high if a record was damaged, but never too low. [`value_file_gc`](super::value_file_gc) frees the files with low counts.
@@ -25,10 +25,10 @@ use crate::{ReadSpeed, StorageError, files};
 
 pub(crate) const DIRECTORY: &str = "large";
 const UNFINISHED: &str = "new";
-/// So many of the newest files stay open. A backup can read them even if another program has deleted the data directory.
+/// This many of the newest files stay open, so that a backup can read them even if another process has deleted the data directory.
 const MAX_OPEN_FILES: usize = 64;
 
-/// The large values of a commit, by their op and key.
+/// The pointers to the large values of a commit, keyed by the dot of the op and the client's key.
 pub(crate) type NewPointers<'a> = HashMap<(Dot, &'a str), ValuePointer>;
 
 pub(crate) fn pointers<'a>(batch: &'a CommitBatch, commit: &DurableCommit) -> NewPointers<'a> {
@@ -49,7 +49,7 @@ pub(crate) struct ValueFiles {
 
 #[derive(Default)]
 struct ValueFileState {
-    /// By the position of their first op.
+    /// The usage of each file, keyed by the position of the file's first op.
     files: BTreeMap<u64, FileUsage>,
     /// The last file that this process tried to link, and whether that worked.
     last_link: Option<(u64, bool)>,
@@ -58,9 +58,9 @@ struct ValueFileState {
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct FileUsage {
-    /// The bytes that the newest records point to.
+    /// How many bytes of the file the newest records point to.
     pub(crate) used: u64,
-    /// The last write that lowered `used`; 0 if it was before the store was opened.
+    /// The sequence number of the last write that lowered `used`. 0 if no write has lowered it since the store was opened.
     pub(crate) lowered: SeqNo,
     /// The length of the file, once it is known to be final.
     pub(crate) length: Option<u64>,
@@ -69,7 +69,8 @@ pub(crate) struct FileUsage {
 }
 
 impl ValueFiles {
-    /// Finds the files of the keys in `keys`. All count as unused until [`restore`](Self::restore).
+    /// Finds the value files in the engine's directory `keys`. All files count as unused until the call of
+    /// [`restore`](Self::restore).
     pub(crate) fn open(keys: &Path, speed: Arc<ReadSpeed>) -> io::Result<Self> {
         let directory = keys.join(DIRECTORY);
         let mut state = ValueFileState::default();
@@ -83,7 +84,7 @@ impl ValueFiles {
         Ok(files)
     }
 
-    /// If the file can't be opened, a read will report why.
+    /// Opens a file and keeps its handle. Ignores an error, because a later read of the file reports it.
     fn keep_open(&self, file: u64) {
         let Ok(handle) = File::open(self.path(file)) else { return };
         let open = &mut self.state.lock().open;
@@ -93,7 +94,8 @@ impl ValueFiles {
         }
     }
 
-    /// A single missing file is damage, which a peer can repair. So a file that was kept open serves only if all keys are gone.
+    /// Opens a file for a read. Falls back to the handle that was kept open only if the whole directory of the keys is gone. A single
+    /// missing file must show as damage, so that a peer repairs it.
     fn handle(&self, file: u64) -> io::Result<Arc<File>> {
         File::open(self.path(file)).map(Arc::new).or_else(|error| {
             let are_keys_gone = self.directory.parent().is_some_and(|keys| !keys.exists());
@@ -117,7 +119,8 @@ impl ValueFiles {
         Ok(())
     }
 
-    /// Links the file of a commit. Returns whether records may point into it: some file systems have no hard links.
+    /// Creates a hard link to the log segment of a commit. Returns whether records may point into the segment, which they can't on a
+    /// file system without hard links.
     pub(crate) fn link(&self, commit: &DurableCommit) -> bool {
         let (file, source) = commit.file();
         let last = self.state.lock().last_link;
@@ -148,7 +151,7 @@ impl ValueFiles {
         self.directory.ancestors().take(2).try_for_each(files::sync_dir)
     }
 
-    /// Counts the pointers of a record that the write `seqno` changes.
+    /// Updates the usage of the files, after the write `seqno` has changed the pointers of a record from `before` to `after`.
     pub(crate) fn count(&self, before: &[ValuePointer], after: &[ValuePointer], seqno: SeqNo) {
         let files = &mut self.state.lock().files;
         for added in after.iter().filter(|pointer| !before.contains(pointer)) {
@@ -164,7 +167,7 @@ impl ValueFiles {
     pub(super) fn read(&self, key: &str, pointer: ValuePointer) -> Result<Vec<u8>, StorageError> {
         let path = self.path(pointer.file);
         let mut bytes = vec![0; pointer.length as usize];
-        // From its cache, the kernel copies at least one byte per nanosecond.
+        // The kernel copies at least one byte per nanosecond from the page cache.
         let usual = USUAL_LOOKUP + Duration::from_nanos(pointer.length.into());
         let read = || self.handle(pointer.file)?.read_exact_at(&mut bytes, pointer.offset);
         let problem = match self.speed.read(usual, read) {
@@ -178,8 +181,8 @@ impl ValueFiles {
         Err(StorageError::damaged_key(key, "a key", format!("its value in {} {problem}", path.display())))
     }
 
-    /// Returns the files that have left a log which starts after `log_start`, and of which less than half is used. For a
-    /// file that uses at most `spare_bytes`, an unused sixteenth is enough.
+    /// Returns the *sparse* files: those that the log no longer has, and of which less than half is used. The log starts after the
+    /// position `log_start`. A file with at most `spare_bytes` in use is already sparse if a sixteenth of it is unused.
     pub(crate) fn sparse(&self, log_start: u64, spare_bytes: u64) -> Vec<(u64, FileUsage)> {
         let mut state = self.state.lock();
         let sparse = state.files.range_mut(..=log_start).filter_map(|(file, usage)| {

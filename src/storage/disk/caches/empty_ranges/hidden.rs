@@ -1,5 +1,6 @@
-//! Runs of hidden elements. They can't be deleted while a late renewal may show them again, so they would stay in the way of each
-//! walk. A run is an empty range for the readers of one life.
+//! Lets walks skip *runs* of hidden elements. An element is hidden if it belongs to an earlier, expired *life* of its collection.
+//! Such elements can't be deleted while a late renewal of the expiry may show them again, so they would slow every walk down. A run
+//! is an empty range that is valid only for the readers of one life.
 
 use std::ops::Range;
 
@@ -7,28 +8,30 @@ use causeway_protocol::causality::WallMs;
 
 use super::Listing;
 
-/// The fewest hidden records that make a new run. Decoding them takes a little longer than skipping a run.
+/// The minimum number of hidden records in a new run. Decoding that many takes a little longer than skipping a run.
 const MIN_RUN: u64 = 16;
 
-/// A listing for the reader of a life. It returns the hidden records that it meets, and records their long runs.
+/// A listing for a reader of one life of a collection. It skips the known runs. It returns any other hidden records,
+/// and records long runs of them.
 pub(crate) struct ShownListing<R, I, H> {
     listing: Listing<R, I>,
     is_hidden: H,
     run: HiddenRun,
 }
 
-/// What a listing has passed since the last shown record.
+/// The hidden records and known runs that a listing has passed since the last visible record.
 #[derive(Default)]
 struct HiddenRun {
     records: u64,
-    /// How many known runs it has skipped.
+    /// How many known runs the listing has skipped.
     skips: u64,
-    /// The key of the last of the records.
+    /// The key of the last hidden record.
     last: Vec<u8>,
 }
 
 impl HiddenRun {
-    /// A known run alone is left as it is, so that older snapshots can go on using it.
+    /// Whether the run is long, or extends a known run. An unchanged known run is not recorded again, so that older
+    /// snapshots can still use it.
     fn is_worth_recording(&self) -> bool {
         self.records >= MIN_RUN || (self.skips > 0 && self.skips + self.records > 1)
     }
@@ -41,7 +44,7 @@ impl<R, I, H> ShownListing<R, I, H> {
         Self { listing, is_hidden, run: HiddenRun::default() }
     }
 
-    /// Ends the run before a key, or with the listing.
+    /// Ends the current run before the key `next`, or at the end of the listing if `next` is `None`.
     fn end_run(&mut self, next: Option<&[u8]>) {
         if self.run.is_worth_recording()
             && let Some(crossed) = self.listing.crossed(next)
@@ -78,7 +81,7 @@ where
     }
 }
 
-/// A walk that is given up inside a run shortens the next one.
+/// If the caller stops inside a run, records the run up to that point, so that the next walk is shorter.
 impl<R, I, H> Drop for ShownListing<R, I, H> {
     fn drop(&mut self) {
         if self.run.records > 0 {

@@ -15,7 +15,7 @@ impl CompactorShared {
             let SealedBuffer { buffer, position } = self.state.lock().sealed[0].clone();
             let bytes = buffer.memory_bytes();
             let is_written = self.attempt("write a table", move || {
-                // After a power cut, no table may have an op that the log lacks.
+                // Syncs the log first, so that after a power cut no table has an op that the log lacks.
                 self.directory.sync_log()?;
                 let _flushing = self.flushing.lock();
                 self.write_unless_full(|| self.write_tables(&buffer))
@@ -48,8 +48,8 @@ impl CompactorShared {
         state.goes_on()
     }
 
-    /// Waits until the disk has room for a flush of `bytes`, or the thread must end. A flush that does not fit would take the
-    /// space of commits.
+    /// Waits until the disk has enough free space for a flush of `bytes`, or the thread must end. A flush that does not fit would use
+    /// up the space that commits need.
     fn wait_for_space(&self, bytes: u64) {
         while self.changed.wait_while_for(&mut self.state.lock(), |state| state.goes_on(), CHECK_INTERVAL).timed_out() {
             if bytes < self.free_bytes() {
@@ -59,9 +59,9 @@ impl CompactorShared {
         }
     }
 
-    /// Writes a buffer as one table for each section. A single table would end with the checkpoint, so its key range would span
-    /// all keys above the buffer's client keys. Each lookup of a greater key, such as an id that grows with time, would ask its
-    /// filter.
+    /// Writes a buffer as one table for each section. A single table would end with the checkpoint, so its key range would span all
+    /// keys above the buffer's client keys. Each lookup of a greater key, such as an id that grows with time, would then have to
+    /// check that table's Bloom filter.
     fn write_tables(&self, buffer: &WriteBuffer) -> lsm_tree::Result<()> {
         let mut records = buffer.for_table().peekable();
         let mut tables = Vec::new();
