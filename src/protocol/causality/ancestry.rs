@@ -21,11 +21,11 @@ pub type Parents = Vec<Dot>;
 
 /// The parents of every incarnation whose first op is known, including folded ones.
 ///
-/// An ancestry may know more incarnations than a vector includes; these say nothing about that vector.
+/// An ancestry may know incarnations that a given vector does not include. They don't affect queries about that vector.
 ///
-/// No incarnation is ever dropped: a client's context, a sibling, a restored copy or a returning peer may name any of
-/// them. So each start with a write costs some bytes for ever, and a node has at most [`MAX_INCARNATIONS`]. The cost of
-/// a query hardly depends on their number. Clones share all chunks that neither has changed.
+/// No incarnation is ever dropped: a client's context, a sibling, a restored copy or a returning peer may name any of them. So each
+/// start with a write costs some bytes forever, and a node has at most [`MAX_INCARNATIONS`]. The cost of a query hardly depends on
+/// their number. Clones share all chunks that neither has changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ancestry(BTreeMap<NodeId, Arc<Lineage>>);
 
@@ -81,7 +81,8 @@ impl Ancestry {
         nearest
     }
 
-    /// The first op of each incarnation without parents. Two copies of a cluster's data share one, and two clusters don't.
+    /// Returns the first op of each incarnation without parents. Two copies of one cluster's data have such an op in common, and
+    /// two different clusters don't.
     pub fn first_ops(&self, vector: &VersionVector) -> BTreeSet<Dot> {
         let named = self.iter().flat_map(|(_, parents)| parents).copied().chain(vector.entries());
         named.filter(|dot| self.parents(dot.origin).is_empty()).map(|dot| dot.origin.dot(1)).collect()

@@ -1,5 +1,5 @@
-//! The hybrid logical clock (Kulkarni et al., "Logical Physical Clocks", 2014): wall-clock time that never goes back
-//! and follows other nodes' clocks. For people and for `resolve=newest`; it orders no ops.
+//! The hybrid logical clock (Kulkarni et al., "Logical Physical Clocks", 2014): wall-clock time that never goes back and follows
+//! other nodes' clocks. It is used for display and for `resolve=newest`, and does not decide the order of ops.
 
 use minicbor::{Decode, Encode};
 

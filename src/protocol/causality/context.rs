@@ -34,10 +34,11 @@ impl CausalContext {
 
     /// This context after the client's own write `dot`, which replaced only values that the client had seen.
     ///
-    /// It does not include the node's whole vector: that covers siblings that the client never saw, and the client's
-    /// next write would replace them unread.
+    /// The result does not include the node's whole vector, because that vector covers siblings that the client never saw, and the
+    /// client's next write would replace them unread.
     pub fn after_write(mut self, dot: Dot, ancestry: &Ancestry) -> Self {
-        // Not `advance`, which folds only at the first op of an incarnation: the client may never have met that op.
+        // Use `join` and not `advance`. `advance` folds only at the first op of an incarnation, which this context may never have
+        // included.
         ancestry.join(&mut self.wait, &VersionVector::from_iter([dot]));
         self.seen.add(dot);
         self

@@ -53,7 +53,8 @@ impl Lineage {
         if self.notes.len() == 0 {
             self.index = OnceLock::from(ChainIndex::default());
         }
-        // The index has it already, as a parent or with other parents. In causal order, this does not happen.
+        // The index already has this incarnation, as a parent or with other parents, so it must be rebuilt. This does not happen if
+        // incarnations arrive in causal order.
         if has_others || self.index.get().is_some_and(|index| index.spot(own).is_some()) {
             self.index.take();
         }
@@ -67,7 +68,7 @@ impl Lineage {
         self.notes.get(own).map_or(&[], ParentList::dots)
     }
 
-    /// In order of incarnation.
+    /// Iterates over the incarnations and their parents, in order of incarnation.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Incarnation, &[Dot])> {
         self.notes.iter().map(|(own, parents)| (own, parents.dots()))
     }
@@ -82,7 +83,7 @@ impl Lineage {
         self.index().spot(own).is_some()
     }
 
-    /// The last op of `of` that a state includes if it has an op of each incarnation in `from`; 0 if there is none.
+    /// Returns the counter of the last op of the incarnation `of` that the incarnations in `from` imply; 0 if they imply none.
     pub(super) fn implied_up_to(&self, from: impl Iterator<Item = Incarnation>, of: Incarnation) -> u64 {
         self.index().implied_up_to(from, of)
     }
@@ -121,7 +122,8 @@ struct ChainIndex {
     /// `(chain, other chain, place)` → `other place`: an incarnation at `place` of `chain`, or later, implies the other
     /// chain up to `other place`. For a pair of chains, both places only rise.
     crossings: ChunkedMap<(u32, u32, u32), u32>,
-    /// The incarnations that have this one as a parent, except the next in its chain; and its last op that they name.
+    /// `(parent, position of a child)` → the last op of the parent that the child names. The child that follows the parent in its
+    /// own chain is not listed.
     forks: ChunkedMap<(Incarnation, ChainPosition), u64>,
 }
 
@@ -192,7 +194,7 @@ impl ChainIndex {
         self.ends.insert(spot.chain, own);
     }
 
-    /// Notes that `from`, the last position of its chain, implies another chain up to `to`.
+    /// Records that `from`, the last position of its chain, implies another chain up to `to`.
     fn cross(&mut self, from: ChainPosition, to: ChainPosition) {
         if self.crossed(ChainPosition { place: u32::MAX, ..from }, to.chain).is_none_or(|before| before < to.place) {
             self.crossings.insert((from.chain, to.chain, from.place), to.place);

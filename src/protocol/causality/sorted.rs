@@ -39,7 +39,7 @@ impl<K: Ord + Copy, V: Clone> ChunkedMap<K, V> {
         entries.binary_search_by_key(&key, |(key, _)| *key).ok().map(|place| &entries[place].1)
     }
 
-    /// Replaces the value of `key`, if there is one.
+    /// Inserts an entry, or replaces the value of `key` if the map has one.
     pub(super) fn insert(&mut self, key: K, value: V) {
         let number = self.chunk(key);
         let Some(chunk) = self.chunks.get_mut(number) else {
@@ -50,7 +50,8 @@ impl<K: Ord + Copy, V: Clone> ChunkedMap<K, V> {
         let entries = Arc::make_mut(&mut chunk.entries);
         match entries.binary_search_by_key(&key, |(key, _)| *key) {
             Ok(place) => entries[place].1 = value,
-            // The key belongs behind a full chunk. A new chunk, not a split, keeps chunks full when keys come in order.
+            // The key comes after all keys of a full chunk. Start a new chunk instead of splitting, so that chunks stay full when
+            // keys arrive in order.
             Err(CHUNK) => {
                 self.put_chunk(number + 1, vec![(key, value)]);
                 self.len += 1;

@@ -1,4 +1,5 @@
-//! The parents of incarnations: of one in a record of the store, and of all in the head of a state.
+//! Encodes the parents of incarnations. A record of the store has the parents of one incarnation, and the head of a state transfer
+//! or a backup has those of all.
 
 use minicbor::decode::{self, Decoder};
 use minicbor::encode::{self, Encoder, Write};
@@ -66,7 +67,7 @@ impl<'b, C> Decode<'b, C> for Ancestry {
     }
 }
 
-/// Why `parents` can't be the parents of `origin`, if they can't.
+/// Returns the reason why `parents` are invalid for `origin`; `None` if they are valid.
 pub(super) fn problem(origin: Origin, parents: &[Dot]) -> Option<&'static str> {
     if !dto::has_one_dot_an_origin(parents) {
         Some("its parents are not in order")

@@ -37,7 +37,7 @@ pub enum OpFileFrame {
 pub struct OpFileHead {
     #[n(0)]
     pub cluster: String,
-    /// The moment before the first batch.
+    /// The state of the archive before the first batch of this file.
     #[n(1)]
     pub start: ArchivedMoment,
     /// Whether the file continues the ops of the previous file. If not, the archive has a gap here.
@@ -55,7 +55,7 @@ pub struct OpFileHead {
 pub struct ArchivedMoment {
     #[n(0)]
     pub vector: VersionVector,
-    /// The cluster time at which a node sent the last op of `vector`, or answered that it had no further op.
+    /// The cluster time at which a node sent the last op of `vector`, or responded that it had no further op.
     #[n(1)]
     pub time: WallMs,
     /// The vector has all ops that a majority of the members had at this time; 0 if no such time is known.
@@ -63,11 +63,11 @@ pub struct ArchivedMoment {
     pub horizon: WallMs,
 }
 
-/// The ops of one answer to `GET /backup/ops`. The other fields describe the ops, so that a search need not decompress them.
+/// The ops of one response to `GET /backup/ops`. The other fields describe the ops, so that a search need not decompress them.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ArchivedBatch {
-    /// The moment after these ops.
+    /// The state of the archive after these ops.
     #[n(0)]
     pub end: ArchivedMoment,
     /// For each origin, the first op and the counter of the last.
@@ -76,7 +76,7 @@ pub struct ArchivedBatch {
     /// The deletes of each op that belongs to a flush.
     #[n(2)]
     pub flushes: Vec<KeyDeletes>,
-    /// [`EncodedOps`](super::fetched_ops::EncodedOps), as one frame of Zstandard.
+    /// [`EncodedOps`](super::fetched_ops::EncodedOps), compressed as one Zstandard frame.
     #[cbor(n(3), with = "minicbor::bytes")]
     pub compressed: Vec<u8>,
 }

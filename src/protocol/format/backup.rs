@@ -21,8 +21,8 @@ pub const CONTENT_TYPE: &str = "application/vnd.causeway.backup";
 /// The maximum size of a frame. Most are far smaller, but a key is never split.
 pub const MAX_FRAME_BYTES: usize = 1 << 30;
 
-/// The maximum size of a head. With this limit, the reader refuses a text file at once: four printable characters, read
-/// as a length, exceed it.
+/// The maximum size of a head. With this limit, the reader rejects a text file at once: four printable characters, read as a
+/// length, exceed it.
 const MAX_HEAD_BYTES: usize = 0x1fff_ffff;
 
 const WHOLE: &str = "backup";
@@ -60,7 +60,7 @@ pub struct BackupHead {
     pub cluster_id: Option<ClusterId>,
 }
 
-/// Shows that a backup is complete.
+/// The last frame of a backup. It lets a reader check that the backup is complete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupEnd {
     /// The number of keys, without their elements.
@@ -156,7 +156,7 @@ impl BackupWriter {
     }
 }
 
-/// Counts the records that are not those of elements.
+/// Counts the records of keys, without the records of their elements.
 pub fn count_keys<T>(records: &[(Address, T)]) -> u64 {
     records.iter().filter(|(address, _)| address.element.is_none()).count() as u64
 }

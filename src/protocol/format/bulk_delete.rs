@@ -1,4 +1,4 @@
-//! Bulk removals: in an op, and in a store until it has freed the space of the removed records.
+//! Encodes bulk deletes. They appear in ops, and in the store until a GC pass has freed the space of the deleted records.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -16,7 +16,7 @@ use crate::types::{BulkDelete, Name};
 const WHAT: &str = "sweep";
 const VERSION: u8 = 1;
 
-/// Type, vector, further dots, spared range, whether it is total.
+/// The type of the collection, the seen vector, the further seen dots, and the fields `spared` and `is_total` of [`BulkDelete`].
 type BulkDeleteDto<'a> = (u8, List<'a, Dot>, List<'a, Dot>, Option<(Name, Name)>, bool);
 
 impl<C> Encode<C> for BulkDelete {
@@ -38,7 +38,7 @@ impl<'b, C> Decode<'b, C> for BulkDelete {
     }
 }
 
-/// Returns what is wrong with a removal in the op `own`.
+/// Returns the reason why a bulk delete in the op `own` is invalid; `None` if it is valid.
 pub(super) fn problem(BulkDelete { kind, seen, spared, is_total }: &BulkDelete, own: Dot) -> Option<&'static str> {
     if seen.dots.len() > MAX_SEEN_DOTS {
         return Some("a bulk removal names too many dots");
@@ -53,12 +53,12 @@ pub(super) fn problem(BulkDelete { kind, seen, spared, is_total }: &BulkDelete, 
     (!is_valid || spared.is_empty() || *is_total).then_some("a trim has an invalid range")
 }
 
-/// Records of elements that a store must still rewrite.
+/// The remaining work of a GC pass: the element records that the store must still rewrite.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GcPass {
-    /// The removal that hides some of them. `None` if they are only to be moved to their places in format 9.
+    /// The bulk delete that hides some of these records. `None` if the pass only migrates the records to the layout of format 9.
     pub delete: Option<BulkDelete>,
-    /// Their keys in the engine, the next range last.
+    /// The ranges of engine keys to rewrite. The pass handles the last range of this list next.
     pub ranges: Vec<Range<Vec<u8>>>,
 }
 
@@ -71,7 +71,7 @@ impl GcPass {
         dto::seal(VERSION, &dto)
     }
 
-    /// Decodes a sweep; it has at least one range.
+    /// Decodes a GC pass; it has at least one range.
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         let (delete, ranges): GcPassDto<'_> = dto::open(WHAT, VERSION, bytes)?;
         if ranges.is_empty() {

@@ -31,7 +31,7 @@ pub enum ContextError {
     /// Not base64url.
     #[error("context has invalid characters or is truncated")]
     NotBase64,
-    /// Cut, altered, of another version, or not made by this store.
+    /// The context is truncated, altered, of another version, or not made by this store.
     #[error(transparent)]
     Format(#[from] FormatError),
 }
@@ -46,7 +46,8 @@ pub fn encode(context: &CausalContext) -> String {
             bytes.push(SHAPE_SEEN);
             write_vector(bytes, wait);
             write_vector(bytes, &seen.vector);
-            // A context never has more dots. If it had, dropping the oldest would replace no unseen value.
+            // A context never has more than `MAX_SEEN_DOTS` dots. Even if it had, dropping the oldest is safe: a write then
+            // replaces fewer values.
             let newest = &seen.dots[seen.dots.len().saturating_sub(MAX_SEEN_DOTS)..];
             write_dots(bytes, newest.len(), newest.iter().copied());
         }

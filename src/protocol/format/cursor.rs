@@ -1,5 +1,5 @@
-//! Reads CBOR in place. A walk reads thousands of records with a few numbers each, and the decoders that `minicbor` derives take
-//! several times as long for that. Rare fields are still [decoded by `minicbor`](CborCursor::decode).
+//! Reads CBOR in place. A scan of a collection reads thousands of records with a few numbers each, and the decoders that `minicbor`
+//! derives take several times as long for that. Rare fields are still [decoded by `minicbor`](CborCursor::decode).
 
 use minicbor::{Decode, Decoder, decode};
 
@@ -84,7 +84,8 @@ impl<'a> CborCursor<'a> {
         self.head(MajorType::Array)?.checked_sub(required).ok_or_else(|| invalid("a field is missing"))
     }
 
-    /// Goes to the next of the `further` fields of an array. Returns `false` if that is missing or null; else the caller must read it.
+    /// Advances to the next optional field of an array; `further` counts the fields that are left. Returns `false` if the field is
+    /// missing or null. Otherwise the caller must read the field.
     #[inline(always)]
     pub(super) fn has_field(&mut self, further: &mut u64) -> bool {
         if *further == 0 {

@@ -13,7 +13,8 @@ use super::writer::CborWriter;
 use super::{FormatError, MAX_COUNTER, frame};
 use crate::causality::{Dot, Origin, VersionVector};
 
-/// The most items for which a list allocates room before it reads them. So a false length in the input can't cause a large allocation.
+/// The maximum number of items for which a list allocates memory before it reads them. So a false length in the input can't cause a
+/// large allocation.
 const MAX_PREALLOCATED_ITEMS: usize = 64;
 
 /// Encodes `value` as CBOR, in a frame of `version`.
@@ -102,7 +103,7 @@ pub(super) fn open<'a, T: Decode<'a, ()>>(what: &'static str, known: u8, bytes: 
     read(what, frame::open(what, known, bytes)?)
 }
 
-/// Decodes a payload without its frame. Refuses trailing bytes.
+/// Decodes a payload without its frame. Rejects trailing bytes.
 pub(super) fn read<'a, T: Decode<'a, ()>>(what: &'static str, payload: &'a [u8]) -> Result<T, FormatError> {
     read_with(what, payload, CborCursor::decode)
 }
@@ -124,7 +125,7 @@ pub(super) fn read_with<'a, T>(
     if cursor.0.is_empty() { Ok(value) } else { Err(FormatError::malformed(what, "it has trailing bytes")) }
 }
 
-/// Whether `payload` is the encoding of `value` that this program writes. CBOR allows many encodings of one value.
+/// Whether `payload` is exactly the encoding that this program writes for `value`. CBOR allows many encodings of one value.
 pub(super) fn is_written_as<T: Encode<()>>(value: &T, payload: &[u8]) -> bool {
     let mut rest = Expected(payload);
     minicbor::encode(value, &mut rest).is_ok() && rest.0.is_empty()

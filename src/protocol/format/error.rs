@@ -15,7 +15,7 @@ pub enum FormatError {
     /// There are too few bytes for a frame.
     #[error("{what} is cut short: {bytes} bytes")]
     Short { what: &'static str, bytes: usize },
-    /// The checksum does not match: something was changed or cut off.
+    /// The checksum does not match: something was changed or truncated.
     #[error("{what} does not match its checksum")]
     Checksum { what: &'static str },
     /// The checksum matches, but this program reads only the versions from `oldest` to `newest`.
@@ -32,7 +32,7 @@ pub enum FormatError {
     IllFormedOp { dot: Dot, problem: &'static str },
 }
 
-/// The newest or oldest readable version, whichever is nearer to `found`.
+/// Returns the part of the error message that names the newest or the oldest readable version, whichever is nearer to `found`.
 fn known(found: u8, oldest: u8, newest: u8) -> String {
     if found > newest {
         format!("the newest known here is {newest}")
@@ -47,7 +47,7 @@ impl FormatError {
         matches!(self, Self::Version { .. } | Self::Protocol { .. })
     }
 
-    /// Whether a peer's refusal is the text of [`Self::Protocol`]. All releases have these words in it.
+    /// Whether the text of a peer's rejection is the message of [`Self::Protocol`]. All releases use these words in that message.
     pub fn is_text_of_protocol_error(refusal: &str) -> bool {
         refusal.contains(" of the protocol, this node version")
     }

@@ -1,4 +1,4 @@
-//! The answer of `GET /backup/ops`: the next ops that a version vector lacks.
+//! The response of `GET /backup/ops`: the next ops that a version vector lacks.
 
 use minicbor::{Decode, Decoder, Encode, Encoder};
 
@@ -18,7 +18,7 @@ pub struct FetchedOps {
     pub cluster: String,
     #[n(1)]
     pub node: NodeId,
-    /// A cluster time at which the node had all ops of this answer.
+    /// A cluster time at which the node had all ops of this response.
     #[n(2)]
     pub time: WallMs,
     #[n(3)]
@@ -35,7 +35,7 @@ pub struct FetchedOps {
     /// Like `horizon`, for all members.
     #[n(7)]
     pub horizon_of_all: WallMs,
-    /// The addresses of the peers that do not answer.
+    /// The addresses of the unreachable peers.
     #[n(8)]
     pub unreachable: Vec<String>,
     #[n(9)]
@@ -48,10 +48,10 @@ pub struct FetchedOps {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum OpSupply {
-    /// The answer has all synced ops that the vector lacks.
+    /// The response has all synced ops that the vector lacks.
     #[n(0)]
     All,
-    /// The answer has only the first ops that the vector lacks. The client must ask again for the rest.
+    /// The response has only the first ops that the vector lacks. The client must ask again for the rest.
     #[n(1)]
     Partial,
     /// The log no longer has all ops that the vector lacks, so a retry at this node can't succeed.

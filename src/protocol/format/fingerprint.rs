@@ -4,19 +4,19 @@
 use crate::types::{CreationDots, Expiry, LegacyValue, Meta, MinProtocol, Reset, Sibling, Value};
 
 impl Sibling {
-    /// Passes on all that must be equal on every node, field by field.
+    /// Calls `field` for each field of the sibling that must be equal on every node.
     pub fn fingerprint(&self, field: &mut impl FnMut(&[u8])) {
         field(self.dot.to_string().as_bytes());
         field(&self.value.bytes());
         if let Value::Legacy(LegacyValue::Map(map)) = &self.value {
-            // The bytes of a map show neither its stamps nor its marks.
+            // The bytes of a legacy map include neither the stamps of its fields nor its deleted fields.
             for (name, stored) in map.stored() {
                 field(name);
                 field(&stored.stamp.0.to_be_bytes());
             }
         }
         if self.min_protocol() >= MinProtocol::V3 {
-            // The bytes of an old part equal those of a string.
+            // A legacy counter shard has the same bytes as a string, so a flag tells them apart.
             let is_old_shard = matches!(self.value, Value::Legacy(LegacyValue::CounterShard(_)));
             let Expiry { stamp, at, ttl_ms } = self.expiry;
             field([is_old_shard.into(), stamp.0, at.0, ttl_ms].map(u64::to_be_bytes).as_flattened());
@@ -44,7 +44,8 @@ fn of_meta(meta: &Meta, field: &mut impl FnMut(&[u8])) {
 }
 
 impl CreationDots {
-    /// Passes on a field for each birth. `role` tells the births of a record from those that its last sibling names.
+    /// Calls `field` for each creation dot. `role` distinguishes the creation dots of a record from those that its last sibling
+    /// names.
     pub fn fingerprint(&self, role: &str, field: &mut impl FnMut(&[u8])) {
         for creation_dot in self.iter() {
             field(format!("{role} {creation_dot}").as_bytes());

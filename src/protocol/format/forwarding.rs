@@ -25,7 +25,7 @@ pub struct ForwardedBatch {
     /// The texts of scripts that the primary has asked for.
     #[n(5)]
     pub scripts: Vec<ByteVec>,
-    /// How many bytes of replies the client's node has room for.
+    /// How many bytes of replies the client's node has reserved memory for.
     #[n(6)]
     pub reply_bytes: usize,
     /// Always true. Release 0.8.0 ignores the value, but can't decode the null that a removed field leaves in the array.
@@ -45,13 +45,13 @@ pub struct ForwardedBatch {
 pub struct AbsentKeys {
     #[n(0)]
     pub keys: Vec<String>,
-    /// The ops that the client's node had then.
+    /// The ops that the client's node had at that `WATCH`.
     #[n(1)]
     pub seen: VersionVector,
 }
 
 impl ForwardedBatch {
-    /// Returns about how many bytes the encoding has.
+    /// Returns the approximate size of the encoding in bytes.
     pub fn size(&self) -> usize {
         const BYTES_PER_ITEM: usize = 16;
         let commands = self.steps.iter().flat_map(ForwardedStep::commands).chain(&self.scripts).map(|it| it.len());
@@ -118,7 +118,7 @@ pub struct ForwardedRights {
     pub prefixes: Option<Vec<String>>,
 }
 
-/// The primary's answer to a batch. Except for `Ran` and `InDoubt`, no command of the batch has run.
+/// The primary's response to a batch. Except for `Ran` and `InDoubt`, no command of the batch has run.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum BatchOutcome {
     #[n(0)]
@@ -171,7 +171,7 @@ pub struct BatchReplies {
 pub struct AwaitedKeys {
     #[n(0)]
     pub keys: Vec<String>,
-    /// The number of the type of collection.
+    /// The collection type, as its number.
     #[n(1)]
     pub kind: u8,
     #[n(2)]

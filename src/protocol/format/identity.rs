@@ -33,7 +33,7 @@ pub struct StoredIdentity {
     /// Whether the node has never caught up with a peer.
     #[cbor(n(7), skip_if = "std::ops::Not::not")]
     pub is_new: bool,
-    /// For the address of each configured peer whose caches are known, a bit for each of these databases.
+    /// The cache databases of each configured peer whose settings are known, by its address, with a bit for each database.
     #[cbor(n(8), skip_if = "BTreeMap::is_empty")]
     pub peer_caches: BTreeMap<String, u16>,
     #[cbor(n(9), skip_if = "StoredRemovals::is_empty")]
@@ -41,7 +41,7 @@ pub struct StoredIdentity {
     /// For the address of each peer that has reported a limit for its caches, that limit in bytes.
     #[cbor(n(10), skip_if = "BTreeMap::is_empty")]
     pub peer_cache_bytes: BTreeMap<String, u64>,
-    /// For the address of each peer that has named session databases, a bit for each.
+    /// The session databases of each peer that has reported any, by its address, with a bit for each database.
     #[cbor(n(12), skip_if = "BTreeMap::is_empty")]
     pub peer_sessions: BTreeMap<String, u16>,
     /// Whether the directory was restored from a backup, and no node has started with it.
@@ -66,7 +66,7 @@ pub struct StoredIdentity {
 pub struct StoredRemovals {
     #[n(0)]
     pub others: BTreeSet<NodeId>,
-    /// The addresses of the peers that have called this node's removal agreed.
+    /// The addresses of the peers that have told this node that its removal is agreed.
     #[n(1)]
     pub refusing_peers: BTreeSet<String>,
 }

@@ -128,7 +128,7 @@ enum RejectionDto<'a> {
     Malformed(#[n(0)] Dot, #[b(1)] &'a str),
     #[n(4)]
     Unreadable(#[b(0)] &'a str),
-    /// The refusing node, and `Some(true)` if the removal is agreed.
+    /// The rejecting node, and `Some(true)` if the removal is agreed.
     #[n(5)]
     Removed(#[n(0)] NodeId, #[n(1)] Option<bool>),
     #[n(6)]

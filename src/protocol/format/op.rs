@@ -30,13 +30,13 @@ const VERSION_OF_PROTOCOL_5: u8 = 4;
 const VERSION_OF_PROTOCOL_7: u8 = 5;
 const VERSION_OF_PROTOCOL_8: u8 = 6;
 
-/// The number of the field with the idempotency key; and the first byte of a CBOR text (RFC 8949). The length of a
-/// text below 24 bytes is added to that byte, a greater length follows it.
+/// `IDEMPOTENCY_KEY` is the number of the op's field with the idempotency key. `SHORT_TEXT` and `LONG_TEXT` begin a CBOR text (RFC
+/// 8949): a length below 24 is added to `SHORT_TEXT`, and a greater length follows `LONG_TEXT`.
 const IDEMPOTENCY_KEY: u8 = 6;
 const SHORT_TEXT: u8 = 0x60;
 const LONG_TEXT: u8 = 0x78;
 
-/// The problem of an op that is valid, but not written in its one encoding.
+/// The error text for an op that is valid, but not in its canonical encoding.
 pub const NOT_EXACT: &str = "its encoding is not canonical";
 
 #[derive(Encode, Decode)]
@@ -307,9 +307,9 @@ impl From<OpDto<'_>> for Op {
 }
 
 pub fn encode(op: &Op) -> Vec<u8> {
-    /// About what an entry takes besides its key and value.
+    /// The approximate encoded size of an entry without its key and value.
     const ENTRY_BYTES: usize = 32;
-    /// The usual capacity of a frame has this much room for entries.
+    /// The usual capacity of a frame leaves this many bytes for entries.
     const USUAL_BYTES: usize = 128;
     let bytes = op.entries.len() * ENTRY_BYTES + op.size();
     dto::seal_with_capacity(version_of(op), bytes.saturating_sub(USUAL_BYTES), &OpDto::from(op))
@@ -344,7 +344,7 @@ fn version_of(op: &Op) -> u8 {
 pub fn decode(bytes: &[u8]) -> Result<Op, FormatError> {
     let (version, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_8, bytes)?;
     let dto: OpDto<'_> = dto::read(WHAT, payload)?;
-    // Refuse an op whose encoding is not canonical. This node encodes the op again to store and forward it, which would change its
+    // Reject an op whose encoding is not canonical. This node encodes the op again to store and forward it, which would change its
     // bytes and drop unknown fields.
     let is_exact = dto::is_written_as(&dto, payload);
     let op = Op::from(dto);
@@ -407,8 +407,9 @@ pub fn outline(bytes: &[u8]) -> Result<OpOutline<'_>, FormatError> {
     dto::read(WHAT, payload)
 }
 
-/// Whether an op may have an idempotency key of at most [`MAX_IDEMPOTENCY_KEY_BYTES`]: always true if it has one, and
-/// rarely if not, unless it needs protocol 3 or later. Reads only the end of the bytes that [`encode()`] returned, where the key is.
+/// Whether an op may have an idempotency key of at most [`MAX_IDEMPOTENCY_KEY_BYTES`]. There are no false negatives. False
+/// positives are rare, except that the result is always `true` for an op that needs protocol 3 or later. Reads only the end of the
+/// bytes that [`encode()`] returned, where the key is.
 pub fn may_have_idempotency_key(bytes: &[u8]) -> bool {
     if bytes.first() > Some(&VERSION) {
         return true;

@@ -21,7 +21,7 @@ const VERSION: u8 = 1;
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ReportRequest {
-    /// The sender's cluster. Nodes of other clusters refuse the request.
+    /// The sender's cluster. Nodes of other clusters reject the request.
     #[n(0)]
     pub cluster: String,
     /// The receiver's id; `None` while the sender knows only its address.
@@ -33,7 +33,7 @@ pub struct ReportRequest {
     /// The sender's id.
     #[n(3)]
     pub from: u32,
-    /// The sender's cluster id. A node with another id refuses the request.
+    /// The sender's cluster id. A node with another id rejects the request.
     #[n(4)]
     pub cluster_id: Option<ClusterId>,
 }
@@ -62,7 +62,7 @@ pub struct NodeReport {
     /// The size of the node's data on disk.
     #[n(6)]
     pub disk_bytes: u64,
-    /// Whether the node refuses writes because a commit failed.
+    /// Whether the node rejects writes because a commit failed.
     #[n(7)]
     pub read_only: bool,
     /// The number of writes and pushes that wait for the disk.
@@ -110,7 +110,7 @@ pub struct NodeReport {
     /// `None` if the node has no ordered databases.
     #[n(22)]
     pub group: Option<GroupStatus>,
-    /// `None` if the node has not written apart since its start.
+    /// `None` if the node has not written without a quorum since its start.
     #[n(23)]
     pub without_quorum: Option<WritesWithoutQuorum>,
     /// `None` if the node's settings name no cache database.
@@ -127,7 +127,7 @@ pub struct NodeReport {
     pub settings: BTreeMap<String, String>,
     #[cbor(n(28), default)]
     pub backup: BackupReport,
-    /// Whether the node sends clients away until it has older writes.
+    /// Whether the node turns clients away until it has caught up with its peers.
     #[cbor(n(29), default, skip_if = "std::ops::Not::not")]
     pub is_catching_up: bool,
     /// `None` if the node's settings name no session database.
@@ -145,7 +145,7 @@ pub struct SessionReport {
     /// The databases that the node's settings name.
     #[n(0)]
     pub configured: u16,
-    /// Those of them that all members have named.
+    /// The databases in `configured` that all members have reported as session databases.
     #[n(1)]
     pub common: u16,
 }
@@ -154,13 +154,13 @@ pub struct SessionReport {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct BackupReport {
-    /// `None` if neither a follower nor a peer has told the node of a backup since its start.
+    /// `None` if neither a backup agent nor a peer has told the node of a backup since its start.
     #[n(0)]
     pub progress: Option<BackupProgress>,
-    /// The age above which the backup is a finding; `None` if no backup is expected.
+    /// If the backup is older than this, the node reports a finding. `None` if no backup is expected.
     #[n(1)]
     pub max_age_ms: Option<u64>,
-    /// How long the node has run, and so could hear from a follower.
+    /// How long the node has run, and so could hear from a backup agent.
     #[n(2)]
     pub uptime_ms: u64,
 }
@@ -213,7 +213,7 @@ pub struct UsageReport {
     /// The resident memory of the process; `None` if the system does not tell it.
     #[n(2)]
     pub memory_bytes: Option<u64>,
-    /// The memory that the node plans with.
+    /// The memory limit from which the node derives its budgets.
     #[n(3)]
     pub max_memory_bytes: u64,
     /// The free space of the data directory's disk; `None` if the system does not tell it.
@@ -302,10 +302,10 @@ pub struct MembersReport {
     /// The nodes that pushed to the reporting node, but are not in its configuration.
     #[n(1)]
     pub unknown: Vec<UnknownMember>,
-    /// Whether the node refuses writes because it is about to be stopped.
+    /// Whether the node rejects writes because it is about to be stopped.
     #[n(2)]
     pub draining: bool,
-    /// Whether the node has left the service, because its peers have removed it.
+    /// Whether the node has stopped serving, because its peers have removed it.
     #[cbor(n(3), skip_if = "std::ops::Not::not")]
     pub is_removed: bool,
 }
@@ -331,7 +331,7 @@ pub struct LinkReport {
     /// The configured address of the peer.
     #[n(1)]
     pub address: String,
-    /// Since when the peer does not answer.
+    /// Since when the peer is unreachable.
     #[n(2)]
     pub unreachable_since_ms: Option<u64>,
     /// A sentence that says why the peer does not answer, or can't get the ops that it lacks.
@@ -340,7 +340,7 @@ pub struct LinkReport {
     /// When the last message from the peer arrived.
     #[n(4)]
     pub heard_ms: Option<u64>,
-    /// Whether the peer has all ops that are visible on this node, by its newest statement.
+    /// Whether the peer has all ops that are visible on this node, according to the newest peer state.
     #[n(5)]
     pub up_to_date: Option<bool>,
     /// The number of ops in this node's log that the peer lacks.

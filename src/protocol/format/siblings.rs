@@ -1,9 +1,9 @@
 //! Key records: the siblings of one key, as the store keeps them.
 //!
-//! Version 1 contains all values. Version 2 exists only in the store: it leaves out the values that are stored
-//! elsewhere. Versions 3 and 4 are the same two for keys that [need](Siblings::min_protocol) protocol 3,
-//! versions 5 and 6 for protocol 4, and 7 and 8 for protocol 5. Versions 9 and 10 have archives of parts, and exist only in the store.
-//! Versions 11 and 12 are the two for protocol 8. The records of elements have the same format.
+//! Version 1 contains all values. Version 2 exists only in the store: it leaves out the values that are stored elsewhere. Versions
+//! 3 and 4 are the corresponding pair for keys that [need](Siblings::min_protocol) protocol 3, versions 5 and 6 for protocol 4, and
+//! 7 and 8 for protocol 5. Versions 9 and 10 have packed counter shards, and exist only in the store. Versions 11 and 12 are the
+//! pair for protocol 8. The records of elements have the same format.
 
 use std::sync::Arc;
 
@@ -33,13 +33,13 @@ const ONLY_SIBLING: &[u8] = &[0xa1, 0x00, 0x81];
 pub struct KeyRecord {
     /// Out-of-line values [are missing](Value::NotLoaded).
     pub siblings: Siblings,
-    /// The places of the out-of-line values that are in the op log. Other out-of-line values have records of their own.
+    /// The locations of the out-of-line values that are in the op log. Other out-of-line values have records of their own.
     pub pointers: Vec<ValuePointer>,
     /// The digests of the out-of-line values that have records of their own. Release 0.2.0 wrote no digests.
     pub digests: Vec<(Dot, StringDigest)>,
 }
 
-/// The place of a sibling's value in a file of the op log.
+/// The location of a sibling's value in a file of the op log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct ValuePointer {
     #[n(0)]
@@ -97,7 +97,7 @@ impl KeyRecord {
     }
 }
 
-/// A record whose checksum is right. It is read in place.
+/// An encoded record whose checksum is verified. It is read in place.
 #[derive(Clone, Copy)]
 pub struct EncodedRecord<'a> {
     version: u8,
@@ -140,7 +140,7 @@ impl<'a> EncodedRecord<'a> {
             return None;
         }
         let mut from = CborCursor(self.payload.strip_prefix(ONLY_SIBLING)?);
-        // These patterns name every field. A new one then does not compile until someone decides whether a reader needs it.
+        // These patterns name every field. A new field then does not compile until someone decides whether a reader needs it.
         let EncodedSibling { value, meta, dot: _, hlc: _, arrival: _, expiry: _, packed_shards: _ } =
             EncodedSibling::read(&mut from).ok()?;
         let Meta {
@@ -241,7 +241,7 @@ struct EncodedSibling<'a> {
     value: Option<CborValue<'a>>,
     expiry: Option<Expiry>,
     meta: Option<Meta>,
-    /// The number of parts in the archive, and their bytes.
+    /// The number of packed counter shards, and their bytes.
     packed_shards: Option<(usize, &'a ByteSlice)>,
 }
 

@@ -27,7 +27,7 @@ pub struct TransferChunk {
     pub after: Option<Address>,
     /// Describes the whole state; only the first chunk has it.
     pub head: Option<StateHead>,
-    /// Records in order. Between them, the state has no others.
+    /// Consecutive records of the state, in order.
     pub keys: Vec<(Address, Siblings)>,
     pub is_last: bool,
 }
@@ -55,10 +55,10 @@ pub struct ChunkAnswer {
     pub outcome: ChunkOutcome,
 }
 
-/// How far the receiver is after a chunk.
+/// The receiver's progress after a chunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ChunkOutcome {
-    /// The receiver did not use the chunk: it is busy with a state, or can't use this one.
+    /// The receiver did not use the chunk: it is busy with a state transfer, or can't use the offered state.
     Busy {
         /// The node whose state the receiver is merging; the receiver's own id if it can't use the offered state.
         with: NodeId,
@@ -185,7 +185,7 @@ pub fn decode_answer(bytes: &[u8]) -> Result<ChunkAnswer, FormatError> {
     Ok(ChunkAnswer { answer: message::read_answer(ANSWER, answer)?, outcome })
 }
 
-/// Each key comes with its siblings as stored.
+/// Prepares records for encoding. Each record has its siblings in their stored encoding.
 pub(super) fn write_keys(keys: &[(Address, impl AsRef<[u8]>)]) -> Vec<KeyDto<'_>> {
     keys.iter()
         .map(|(it, siblings)| KeyDto { key: &it.key, siblings: siblings.as_ref().into(), element: it.element.clone() })

@@ -25,7 +25,7 @@ const OLD_MAP: u8 = 2;
 const SHARD: u8 = 3;
 /// The byte is the type of the collection.
 const HEAD: u8 = 4;
-/// The byte is the type of the collection; a counter has none, and a string has 0.
+/// The bytes have the type of the renewed value: one byte for a collection type, 0 for a string, and no byte for a counter.
 const RENEWAL: u8 = 5;
 const MEMBER: u8 = 6;
 const TOMBSTONE: u8 = 7;

@@ -1,7 +1,8 @@
 //! Applies an entry to the records of its key. Staging and the replay of a log both do that here.
 //!
-//! This needs memory for the entry, and not for the values that it replaces. But a record is written whole, so the concurrent
-//! values that an entry *keeps* are in memory, too. A [`KeptBytes`] limits them.
+//! Applying an entry needs memory for the entry, but not for the values that it replaces. However, a record is always written
+//! whole. So the concurrent values that stay in the record are in memory, too: the entry *keeps* them. [`KeptBytes`] limits their
+//! size.
 
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use crate::types::{
     score_index_diff,
 };
 
-/// About the memory that any changed record takes until it is stored.
+/// The approximate memory overhead of a changed record until it is stored.
 const RECORD_BYTES: usize = 1 << 10;
 
 #[derive(Debug, thiserror::Error)]
@@ -34,9 +35,9 @@ impl From<ApplyError> for WriteError {
     }
 }
 
-/// The memory that ops need for the values that they keep.
-/// Each member of a sorted set to which a bulk removal may give another score counts, too, with 1 KiB. If one op of a peer
-/// exceeds the limit, the node asks for a state transfer.
+/// Counts the memory for the concurrent values that ops keep in the records that they rewrite. If a bulk delete may change the
+/// score of a sorted set's member, that member counts as 1 KiB. If one op of a peer exceeds the limit, the node asks for a state
+/// transfer.
 #[derive(Clone, Copy, Debug)]
 pub struct KeptBytes {
     pub used: usize,
@@ -60,7 +61,7 @@ impl KeptBytes {
         }
     }
 
-    /// Fails if the members that the scan has found so far, and that may get another score, would exceed the limit.
+    /// Fails if the scan has already found so many members whose score may change that they exceed the limit.
     pub(super) fn check(mut self, scan: &DeleteScan) -> Result<(), ApplyError> {
         self.take(&scan.key, scan.rescored.len() * RECORD_BYTES)
     }
@@ -86,11 +87,12 @@ pub struct KeyBefore {
     pub(super) siblings: Siblings,
     /// The record of each element that the entry names.
     pub(super) elements: Vec<Siblings>,
-    /// The finished scan of each of the entry's bulk removals.
+    /// The finished scan of each of the entry's bulk deletes.
     scans: Vec<DeleteScan>,
-    /// The changes that the bulk removals make to the score index, except for the records that they hide.
+    /// The changes that the bulk deletes make to the score index, except for the records that they hide.
     rescored: Vec<RecordChange>,
-    /// The minimum number of old parts that an increment [packs](Siblings::pack) into a new archive; `None` turns packing off.
+    /// An increment [packs](Siblings::pack) old counter shards into a new sibling only if there are at least this many. `None`
+    /// turns packing off.
     pub(super) least_packed: Option<usize>,
 }
 
@@ -99,7 +101,7 @@ impl KeyBefore {
         Self { summary, siblings, elements, scans: Vec::new(), rescored: Vec::new(), least_packed: None }
     }
 
-    /// Reads all records that an entry needs. Scans its bulk removals to their end in this one call, however long that takes.
+    /// Reads all records that an entry needs. Scans its bulk deletes to their end in this one call, however long that takes.
     pub fn read(
         entry: &Entry,
         records: &dyn KeyStates,
@@ -128,7 +130,7 @@ impl KeyBefore {
         Ok(Self::new(siblings.summary(), siblings, elements))
     }
 
-    /// Adds the finished scan of one of the entry's bulk removals.
+    /// Adds the finished scan of one of the entry's bulk deletes.
     pub(super) fn add_scan(
         &mut self,
         scan: DeleteScan,
@@ -145,7 +147,7 @@ impl KeyBefore {
         Ok(())
     }
 
-    /// Applies the entry of an op that has this position in the log: first its bulk removals, then the rest.
+    /// Applies the entry of an op that has this position in the log: first its bulk deletes, then the rest.
     pub fn apply(self, op: &Op, position: u64, entry: &Entry) -> KeyUpdate {
         let Self { summary, mut siblings, elements: stored, scans, rescored: mut changes, least_packed } = self;
         debug_assert_eq!(scans.len(), entry.bulk_deletes.len());

@@ -1,7 +1,7 @@
-//! Cache databases, as far as the replica knows them: which ops need no sync, and which ops are on the disk.
+//! The replica's part of cache databases: which ops need no sync, and which ops are on the disk.
 //!
 //! A commit whose ops only write to caches skips its sync. These ops are applied, shown and pushed like any others, but a power
-//! cut can take them back. The node then looks like one that was restored from an older copy, which incarnations allow for. The
+//! failure can lose them. The node then looks like one that was restored from an older copy, and incarnations make that safe. The
 //! next commit with another op syncs all that came before it. So the ops that are on the disk are always a prefix of the log:
 //!
 //! ```text
@@ -10,16 +10,16 @@
 //!        |------------------------------- applied -------------------------------|
 //! ```
 //!
-//! A [`PeerState`](super::PeerState) has both version vectors. Links push by the applied one. A [`LinkView`](super::LinkView) shows
-//! only the synced one, so acknowledgements, drains and trims never count on an op that a peer may lose. While a client waits for
-//! peers, pushes ask for a sync.
+//! A [`PeerState`](super::PeerState) has both version vectors. Links use the applied vector to decide what to push. A
+//! [`LinkView`](super::LinkView) shows only the synced one, so acknowledgements, drains and trims never count on an op that a peer
+//! may lose. While a client waits for peers, pushes ask for a sync.
 
 use super::effect::View;
 use super::op::Op;
 use crate::causality::{Dot, NodeId, VersionVector};
 use crate::types::DatabaseSet;
 
-/// What the settings of a node say of its caches.
+/// A node's settings for cache databases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheSettings {
     pub databases: DatabaseSet,
@@ -33,25 +33,26 @@ pub struct CacheSettings {
 pub struct CacheAgreement {
     /// The caches in the node's settings.
     pub named: DatabaseSet,
-    /// The caches that no member is known to lack.
+    /// The caches in `named`, except those that a member is known not to have configured as caches.
     pub undisputed: DatabaseSet,
-    /// The caches that all members have named.
+    /// The caches that all members have reported in their settings.
     pub confirmed: DatabaseSet,
 }
 
-/// Whether the disk of a node has room for writes to caches. If not, writes to caches wait or fail at all nodes that reach this node.
+/// Whether the disk of a node has free space for writes to caches. If not, writes to caches wait or fail at all nodes that reach
+/// this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CacheCapacity {
     #[default]
     Free,
-    /// Evictions may make room soon.
+    /// Evictions may free enough space soon.
     Awaited,
     Exhausted,
 }
 
 impl DatabaseSet {
     /// Whether the commit of an op may skip its sync. An op with an idempotency key is always synced, because a repeated request
-    /// must find that op even after a power cut.
+    /// must find that op even after a power failure.
     pub(super) fn may_lose(self, op: &Op) -> bool {
         !self.is_empty()
             && op.publication.is_none()
@@ -62,7 +63,7 @@ impl DatabaseSet {
     }
 }
 
-/// The ops of a log up to a position, which are all on the disk.
+/// The prefix of the log that is synced to the disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyncedOps {
     pub position: u64,
@@ -70,12 +71,12 @@ pub struct SyncedOps {
 }
 
 impl View {
-    /// Returns the visible ops that a power cut can't take back.
+    /// Returns the visible ops that are synced, and so survive a power failure.
     pub fn synced_vector(&self) -> &VersionVector {
         self.synced.as_ref().map_or(&self.vector, |synced| &synced.vector)
     }
 
-    /// Whether an op is visible, and a power cut can't take it back.
+    /// Whether an op is visible, and synced, so that it survives a power failure.
     pub fn has_synced(&self, dot: Dot) -> bool {
         self.ancestry.covers(self.synced_vector(), dot)
     }

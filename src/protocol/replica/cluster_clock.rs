@@ -8,8 +8,9 @@
 //! | *agreed* | the wall clocks of a majority, as last heard, agree within a minute | follows their median while they agree |
 //! | *confirmed* | a majority's clocks bound it to a second on each side, or a peer has a confirmed time | stays |
 //!
-//! A confirmed time moves only if the agreeing clocks of a majority are all ahead of it, or all behind it, and only as far as they all
-//! demand. So one wrong clock never moves it. But it still follows when most clocks are corrected, and after the host was suspended.
+//! A confirmed time moves only if the agreeing clocks of a majority are all ahead of it, or all behind it, and only as far as they
+//! all demand. So one wrong clock never moves it. But cluster time still follows when most clocks are corrected, and after the host
+//! was suspended.
 
 use super::effect::{LinkId, MonoMs, Now};
 use super::members::majority;
@@ -19,7 +20,7 @@ use crate::causality::WallMs;
 /// Wall clocks agree if they differ by at most this much.
 pub const CLOCK_AGREEMENT_MS: u64 = 60_000;
 
-/// How exact a confirmed time is.
+/// The maximum error of a confirmed time.
 const PRECISION_MS: i64 = 1_000;
 
 /// Smaller changes of a clock are ignored, so that rounding does not move cluster time back and forth.
@@ -28,7 +29,7 @@ const NOISE_MS: u64 = 25;
 /// The longest round trip whose clock reading counts. A slower answer says too little about the peer's clock.
 const MAX_ROUND_TRIP_MS: u64 = 10_000;
 
-/// How long a push is assumed to travel at most.
+/// The assumed maximum network delay of a push.
 const PUSH_DELAY_MS: u64 = 1_000;
 
 /// Converts this process's monotonic time to cluster time.
@@ -38,10 +39,10 @@ pub struct ClusterTime {
     /// Whether the clocks of a majority have agreed since the start. A confirmed time is agreed, too.
     pub is_agreed: bool,
     pub is_confirmed: bool,
-    /// How far this node's wall clock is ahead of the median of all members that it has heard, itself included.
+    /// How far this node's wall clock is ahead of the median of all known wall clocks of members, its own included.
     pub own_skew_ms: i64,
-    /// When cluster time last leapt forward. The monotonic clock stands still while a host is suspended, so an earlier moment may be
-    /// hours older than it seems.
+    /// When cluster time last jumped forward. The monotonic clock stops while a host is suspended, so a monotonic time before this
+    /// moment may be hours older than it seems.
     pub(super) steady_since: MonoMs,
 }
 
@@ -50,13 +51,13 @@ impl ClusterTime {
         WallMs(mono.0.saturating_add_signed(self.offset_ms))
     }
 
-    /// Returns the cluster time of a past moment; `None` if cluster time has leapt forward since.
+    /// Returns the cluster time of a past moment; `None` if cluster time has jumped forward since.
     pub(super) fn of_past(self, mono: MonoMs) -> Option<WallMs> {
         (mono >= self.steady_since).then(|| self.at(mono))
     }
 }
 
-/// The times in a peer's statement.
+/// The clock readings in a peer state.
 #[derive(Clone, Copy)]
 pub(super) struct PeerTimes {
     wall: Option<WallMs>,
@@ -93,7 +94,7 @@ impl PeerClock {
         Self { least_ms, most_ms: least_ms.saturating_add_unsigned(max_age_ms), from_answer }
     }
 
-    /// Returns the offset nearest to cluster time. So a slow network does not look like a slow clock.
+    /// Returns the offset in this range that is nearest to cluster time, so that a slow network does not look like a slow clock.
     fn nearest(self, time: ClusterTime) -> i64 {
         time.offset_ms.clamp(self.least_ms, self.most_ms)
     }
@@ -108,7 +109,8 @@ impl ClusterClock {
         self.time
     }
 
-    /// Whether cluster time follows this node's own clock, although it has heard peers and none agrees with that clock.
+    /// Whether cluster time follows this node's own clock, although the node knows the clocks of some peers and none of them agrees
+    /// with its own.
     pub(super) fn is_disputed(&self) -> bool {
         let distances = self.peers.iter().flatten().map(|peer| peer.nearest(self.time).abs_diff(self.time.offset_ms));
         !self.time.is_agreed && distances.min().is_some_and(|nearest| nearest > CLOCK_AGREEMENT_MS)
@@ -123,7 +125,7 @@ impl ClusterClock {
         }
     }
 
-    /// Takes the times in the answer to a push that was sent at `sent`.
+    /// Records the clock readings in the answer to a push that was sent at `sent`.
     pub(super) fn read_answer(&mut self, link: LinkId, times: PeerTimes, sent: MonoMs, now: MonoMs) {
         let round_trip_ms = now.since(sent);
         if let Some(confirmed) = times.confirmed
@@ -152,9 +154,9 @@ impl ClusterClock {
         self.time.offset_ms = offset_ms;
     }
 
-    /// Takes the clock reading in a peer's push, unless the peer has answered. The age of a push is unknown: it may
-    /// have waited for hours while this process was paused. So a reading is ignored if it is behind by less than the
-    /// process has run.
+    /// Records the clock reading in a peer's push, unless there is a reading from one of its answers. The age of a push is unknown:
+    /// it may have waited for hours while this process was paused. So a reading that is behind cluster time is ignored, unless the
+    /// difference exceeds the uptime of this process.
     pub(super) fn read_push(&mut self, link: LinkId, wall: WallMs, now: MonoMs) {
         let clock = PeerClock::new(wall, now, PUSH_DELAY_MS, false);
         let offset_ms = clock.nearest(self.time);
@@ -188,7 +190,7 @@ impl ClusterClock {
         let wanted_ms = if self.time.is_confirmed {
             self.time.offset_ms.clamp(agreeing[agreeing.len() - majority], agreeing[majority - 1])
         } else {
-            // Of two clocks in the middle, the earlier one counts: it hides nothing early.
+            // With an even number of clocks, use the earlier of the two in the middle, so that no value expires early.
             agreeing[(agreeing.len() - 1) / 2]
         };
         if wanted_ms.abs_diff(self.time.offset_ms) > NOISE_MS {
@@ -213,7 +215,7 @@ fn offset(wall: WallMs, mono: MonoMs) -> i64 {
     i64::try_from(wall.0).unwrap_or(i64::MAX).saturating_sub_unsigned(mono.0)
 }
 
-/// Returns the most clocks that agree; of equally large groups, the earliest.
+/// Returns the largest group of clocks that agree. Of equally large groups, it returns the earliest.
 fn largest_agreeing_group(sorted: &[i64]) -> &[i64] {
     let groups = (0..sorted.len()).rev().map(|first| {
         let later = &sorted[first..];

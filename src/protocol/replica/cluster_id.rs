@@ -1,11 +1,13 @@
 //! The *cluster id*: random bits that tell clusters of the same name apart. Nodes with different ids exchange nothing.
 //!
 //! A node without an id works with any peer, and adopts the first id that it hears. Only the member with the lowest node id makes
-//! one, and only when all members answer with the same list of members, and have no id. So two wiped nodes can't lock the third out.
-//! The shell stores a new id before the replica uses it: after a crash, the node could otherwise make a second one.
+//! one, and only when all members answer with the same list of members, and have no id. So two wiped nodes can't make a new id that
+//! excludes the third node. The shell stores a new id before the replica uses it: after a crash, the node could otherwise make a
+//! second one.
 //!
-//! A backup of release 0.8.0 or older has no id. A node that was restored from one names its first ops instead. A peer that has data,
-//! but none of these ops, refuses that node. So the node adopts an id only from an answer, which shows that the peer has accepted it.
+//! A backup of release 0.8.0 or older has no id. A node that was restored from one names its first ops instead. A peer that has
+//! data, but none of these ops, rejects that node. So the node adopts an id only from an answer, which shows that the peer has
+//! accepted it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -34,13 +36,13 @@ impl fmt::Display for ClusterId {
     }
 }
 
-/// What a node without a cluster id states instead.
+/// What a node without a cluster id sends in its peer state instead.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct WithoutClusterId {
     /// The node and its peers, as far as it knows their node ids.
     #[n(0)]
     pub members: BTreeSet<NodeId>,
-    /// The first ops of its history, if it was restored from a backup.
+    /// The [first ops](crate::causality::Ancestry::first_ops) of the node's data, if the node was restored from a backup.
     #[n(1)]
     pub restored_ops: BTreeSet<Dot>,
 }
@@ -52,13 +54,14 @@ pub struct ForeignCluster {
 }
 
 impl Replica {
-    /// Checks that a statement comes from this node's cluster.
+    /// Checks that a peer state comes from this node's cluster.
     pub(super) fn is_of_own_cluster(&self, peer: &PeerState) -> bool {
         if let (Some(own), Some(theirs)) = (self.own_state.cluster_id, peer.cluster_id) {
             return own == theirs;
         }
         let Some(WithoutClusterId { restored_ops, .. }) = &peer.without_cluster_id else { return true };
-        // A loading node may have only the writes of its own clients. The peer is then its best source, unless another one has the data.
+        // The ops of a loading node may all come from its own clients, so they don't identify the cluster. Such a node accepts the
+        // restored peer as its source of data, unless another peer has the cluster's data.
         let is_source = |other: &PeerState| other.node != peer.node && !other.is_loading && other.cluster_id.is_some();
         let has_ops = match self.own_state.is_loading {
             true => self.links.answering_peer_states().any(is_source),
@@ -81,7 +84,7 @@ impl Replica {
         self.own_state.cluster_id = self.own_state.cluster_id.or(id);
     }
 
-    /// Whether it is this node's turn to make the cluster's id.
+    /// Whether this node must make the cluster id now.
     pub(super) fn makes_cluster_id(&self) -> bool {
         if self.own_state.cluster_id.is_some() {
             return false;

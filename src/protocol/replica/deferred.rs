@@ -1,9 +1,9 @@
 //! Work that would hold up other writes, or take too much memory, if the replica did it at once.
 //!
-//! A peer's op, or a write with a context, waits here while its bulk removals are [scanned](super::delete_scan). Each
-//! [`Input::Resume`](super::Input) reads one slice, or stages one slice of the ops that waited in the delivery buffer.
-//! An op also waits while the staged ones [keep](super::apply) too much in
-//! memory. If one op alone keeps too much, the node asks for a peer's state, which it merges record by record.
+//! A peer's op, or a write with a context, waits here while its bulk deletes are [scanned](super::delete_scan). Each
+//! [`Input::Resume`](super::Input) reads one slice, or stages one slice of the ops that waited in the delivery buffer. An op also
+//! waits while the staged ones [keep](super::apply) too much in memory. If one op alone keeps too much, the node asks for a peer's
+//! state, which it merges record by record.
 //!
 //! Nothing here is acknowledged, so losing it is safe.
 
@@ -24,14 +24,14 @@ pub(super) enum DeferredTask {
     Write(RequestId, Write),
 }
 
-/// The scans of one op, in the order of its bulk removals.
+/// The scans of one op, in the order of its bulk deletes.
 pub(super) type Scans = Vec<DeleteScan>;
 
 #[derive(Debug, Default)]
 pub(super) struct DeferredWork {
-    /// They take turns. At most one op of each origin is among them, because the next depends on it.
+    /// The tasks run round-robin. They include at most one op of each origin, because the origin's next op depends on that op.
     tasks: VecDeque<(DeferredTask, Scans)>,
-    /// The ops that only a peer's state can bring.
+    /// The ops that need too much memory to be applied. The node can get them only by state transfer.
     oversized: BTreeSet<Dot>,
 }
 
@@ -72,17 +72,17 @@ impl DeferredWork {
         }
     }
 
-    /// Forgets all findings, because the records were replaced.
+    /// Restarts all scans and forgets the oversized ops. Call this when the records that the scans have read are no longer valid.
     pub(super) fn restart(&mut self) {
         self.oversized.clear();
         self.scans().for_each(DeleteScan::restart);
     }
 }
 
-/// Returns a scan for each bulk removal of the entries: one of `earlier`, or a new one.
+/// Returns a scan for each bulk delete of the entries: one of `earlier`, or a new one.
 pub(super) fn scans_for(entries: &[Entry], mut earlier: Scans, ancestry: &Arc<Ancestry>) -> Scans {
     let mut scans = Vec::new();
-    // Usually the next one is then the last.
+    // After the reversal, the next scan to reuse is usually the last item, which is cheap to find and to remove.
     earlier.reverse();
     for entry in entries {
         for delete in &entry.bulk_deletes {
@@ -106,14 +106,15 @@ impl ReplicaOptions {
         ScanLimits { slice_records: self.scan_slice_records, kept_bytes: self.max_kept_bytes }
     }
 
-    /// An op of the group may keep any amount, because no node has a state with it until it has applied the op.
+    /// Returns the limits for one op. An op of the consensus group has no memory limit: a state transfer could not replace it,
+    /// because every node must apply the op before any state includes it.
     pub(super) fn scan_limits_of(&self, op: Dot) -> ScanLimits {
         let limits = self.scan_limits();
         if op.origin.node == NodeId::GROUP { ScanLimits { kept_bytes: usize::MAX, ..limits } } else { limits }
     }
 }
 
-/// Reads one slice. Returns whether all scans are done.
+/// Advances the scans by one slice of records. Returns whether all scans are done.
 pub(super) fn advance_scans(
     scans: &mut Scans,
     records: &dyn KeyStates,

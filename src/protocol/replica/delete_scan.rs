@@ -1,10 +1,10 @@
-//! Finds out what a [bulk removal](crate::types::BulkDelete) takes from this node's records, and what survives it.
+//! Finds out which of this node's records a [bulk delete](crate::types::BulkDelete) deletes, and which values survive it.
 //!
-//! The key's [`ElementCounts`] needs the number of removed records. Readers need the [gaps](Gap), or they would walk over all removed
-//! records. If the writer had seen all that the key holds, the scan reads only the ends of the collection. Otherwise it reads
-//! every record once, in slices. Other ops may change the key between two slices; the scan then corrects its findings.
+//! The key's [`ElementCounts`] needs the number of removed records. Readers need the [gaps](Gap), or they would walk over all
+//! removed records. If the writer had seen all that the key holds, the scan reads only the ends of the collection. Otherwise it
+//! reads every record once, in slices. Other ops may change the key between two slices; the scan then corrects its results.
 //!
-//! Of the writes of clients, only one with a causal context, such as an HTTP delete, is deferred until its scan ends.
+//! A client's write is deferred until its scan ends only if it has a causal context, as an HTTP delete does.
 
 use std::collections::BTreeSet;
 use std::ops::{Bound, RangeBounds, RangeInclusive};
@@ -17,9 +17,9 @@ use crate::types::{
     RecordGroup, Siblings, Unreadable,
 };
 
-/// With more gaps, a scan drops the shorter half.
+/// If a scan has more gaps than this, it drops the shorter half of them.
 const MAX_GAPS: usize = 4_096;
-/// Reading so many bytes of a value counts as one more record.
+/// In a scan's budget, this many bytes of a record count as one more record.
 const BYTES_PER_RECORD: usize = 4 << 10;
 
 #[derive(Debug)]
@@ -27,13 +27,13 @@ pub(super) struct DeleteScan {
     pub(super) key: Key,
     pub(super) mask: Arc<DeleteMask>,
     progress: ScanProgress,
-    /// How many records the scan may read for each unit of its budget. Each restart doubles the pace, so that no series of
-    /// other bulk removals keeps the scan from ending.
+    /// How many records the scan may read for each unit of its budget. Each restart doubles the pace, so that the scan ends even if
+    /// other bulk deletes keep restarting it.
     pace: usize,
-    /// The classes of the records that lose values, before and after the removal.
+    /// Counts the records that lose values, by their class before the delete (`taken`) and after it (`left`).
     taken: ElementCounts,
     left: ElementCounts,
-    /// At least the members of a sorted set that lose some of their values, and so may get another score.
+    /// The members of a sorted set that lose some of their values, and so may get another score. The set may have further members.
     pub(super) rescored: BTreeSet<Name>,
     ranges: Vec<ScannedRange>,
     /// The finished gaps, in ascending order.
@@ -45,9 +45,9 @@ pub(super) struct DeleteScan {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum ScanProgress {
     NotBegun,
-    /// The findings hold for the records that were read.
+    /// The results are valid for the records that were read so far.
     Reading,
-    /// Nothing survives, so no record was counted. The findings hold until the key changes.
+    /// No value survives, so the scan has skipped the records. The results are valid until the key changes.
     Skipped,
 }
 
@@ -55,7 +55,7 @@ enum ScanProgress {
 struct ScannedRange {
     all: NameRange,
     unread: Option<NameRange>,
-    /// From the first to the last record that loses values.
+    /// The range from the first to the last record that loses values.
     extent: Option<RangeInclusive<Name>>,
 }
 
@@ -97,7 +97,8 @@ impl DeleteScan {
     pub(super) fn advance(&mut self, records: &dyn KeyStates, budget: &mut usize) -> Result<(), Unreadable> {
         if self.progress == ScanProgress::NotBegun {
             self.progress = ScanProgress::Reading;
-            // Each write of an element leaves a sibling in the key's record, and only a later op replaces that.
+            // Each write of an element leaves a sibling in the key's record, and only a later op replaces that sibling. So if the
+            // writer of the delete has seen all siblings of the key, it has seen all elements.
             let key = records.siblings_in_line(&self.key)?;
             if self.mask.delete.is_total && key.iter().all(|sibling| self.mask.has_seen(sibling)) {
                 return self.skip(key.element_counts.value_groups(self.kind()).into(), records);
@@ -111,8 +112,8 @@ impl DeleteScan {
         Ok(())
     }
 
-    /// Finishes the scan for a trim of this node without reading the removed records, if that is quicker. `count` is the least
-    /// and the greatest number of records that the trim spares.
+    /// Finishes the scan for a trim that this node writes, without reading the deleted records, if that is quicker. `count` has the
+    /// bounds for the number of records that the trim keeps.
     pub(super) fn skip_own_trim(
         &mut self,
         count: &RangeInclusive<u64>,
@@ -123,7 +124,7 @@ impl DeleteScan {
         };
         let mut taken =
             ElementCounts::from(records.siblings_in_line(&self.key)?.element_counts.value_groups(self.kind()));
-        // A trim spares all notes.
+        // A trim never deletes the notes of a stream.
         let mut groups = taken.groups().iter().filter(|group| !matches!(group.class, RecordClass::Note(_)));
         if let (Some(&only), None) = (groups.next(), groups.next())
             && count.start() == count.end()
@@ -141,7 +142,7 @@ impl DeleteScan {
         self.skip(taken, records)
     }
 
-    /// Finishes the scan of a removal that takes all values in its ranges.
+    /// Finishes the scan of a delete that leaves no value in its ranges.
     fn skip(&mut self, taken: ElementCounts, records: &dyn KeyStates) -> Result<(), Unreadable> {
         for range in &mut self.ranges {
             range.unread = None;
@@ -177,7 +178,7 @@ impl DeleteScan {
         Ok(())
     }
 
-    /// Adds a record of the range `index` to the findings. Returns whether a value of it survives.
+    /// Adds a record of the range `index` to the results. Returns whether a value of the record survives.
     fn count(&mut self, index: usize, name: &Name, record: &Siblings) -> bool {
         let left = self.mask.apply(name, record.clone());
         if left.unpacked_len() == record.unpacked_len() {
@@ -229,7 +230,7 @@ impl DeleteScan {
         }
     }
 
-    /// Takes a record with a surviving value out of its gap.
+    /// Splits the gap that contains `name`, because that record now has a value that survives.
     fn split_gap(&mut self, name: &Name) {
         if self.open_gap.as_ref().is_some_and(|gap| gap.names.contains(name)) {
             self.close_gap();
@@ -243,7 +244,7 @@ impl DeleteScan {
         self.drop_short_gaps();
     }
 
-    /// Corrects the findings after another op has changed the key.
+    /// Corrects the results after another op has changed the key.
     pub(super) fn record(&mut self, update: &KeyUpdate) {
         if self.progress == ScanProgress::Skipped || !update.bulk_deletes.is_empty() {
             return self.restart();
@@ -260,8 +261,8 @@ impl DeleteScan {
         }
     }
 
-    /// Returns what the removal leaves of a record that its entry names. Only such a record can keep a tombstone if the scan
-    /// was skipped, so this counts it.
+    /// Applies the delete to a record that the same entry also writes, and returns the rest of the record. If the scan was skipped,
+    /// only such a record can keep a tombstone, so this function counts that tombstone.
     pub(super) fn apply_to_named(&mut self, name: &Name, record: Siblings) -> Siblings {
         let siblings = record.unpacked_len();
         let left = self.mask.apply(name, record);
@@ -272,7 +273,7 @@ impl DeleteScan {
         left
     }
 
-    /// Applies the findings to the tally of the key.
+    /// Applies the results of the scan to the key's element counts.
     pub(super) fn finish(self, element_counts: &mut ElementCounts) -> AppliedDelete {
         debug_assert!(self.is_done() && self.open_gap.is_none());
         for group in self.taken.groups() {

@@ -1,9 +1,9 @@
 //! The delivery buffer: ops that arrived before an op that they depend on.
 //!
-//! The buffer is bounded and volatile. Its ops were not acknowledged, so losing them is safe.
-//! A full buffer refuses new ops and keeps the old ones.
+//! The buffer is bounded and volatile. Its ops were not acknowledged, so losing them is safe. A full buffer rejects new ops and
+//! keeps the old ones.
 //!
-//! Each op waits for one missing dot at a time. When that is staged, the replica examines the op again.
+//! Each op waits for one missing dot at a time. When the op of that dot is staged, the replica examines the op again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,12 +28,12 @@ pub(super) struct DeliveryBuffer {
     bytes: usize,
     max_ops: usize,
     max_bytes: usize,
-    /// Whether an op was refused since the buffer was last half empty. Only `insert` updates this, because ops that
-    /// were taken out may be put back.
+    /// Whether an op was rejected since the buffer was last half empty. Only `insert` updates this, because ops that were taken out
+    /// may be put back.
     refused: bool,
 }
 
-/// The buffer has no room for the op. Nothing changed.
+/// The op does not fit into the buffer. Nothing changed.
 #[derive(Debug)]
 pub(super) struct BufferFull;
 
@@ -50,8 +50,8 @@ impl DeliveryBuffer {
         self.bytes
     }
 
-    /// Whether an op was refused and the buffer is still more than half full. (Whether there is room right now would
-    /// change with every op.)
+    /// Whether an op was rejected and the buffer is still more than half full. This is more stable than the free capacity, which
+    /// changes with every op.
     pub(super) fn is_full(&self) -> bool {
         self.refused && self.is_over_half_full()
     }
@@ -69,7 +69,7 @@ impl DeliveryBuffer {
         self.blocked.keys().copied()
     }
 
-    /// Returns the dot that is really missing when an op waits for `dot`, which may itself be in the buffer.
+    /// Follows the chain of waiting ops from `dot`, and returns the first dot that is not in the buffer. That op must arrive first.
     pub(super) fn root_of(&self, mut dot: Dot) -> Dot {
         // The loop is bounded, because a faulty peer could send ops that wait for each other.
         for _ in 0..self.waiting.len() {
@@ -81,7 +81,7 @@ impl DeliveryBuffer {
         dot
     }
 
-    /// Keeps a new op until `missing` is staged.
+    /// Buffers a new op until `missing` is staged.
     pub(super) fn insert(&mut self, received: ReceivedOp, missing: Dot) -> Result<(), BufferFull> {
         let has_capacity =
             self.waiting.len() < self.max_ops && self.bytes + received.op.memory_bytes() <= self.max_bytes;
@@ -93,7 +93,8 @@ impl DeliveryBuffer {
         Ok(())
     }
 
-    /// Keeps an op that was taken out until `missing` is staged. There is room for it.
+    /// Buffers an op again that the caller has taken out, until `missing` is staged. The op always fits, because it was in the
+    /// buffer before.
     pub(super) fn put_back(&mut self, received: ReceivedOp, missing: Dot) {
         self.bytes += received.op.memory_bytes();
         self.blocked.entry(missing).or_default().push(received.op.dot);

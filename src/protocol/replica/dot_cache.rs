@@ -1,9 +1,9 @@
-//! The dot cache: for written keys with one short value that never expires, the op that wrote it. A write that replaces
-//! the value need not know more, and so does not read the store.
-//! That doubles the throughput of writes that replace many keys each.
+//! The dot cache maps a written key to the dot of its value, if the key has one short value that never expires. A write that
+//! replaces the value needs only that dot, and so does not read the store. That doubles the throughput of writes that replace many
+//! keys each.
 //!
-//! The cache is as of the last staged op. A shard that is full starts again empty. Keys are identified by 96 bits of a
-//! hash with a random seed: a lookup in a full shard meets another key's entry with a probability below 10⁻²⁵.
+//! The cache reflects all staged ops. It consists of hash tables (*shards*), and a full shard is cleared. Keys are identified by 96
+//! bits of a hash with a random seed: a lookup in a full shard meets another key's entry with a probability below 10⁻²⁵.
 
 use std::hint::black_box;
 
@@ -17,7 +17,7 @@ use crate::types::{Expiry, Key, KeySummary, Siblings};
 
 /// The memory of a shard at its full size. Each slot has a control byte.
 const SHARD_BYTES: usize = 4_096 * (size_of::<CachedDot>() + 1);
-/// The summary of all cached keys.
+/// The summary that every key in the cache has.
 const PLAIN: KeySummary = KeySummary {
     values: 1,
     reap_time: None,
@@ -32,7 +32,7 @@ pub(super) struct DotCache {
     hasher: SipHasher13,
 }
 
-/// The dot is split up to avoid padding.
+/// An entry of the cache. It stores the fields of the dot separately, to avoid padding.
 #[derive(Debug)]
 struct CachedDot {
     key: KeyHash,

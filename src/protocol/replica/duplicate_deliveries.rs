@@ -1,9 +1,9 @@
-//! Double pops: consumers at two nodes have taken the same element. No node can prevent that, but each can tell its
+//! Duplicate deliveries: consumers at two nodes have taken the same element. No node can prevent that, but each can tell its
 //! operator.
 //!
-//! A node counts a double pop if a peer pops an element that is gone already, from a key that the node itself has popped from. The
-//! node remembers keys and not elements, so that its bounded memory also covers a long partition. A restart forgets the keys.
-//! The read of a consumer group is like a pop. It is a *double delivery* if a concurrent read has passed the same entry.
+//! A node counts a duplicate delivery if a peer pops an element that is gone already, from a key that the node itself has popped
+//! from. The node remembers keys and not elements, so that its bounded memory also covers a long partition. A restart forgets the
+//! keys. A read of a stream's consumer group is like a pop: it counts if a concurrent read has delivered the same entry.
 //!
 //! The count is only a hint. It is too high if an element was gone for another reason, and it misses pops that arrive by state
 //! transfer.
@@ -28,7 +28,8 @@ pub(super) struct DuplicateDeliveries {
 }
 
 impl DuplicateDeliveries {
-    /// Notes an entry; `before` has the records of its elements. Returns an effect if the entry has a double pop.
+    /// Counts the duplicate deliveries in an entry, and returns an effect if there are any. For an entry of this node, it only
+    /// remembers the key. `before` has the records of the entry's elements.
     pub(super) fn record(&mut self, entry: &Entry, before: &[Siblings], is_own: bool) -> Option<Effect> {
         let mut pops = entry.elements.iter().zip(before).filter(|(element, _)| element.is_pop()).peekable();
         if pops.peek().is_none() && !entry.advances_group() {

@@ -2,14 +2,15 @@
 //! have one id. Peers accept the ops of both, because their dots differ, but operators should know.
 //! The HTTP API calls such processes `twins`.
 //!
-//! A restarted process looks much the same: pushes of its predecessor may arrive late, twice and out of order. So a
-//! node *claims* a duplicate id only with proof that both processes were alive at the same time. Statements are
-//! numbered, and a push names the statement in the last answer that its sender got: its *echo*. An echo proves that the
-//! sender was alive after that statement was made.
+//! A restarted process looks much the same: pushes of its predecessor may arrive late, twice and out of order. So a node *claims* a
+//! duplicate id only with proof that both processes were alive at the same time. [`PeerState`]s are numbered. Each push has an
+//! *echo*: the number of the peer state in the last answer that its sender got. An echo proves that the sender was alive after the
+//! receiver made that peer state.
 //!
-//! For each process of an id ([`HeardProcess`]), a receiver remembers its own last statement from before it first heard that
-//! process: the *first contact*. If process A echoes a statement that is newer than the first contact with process B, then A
-//! was alive after B started. If the reverse is also true, both were alive at the same time. A restart can't cause this.
+//! For each process of an id ([`HeardProcess`]), a receiver remembers the number of the last peer state that it had made when it
+//! first heard from that process: the *first contact*. If process A echoes a peer state that is newer than the first contact with
+//! process B, then A was alive after B started. If the reverse is also true, both were alive at the same time. A restart can't
+//! cause this.
 //!
 //! A claim holds for [`PROOF_MS`] after the newest proof that both are alive. The node that has the proof tells both
 //! processes in its answers.
@@ -23,8 +24,8 @@ use crate::causality::{NodeId, WallMs};
 /// How long a process counts as alive after it was last proven to be.
 pub const PROOF_MS: u64 = 30_000;
 
-/// How many ids are remembered, and how many processes of each: those heard last. If more are alive, each is forgotten
-/// before it is heard again.
+/// How many node ids are remembered, and how many processes for each id. The least recently heard ones are evicted. If more than
+/// these are alive, each is evicted before it is heard again, and no duplicate is detected.
 const MAX_NODES: usize = 256;
 const MAX_PROCESSES: usize = 16;
 
@@ -39,9 +40,9 @@ pub(super) struct DuplicateIds {
 #[derive(Clone, Copy, Debug)]
 struct HeardProcess {
     boot: u64,
-    /// How many statements this node had made when it first heard the process.
+    /// How many peer states this node had made when it first heard the process.
     first_contact: u64,
-    /// The newest of this node's statements that the process has echoed; 0: none.
+    /// The highest number of this node's peer states that the process has echoed; 0 if it has echoed none.
     echoed: u64,
     /// When `echoed` last grew: the process was alive then.
     alive: MonoMs,
@@ -66,12 +67,12 @@ impl DuplicateIds {
         Self { node, boot, processes: BTreeMap::new(), claims: BTreeMap::new() }
     }
 
-    /// Whether a statement comes from another process with this node's id.
+    /// Whether a peer state comes from another process with this node's id.
     pub(super) fn is_duplicate(&self, peer_state: &PeerState) -> bool {
         peer_state.node == self.node && peer_state.boot != self.boot
     }
 
-    /// Records a push. `peer_state_count`: how many this node has made.
+    /// Records a push. `peer_state_count` is the number of peer states that this node has made.
     fn hear(&mut self, now: MonoMs, sender: &PeerState, echoed: u64, peer_state_count: u64) {
         if !self.processes.contains_key(&sender.node) && self.processes.len() == MAX_NODES {
             let last_heard = |processes: &Vec<HeardProcess>| processes.iter().map(|process| process.heard).max();
@@ -100,8 +101,8 @@ impl DuplicateIds {
         });
     }
 
-    /// Returns when another process with this process's id was last proven to be alive, if both were alive at the same
-    /// time.
+    /// Returns when another process with the id `node` was last proven to be alive. Only a process that was alive at the same time
+    /// as the process `boot` counts.
     fn other_of(&self, node: NodeId, boot: u64) -> Option<MonoMs> {
         let processes = self.processes.get(&node)?;
         let own = processes.iter().find(|process| process.boot == boot)?;
@@ -144,8 +145,8 @@ impl DuplicateIds {
         let echoed = echo.filter(|echo| echo.boot == self.boot).map_or(0, |echo| echo.number);
         self.hear(now.mono, sender, echoed, peer_state_count);
         if node == self.node {
-            // The sender echoed a statement of this process, so both were alive at once. The answer shows the sender its
-            // own id.
+            // If the sender has echoed a peer state of this process, both were alive at once. The sender needs no report: it finds
+            // its own node id in the answer.
             let alive = self.alive(node, boot);
             alive.into_iter().for_each(|alive| self.claim(now, node, alive, effects));
             return None;
@@ -156,18 +157,18 @@ impl DuplicateIds {
         Some(now.mono.since(other)).filter(|age_ms| *age_ms < PROOF_MS)
     }
 
-    /// An unexpected node answered a push of this node. If it has this node's id, it is another process.
+    /// Handles an answer from an unexpected node. If that node has this node's id but is another process, the id is a duplicate.
     pub(super) fn record_unexpected_answer(&mut self, now: Now, answering: &PeerState, effects: &mut Vec<Effect>) {
         if self.is_duplicate(answering) {
             self.claim(now, self.node, now.mono, effects);
         }
     }
 
-    /// A peer reported how long ago another process with this node's id was last proven to be alive.
+    /// Records a peer's report that another process with this node's id was proven to be alive `age_ms` ago.
     pub(super) fn record_report(&mut self, now: Now, age_ms: u64, effects: &mut Vec<Effect>) {
         let proven = MonoMs(now.mono.0.saturating_sub(age_ms));
-        // The age lacks the answer's travel time, so a slow answer makes a proof look newer. An old proof may only extend
-        // a claim: it would otherwise restart the one that has just ended.
+        // `age_ms` does not include the network delay of the answer, so a slow answer makes a proof look newer. An old proof may
+        // only extend a claim: it would otherwise restart the one that has just ended.
         let has_claim = self.claims.contains_key(&self.node);
         let max_age_ms = if has_claim { PROOF_MS } else { PROOF_MS / 2 };
         if age_ms < max_age_ms {

@@ -67,15 +67,15 @@ pub enum Input {
         carried: Vec<Dot>,
         answer: PushAnswer,
     },
-    /// A push that [`Effect::Send`] requested could not be sent, got no answer in time, or was rejected.
+    /// A push that [`Effect::Send`] requested has failed: it could not be sent, got no answer in time, or was rejected.
     SendFailed { link: LinkId, rejection: Option<Rejection> },
     /// A peer answered a chunk of this node's state that [`Effect::Send`] requested.
     ChunkAnswered {
         link: LinkId,
         /// The answer, as to a push without ops.
         answer: PushAnswer,
-        /// Whether the peer used the chunk. If not, it is busy with another node's state or earlier chunks of this one,
-        /// or the chunk does not fit what it has. This node then waits before it offers the next.
+        /// Whether the peer used the chunk. If not, the peer is busy with another node's state or with earlier chunks, or the chunk
+        /// does not continue the records that the peer has. This node then waits before it offers the next chunk.
         accepted: bool,
     },
     /// The log was trimmed. It no longer contains the ops that `log_start_vector` includes.
@@ -91,7 +91,7 @@ pub enum Input {
     Stored { through: u64 },
     /// A sync between commits has ended.
     Synced(SyncedOps),
-    /// The room for caches on this node's disk has changed.
+    /// The free space for caches on this node's disk has changed.
     CacheCapacity(CacheCapacity),
     /// A [search](View::suspect_search) has found these keys. Like a write or a push, this may stage ops.
     FoundSuspects(Vec<Key>),
@@ -103,21 +103,22 @@ pub enum Input {
     /// A peer answered a digest after `took_ms`. Unlike [`Input::Answered`], the shell feeds this without waiting for the
     /// outcomes of earlier pushes. A link without such samples has one push in flight at a time.
     RoundTrip { link: LinkId, took_ms: u64 },
-    /// A request waits for a peer's next statement. The peer gets a digest as soon as the link allows, unless it gets ops.
+    /// A request waits for a new peer state from this peer. As soon as the link allows, the replica sends the peer ops or a digest.
     Ask { link: LinkId },
-    /// A client waits until peers have this node's ops. For [two beats](super::HURRY_MS), no link holds a push back.
+    /// A client waits until peers have this node's ops. For [two beats](super::HURRY_MS), no link delays a push to batch more ops.
     /// For one digest interval, a peer that has buffered ops gets digests more often.
     Hurry,
     /// This node relays calls between peers that don't reach each other, and these calls wait for ops. For the next second, it
     /// forwards the ops of third nodes without a delay.
     Relaying,
-    /// A push or a chunk of some peer is under way, and has been for a while. So no peer is [stalled](super::PeerFlow::Stalled).
+    /// A push or a chunk of some peer has been arriving for a while. Its sender is not known yet, so no peer counts as
+    /// [stalled](super::PeerFlow::Stalled).
     SlowPush,
     /// An operator has ended the [loading](super::loading).
     EndLoading,
-    /// The shell has [made](View::makes_cluster_id) this id, and has stored it.
+    /// The shell has [made](View::makes_cluster_id) this cluster id, and has stored it.
     ClusterId(ClusterId),
-    /// Time passed. Needed when something is [due](super::Replica::due).
+    /// Time has passed. The shell must feed this when the replica is [due](super::Replica::due).
     Tick,
     /// Do the next round of the [deferred work](super::Replica::has_deferred_work). Like a write or a push, this may stage ops.
     Resume,
@@ -132,18 +133,18 @@ pub enum Effect {
     Append(Append),
     /// A peer waits until the visible ops are on the disk. Sync the log, then feed [`Input::Synced`].
     Sync,
-    /// Answer a client's write.
+    /// Send the response to a client's write.
     Written { request: RequestId, outcome: Result<AcceptedWrite, WriteError> },
     /// Answer a peer's push.
     Pushed { request: RequestId, outcome: Result<PushAnswer, Rejection> },
-    /// Send a push to a peer, with ops from the log or a chunk of the state. Then feed exactly one of
-    /// [`Input::Answered`], [`Input::ChunkAnswered`] and [`Input::SendFailed`], once. A link may have
-    /// [several orders](super::ReplicaOptions::max_in_flight) at once. Their pushes may overtake each other, but their
-    /// outcomes must be fed in the order of the effects.
+    /// Send a push to a peer, with ops from the log or a chunk of the state. Then feed exactly one of [`Input::Answered`],
+    /// [`Input::ChunkAnswered`] and [`Input::SendFailed`], once. A link may have [several
+    /// orders](super::ReplicaOptions::max_in_flight) at once. The pushes may overtake each other, but their outcomes must be fed in
+    /// the order of the effects.
     Send(SendOrder),
     /// An op became visible on this node.
     Visible(Visible),
-    /// A peer's statement shows that the peer received more of this node's own ops.
+    /// A peer state shows that the peer has received more of this node's own ops.
     Acknowledged {
         peer: NodeId,
         /// The received ops. Their origins are incarnations of this node.
@@ -155,14 +156,15 @@ pub enum Effect {
     Peer { link: LinkId, node: Option<NodeId>, change: PeerChange },
     /// A duplicate node id, this node's or another's, was detected or is gone. Reported once for each change.
     DuplicateId { node: NodeId, seen: bool },
-    /// A node that is not configured here, but of the same cluster, pushed for the first time since the start. The push was
-    /// accepted.
+    /// A node of this cluster that is not in this node's list of members has pushed for the first time since the start. The push
+    /// was accepted.
     UnknownMember { node: NodeId },
     /// A peer has popped an element that this node had popped too. Reported each time.
     DuplicateDelivery { key: Key },
     /// A write of a peer has revealed a [lost update](super::statistics). Reported each time.
     LostUpdate { key: Key },
-    /// This node has removed more incremented elements of a key than one op can [give resets](crate::types::DeleteBudgets).
+    /// This node has deleted so many incremented elements of a key that one op [can't carry resets](crate::types::DeleteBudgets)
+    /// for all of them.
     ResetsLeftOut { key: Key },
 }
 
@@ -170,14 +172,14 @@ pub enum Effect {
 #[derive(Clone, Debug)]
 pub struct Write {
     pub entries: Vec<(Key, Change)>,
-    /// The present siblings of some of these keys, in the same order. A transaction that has walked over the keys gives them, so that
-    /// the replica need not look each key up. Long values may be left out.
+    /// The present siblings of some of these keys, in the same order. A transaction that has already read the keys supplies the
+    /// siblings, so that the replica need not look each key up. Long values may be left out.
     pub known_siblings: Vec<(Key, Siblings)>,
     pub replaces: Replaces,
     pub trace: Option<TraceContext>,
     /// Set if the client wants repeated requests to result in one op only.
     pub once: Option<IdempotentRequest>,
-    /// Empty if `once` is set.
+    /// The pub/sub messages of the write. Empty if `once` is set.
     pub messages: Vec<Message>,
     /// Whether this node makes the write as the primary of an ordered database. False if `once` is set.
     pub is_ordered: bool,
@@ -204,7 +206,7 @@ impl Write {
         self.entries.is_empty() && self.messages.is_empty()
     }
 
-    /// Returns the bytes of the write's changes and messages, for limits of memory.
+    /// Returns the bytes of the write's changes and messages, for memory limits.
     pub fn size(&self) -> usize {
         let changes = self.entries.iter().map(|(key, change)| key.len() + change.size());
         changes.chain(self.messages.iter().map(Message::size)).sum()
@@ -219,12 +221,12 @@ impl Write {
     }
 }
 
-/// Identifies a write, so that a repeated request gets the answer of the first.
+/// Identifies a write, so that a repeated request gets the same response as the first.
 #[derive(Clone, Debug)]
 pub struct IdempotentRequest {
     /// The idempotency key: 1 to [`MAX_IDEMPOTENCY_KEY_BYTES`](super::MAX_IDEMPOTENCY_KEY_BYTES) bytes.
     pub key: Arc<str>,
-    /// What the client had seen. The answer to a repeated request adds the write to this context.
+    /// What the client had seen. The response to a repeated request adds the write to this context.
     pub context: CausalContext,
 }
 
@@ -249,7 +251,7 @@ pub struct AcceptedWrite {
     pub results: Option<Arc<WriteResults>>,
 }
 
-/// What the adds, touches and times to live of a write resulted in.
+/// The results of a write's increments, touches and times to live.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WriteResults {
     /// The new sum of each counter.
@@ -297,7 +299,7 @@ pub enum WriteError {
         "the write would give too many members of '{key}' another score: read the key again, and write with that context"
     )]
     ContextTooOld { key: Key, limit: usize },
-    /// The answer to [`Change::RemoveExpired`] or [`Change::RemoveSpent`] if the keys no longer have anything that is due for removal.
+    /// The result of [`Change::RemoveExpired`] or [`Change::RemoveSpent`] if the keys no longer have anything to reap.
     #[error("no value is due for removal")]
     NothingExpired,
     #[error("the idempotency key was used before, for the write {dot}, which has other keys or values")]
@@ -354,24 +356,25 @@ pub struct KeyUpdate {
     pub after: KeySummary,
     /// The siblings after the op. Empty: the key is deleted.
     pub siblings: Siblings,
-    /// The entry's bulk removals. From now on, the store must apply their masks to the key's records.
+    /// The entry's bulk deletes. From now on, the store must apply their masks to the key's records.
     pub bulk_deletes: Vec<AppliedDelete>,
     /// The changed records of elements and of the score index. Of two changes of a record, the later one counts.
     pub elements: Vec<RecordChange>,
-    /// After an add, a delete or a reset, the sum that this node shows, if any. It depends on the order of arrival, so the log keeps
-    /// it beside the op, for watches.
+    /// The sum of the counter on this node after an increment, a delete or a reset, if there is one. The sum depends on the order
+    /// in which ops arrive, so the log stores it beside the op, for watches.
     pub sum: Option<Number>,
-    /// How the entry has changed whether its session is ended. Like `sum`, that depends on the order of arrival, and is stored for watches.
+    /// Set if the entry leaves its session ended, or makes it visible again. Like `sum`, this depends on the order in which ops
+    /// arrive, so the log stores it for watches.
     pub ending: Option<Box<KeyEnding>>,
 }
 
-/// A bulk removal, with the ranges of this node's records that it affects.
+/// A bulk delete, with the ranges of this node's records that it affects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AppliedDelete {
     pub mask: Arc<DeleteMask>,
     /// The mask changes no record outside of these ranges.
     pub extents: Vec<NameRange>,
-    /// The gaps that the removal has left, in ascending order.
+    /// The gaps that the delete has left, in ascending order.
     pub gaps: Vec<Gap>,
 }
 
@@ -387,7 +390,7 @@ impl AppliedDelete {
     }
 }
 
-/// A range in which a bulk removal has left no value. The removal's own entry and later entries may write into the range.
+/// A range in which a bulk delete has left no value. The entry of that delete and later entries may write into the range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
     pub names: NameRange,
@@ -404,7 +407,7 @@ pub struct Checkpoint {
     pub position: u64,
     pub hlc: Hlc,
     pub totals: Totals,
-    /// The values in caches that may be stale. A store that replays ops must [note](Suspects::record_op) each op here.
+    /// The values in caches that may be stale. A store that replays ops must [record](Suspects::record_op) each op here.
     pub suspects: Suspects,
 }
 
@@ -433,7 +436,7 @@ pub struct Recovered {
 /// What a store holds after it merged another node's state into its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InstalledState {
-    /// The checkpoint of the merged state. Its position is far ahead of the last op's, because positions in between are
+    /// The checkpoint of the merged state. Its position is far ahead of the last op's, because the positions in between are
     /// reserved for the siblings that came with the state.
     pub checkpoint: Checkpoint,
     /// The parents of every incarnation that either state knew.
@@ -465,8 +468,8 @@ pub struct SendOrder {
     /// The ops that the peer should get, all durable. If neither `probe` nor `state` is set, the log contains them, and
     /// the shell sends as many as fit a batch, in order of their positions.
     pub ops: Vec<OpRange>,
-    /// Whether to send a digest without ops. If the peer does not answer, `ops` still lists what waits for it, for logs
-    /// and traces only.
+    /// Whether to send a digest without ops. If the peer is unreachable, `ops` still lists what waits for it, for logs and traces
+    /// only.
     pub probe: bool,
     /// Whether to send the next chunk of this node's whole state instead of ops, because the log no longer contains
     /// some of `ops` or the peer's state is damaged. Then feed [`Input::ChunkAnswered`] or [`Input::SendFailed`]. If no
@@ -478,8 +481,7 @@ pub struct SendOrder {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Visible {
     pub op: Arc<Op>,
-    /// The peer that sent the op, or the primary that proposed it, which may be this node. `None` for another write of
-    /// this node.
+    /// The peer that sent the op, or the primary that proposed it, which may be this node. `None` for any other write of this node.
     pub from: Option<NodeId>,
     /// When this node first received the op.
     pub received: WallMs,
@@ -522,11 +524,11 @@ pub struct View {
     /// The databases that all members last reported as caches.
     pub caches: DatabaseSet,
     pub cache_agreement: CacheAgreement,
-    /// The largest limit for caches that a member has named.
+    /// The largest size limit for caches that any member has reported.
     pub max_cache_bytes: u64,
     /// The session databases in this node's settings.
     pub named_sessions: DatabaseSet,
-    /// Those of them that all members have named.
+    /// The databases in `named_sessions` that all members have reported as session databases.
     pub confirmed_sessions: DatabaseSet,
     /// The values in caches that wait for a [search](Self::suspect_search).
     pub suspects: Suspects,
@@ -544,9 +546,9 @@ pub struct View {
     pub waiting_ops: usize,
     /// The bytes of the keys, values and messages of the ops in the delivery buffer.
     pub waiting_bytes: usize,
-    /// Whether the delivery buffer has refused ops and is still more than half full.
+    /// Whether the delivery buffer has rejected ops and is still more than half full.
     pub buffer_full: bool,
-    /// Whether the node asks for a state because an op [needs too much memory](super::deferred).
+    /// Whether the node asks for a state transfer because an op [needs too much memory](super::deferred).
     pub has_oversized_op: bool,
     /// The missing ops that block the delivery buffer; only the first few.
     pub waiting_for: BTreeSet<Dot>,
@@ -564,21 +566,21 @@ pub struct View {
     pub unknown_members: BTreeMap<NodeId, WallMs>,
     pub agreed_removals: AgreedRemovals,
     pub time: ClusterTime,
-    /// `None` if it is unknown.
+    /// The cluster times up to which this node has the ops of other members; `None` if they are unknown.
     pub horizon: Option<Horizon>,
-    /// `None` if this node must not [remove](super::reaping) anything.
+    /// The time up to which this node may [reap](super::reaping) expired values; `None` if it must not reap anything.
     pub reap_horizon: Option<ReapHorizon>,
     /// See [`ReplicaOptions::expiry_wait_ms`](super::ReplicaOptions::expiry_wait_ms).
     pub expiry_wait_ms: u64,
-    /// Whether the node is [loading](super::loading). The shell stores the end of that.
+    /// Whether the node is [loading](super::loading). When the loading ends, the shell stores that fact.
     pub is_loading: bool,
-    /// The shell stores an id that the node has adopted.
+    /// The node's cluster id. When the node adopts the id of a peer, the shell stores it.
     pub cluster_id: Option<ClusterId>,
-    /// Whether the shell must draw the cluster's id, store it, and then feed [`Input::ClusterId`].
+    /// Whether the shell must generate a random cluster id, store it, and then feed [`Input::ClusterId`].
     pub makes_cluster_id: bool,
-    /// The ops that all peers have, according to their statements; `None` if that is unknown.
+    /// The ops that all peers have, according to their peer states; `None` if that is unknown.
     pub stable_ops: Option<StableOps>,
-    /// From how many keys this node has removed expired values since the start.
+    /// The number of keys from which this node has reaped expired values since the start.
     pub expired_keys: u64,
     /// How many keys of caches this node has [cleaned up](super::invalidation) since the start.
     pub stale_keys: u64,
@@ -586,9 +588,9 @@ pub struct View {
     pub stale_writes: u64,
     /// How many messages this node has dropped since the start, because they came too late.
     pub late_messages: u64,
-    /// How many [double pops](super::duplicate_deliveries) this node has noticed since the start.
+    /// How many [duplicate deliveries](super::duplicate_deliveries) of popped elements this node has noticed since the start.
     pub duplicate_deliveries: u64,
-    /// How many entries of streams this node has seen a consumer group deliver twice, since the start.
+    /// How many stream entries a consumer group has delivered twice, as far as this node has noticed since the start.
     pub duplicate_stream_deliveries: u64,
     /// How many [lost updates](super::statistics) this node has noticed since the start.
     pub lost_updates: u64,
@@ -620,7 +622,7 @@ impl View {
 pub struct LinkView {
     /// The peer's id, if it is known.
     pub node: Option<NodeId>,
-    /// Since when the peer does not answer; `None` if it answers.
+    /// Since when the peer is unreachable; `None` if it is reachable.
     pub unreachable_since: Option<WallMs>,
     /// When the peer last answered or pushed.
     pub heard: Option<WallMs>,
@@ -629,21 +631,21 @@ pub struct LinkView {
     pub foreign: Option<ForeignCluster>,
     /// Whether the peer's present process has answered a push of this process.
     pub has_answered: bool,
-    /// The ops that the peer has on its disk, by its newest statement.
+    /// The ops that the peer has on its disk, according to the newest peer state.
     pub vector: Option<VersionVector>,
     /// Ops that the peer reported as implied by its vector, the last one of each origin. With them, [`View::lacks`] computes on
     /// demand what the peer lacks, so the replica need not compute that for each view.
     pub implied: Vec<Dot>,
     /// The protocol versions that the peer speaks, if it was ever heard.
     pub protocol: Option<Protocol>,
-    /// Whether the peer's newest statement asks for a state.
+    /// Whether the newest peer state asks for a state transfer.
     pub wants_state: bool,
     /// See [`PeerState::is_receiving_state`](super::PeerState::is_receiving_state).
     pub is_receiving_state: bool,
     /// The cache settings that the peer last reported; `None` if it has reported none, or may have got other settings since.
     pub caches: Option<CacheSettings>,
-    /// The session databases that the peer last named, maybe before this node's start.
+    /// The session databases that the peer last reported, maybe before this node's start.
     pub sessions: DatabaseSet,
-    /// The room for caches on the peer's disk, according to its newest statement.
+    /// Whether the peer's disk has free space for caches, according to the newest peer state.
     pub cache_capacity: CacheCapacity,
 }

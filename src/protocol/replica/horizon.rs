@@ -1,7 +1,8 @@
 //! Whether this node *may be behind*: whether another member may have ops that this node lacks.
 //!
-//! Writes need no majority, so a majority does not know the present. Only each member knows its own. A node's *horizon* for a peer
-//! is the last moment of which it knows that it has all ops that the peer had then. The node may be behind for all that happened later.
+//! Writes need no quorum, so even a majority of the members may not know the latest writes: only the writer is sure to have them. A
+//! node's *horizon* for a peer is the latest moment for which the node is sure to have all ops that the peer had at that moment.
+//! The node may lack anything that happened later.
 //!
 //! | time | event | horizon |
 //! |---|---|---|
@@ -13,9 +14,9 @@
 //! The horizon of a healthy peer is less than a second old. An older one means that this node waits for the peer. How long
 //! it waits depends on the harm of a mistake:
 //!
-//! - What must be done in time, such as an eviction, waits only while the peer may still send ([`PeerFlow`], [`View::present`]).
-//!   If the backlog after a start breaks off, the node knows that its state is old, and waits some minutes more.
-//! - What can lose acknowledged writes waits for all members ([`reaping`](super::reaping)).
+//! - Urgent work, such as an eviction, waits only while the peer may still send ([`PeerFlow`], [`View::present`]). If a peer stops
+//!   sending during the catch-up after a start, the node knows that its state is old, and waits some minutes more.
+//! - Work that can lose acknowledged writes waits for all members ([`reaping`](super::reaping)).
 
 use super::Replica;
 use super::effect::{MonoMs, OpRange, View};
@@ -24,10 +25,10 @@ use super::members::majority;
 use super::message::{Echo, PeerState};
 use crate::causality::{Dot, WallMs};
 
-/// How much older than the interval of digests the horizon of a healthy peer may be. A peer aborts a stalled push after 2 s.
+/// The maximum age of a healthy peer's horizon, beyond the digest interval. A peer aborts a stalled push after 2 s.
 const LAG_MS: u64 = 2_000;
 
-/// A peer that pushes nothing for this long can't reach this node.
+/// If a peer pushes nothing for this long, this node assumes that the peer can't reach it.
 pub const SILENCE_MS: u64 = 5_000;
 
 /// The cluster times up to which a node has all ops of other members.
@@ -41,35 +42,38 @@ pub struct Horizon {
 /// Whether a peer has ops for this node, as far as this node can tell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerFlow {
-    /// This node has all that the peer had a moment ago.
+    /// This node has all ops that the peer had a moment ago.
     Current,
     /// The peer may be sending ops that this node lacks.
     Sending,
     /// The peer answers, but does not send what this node lacks: it can't reach this node, or does not list it.
     Stalled,
     Unreachable,
-    /// This node has not tried the peer lately, as after a start or a freeze.
+    /// This node has not tried to reach the peer lately, as after a start or a freeze.
     Unknown,
 }
 
-/// When this node last learned something of a peer. The moments age by themselves, so a view from before a freeze proves nothing after it.
+/// The times of this node's last contacts with a peer. They are timestamps and not flags, so a view from before a freeze of the
+/// process does not look current after the freeze.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PeerContact {
-    /// Whether this node has had all ops of one of the peer's statements since its start.
+    /// Whether this node has caught up with the peer since its start: it has had all ops that one peer state listed.
     pub has_caught_up: bool,
-    /// `None` also if cluster time has leapt since, as after a suspension of the host.
+    /// The horizon for this peer. `None` if there is none yet, or if cluster time has jumped forward since, as after a suspension
+    /// of the host.
     pub horizon: Option<MonoMs>,
-    /// The last moment up to which this node has the peer's ops, and the peer has this node's own. Removals wait for it.
+    /// The last moment up to which this node has the peer's ops, and the peer has this node's ops. Only forced reaping goes beyond
+    /// this moment.
     pub shared: Option<MonoMs>,
-    /// Since when this node knows of ops of the peer that it still awaits.
+    /// Since when this node has been waiting for ops that the peer is known to have.
     pub awaits_since: Option<MonoMs>,
     /// When the peer last pushed, or answered for the first time after a pause.
     pub pushed: Option<MonoMs>,
     /// When this node sent the last push that the peer answered.
     pub answered: Option<MonoMs>,
-    /// When this node sent the last push that failed, if the peer is away and was not heard since.
+    /// When this node sent the last push that failed, if the peer is unreachable and has sent nothing since.
     pub failed: Option<MonoMs>,
-    /// The interval at which this node asks the peer for a statement.
+    /// The interval at which this node sends a digest to the peer, if it has nothing else to send.
     pub interval_ms: u64,
 }
 
@@ -92,8 +96,8 @@ impl PeerContact {
 }
 
 impl View {
-    /// Returns the cluster time up to which this node has the ops of all peers, except those that it waits for no more. That is the
-    /// time `now`, unless the node [may be behind](Self::may_be_behind).
+    /// Returns the cluster time up to which this node has the ops of all peers, ignoring the peers for which it no longer waits.
+    /// That is the time `now`, unless the node [may be behind](Self::may_be_behind).
     pub fn present(&self, now: MonoMs) -> WallMs {
         let horizons =
             self.awaited_peers(now).map(|peer| peer.horizon.map_or(WallMs(0), |moment| self.time.at(moment)));
@@ -126,11 +130,11 @@ impl Replica {
     }
 }
 
-/// A statement with ops that this node lacks.
+/// A peer state that lists ops that this node still lacks.
 #[derive(Clone, Debug)]
 struct AwaitedPeerState {
     peer_state: PeerState,
-    /// The peer made the statement at this moment, or later.
+    /// The peer made `peer_state` at this moment, or later.
     asked: MonoMs,
     arrived: MonoMs,
 }
@@ -139,15 +143,17 @@ struct AwaitedPeerState {
 #[derive(Clone, Debug, Default)]
 pub(super) struct PeerHorizon {
     pub(super) reached: Option<MonoMs>,
-    /// The newest statement whose ops have all arrived at this node.
+    /// The newest peer state whose ops have all arrived at this node.
     pub(super) received: Option<PeerState>,
-    /// Newer statements don't replace it: under load, the newest is always ahead of this node.
+    /// The peer state whose ops this node waits for. A newer one does not replace it: under load, the newest is always ahead of
+    /// this node, so the horizon would never advance.
     awaited: Option<AwaitedPeerState>,
-    /// The last moment of which this node knows that the peer has received the ops that this node had written by then.
+    /// The peer is known to have all ops that this node had written up to this moment.
     delivered: Option<MonoMs>,
     /// The next value of `delivered`, and this node's last op at that moment.
     delivering: Option<(MonoMs, Dot)>,
-    /// The name of this node's first statement after a push of the peer, and when that push arrived. A push that echoes it was sent later.
+    /// Identifies the first peer state that this node made after a push of the peer, and says when that push arrived. A push that
+    /// echoes this peer state was sent after that time.
     next_echo: Option<(Echo, MonoMs)>,
     pushed: Option<MonoMs>,
     answered: Option<MonoMs>,
@@ -168,7 +174,8 @@ impl PeerHorizon {
         }
     }
 
-    /// Notes the answer to a push that was sent at `sent`. After a pause, the peer gets time to begin with its own pushes.
+    /// Records the answer to a push that was sent at `sent`. If this is the first answer after a pause, the peer counts as sending
+    /// for a while, so that it has time to begin its own pushes.
     pub(super) fn record_answer(&mut self, sent: MonoMs, now: MonoMs, interval_ms: u64) {
         let has_paused = self.answered.is_none_or(|answered| now.since(answered) >= interval_ms + SILENCE_MS);
         if self.failed.take().is_some() || has_paused {
@@ -182,7 +189,8 @@ impl PeerHorizon {
         self.reached.min(self.delivered)
     }
 
-    /// Notes which of this node's own ops the peer lacks, by its answer to a push that was sent at `sent`.
+    /// Advances `delivered`. `lacks` has this node's own ops that the peer lacks, according to its answer to a push that was sent
+    /// at `sent`.
     pub(super) fn record_delivery(&mut self, sent: MonoMs, lacks: &[OpRange]) {
         let Some(newest) = lacks.last() else {
             (self.delivered, self.delivering) = (self.delivered.max(Some(sent)), None);
@@ -194,20 +202,22 @@ impl PeerHorizon {
         if let Some((moment, _)) = self.delivering.take_if(has_arrived) {
             self.delivered = self.delivered.max(Some(moment));
         }
-        // After a restart of either node, the peer can lack the ops of several incarnations. A moment counts only when one is left.
+        // After a restart of either node, the peer can lack the ops of several incarnations. `delivered` advances only when the
+        // peer lacks ops of at most one incarnation.
         self.delivering.take_if(|(_, last)| last.origin != newest.origin);
         self.delivering.get_or_insert((sent, newest.origin.dot(newest.last)));
     }
 
-    /// Notes that a push that was sent at `sent` has failed, and that the peer is away.
+    /// Records that a push that was sent at `sent` has failed, and that the peer is unreachable.
     pub(super) fn record_failure(&mut self, sent: MonoMs) {
         self.failed = Some(sent);
     }
 
-    /// Notes a push of the peer. `next` names the next statement of this node.
+    /// Records a push of the peer. `next` identifies the next peer state that this node makes.
     ///
-    /// The age of a push is unknown: it may have waited in the network for hours. But if it echoes an answer of this node, it is
-    /// younger than that answer. Then this returns a moment that is known to lie before the push was sent.
+    /// The age of a push is unknown: it may have waited in the network for hours. But if it echoes an answer of this node, it was
+    /// sent after that answer. In that case, this function returns a moment that is known to be earlier than the sending of the
+    /// push.
     pub(super) fn record_push(&mut self, now: MonoMs, echo: Option<Echo>, next: Echo) -> Option<MonoMs> {
         self.pushed = Some(now);
         self.failed = None;
@@ -219,14 +229,14 @@ impl PeerHorizon {
         echoed.map(|(_, moment)| moment)
     }
 
-    /// Notes a push whose sender is not known yet. It may be any peer whose ops this node awaits.
+    /// Records a push whose sender is not known yet. The sender may be any peer whose ops this node awaits.
     pub(super) fn record_slow_push(&mut self, now: MonoMs) {
         if self.awaited.is_some() {
             self.pushed = Some(now);
         }
     }
 
-    /// Takes a statement that the peer made at the moment `asked`, or later.
+    /// Records a peer state that the peer made at the moment `asked`, or later.
     pub(super) fn record_peer_state(&mut self, asked: MonoMs, now: MonoMs, peer_state: &PeerState, log: &LogState) {
         if has_all(log, peer_state) {
             self.awaited = None;
@@ -239,8 +249,9 @@ impl PeerHorizon {
         }
     }
 
-    /// Notes that ops have become visible. The node's readiness waits for the first horizon, and for the first of a peer that has loaded.
-    /// Later horizons advance with the next statement, which is soon enough.
+    /// Checks at once whether newly visible ops advance the horizon, but only if the node's readiness depends on it: for the first
+    /// horizon, and for the first one after the peer has finished loading. Later horizons advance with the next peer state, which
+    /// is soon enough.
     pub(super) fn record_ops(&mut self, log: &LogState) {
         if self.received.as_ref().is_none_or(|received| received.is_loading) {
             self.check_awaited(log);
@@ -255,7 +266,7 @@ impl PeerHorizon {
 
     fn reach(&mut self, moment: MonoMs, peer_state: PeerState) {
         self.reached = self.reached.max(Some(moment));
-        // Answers come in the order of their pushes. If a push has overtaken another, the later answer has the older statement.
+        // Answers come in the order of their pushes. If a push has overtaken another, the later answer has the older peer state.
         let is_newer = |known: &PeerState| known.boot == peer_state.boot && known.number > peer_state.number;
         if !self.received.as_ref().is_some_and(is_newer) {
             self.received = Some(peer_state);

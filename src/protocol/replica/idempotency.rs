@@ -1,13 +1,12 @@
 //! The idempotency cache. If a client repeats a write with the same idempotency key, the replica answers with the op of
 //! the first request and writes nothing.
 //!
-//! The cache holds the ops of this node's log that arrived in the last [`IDEMPOTENCY_TTL_MS`], at most [`MAX_KEYS`];
-//! the oldest go first. An op travels with its key, so every node that has the op recognizes a repeated request. If two
-//! nodes accept the same key before they have each other's op, there are two ops. On each node, the one that arrived
-//! first counts.
+//! The cache holds the ops of this node's log that arrived in the last [`IDEMPOTENCY_TTL_MS`], at most [`MAX_KEYS`]; the oldest are
+//! evicted first. An op travels with its key, so every node that has the op recognizes a repeated request. If two nodes accept the
+//! same key before they have each other's op, there are two ops. On each node, the one that arrived first counts.
 //!
-//! A repeated request is answered when the op is durable. If the op's commit fails, its outcome is unknown, too. The
-//! cache must not affect how ops are ordered or delivered: a peer's op is accepted whatever its key.
+//! A repeated request is answered when the op is durable. If the op's commit fails, the outcome of the repeated request is unknown,
+//! too. The cache must not affect how ops are ordered or delivered: a peer's op is accepted whatever its key.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -20,11 +19,10 @@ use super::op::Op;
 use crate::causality::{Dot, Hlc};
 use crate::types::{Change, ExpiryChange, Key, Ttl};
 
-/// How long an op is found by its idempotency key. Counts from the op's arrival, or after a restart from its clock
-/// reading.
+/// How long the cache keeps an op. The time counts from the op's arrival, or after a restart from the op's timestamp.
 pub const IDEMPOTENCY_TTL_MS: u64 = 10 * 60 * 1_000;
 
-/// The most ops in the cache. Each takes about [`ENTRY_BYTES`]; an op with many results counts as several.
+/// The maximum number of ops in the cache. Each takes about [`ENTRY_BYTES`]; an op with many results counts as several.
 const MAX_KEYS: usize = 100_000;
 const ENTRY_BYTES: usize = 250;
 
@@ -34,7 +32,7 @@ const RESULT_BYTES: usize = 48;
 /// The longest idempotency key. An op with a longer one is not cached.
 pub const MAX_IDEMPOTENCY_KEY_BYTES: usize = 64;
 
-/// The newest ops of a log that have an idempotency key, at most as many as the cache holds. A start fills the cache
+/// The newest ops of a log that have an idempotency key, at most as many as the cache holds. At its start, a node fills the cache
 /// from them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyedOps {
@@ -93,7 +91,8 @@ pub(super) struct IdempotencyCache {
     weight: usize,
     /// When each key expires, in order of arrival.
     order: VecDeque<(MonoMs, Arc<str>)>,
-    /// Ops from the log at the start. They enter the cache with the first input, which tells the time.
+    /// The ops that were read from the log at the start. They enter the cache at its first use, because only then is the time
+    /// known.
     earlier: KeyedOps,
     waiting: Vec<WaitingRepeat>,
 }
@@ -173,7 +172,7 @@ impl IdempotencyCache {
             return false;
         };
         let outcome = if request_hash(&write.entries) == hash {
-            // Not the state's vector: it may include writes of others that this client never saw.
+            // Don't return the node's whole version vector: it may include writes of others that this client never saw.
             let context = once.context.clone().after_write(dot, log.ancestry());
             Ok(AcceptedWrite { dot, context, replayed: true, results })
         } else {
@@ -216,7 +215,7 @@ pub(super) fn request_hash(changes: &[(Key, Change)]) -> u128 {
     changes.iter().map(|(key, change)| change_hash(key, change)).fold(0, u128::wrapping_add)
 }
 
-/// Hashes one key and its change. Ops store the result, so it must stay the same in later releases.
+/// Hashes one key and its change. Ops store the result, so the hash function must stay the same in later releases.
 fn change_hash(key: &str, change: &Change) -> u128 {
     let (kind, amount, ttl) = match change {
         // Except for `Delete`, only transactions and the node itself make these changes, and neither uses idempotency keys.

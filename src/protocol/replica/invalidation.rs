@@ -10,24 +10,28 @@
 //! a2   clean-up, in the commit of b1 at A   nothing               nothing, once a2 has come
 //! ```
 //!
-//! That works because the writer of a stale value has it when the invalidation arrives. A node cleans a key up in these cases:
+//! That works because the node that wrote a stale value still has that value when the invalidation arrives. A node cleans a key up
+//! in these cases:
 //!
 //! | case | why |
 //! |---|---|
 //! | a peer's invalidation has left a value that was there before | the value is concurrent with the delete, so the delete wins |
-//! | a value of this node comes back from a peer, after a power cut or a restore | its invalidation may have come first |
+//! | a value of this node comes back from a peer, after a power failure or a restore | its invalidation may have come first |
 //! | the key has a [suspect](Suspects) value | a flush names only the keys that its node had, and a state transfer has no invalidations |
 //! | a write builds on a suspect value, as an increment does | the result has a new dot, so the search for suspects would miss it |
 //!
-//! The shell finds the keys of the third case with a walk. In the other cases, the clean-up is staged together with its cause, so
-//! one commit has both. The suspects are a part of the checkpoint. So no crash can lose a clean-up that is due.
+//! The shell finds the keys of the third case with a scan of the cache. In the other cases, the clean-up is staged together with
+//! its cause, so one commit has both. The suspects are a part of the checkpoint. So no crash can lose a clean-up that is due.
 //!
-//! # Members that were not heard
-//! A wiped or restored node does not know whether its peers name the cache, too. Two rules say what it does:
+//! # Members whose settings are unknown
+//! A wiped or restored node does not know whether its peers have configured the same databases as caches. Two rules say what it
+//! does:
 //!
-//! - A client's delete is marked and obeyed in each *undisputed* cache: no member is known to lack it.
-//! - A clean-up that no client has asked for, after a state transfer or when a value comes back, needs a *confirmed* cache: all members
-//!   have named it. In any other cache, the clean-up is *postponed*. Once that cache is confirmed, this node's own values are suspect.
+//! - A client's delete is marked and obeyed in each *undisputed* cache: no member is known to have another setting for that
+//!   database.
+//! - A clean-up that no client has asked for, after a state transfer or when a value comes back, needs a *confirmed* cache: all
+//!   members have reported it as a cache. In any other cache, the clean-up is *postponed*. Once that cache is confirmed, this
+//!   node's own values are suspect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +47,7 @@ use crate::causality::{Ancestry, Dot, NodeId, VersionVector};
 use crate::types::key_name::database_of;
 use crate::types::{Change, DatabaseSet, Entry, Invalidation, Key, NameRange, Siblings, Value};
 
-/// The most keys in one clean-up.
+/// The maximum number of keys in one clean-up.
 const MAX_KEYS: usize = 256;
 
 /// The values in caches that may be stale, by the ops that wrote them.
@@ -54,7 +58,8 @@ pub struct Suspects {
     /// All ops that this node had when it last installed a state, or when a postponement ended. Only the values that this node
     /// itself wrote with these ops are suspect.
     pub merged: Option<VersionVector>,
-    /// The caches whose clean-up is postponed. When all members have named one of them, the values that this node wrote become suspect.
+    /// The caches whose clean-up is postponed. When all members have reported one of them as a cache, the values that this node
+    /// wrote become suspect.
     pub postponed: DatabaseSet,
 }
 
@@ -70,14 +75,14 @@ impl Suspects {
         caches.numbers().any(is_due)
     }
 
-    /// Notes the flushes of an op. `before` has the ops that came earlier in this node's log.
+    /// Records the databases that an op flushes. `before` has the ops that came earlier in this node's log.
     pub fn record_op(&mut self, op: &Op, before: &VersionVector) {
         for entry in op.entries.iter().filter(|entry| entry.invalidation == Some(Invalidation::Database)) {
             self.flushed.insert(database_of(&entry.key), before.clone());
         }
     }
 
-    /// Forgets the suspects that a finished search has looked for. Suspects that were noted after the search began stay.
+    /// Forgets the suspects that a finished search has looked for. Suspects that were recorded after the search began stay.
     pub(super) fn remove(&mut self, walked: &Self) {
         self.flushed.retain(|database, ops| walked.flushed.get(database) != Some(ops));
         self.merged.take_if(|ops| walked.merged.as_ref() == Some(ops));
@@ -87,7 +92,8 @@ impl Suspects {
         self.postponed = self.postponed.union(caches);
     }
 
-    /// Applies the two rules under "Members that were not heard" at the top of this module. `staged` has all ops of this node's log.
+    /// Applies the two rules under "Members whose settings are unknown" at the top of this module. `staged` has all ops of this
+    /// node's log.
     pub(super) fn adjust(&mut self, caches: CacheAgreement, staged: &VersionVector) {
         let unconfirmed = caches.named.without(caches.confirmed);
         self.flushed.retain(|database, _| caches.undisputed.has(*database));
@@ -142,7 +148,7 @@ impl SuspectSearch<'_> {
         self.merged_in(database_of(key)).is_some() && !siblings.element_counts.is_empty()
     }
 
-    /// Whether a key of the [`databases`](Self::databases) has a suspect value. It may read all elements.
+    /// Whether a key of the [`databases`](Self::databases) has a suspect value. This function may read all elements of the key.
     pub fn finds(&self, key: &str, siblings: &Siblings, records: &dyn KeyStates) -> Result<bool, Unreadable> {
         if self.has_suspect(key, siblings) {
             return Ok(true);
@@ -167,8 +173,8 @@ impl SuspectSearch<'_> {
         let adds_to_suspect = elements.any(|(element, record)| {
             matches!(element.value, Some(Value::CounterShard(_))) && replaces_suspect(&element.replaces, record)
         });
-        // The replica does not read a key whose values are all replaced, so each replaced dot counts as a value then. It always
-        // reads an element: if that record is empty, the replaced dot may be a tombstone that this node has removed.
+        // The replica does not read a key whose values are all replaced, so in that case each replaced dot counts as a value. The
+        // replica always reads an element: if that record is empty, the replaced dot may be a tombstone that this node has reaped.
         let replaces_unread =
             before.siblings.is_empty() && entry.replaces.iter().any(|dot| self.is_suspect(&entry.key, *dot));
         before.summary.values > 0
@@ -178,8 +184,8 @@ impl SuspectSearch<'_> {
 }
 
 impl View {
-    /// Returns the search that the shell of the node `own` must make, on a state that has at least the ops of this view. It then
-    /// feeds the keys that it finds, and [`Input::Searched`](super::Input::Searched).
+    /// Returns the search that the shell of the node `own` must make, on a state that has at least the ops of this view. The shell
+    /// then feeds the keys that it finds, followed by [`Input::Searched`](super::Input::Searched).
     pub fn suspect_search(&self, own: NodeId) -> Option<SuspectSearch<'_>> {
         let Suspects { flushed, merged, .. } = &self.suspects;
         // The search must wait until the flush itself is visible, which is the op right after `before` in the log. An earlier
@@ -202,7 +208,7 @@ impl Replica {
         }
     }
 
-    /// Notes if the key of an entry needs a clean-up. Call it before the entry is staged.
+    /// Marks the key of an entry for a clean-up if it needs one. Call this before the entry is staged.
     pub(super) fn record_stale_key(&mut self, op: &Op, entry: &Entry, before: &KeyBefore, source: &OpSource) {
         if !self.options.caches.databases.has_key(&entry.key) {
             return;
@@ -232,7 +238,7 @@ impl Replica {
         self.stale_keys.extend(keys);
     }
 
-    /// Stages the clean-ups that the last input has made due.
+    /// Stages the clean-ups that the last input has made necessary.
     pub(super) fn clean_up(&mut self, states: &dyn KeyStates, effects: &mut Vec<Effect>) {
         if self.stale_keys.is_empty() && self.log.suspects().is_empty() {
             return;

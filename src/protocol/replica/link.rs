@@ -1,10 +1,10 @@
 //! The link to one peer: it tracks the peer's progress, and decides what to send and when.
 //!
-//! A link has no queue. When its [window](super::window) has room for a message, the replica compares its own version
-//! vector with the peer's newest statement. It sends the missing ops from the log, or a chunk of a state transfer if
-//! the log no longer has them. If nothing is missing, it sends a digest from time to time.
+//! A link has no queue. When its [window](super::window) allows another message, the replica compares its own version vector with
+//! the newest peer state. It sends the missing ops from the log, or a chunk of a state transfer if the log no longer has them. If
+//! nothing is missing, it sends a digest from time to time.
 //!
-//! After a failure, the link sends only digests, with growing pauses, until the peer answers.
+//! After a failure, the link sends only digests, with exponential backoff, until the peer answers.
 
 mod caches;
 mod outcomes;
@@ -24,7 +24,7 @@ use super::{ReplicaOptions, TICK_MS};
 use crate::causality::{Ancestry, Dot, NodeId, Origin, WallMs};
 use crate::types::DatabaseSet;
 
-/// The longest and the first pause between attempts to reach a peer.
+/// The maximum and the initial backoff between attempts to reach a peer.
 const MAX_RETRY_MS: u64 = 400;
 const FIRST_RETRY_MS: u64 = 50;
 
@@ -42,7 +42,7 @@ const MAX_FORWARD_STAGGER_MS: u64 = 1_000;
 /// How long an [`Input::Relaying`](super::Input::Relaying) lasts.
 const RELAYING_MS: u64 = 1_000;
 
-/// How many earlier boots of a peer are remembered, to recognize their late statements.
+/// How many earlier boots of a peer are remembered, so that delayed peer states from those processes are recognized.
 const MAX_OLD_BOOTS: usize = 8;
 
 /// The links to all configured peers.
@@ -52,9 +52,10 @@ pub(super) struct Links {
     options: ReplicaOptions,
     /// The time of the last [`Input::Hurry`](super::Input).
     hurried: Option<MonoMs>,
-    /// Until then, the links forward the ops of third nodes without a delay.
+    /// Until this time, the links forward the ops of third nodes without a delay.
     relays_until: MonoMs,
-    /// The caches that the sender of the last push has named. They stand in for the peers' cache settings while no link knows any.
+    /// The cache databases that the sender of the last push has reported. They are used in place of the peers' cache settings while
+    /// no link knows any.
     caches_of_sender: Option<DatabaseSet>,
 }
 
@@ -66,17 +67,17 @@ struct Link {
     progress: Option<PeerProgress>,
     horizon: PeerHorizon,
     old_boots: VecDeque<u64>,
-    /// Ops that the peer took but its newest statement does not include.
+    /// Ops that the peer has received but that the newest peer state does not include yet.
     sent: BTreeMap<Origin, SentOps>,
     window: SendWindow,
-    /// Whether a request waits for a new statement of the peer.
+    /// Whether a request waits for a new peer state.
     is_asked: bool,
     /// Whether the last message asked the peer for a sync.
     has_asked_for_sync: bool,
-    /// The cache settings in the peer's last statement, which may be from before this start; `None` if there is no statement,
-    /// or its report is [void](caches).
+    /// The cache settings in the last peer state, which may be from before this node's start. `None` if there is no peer state, or
+    /// if its settings are [void](caches).
     caches: Option<CacheSettings>,
-    /// The session databases in the peer's last statement, which may be from before this start.
+    /// The session databases in the last peer state, which may be from before this node's start.
     sessions: DatabaseSet,
     failures: u32,
     /// How many pushes with ops failed in a row. Digests between them do not count.
@@ -90,17 +91,16 @@ struct Link {
     last_sent: Option<MonoMs>,
     /// The next time at which there may be something to send. Events that may change this reset it.
     due: MonoMs,
-    /// Since when the peer is away. A single quick failure does not count.
+    /// Since when the peer is unreachable. A single quick failure does not count.
     unreachable: Option<Now>,
     heard: Option<WallMs>,
     /// Set if the last attempt has found a node of another cluster at the peer's address.
     foreign: Option<ForeignCluster>,
-    /// Names the last statement that came in an answer from the peer's address.
+    /// Identifies the last peer state that came in an answer from the peer's address. The next push echoes it.
     echo: Option<Echo>,
     /// For each origin of which the peer lacks ops: the last op that it has, and since when.
     lags: BTreeMap<Origin, OriginLag>,
-    /// Whether the newest statement shows an origin on which the peer lags and made no progress since the previous
-    /// statement.
+    /// Whether the peer lacks ops of some origin, and has received none of them between the last two peer states.
     stuck: bool,
     /// Other nodes' origins whose ops this node forwards, because the peer doesn't get them directly.
     forward: BTreeSet<Origin>,
@@ -109,8 +109,8 @@ struct Link {
 #[derive(Clone, Copy, Debug)]
 struct SentOps {
     last: u64,
-    /// When the peer took the first of these ops. The resend timer starts here. [`OriginLag::since`] may be long ago,
-    /// and would cause a resend after each answer.
+    /// When the peer received the first of these ops. The resend timer starts here, and not at [`OriginLag::since`]: that time may
+    /// be long ago, and would cause a resend after each answer.
     since: MonoMs,
 }
 
@@ -133,7 +133,8 @@ impl Link {
     fn view(&self, contact: PeerContact) -> LinkView {
         let progress = self.progress.as_ref();
         let peer_state = progress.map(|progress| &progress.peer_state);
-        // The peer may have the implied ops only through an incarnation that it has not synced, so the view leaves them out.
+        // The view shows only ops that the peer has synced. The incarnation that implies these ops may not be synced, so leave them
+        // out.
         let implied = progress.filter(|_| !self.has_unsynced_ops()).map(|progress| progress.implied.clone());
         LinkView {
             node: self.node,
@@ -167,8 +168,8 @@ impl Link {
             .map_or_else(Default::default, |progress| progress.lacks(&log.applied().vector, log.ancestry()))
     }
 
-    /// Whether `peer_state` is newer than the known one. A statement of an earlier boot counts only in an answer,
-    /// because only an answer proves which process is at the peer's address.
+    /// Whether `peer_state` is newer than the known one. A peer state of an earlier boot counts only in an answer, because only an
+    /// answer proves which process is at the peer's address.
     fn is_newer(&self, peer_state: &PeerState, answers: bool) -> bool {
         match &self.progress {
             Some(progress) if progress.peer_state.boot == peer_state.boot => {
@@ -178,8 +179,8 @@ impl Link {
         }
     }
 
-    /// Replaces the peer's statement with a newer one. `implied` lists ops that the peer has although its vector omits
-    /// them, because a later incarnation includes them. Earlier lists of the same boot stay valid.
+    /// Replaces the peer state with a newer one. `implied` lists ops that the peer has although its vector omits them, because a
+    /// later incarnation includes them. Earlier lists of the same boot stay valid.
     fn replace_progress(&mut self, peer_state: PeerState, implied: Option<Vec<Dot>>, ancestry: &Ancestry) {
         let mut answered = implied.is_some();
         let mut implied = implied.unwrap_or_default();
@@ -191,7 +192,7 @@ impl Link {
             implied.retain(|dot| !ancestry.covers(&peer_state.vector, *dot));
         }
         let boot = peer_state.boot;
-        // If a statement is still there, it belongs to another boot: the peer has restarted.
+        // If an old peer state is still there, it belongs to another boot: the peer has restarted.
         if let Some(old) = self.progress.replace(PeerProgress::new(peer_state, implied, answered)) {
             self.old_boots.retain(|old| *old != boot);
             self.old_boots.push_back(old.peer_state.boot);
@@ -205,7 +206,8 @@ impl Link {
         }
     }
 
-    /// Notes since when the peer makes no progress on each origin. After a while, ops are forwarded or sent again.
+    /// Records for each origin since when the peer has made no progress. If that lasts too long, the link forwards the ops or sends
+    /// them again.
     fn record_lags(&mut self, now: MonoMs, lacks: &[OpRange], own: NodeId, forward_after_ms: u64) {
         let lacked: BTreeSet<Origin> = lacks.iter().map(|range| range.origin).collect();
         self.lags.retain(|origin, _| lacked.contains(origin));
@@ -233,13 +235,14 @@ impl Link {
         self.progress.as_ref().is_some_and(|progress| progress.peer_state.wants_state)
     }
 
-    /// Returns the lacking ops that this node must send: its own, and those that it forwards.
+    /// Returns those of the peer's missing ops that this node must send: its own, and those that it forwards.
     fn wanted(&self, lacks: &[OpRange], own: NodeId, is_relaying: bool) -> Vec<OpRange> {
         let is_wanted = |range: &&OpRange| range.origin.node == own || self.forwards(range.origin, is_relaying);
         lacks.iter().filter(is_wanted).copied().collect()
     }
 
-    /// A relay does not hurry with the group's own ops, because the calls that it relays carry them.
+    /// Whether this node forwards the ops of `origin`. A relay forwards all ops at once, except those of the consensus group,
+    /// because the relayed calls carry them.
     fn forwards(&self, origin: Origin, is_relaying: bool) -> bool {
         self.forward.contains(&origin) || (is_relaying && origin.node != NodeId::GROUP)
     }
@@ -265,7 +268,7 @@ impl Link {
         self.due = MonoMs(0);
     }
 
-    /// Decides what follows the messages in flight, at `opens_at` or later.
+    /// Decides what to send while other messages are in flight. Nothing is sent before `opens_at`.
     fn next_in_window(&self, now: MonoMs, opens_at: MonoMs, ops: Vec<OpRange>) -> LinkAction {
         let sample_at = self.window.sample_at();
         let send_at = if ops.is_empty() && !self.is_asked { opens_at.max(sample_at) } else { opens_at };
@@ -273,7 +276,7 @@ impl Link {
             return LinkAction::Wait(send_at);
         }
         // When a sample is due, send a digest in place of the ops: only a digest measures a round trip without the peer's commit.
-        // Otherwise a busy link to a peer with a slow disk could count as a long link for ever.
+        // Otherwise a busy link to a peer with a slow disk could count as a long link forever.
         LinkAction::Send(if sample_at <= now { Vec::new() } else { ops })
     }
 
@@ -302,7 +305,7 @@ impl Links {
         Self { links, options, hurried: None, relays_until: MonoMs(0), caches_of_sender: None }
     }
 
-    /// Iterates over the session databases that each peer last named.
+    /// Iterates over the session databases that each peer last reported.
     pub(super) fn sessions(&self) -> impl Iterator<Item = DatabaseSet> {
         self.links.iter().map(|link| link.sessions)
     }
@@ -311,12 +314,12 @@ impl Links {
         self.links.iter().map(|link| link.node)
     }
 
-    /// Iterates over the newest statement of each peer that was heard.
+    /// Iterates over the newest peer state of each link that has one.
     pub(super) fn peer_states(&self) -> impl Iterator<Item = &PeerState> {
         self.links.iter().filter_map(|link| Some(&link.progress.as_ref()?.peer_state))
     }
 
-    /// Like [`peer_states`](Self::peer_states), without the peers that are away.
+    /// Like [`peer_states`](Self::peer_states), without the peers that are unreachable.
     pub(super) fn answering_peer_states(&self) -> impl Iterator<Item = &PeerState> {
         self.links
             .iter()
@@ -324,7 +327,8 @@ impl Links {
             .filter_map(|link| Some(&link.progress.as_ref()?.peer_state))
     }
 
-    /// Iterates over the peers. For each one that is [current](PeerFlow::Current), yields the newest statement whose ops this node has.
+    /// Iterates over the peers. For each one that is [current](PeerFlow::Current), yields the newest peer state whose ops this node
+    /// has.
     pub(super) fn current_peer_states(&self, now: MonoMs) -> impl Iterator<Item = Option<&PeerState>> {
         let period_ms = self.digest_period_ms();
         self.links.iter().map(move |link| {
@@ -355,7 +359,7 @@ impl Links {
         self.links.iter_mut().for_each(|link| link.horizon.record_ops(log));
     }
 
-    /// Notes that ops of these origins are visible now and may have to be sent.
+    /// Records that ops of these origins are visible now and may have to be sent.
     pub(super) fn make_due_for(&mut self, now: MonoMs, applied: &BTreeSet<Origin>) {
         let is_relaying = now < self.relays_until;
         let own = applied.iter().any(|origin| origin.node == self.options.node);
@@ -397,8 +401,8 @@ impl Links {
         self.make_all_due();
     }
 
-    /// Sends every peer what it should get now. Runs after every input, so links that are not due must cost next to
-    /// nothing. `is_damaged`: a node whose own keys are damaged can't send its state.
+    /// Sends every peer what it should get now. This runs after almost every input, so it must be very cheap for links that are not
+    /// due. If `is_damaged` is set, it sends no chunks, because a node whose own keys are damaged can't send its state.
     pub(super) fn offer_all(
         &mut self,
         now: MonoMs,
@@ -465,7 +469,7 @@ impl Links {
         LinkAction::Wait(if needs_state { state_at.min(digest_at) } else { digest_at })
     }
 
-    /// Returns when to ask an answering peer for a new statement, if nothing else is sent to it.
+    /// Returns when to ask a reachable peer for a new peer state, if nothing else is sent to it.
     fn digest_at(&self, link: &Link) -> MonoMs {
         let Some(last_sent) = link.last_sent else { return MonoMs(0) };
         let interval_ms = self.options.digest_interval_ms;

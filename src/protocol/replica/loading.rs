@@ -1,17 +1,17 @@
-//! A node that has created its data directory is *loading*: it may lack all data, so the shell refuses most requests.
+//! A node that has created its data directory is *loading*: it may lack all data, so the shell rejects most requests.
 //!
 //! | the node has all ops of | loading |
 //! |---|---|
 //! | a peer that is not loading | ends |
 //! | all its peers, which answer and are all loading | ends: it is the cluster's first start |
-//! | some peers, which are all loading | goes on: two wiped nodes must not stand in for the third |
+//! | some peers, which are all loading | goes on: two wiped nodes must wait for the third, which may have the data |
 //!
 //! A node without peers never loads, and [`Input::EndLoading`](super::Input) ends the loading of any node.
 
 use super::Replica;
 
 impl Replica {
-    /// Call this when a peer has made a statement, or ops have become visible.
+    /// Call this when a peer state has arrived, or ops have become visible.
     pub(super) fn check_loading(&mut self) {
         if !self.own_state.is_loading {
             return;

@@ -18,10 +18,10 @@ pub(super) struct LogState {
     applied: LogPrefix,
     /// The applied ops that are on the disk; `None` if all are.
     synced: Option<SyncedOps>,
-    /// The position of the last staged op whose commit must not skip its sync.
+    /// The position of the last staged op that needs a synced commit.
     must_sync: u64,
     pending: VecDeque<StagedOp>,
-    /// The memory for the values that the pending ops [keep](super::apply).
+    /// The memory for the concurrent values that the pending ops [keep](super::apply) in their records.
     kept_bytes: usize,
     ancestry: Arc<Ancestry>,
     /// The ops that the log no longer contains.
@@ -54,7 +54,7 @@ pub(super) struct StagedOp {
 
 #[derive(Debug)]
 pub(super) enum OpSource {
-    /// A client of this node, which waits for an answer. `Replaces` decides the causal context in the answer.
+    /// A client of this node, which waits for a response. `Replaces` decides the causal context in the response.
     Client(RequestId, Replaces, Option<Arc<WriteResults>>),
     /// This node, which deletes [stale values](super::invalidation).
     CleanUp,
@@ -111,7 +111,7 @@ impl LogState {
         self.synced.as_ref()
     }
 
-    /// Notes that the last staged op must be on the disk before it is applied.
+    /// Records that the last staged op must be on the disk before it is applied.
     pub(super) fn require_sync(&mut self) {
         self.must_sync = self.staged.position;
     }
@@ -124,13 +124,13 @@ impl LogState {
         self.synced = None;
     }
 
-    /// Notes that a commit has skipped its sync. Call this before the ops of that commit are applied.
+    /// Records that a commit has skipped its sync. Call this before the ops of that commit are applied.
     pub(super) fn record_skipped_sync(&mut self) {
         let LogPrefix { vector, position, .. } = &self.applied;
         self.synced.get_or_insert_with(|| SyncedOps { position: *position, vector: vector.clone() });
     }
 
-    /// Notes that a sync between commits has ended. Does nothing if a commit has synced more ops meanwhile.
+    /// Records that a sync between commits has ended. Does nothing if a commit has synced more ops meanwhile.
     pub(super) fn record_sync(&mut self, synced: SyncedOps) {
         debug_assert!(synced.position <= self.applied.position, "a sync is about the ops of a view");
         if self.synced.as_ref().is_some_and(|before| before.position < synced.position) {
@@ -220,7 +220,7 @@ impl LogState {
         std::mem::take(&mut self.pending)
     }
 
-    /// The log no longer contains the ops that `log_start_vector` includes.
+    /// Records that the log no longer contains the ops that `log_start_vector` includes.
     pub(super) fn trim(&mut self, log_start_vector: &VersionVector) {
         self.ancestry.join(&mut self.log_start_vector, log_start_vector);
     }

@@ -2,9 +2,10 @@
 //!
 //! The pushes of an *unknown* node are accepted and reported, because the lists of a cluster change node by node.
 //!
-//! The pushes of a *removed* node are refused. Its removal is *agreed* once a majority of the refusing node's list, and at least two
-//! nodes, name it as removed. A node that is told so leaves the service, because no peer would take its writes. One wrong setting
-//! must not have that effect. Both sides store an agreed removal. It ends when the refusing node drops the id from its settings.
+//! The pushes of a *removed* node are rejected. Its removal is *agreed* once a majority of the rejecting node's member list, and at
+//! least two nodes, have configured it as removed. A node that learns of its agreed removal stops serving, because no peer would
+//! accept its writes. The majority ensures that one wrong setting can't have that effect. Both sides store an agreed removal. It
+//! ends when the rejecting node drops the id from its settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +23,7 @@ pub fn majority(members: usize) -> usize {
 pub struct AgreedRemovals {
     /// The other nodes whose removal is agreed.
     pub others: BTreeSet<NodeId>,
-    /// The peers that have called this node's removal agreed, and have not taken a push since.
+    /// The peers that have rejected a push because this node's removal is agreed, and have not accepted a push since.
     pub refusing_peers: BTreeSet<LinkId>,
 }
 
@@ -36,7 +37,7 @@ impl AgreedRemovals {
         !self.refusing_peers.is_empty()
     }
 
-    /// Marks each removal as agreed that enough nodes name. Call this when a peer has made a statement.
+    /// Marks a removal as agreed if enough nodes have configured it. Call this when a peer state has arrived.
     pub(super) fn count_peers(&mut self, options: &ReplicaOptions, links: &Links) {
         let needed = majority(options.peers.len() + 1).max(2);
         for removed in &options.removed - &self.others {

@@ -12,14 +12,14 @@ use super::protocol::Protocol;
 use crate::causality::{Dot, Incarnation, NodeId, Origin, VersionVector, WallMs};
 use crate::types::DatabaseSet;
 
-/// A node's message about its own state. Of two statements of one boot, the one with the higher `number` *replaces* the
-/// other. Statements are never merged, because the vector of a restored node goes back.
+/// A node's message about its own state. Of two peer states of one boot, the one with the higher `number` *replaces* the other.
+/// Peer states are never merged, because the vector of a restored node goes back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerState {
     pub node: NodeId,
     /// Random bits that identify this process among all starts of its node.
     pub boot: u64,
-    /// Counts the statements of a boot, from 1.
+    /// The sequence number among the peer states of this boot, from 1.
     pub number: u64,
     /// All ops that are visible on the node.
     pub vector: VersionVector,
@@ -27,10 +27,10 @@ pub struct PeerState {
     pub incarnation: Option<Incarnation>,
     /// The protocol versions that the node speaks.
     pub protocol: Protocol,
-    /// Whether the node needs the whole state of a peer: its stored data is damaged, its disk has no room for the ops, or an op
+    /// Whether the node needs the whole state of a peer: its stored data is damaged, its disk has no space for the ops, or an op
     /// needs too much memory to be applied.
     pub wants_state: bool,
-    /// Whether the node's disk has no room for the ops of its peers, and so none for clients' writes either.
+    /// Whether the node's disk has no space for the ops of its peers, and so none for clients' writes either.
     pub is_full: bool,
     /// The node's own wall clock; `None` if it is left out.
     pub clock: Option<WallMs>,
@@ -56,7 +56,7 @@ pub struct PeerState {
 }
 
 impl PeerState {
-    /// Returns the statement of a healthy node of this release, without its clock.
+    /// Returns the peer state of a healthy node of this release, without its clock.
     pub fn new(node: NodeId, boot: u64, number: u64, vector: VersionVector) -> Self {
         Self {
             node,
@@ -87,22 +87,22 @@ impl PeerState {
     }
 }
 
-/// Ops for a peer, in an order in which the peer can deliver them, as far as the sender knows. A push without ops is a
-/// *digest*: it asks for the peer's statement.
+/// Ops for a peer, in an order in which the peer can deliver them, as far as the sender knows. A push without ops is a *digest*: it
+/// asks for the receiver's peer state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Push {
-    /// The sender's cluster. A node of another cluster refuses the push.
+    /// The sender's cluster. A node of another cluster rejects the push.
     pub cluster: Arc<str>,
     /// The intended receiver; `None` while the sender knows only the peer's address.
     pub to: Option<NodeId>,
     pub sender: PeerState,
     pub ops: Vec<Arc<Op>>,
-    /// Names the statement in the last answer that came from the receiver's address. It proves that the sender was
-    /// alive after that statement was made.
+    /// Identifies the peer state in the last answer that came from the receiver's address. It proves that the sender was alive
+    /// after the receiver made that peer state.
     pub echo: Option<Echo>,
 }
 
-/// Names a statement of a node.
+/// Identifies one [`PeerState`] of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Echo {
     pub boot: u64,
@@ -112,23 +112,22 @@ pub struct Echo {
 /// The answer to a [`Push`], given once all of its ops that could be delivered are committed and visible.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PushAnswer {
-    /// The receiver's statement. It acknowledges all ops that its vector includes.
+    /// The receiver's peer state. It acknowledges all ops that its vector includes.
     pub receiver: PeerState,
-    /// For each origin in the push that the receiver's vector does not list but implies: the last op that the receiver
-    /// has. The sender may not know the ancestry that implies them.
+    /// The receiver's last op of each origin that the push names, and that the receiver's vector implies without listing it. The
+    /// sender may not know the ancestry from which it could derive these ops.
     pub implied: Vec<Dot>,
-    /// Ops that must come first. Set if the receiver refused ops that depend on these because its delivery buffer was
+    /// The missing dependencies that the sender must push first. Set if the receiver rejected ops because its delivery buffer was
     /// full.
     pub missing: Vec<Dot>,
     /// How many of the ops the receiver already had.
     pub redundant: u64,
-    /// Set if the *sender* has a duplicate node id: how many milliseconds ago the other process with that id was last
-    /// proven to be alive. The receiver hears both processes.
+    /// Set if the *sender* has a duplicate node id: how many milliseconds ago the other process with that id was last proven to be
+    /// alive. The receiver knows this because both processes push to it.
     pub duplicate_ms: Option<u64>,
 }
 
-/// Why a push was refused. After `Unreadable` or `ReadOnly`, the node may have taken some of its ops; sending them
-/// again is safe.
+/// Why a push was rejected. After `Unreadable` or `ReadOnly`, the node may have taken some of its ops; sending them again is safe.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
     /// The address belongs to another node now.
@@ -138,7 +137,8 @@ pub enum Rejection {
     WrongCluster { actual: Arc<str> },
     #[error("it belongs to another cluster of the same name")]
     OtherCluster(ForeignCluster),
-    /// The receiver's configuration names the sender as removed. The sender leaves the service if that [is agreed](super::members).
+    /// The receiver's configuration names the sender as removed. The sender stops serving if the removal [is
+    /// agreed](super::members).
     #[error("node {by} names this node as removed")]
     Removed { by: NodeId, is_agreed: bool },
     /// A commit failed on the receiver. It takes no ops until it is restarted.

@@ -24,8 +24,9 @@ pub(super) fn is_mixture(dot: Dot, entry: &Entry, update: &KeyUpdate, now: WallM
         && !is_written_alike(dot, kind, update)
 }
 
-/// Whether the update removes an element that was written in the same life of the key as `head`. The update's writer has then seen
-/// the collection of `head`, so the two are not independent replacements. Any bulk removal that affects records counts, too.
+/// Whether the update removes an element that was written in the same life of the key as `head` (with the same `since`). The
+/// update's writer has then seen the collection of `head`, so the two are not independent replacements. Any bulk delete that
+/// affects records counts, too.
 fn takes_from(head: &Sibling, update: &KeyUpdate) -> bool {
     let takes = |RecordChange { name, before, after }: &RecordChange| {
         let is_taken = |value: &Sibling| value.meta().since == head.meta().since && after.get(value.dot).is_none();

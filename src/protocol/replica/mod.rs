@@ -6,61 +6,62 @@
 //!
 //! # Stage, persist, apply
 //!
-//! The replica *stages* a client's write at once. It stages a peer's op as soon as its dependencies are staged. Staging
-//! gives the op the next position in this node's log and computes the new key states. [`Effect::Append`] hands the op
-//! to storage. One commit makes everything appended so far durable, together with a [`Checkpoint`]. On
-//! [`Input::Persisted`] the replica *applies* the op: it acknowledges the op, and sends it to peers. So there are
-//! two version vectors. `staged` decides which ops of peers can be staged next, and what a new write depends on.
-//! Views and statements show only `applied`, so they never include an op that is not durable. (See [`log`] and
-//! [`staging`].)
+//! The replica *stages* a client's write at once. It stages a peer's op as soon as its dependencies are staged. Staging gives the
+//! op the next position in this node's log and computes the new key states. [`Effect::Append`] hands the op to storage. One commit
+//! makes everything appended so far durable, together with a [`Checkpoint`]. On [`Input::Persisted`] the replica *applies* the op:
+//! it acknowledges the op, and sends it to peers. So there are two version vectors. `staged` decides which ops of peers can be
+//! staged next, and what a new write depends on. Views and [`PeerState`]s show only `applied`, so they never include an op that is
+//! not durable. (See [`log`] and [`staging`].)
 //!
-//! A *key state* is the set of a key's [`Siblings`](crate::types::Siblings). The store holds the key states. The replica reads them through
-//! [`KeyStates`] and keeps only those that are staged but not yet persisted, and a [`dot_cache`] ([`staged_keys`]).
+//! A *key state* is the set of a key's [`Siblings`](crate::types::Siblings). The store holds the key states. The replica reads them
+//! through [`KeyStates`]. In memory, it keeps only a [`dot_cache`] and the key states that are staged but not yet persisted
+//! ([`staged_keys`]).
 //!
 //! # Causal delivery
 //!
-//! An op depends on everything that its node had when it accepted the write. To stay small, the op lists only the
-//! dependencies that are new since the previous op of its origin. Until that previous op and the listed ones are
-//! staged, the op waits in a bounded, volatile buffer ([`delivery`]). If the buffer is full, the replica refuses only
-//! ops that would have to wait, and its answer names the missing dependencies. The sender then pushes these first.
-//! An op that takes long to apply is [`deferred`], and its dependants wait in the buffer.
+//! An op depends on everything that its node had when it accepted the write. To stay small, the op lists only the dependencies that
+//! are new since the previous op of its origin. Until that previous op and the listed ones are staged, the op waits in a bounded,
+//! volatile buffer ([`delivery`]). If the buffer is full, the replica rejects only ops that would have to wait, and its answer
+//! names the missing dependencies. The sender then pushes these first. An op that takes long to apply is [`deferred`], and its
+//! dependants wait in the buffer.
 //!
 //! # Push only
 //!
-//! Ops travel only in a [`Push`], to the peer's own address. An answer says what the receiver holds ([`PeerState`]) and
-//! never carries ops. So a node whose address is unreachable gets nothing, even if it can reach others.
+//! Ops travel only in a [`Push`], to the peer's own address, and never in the answer to a push. So a node whose address is
+//! unreachable gets nothing, even if it can reach others. Each push and each answer has a *peer state* ([`PeerState`]): a node's
+//! message about its own state, above all its version vector.
 //!
 //! # Anti-entropy
 //!
-//! Each peer has a [`link`]. After every event that may give this node something to send, the replica compares its own
-//! state with the peer's newest statement. A new statement *replaces* the previous one. The two are never merged,
-//! because a node that was restored from a backup has fewer ops than before.
+//! Each peer has a [`link`]. After every event that may give this node something to send, the replica compares its own version
+//! vector with the newest peer state on that link. A new peer state *replaces* the previous one. The two are never merged, because
+//! a node that was restored from a backup has fewer ops than before.
 //!
 //! This node offers its own ops at once, as far as the link's [`window`] allows. It forwards another node's ops
 //! only if the direct path seems broken: the peer lacks these ops and has received none of them for `forward_after_ms`,
 //! or this node [relays](Input::Relaying) the calls of the consensus group.
 //!
-//! If there are no ops to send, an empty push (a *digest*) asks for a statement every `digest_interval_ms`. In a large
-//! cluster, only peers that are stuck get a digest in each interval. The others take turns, `digests_per_interval` at a
-//! time. So the traffic of idle nodes grows with their number, not with its square. A lost message needs no handling of
-//! its own: the next statement shows what is missing.
+//! If there are no ops to send, an empty push (a *digest*) asks for a peer state every `digest_interval_ms`. In a large cluster,
+//! only peers that are stuck get a digest in each interval. The other peers take turns, `digests_per_interval` at a time. So the
+//! traffic of idle nodes grows with their number, not with its square. A lost message needs no handling of its own: the next peer
+//! state shows what is missing.
 //!
 //! # State transfer
 //!
-//! A node trims old ops from its log and keeps only their version vector, the *floor*. A peer that lacks ops below the
-//! floor gets this node's whole state, chunk by chunk, and then newer ops from the log. The receiver merges that state
-//! into its own and *installs* the result ([`state_transfer`]).
+//! A node trims old ops from its log and keeps only their version vector, the *log start*. A peer that lacks ops before the log
+//! start gets this node's whole state, chunk by chunk, and then newer ops from the log. The receiver merges that state into its own
+//! and *installs* the result ([`state_transfer`]).
 //!
 //! # Expiry
 //!
-//! An op carries the moment at which its values expire, in *cluster time* ([`cluster_clock`]). Applying an op never
-//! depends on a clock, so nodes with the same ops store the same siblings. Readers hide expired siblings, and a later
-//! delete removes them ([`reaping`]), but not while the node may be behind ([`horizon`]). The module
-//! [`types`](crate::types) says what values mean.
+//! An op carries the moment at which its values expire, in *cluster time* ([`cluster_clock`]). Applying an op never depends on a
+//! clock, so nodes with the same ops store the same siblings. Readers hide expired siblings, and a later delete op *reaps* them
+//! ([`reaping`]). A node does not reap while it may be behind ([`horizon`]). The module [`types`](crate::types) says what values
+//! mean.
 //!
 //! # Messages
 //!
-//! An op may carry messages for subscribers, with or without entries. They are delivered when the op becomes
+//! An op may carry messages for pub/sub subscribers, with or without entries. The messages are delivered when the op becomes
 //! [`Visible`]: once on each node, and after the ops that it depends on. A peer's op that is too old by cluster time becomes
 //! visible without its messages. A state transfer carries no messages.
 //!
@@ -81,7 +82,8 @@
 //!
 //! # Sessions
 //!
-//! In a session database, a delete wins by the record alone, without further ops ([`sessions`]).
+//! In a session database, a delete also wins against concurrent writes. Readers see that from the key's record, so no further ops
+//! are needed ([`sessions`]).
 //!
 //! # New and foreign nodes
 //!
@@ -89,8 +91,8 @@
 //!
 //! # Versions
 //!
-//! A node works beside the release before it. A statement names the versions of the protocol that its node speaks, and a node
-//! writes only what its peers understand ([`Protocol`]).
+//! A node can run in one cluster with nodes of the previous release. A peer state names the protocol versions that its node speaks,
+//! and a node writes only what its peers understand ([`Protocol`]).
 //!
 //! # Incarnations
 //!
@@ -100,9 +102,9 @@
 //! A node also opens an incarnation after it has received ops with its own node id that it did not have. This happens
 //! if it was restored from an older copy, or if another process uses a copy of its volume.
 //!
-//! The first op of an incarnation names the node's earlier incarnations as its parents; see [`own_ops`]. Every node
-//! remembers incarnations for ever, so each node limits how many it opens. At that limit, it refuses writes of clients
-//! but still accepts ops of peers. If two running processes have the same node id, both detect it ([`duplicate_ids`]).
+//! The first op of an incarnation names the node's earlier incarnations as its parents; see [`own_ops`]. Every node remembers
+//! incarnations forever, so each node limits how many it opens. At that limit, it rejects writes of clients but still accepts ops
+//! of peers. If two running processes have the same node id, both detect it ([`duplicate_ids`]).
 
 mod apply;
 mod caches;
@@ -194,7 +196,7 @@ use crate::types::{DeleteBudgets, Key, PeerKnowledge};
 /// the same time.
 pub const TICK_MS: u64 = 25;
 
-/// The most messages in flight on all links of a node together. Each message needs a connection.
+/// The maximum number of messages in flight on all links of a node together. Each message needs a connection.
 const MAX_IN_FLIGHT_OF_NODE: usize = 128;
 
 /// The identity and the limits of a replica.
@@ -204,39 +206,40 @@ pub struct ReplicaOptions {
     pub node: NodeId,
     /// The other configured nodes; `None` if only the address is known.
     pub peers: Vec<Option<NodeId>>,
-    /// Nodes that were removed from the cluster for good. Their pushes are refused.
+    /// Nodes that were removed from the cluster permanently. Their pushes are rejected.
     pub removed: BTreeSet<NodeId>,
-    /// The agreed removals in the last [`View`] before this start.
+    /// The agreed removals of members, from the last [`View`] before this start.
     pub agreed_removals: AgreedRemovals,
-    /// The most siblings of a key. A write with a context is refused if it would add one more.
+    /// The maximum number of siblings of a key. A write with a context is rejected if it would exceed this number.
     pub max_siblings: usize,
     pub delete_budgets: DeleteBudgets,
-    /// The most elements that the op for a list's trim names one by one. A trim of more elements becomes a bulk removal.
+    /// The maximum number of elements that an op names one by one when it trims a list. A larger trim becomes a bulk delete.
     pub max_trimmed_elements: u64,
-    /// The least number of parts in an [archive](crate::types::PackedShards); at least 2.
+    /// The minimum number of counter shards that are [packed](crate::types::PackedShards) into one sibling; at least 2.
     pub min_packed_shards: usize,
-    /// How many records the [scan](delete_scan) of a bulk removal reads before other inputs get their turn.
+    /// How many records the [scan](delete_scan) of a bulk delete reads before the replica handles other inputs.
     pub scan_slice_records: usize,
-    /// The memory for the values that one op [keeps](apply). All staged ops together take at most twice as much.
+    /// The memory limit for the concurrent values that one op [keeps](apply) in the records that it rewrites. All staged ops
+    /// together take at most twice as much.
     pub max_kept_bytes: usize,
-    /// The most bytes of the entries and messages in the encoding of an op. A push must have room for them.
+    /// The maximum encoded size of an op's entries and messages. A push must be able to carry an op of this size.
     pub max_op_bytes: usize,
-    /// The most incarnations of this node. A write that would open one more is refused.
+    /// The maximum number of incarnations of this node. A write that would open one more is rejected.
     pub max_incarnations: usize,
-    /// The most ops in the delivery buffer.
+    /// The maximum number of ops in the delivery buffer.
     pub max_waiting_ops: usize,
     /// The memory for the entries and messages in the delivery buffer.
     pub max_waiting_bytes: usize,
     /// The memory of the [dot cache](dot_cache).
     pub dot_cache_bytes: u64,
-    /// The most messages in flight on a [long link](window): 1 to [`MAX_IN_FLIGHT`].
+    /// The maximum number of messages in flight on a [long link](window): 1 to [`MAX_IN_FLIGHT`].
     pub max_in_flight: usize,
     /// This node forwards another node's ops to a peer that made no progress on them for this long.
     pub forward_after_ms: u64,
-    /// The age of a peer's statement at which a digest asks for a new one.
+    /// When the newest peer state on a link is this old, the replica sends a digest to ask for a new one.
     pub digest_interval_ms: u64,
-    /// How many peers are asked for a statement in each digest interval. With more peers, each is asked less often,
-    /// except those that lack ops and make no progress.
+    /// How many peers are asked for a peer state in each digest interval. If there are more peers, each is asked less often, unless
+    /// it lacks ops and makes no progress.
     pub digests_per_interval: usize,
     /// A peer's messages are dropped if their op becomes visible later than this after they were published.
     pub max_message_age_ms: u64,
@@ -247,7 +250,7 @@ pub struct ReplicaOptions {
     pub sessions: DatabaseSet,
     /// For each peer, its [`LinkView::sessions`] before this start. Items may be missing at the end.
     pub sessions_of_peers: Vec<DatabaseSet>,
-    /// How long expired values wait for a member on a low disk. See [`reaping`].
+    /// If the disk is low on space, how long the node waits for an absent member before it reaps expired values. See [`reaping`].
     pub expiry_wait_ms: u64,
     /// Whether the node was [`loading`] when it stopped, or has just created its store.
     pub is_loading: bool,
@@ -293,7 +296,7 @@ impl ReplicaOptions {
     }
 }
 
-/// Random bits from outside, new for every start of a process.
+/// Random bits that the shell supplies. They are new forevery start of a process.
 #[derive(Clone, Copy, Debug)]
 pub struct Seed {
     /// Identifies this process among all starts of its node.
@@ -317,7 +320,7 @@ pub struct Replica {
     idempotency: IdempotencyCache,
     buffer: DeliveryBuffer,
     deferred: DeferredWork,
-    /// The keys that need a [clean-up](invalidation). It is empty between two inputs.
+    /// The keys that need a [clean-up](invalidation). The set is empty between two inputs.
     stale_keys: BTreeSet<Key>,
     answers: VecDeque<PendingAnswer>,
     own_state: OwnState,
@@ -482,7 +485,8 @@ impl Replica {
         self.links.due().into_iter().chain(self.duplicate_ids.due()).min()
     }
 
-    /// Whether the commit of the staged ops needs a sync. Call it when the last commit has been reported.
+    /// Whether the commit of the staged ops needs a sync. Call this only after the shell has reported the result of the previous
+    /// commit.
     pub fn needs_sync(&self) -> bool {
         self.log.needs_sync()
     }

@@ -12,10 +12,10 @@ pub struct Op {
     /// Every entry of the op's own node in the writer's version vector. Set only on the first op of an incarnation
     /// (counter 1). A node that has this op also has its parents.
     pub parents: Parents,
-    /// The other entries of the writer's version vector that changed since its previous op. Together with that op
-    /// (`counter - 1`) they stand for everything that the writer held. The op must not become visible before any of it.
+    /// The other entries of the writer's version vector that changed since its previous op. Together with that op (`counter - 1`)
+    /// they stand foreverything that the writer held. The op must not become visible before any of those ops.
     pub deps: Vec<Dot>,
-    /// When the write was accepted. For people, and for `resolve=newest`.
+    /// When the write was accepted. It is used for display, and for `resolve=newest`.
     pub hlc: Hlc,
     /// The keys written: none twice, and at least one unless the op has messages.
     pub entries: Vec<Entry>,
@@ -26,31 +26,33 @@ pub struct Op {
     /// Set if the op has an idempotency key, and [needs](Self::min_protocol) more than version 1.
     pub request: Option<Box<RequestRecord>>,
     pub publication: Option<Box<Publication>>,
-    /// Whether a primary made it for an ordered database. `deps` then has the unchanged entries, too.
+    /// Whether a primary made this op for an ordered database. If so, `deps` also lists the entries of the version vector that have
+    /// not changed.
     pub is_ordered: bool,
 }
 
-/// The messages of an op.
+/// The pub/sub messages of an op.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Publication {
     /// The cluster time at which they were published. The op's `hlc` follows a single clock, which may be wrong.
     /// `None` if the publisher had reason to doubt its time: such messages are never late.
     pub at: Option<WallMs>,
-    /// At least one.
+    /// Never empty.
     pub messages: Vec<Message>,
 }
 
-/// What a node needs to answer a repeated request, and can't derive from entries with expiries or adds.
+/// The data for the response to a repeated request. A node can't derive it from entries that have expiries or increments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestRecord {
     /// The hash of the request's keys and changes.
     pub hash: u128,
-    /// The sums in the answer, one for each entry that adds to a counter.
+    /// The sums in the response, one for each entry that adds to a counter.
     pub sums: Vec<i128>,
 }
 
 impl Op {
-    /// An op with a longer encoding can take as much memory as a large write: a short element takes thirty times its encoding.
+    /// An op whose encoding is longer than this can need as much memory as a large write, because a short element takes thirty
+    /// times its encoded size in memory.
     pub const LONG_ENCODING_BYTES: usize = 2 << 20;
 
     /// Returns an op that has only entries, and no dependencies.
@@ -73,17 +75,17 @@ impl Op {
         self.publication.as_ref().map_or(&[], |publication| &publication.messages)
     }
 
-    /// Returns the bytes of the op's entries and messages, for limits of memory.
+    /// Returns the bytes of the op's entries and messages, for memory limits.
     pub fn size(&self) -> usize {
         self.entries.iter().map(Entry::size).chain(self.messages().iter().map(Message::size)).sum()
     }
 
-    /// Returns its [weight](OpSize::weight).
+    /// Returns the op's [weight](OpSize::weight).
     pub fn weight(&self) -> usize {
         OpSize::of_entries(&self.entries).weight() + self.messages().iter().map(Message::size).sum::<usize>()
     }
 
-    /// Returns about the memory that the op's entries and messages take.
+    /// Returns the approximate memory that the op's entries and messages take.
     pub(super) fn memory_bytes(&self) -> usize {
         self.entries.iter().map(Entry::memory_bytes).chain(self.messages().iter().map(Message::size)).sum()
     }

@@ -26,11 +26,11 @@ struct StagedKey {
     position: u64,
     siblings: Siblings,
     elements: BTreeMap<Name, (u64, Siblings)>,
-    /// A window for each end of a list or a score index that was read.
+    /// A cache of the records at each end of a list or a score index that was read.
     windows: RefCell<Vec<EndWindow>>,
-    /// The counts of the stored and staged elements, if they were read since the last commit.
+    /// The block counts of the stored and staged elements, if they were read since the last commit.
     counts: RefCell<Option<Arc<BlockCounts>>>,
-    /// The staged bulk removals, with their log positions. The other fields reflect them already, but the store may not.
+    /// The staged bulk deletes, with their log positions. The other fields reflect them already, but the store may not.
     bulk_deletes: Vec<(u64, AppliedDelete)>,
 }
 
@@ -39,7 +39,7 @@ impl StagedKey {
         range.select(&self.elements).map(|(name, (_, record))| (name.clone(), record.clone()))
     }
 
-    /// Returns what the staged removals leave of a stored record.
+    /// Applies the staged bulk deletes to a stored record, and returns the rest.
     fn masked(&self, name: &Name, stored: Siblings) -> Siblings {
         self.bulk_deletes.iter().fold(stored, |record, (_, delete)| delete.mask.apply(name, record))
     }
@@ -52,7 +52,7 @@ impl StagedKey {
         }))
     }
 
-    /// Reads a range of the store. Skips the gaps of the staged removals, so that no walk passes over the removed records.
+    /// Reads a range of the store. Skips the gaps of the staged bulk deletes, so that no scan iterates over the deleted records.
     fn read<'a>(&'a self, stored: &'a dyn KeyStates, key: &str, range: &NameRange) -> ElementRecords<'a> {
         if self.bulk_deletes.is_empty() {
             return stored.elements(key, range);
@@ -69,11 +69,11 @@ impl StagedKey {
     }
 }
 
-/// Caches the records at one end of a list or a score index, stored or staged. So a pop does not walk over the earlier staged
-/// pops, and few pushes and pops read the store.
+/// Caches the records at one end of a list or a score index, stored or staged. So a pop does not iterate over the records that
+/// earlier staged pops have deleted, and few pushes and pops read the store.
 #[derive(Debug)]
 struct EndWindow {
-    /// The whole list or index, from this end.
+    /// The range of the whole list or index, in the direction that starts at this end.
     range: NameRange,
     /// All records up to `through`, except those that the range hides. Hidden records would fill the window, because no pop removes them.
     records: BTreeMap<Name, Siblings>,
@@ -188,7 +188,7 @@ impl Overlay {
     }
 }
 
-/// The staged changes, which the store may not have yet, and the time and settings with which the next write runs.
+/// The staged changes, which the store may not have yet. It also has the time and the settings for the next write.
 #[derive(Clone, Copy, Debug)]
 pub struct StagedState<'a> {
     pub(super) overlay: &'a Overlay,
@@ -214,7 +214,7 @@ impl<'a> StagedState<'a> {
         }
     }
 
-    /// Returns all records. `stored` has them as of the last commit.
+    /// Returns the records as of the last staged op. `stored` has the records as of the last commit.
     pub fn over(self, stored: &'a dyn KeyStates) -> StagedRecords<'a> {
         self.overlay.over(stored)
     }

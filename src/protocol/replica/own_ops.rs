@@ -1,4 +1,4 @@
-//! Names this node's own ops: their dots, their dependencies and their clock readings.
+//! Assigns to this node's own ops their dots, their dependencies and their clock readings.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ impl OwnOps {
         }
     }
 
-    /// Lets the next op name the whole version vector, and not only the entries that have changed.
+    /// Makes the next op list the whole version vector as its dependencies, and not only the entries that have changed.
     pub(super) fn depend_on_all(&mut self, log: &LogState) {
         log.staged().vector.entries().for_each(|last| self.record_dependency(last));
     }
@@ -51,8 +51,8 @@ impl OwnOps {
         }
     }
 
-    /// Returns the last op of the current incarnation. `None`: the next write opens one, because there is none yet or
-    /// the version vector has other entries of this node.
+    /// Returns the last op of the current incarnation. Returns `None` if the next write must open a new incarnation: this process
+    /// has none yet, or the version vector has other entries of this node.
     fn last(&self, log: &LogState) -> Option<Dot> {
         let mut own = log.staged().vector.entries_of(self.node);
         match (self.origin, own.next(), own.next()) {

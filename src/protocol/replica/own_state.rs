@@ -55,7 +55,7 @@ impl OwnState {
         }
     }
 
-    /// Returns the name that the next statement gets.
+    /// Returns the boot and the number of the next [`PeerState`] that this node makes.
     pub(super) fn next_echo(&self) -> Echo {
         Echo { boot: self.boot, number: self.count + 1 }
     }

@@ -1,4 +1,4 @@
-//! Peer progress: which ops a peer lacks, by its statements.
+//! Peer progress: which ops a peer lacks, according to its peer states.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use super::effect::{LinkView, OpRange, View};
 use super::message::PeerState;
 use crate::causality::{Ancestry, Dot, NodeId, Origin, VersionVector};
 
-/// The newest statement of a peer, with the ops that the peer reported as implied by it.
+/// The newest peer state of a link, with the ops that the peer reported as implied by its version vector.
 #[derive(Clone, Debug)]
 pub(super) struct PeerProgress {
     pub(super) peer_state: PeerState,
@@ -32,9 +32,9 @@ impl PeerProgress {
         Self { peer_state, implied, answered, cached: None }
     }
 
-    /// Returns the nodes for which it is not clear yet what the peer lacks, because it has an incarnation of them that
-    /// this node does not know. Its first answer makes this clear. By the vectors alone, the peer would seem to lack
-    /// all earlier incarnations of such a node, perhaps a hundred thousand: wasted work after each start.
+    /// Returns the nodes for which this node can't tell yet which of their ops the peer lacks. That is the case if the peer has an
+    /// incarnation of such a node that is unknown here, until the peer's first answer. Judged by the vectors alone, the peer would
+    /// seem to lack all earlier incarnations of that node, perhaps a hundred thousand. That would waste work after each start.
     pub(super) fn unclear(&self, vector: &VersionVector, ancestry: &Ancestry) -> BTreeSet<NodeId> {
         let is_new = |last: &Dot| ancestry.covered_up_to(vector, last.origin) == 0;
         let new = self.peer_state.vector.entries().filter(|last| !self.answered && is_new(last));
@@ -59,25 +59,25 @@ impl PeerProgress {
 }
 
 impl View {
-    /// Returns the visible ops that the peer lacks, by its newest statement.
+    /// Returns the visible ops that the peer lacks, according to the newest peer state.
     pub fn lacks(&self, link: &LinkView) -> Vec<OpRange> {
         self.lacks_of(link, &self.vector)
     }
 
-    /// Returns the ops that a state at `vector`, which this node's includes, has and the peer lacks.
+    /// Returns the ops of `vector` that the peer lacks. This node's version vector must include `vector`.
     pub fn lacks_of(&self, link: &LinkView, vector: &VersionVector) -> Vec<OpRange> {
         let Some(theirs) = &link.vector else { return Vec::new() };
         walk(theirs, &link.implied, vector.above(theirs).collect(), &self.ancestry)
     }
 }
 
-/// Whether a log without the ops that `log_start_vector` includes lacks some of these ops.
+/// Whether some of these ops were trimmed from the log, which means that `log_start_vector` includes them.
 pub(super) fn is_trimmed(ops: &[OpRange], log_start_vector: &VersionVector, ancestry: &Ancestry) -> bool {
     ops.iter().any(|range| ancestry.covers(log_start_vector, range.origin.dot(range.first)))
 }
 
-/// Walks down the ancestry from the entries `open`, which `theirs` does not include. Stops at incarnations of which the
-/// peer has an op: a node that has the first op of an incarnation also has its parents.
+/// Returns the ops that the peer lacks. Walks down the ancestry from the entries `open`, which `theirs` does not include. Stops at
+/// incarnations of which the peer has an op: a node that has the first op of an incarnation also has its parents.
 fn walk(theirs: &VersionVector, implied: &[Dot], mut open: Vec<Dot>, ancestry: &Ancestry) -> Vec<OpRange> {
     // There may be many implied dots: one for each origin that the peer just got.
     let implied: VersionVector = implied.iter().copied().collect();
@@ -113,7 +113,7 @@ fn merge(mut ranges: Vec<OpRange>) -> Vec<OpRange> {
     ranges
 }
 
-/// Whether the peer received ops of this origin since it lacked `before`.
+/// Whether the peer has received ops of the origin of `lacking`. `before` has the ops that the peer lacked earlier.
 pub(super) fn has_progressed(lacking: &OpRange, before: &[OpRange]) -> bool {
     range_of(before, lacking.origin).is_some_and(|before| before.first < lacking.first)
 }

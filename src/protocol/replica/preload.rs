@@ -1,16 +1,16 @@
 //! Tells the store which records the next ops of peers need, so that slow reads overlap.
 //!
-//! The shell loads these records when the ops arrive. But the caches can evict them before their turn, above all while an op waits in
-//! the delivery buffer.
+//! The shell loads these records when the ops arrive. But the caches can evict them before the op is staged, especially while an op
+//! waits in the delivery buffer.
 
 use super::KeyStates;
 use super::op::Op;
 use crate::types::Entry;
 
-/// So few keys stay in the smallest caches until they are used.
+/// The number of keys to preload at once. It is so small that even the smallest caches keep the keys until they are used.
 const KEYS_AT_ONCE: usize = 256;
 
-/// Preloads the records of the first of these ops. Returns how many ops that were: at least one, if there is one.
+/// Preloads the records for a prefix of these ops. Returns the number of ops in that prefix: at least one, unless `ops` is empty.
 pub(super) fn preload_first<'a>(ops: impl Iterator<Item = &'a Op> + Clone, states: &dyn KeyStates) -> usize {
     let mut keys = 0;
     let has_capacity = |op: &&Op| {

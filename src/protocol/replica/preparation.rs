@@ -17,30 +17,30 @@ use crate::types::{
 pub(super) struct PreparedWrite {
     pub(super) entries: Vec<Entry>,
     pub(super) before: OpBefore,
-    /// The notes on the bulk removals of each key that has any.
+    /// For each key with bulk deletes, the details that the op itself does not store.
     pub(super) notes: BTreeMap<Key, DeleteNotes>,
     /// The new sum for each entry that adds.
     pub(super) sums: Vec<i128>,
-    /// How many entries remove expired values.
+    /// How many entries reap expired values.
     pub(super) reaped_keys: u64,
 }
 
 /// The state on which a write is prepared.
 pub(super) struct Preparation<'a> {
-    /// Gives the limits and the time.
+    /// Supplies the limits and the time.
     pub(super) replica: &'a Replica,
     pub(super) log: &'a LogState,
     pub(super) own: &'a OwnOps,
     pub(super) keys: &'a StagedKeys,
     /// For a tentative op, the replica's staged keys, which lie below `keys`. `states` already includes them.
     pub(super) base: Option<&'a StagedKeys>,
-    /// The records that the staged records in `keys` take precedence over.
+    /// The records below `keys`. A staged record in `keys` takes precedence over these.
     pub(super) states: &'a dyn KeyStates,
 }
 
 impl Preparation<'_> {
-    /// Prepares the `changes` of a write, or refuses them all. Changes nothing but `scans`.
-    /// Returns `None` if a write with a context must wait for further scans.
+    /// Prepares the `changes` of a write, or rejects them all. Changes nothing but `scans`. Returns `None` if a write with a
+    /// context must wait for further scans.
     pub(super) fn prepare(
         &self,
         changes: Vec<(Key, Change)>,
@@ -54,7 +54,7 @@ impl Preparation<'_> {
         Ok(self.scan(prepared, scans, matches!(write.replaces, Replaces::Seen(_)))?)
     }
 
-    /// Refuses an empty op, and one that no peer would take.
+    /// Rejects an empty op, and an op that is too large for peers to accept.
     fn check_size(&self, entries: &[Entry], messages: &[Message]) -> Result<(), WriteError> {
         if entries.is_empty() && messages.is_empty() {
             return Err(WriteError::NothingExpired);
@@ -68,7 +68,7 @@ impl Preparation<'_> {
         Err(WriteError::OpTooLarge { key: largest.map(|entry| entry.key.clone()).unwrap_or_default(), limit })
     }
 
-    /// Scans the bulk removals of a write. Returns `None` if the write must wait; `scans` then holds the progress so far.
+    /// Scans the bulk deletes of a write. Returns `None` if the write must wait; `scans` then holds the progress so far.
     fn scan(
         &self,
         mut prepared: PreparedWrite,
@@ -151,7 +151,8 @@ impl Preparation<'_> {
             known.is_none_or(|known| self.dots(&key).ok().is_none_or(|dots| dots == known.into())),
             "a transaction knows the present siblings of {key}"
         );
-        // A transaction replaces all siblings, so it meets no limit on them. Its write to a session needs the whole record.
+        // A transaction's write to a session needs the whole record, so it skips this block. It may skip the sibling limit, too,
+        // because a transaction replaces all siblings.
         if matches!(change, Change::Set(..) | Change::Delete) && !session.marks.may_begin {
             let SiblingDots { mut dots, summary } = known.map_or_else(|| self.dots(&key), |known| Ok(known.into()))?;
             let held = dots.len();

@@ -1,11 +1,11 @@
 //! The versions of the protocol that a node speaks, and the version that an op needs.
 //!
-//! Every [`PeerState`](super::PeerState) names its node's versions. A release speaks its own version and that of the release
-//! before it, so a cluster can be upgraded node by node. Nodes without a common version refuse each other.
+//! Every [`PeerState`](super::PeerState) names its node's versions. A release speaks its own version and that of the release before
+//! it, so a cluster can be upgraded node by node. Nodes without a common version reject each other.
 //!
-//! A new field that older nodes skip needs no new version. Anything else that an older node would not understand comes
-//! with the next version, and no node writes it while it knows of an older peer. Ops keep their bytes for ever, so a node reads
-//! those of all versions: each op [says](Op::min_protocol) which one it needs.
+//! A new field that older nodes skip needs no new version. Anything else that an older node would not understand comes with the
+//! next version, and no node writes it while it knows of an older peer. Ops keep their bytes forever, so a node reads those of all
+//! versions: each op [says](Op::min_protocol) which one it needs.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ use super::effect::{Append, KeyUpdate, Write};
 use super::op::Op;
 use crate::types::{Entry, MinProtocol};
 
-/// Every node takes an op of this size, in all releases and with all settings.
+/// Every node accepts an op of this size, in all releases and with all settings.
 pub const COMMON_OP_BYTES: usize = 63 << 20;
 
 /// A range of protocol versions, both ends included.

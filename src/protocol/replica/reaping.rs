@@ -1,25 +1,26 @@
-//! Which node removes an expired value, and when.
+//! Reaping: which node deletes an expired value from the store, and when.
 //!
-//! A removal is an ordinary delete, so it wins against a renewal that the remover did not have. A node therefore removes only
-//! values whose grace period ended before its [horizon](super::horizon) for *every* member, however long that takes. Each member must
-//! also have received the node's own writes up to that time: a removal that arrives late would end a session that has begun anew.
-//! Tombstones and resets follow the same rule.
+//! A node reaps with an ordinary delete, which wins against a renewal that the node did not have. A node therefore reaps only
+//! values whose grace period ended before its [horizon](super::horizon) for *every* member, however long that takes. Each member
+//! must also have received the node's own writes up to that time: a delete that arrives late would end a session that was created
+//! again. Tombstones and resets follow the same rule.
 //!
-//! The one exception is a low disk, so that an absent member never makes the others refuse writes. The node then *forces* the
-//! removal of values that have been due for [`ReplicaOptions::expiry_wait_ms`], even if it reaches nobody. Only the time since the node's
-//! last start, freeze or suspension counts. So nodes that return after a week first get the renewals of that week.
+//! The one exception is a disk that is low on space, because an absent member must never make the others reject writes. The node
+//! then *forces* the reaping of values that have been due for [`ReplicaOptions::expiry_wait_ms`], even if it reaches no peer. Only
+//! the time since the node's last start, freeze or suspension counts. So nodes that return after a week first get the renewals of
+//! that week.
 //!
-//! The node that wrote a value removes it. The other members follow in the order of their ids, a minute apart. The
-//! shell finds the keys with [`View::due_reap_times`], and submits [`Change::RemoveExpired`](crate::types::Change).
-//! In an ordered database, only the primary removes, because another node's removal could overtake a committed renewal.
-//! A forced removal takes no turns, and needs no primary.
+//! The node that wrote a value reaps it. The other members follow in the order of their ids, a minute apart. The shell finds the
+//! keys with [`View::due_reap_times`], and submits [`Change::RemoveExpired`](crate::types::Change). In an ordered database, only
+//! the primary reaps, because another node's delete could overtake a committed renewal. Forced reaping does not wait for other
+//! members, and needs no primary.
 
 use super::effect::{MonoMs, View};
 use super::{Replica, ReplicaOptions};
 use crate::causality::{NodeId, WallMs};
 use crate::types::{MIN_GRACE_MS, PeerKnowledge, ReapHorizon, ReapKind, ReapTime, StableOps};
 
-/// How long each member leaves a removal to the member whose turn comes before its own.
+/// How long each member waits for the previous member in the order to reap a value.
 const TURN_MS: u64 = 60_000;
 
 /// The shell reports the state of the disk once a second. After a longer gap than this, the process counts as having been frozen.
@@ -31,13 +32,14 @@ pub enum DiskShortage {
     Nothing,
     /// Less than twice the disk reserve is free, although the node has trimmed its log.
     Low,
-    /// The disk has room neither for the ops of peers nor for the writes of clients.
+    /// The disk has space neither for the ops of peers nor for the writes of clients.
     PeerOps,
 }
 
 #[derive(Debug)]
 pub(super) struct ReapState {
-    /// The horizon of all members as of the last answer. Writes need it, and are too frequent to compute it.
+    /// The result of [`Replica::shared_until`] at the last answer. It is cached, because writes need it and are too frequent to
+    /// compute it.
     resets_end: WallMs,
     /// See [`ReapHorizon::settled_position`].
     settled_position: u64,
@@ -50,7 +52,7 @@ pub(super) struct ReapState {
 }
 
 impl ReapState {
-    /// `position` is that of the log at the start.
+    /// `position` is the log position at the node's start.
     pub(super) fn new(options: &ReplicaOptions, position: u64) -> Self {
         let is_alone = options.peers.is_empty();
         Self {
@@ -65,7 +67,7 @@ impl ReapState {
 
 impl Replica {
     /// Sets how short of space the disk is. Call it about once a second, after [`set_time`](Self::set_time). Peers learn of
-    /// [`DiskShortage::PeerOps`] from the next statement.
+    /// [`DiskShortage::PeerOps`] from the next peer state.
     pub fn set_disk_shortage(&mut self, shortage: DiskShortage) {
         let now = self.now.mono;
         let reaping = &mut self.reaping;
@@ -75,7 +77,7 @@ impl Replica {
         self.own_state.disk_shortage = shortage;
     }
 
-    /// Call this when the link and the clock have taken an answer.
+    /// Advances the limits for reaping. Call this after the link and the cluster clock have handled an answer.
     pub(super) fn advance_reaping(&mut self) {
         self.reaping.resets_end = self.shared_until().unwrap_or_default();
         let (position, since) = self.reaping.settling;
@@ -92,7 +94,7 @@ impl Replica {
         peers.try_fold(self.cluster_time(), |least, peer| Some(least.min(peer?))).filter(|_| time.is_agreed)
     }
 
-    /// Returns the cluster time up to which a low disk forces removals.
+    /// Returns the cluster time up to which the node must reap because its disk is low on space; `None` if reaping is not forced.
     fn forced_until(&self) -> Option<WallMs> {
         let ReapState { reported, running_since, .. } = self.reaping;
         let wait_ms = self.options.expiry_wait_ms;
@@ -102,7 +104,8 @@ impl Replica {
         is_forced.then(|| WallMs(self.cluster_clock.time().at(reported).0.saturating_sub(wait_ms)))
     }
 
-    /// Returns a time. A write may drop a reset if the week for which it is kept ended before that time.
+    /// Returns the time limit for dropping the resets of counters. A reset is kept for a week. A write may drop it if that week
+    /// ended before this time.
     pub(super) fn resets_end(&self) -> WallMs {
         self.reaping.resets_end.min(self.cluster_time())
     }
@@ -119,7 +122,7 @@ impl PeerKnowledge for Replica {
         }
     }
 
-    /// Returns `None` until, for each peer, this node has had all ops of one of that peer's statements.
+    /// Returns `None` until this node has caught up with each peer once.
     fn stable_ops(&self) -> Option<StableOps> {
         let peer_states = self.links.horizons().map(|peer| peer.received.as_ref()).collect::<Option<Vec<_>>>()?;
         let peers = peer_states.iter().map(|peer_state| peer_state.vector.clone()).collect();
@@ -130,8 +133,8 @@ impl PeerKnowledge for Replica {
 }
 
 impl View {
-    /// Returns, for each node that ever wrote, the time up to which it is the turn of this node, `own`, to remove that
-    /// writer's expired values.
+    /// Returns, for each node that ever wrote, the time up to which this node (`own`) must reap the expired values of that writer.
+    /// The later this node comes in the order of the members, the earlier that time is.
     pub fn due_reap_times(&self, own: NodeId) -> Vec<ReapTime> {
         self.reap_times_by_turn(|writer| {
             let lower = self.links.iter().filter_map(|link| link.node).filter(|node| *node < own && *node != writer);
@@ -139,7 +142,7 @@ impl View {
         })
     }
 
-    /// Like [`due_reap_times`](Self::due_reap_times), for keys that only this node may remove.
+    /// Like [`due_reap_times`](Self::due_reap_times), for keys that only this node may reap.
     pub fn all_due_reap_times(&self) -> Vec<ReapTime> {
         self.reap_times_by_turn(|_| 0)
     }

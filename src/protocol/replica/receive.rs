@@ -23,7 +23,7 @@ pub(super) struct PendingAnswer {
     outcome: PushOutcome,
 }
 
-/// What an answer reports about the push besides this node's statement.
+/// The fields of the answer to a push, apart from this node's peer state.
 #[derive(Debug, Default)]
 struct PushOutcome {
     /// The origins that the push named, in its sender's vector (`sender`) and in its ops (`of_ops`).
@@ -69,8 +69,8 @@ impl Replica {
             effects.push(Effect::Pushed { request, outcome: Err(Rejection::Unreadable(why)) });
             return;
         }
-        // An op that this node already had may not be durable yet. So the answer to a push with ops waits for
-        // everything that is staged.
+        // An op that this node already had may not be durable yet. So the answer to a push with ops waits foreverything that is
+        // staged.
         let after = if carries_ops { self.log.staged().position } else { self.log.applied().position };
         self.answers.push_back(PendingAnswer { request, after, needs_sync, outcome });
         self.answer_durable(effects);
@@ -114,7 +114,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Takes one op of a push: delivers it, buffers it, refuses it, or counts it as redundant.
+    /// Handles one op of a push: delivers it, buffers it, rejects it, or counts it as redundant.
     fn take_op(
         &mut self,
         received: ReceivedOp,
@@ -147,8 +147,8 @@ impl Replica {
         self.log.has_staged(dot) || self.buffer.contains(dot) || self.deferred.contains(dot)
     }
 
-    /// Takes committed ops of the group like those of a push. An op may be dropped here, because the shell feeds it
-    /// again until it is visible.
+    /// Handles the committed ops of the consensus group like the ops of a push. It is safe to drop an op here, because the shell
+    /// feeds it again until it is visible.
     pub(super) fn take_committed(
         &mut self,
         primary: NodeId,
@@ -171,8 +171,8 @@ impl Replica {
         }
     }
 
-    /// Answers the pushes whose ops are committed, and synced if the sender has asked for that. Requests a sync if an
-    /// answer waits only for one.
+    /// Answers the pushes whose ops are committed, and synced if the sender has asked for that. Requests a sync if an answer waits
+    /// only for that sync.
     pub(super) fn answer_durable(&mut self, effects: &mut Vec<Effect>) {
         let applied = self.log.applied().position;
         let synced = self.log.synced().map_or(applied, |synced| synced.position);

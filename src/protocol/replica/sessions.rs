@@ -1,30 +1,31 @@
-//! The replica's part of session databases: it decides where [births](crate::types::CreationDots) may be made, and tells watches of ended keys.
+//! The replica's part of session databases. It decides in which databases writes get [creation dots](crate::types::CreationDots),
+//! and tells watches when a session has ended.
 //!
-//! A node makes births only in databases that all members have named, so one wrong setting changes no key.
-//! Readers and deletes go by the record alone.
+//! A node makes creation dots only in databases that all members have reported as session databases, so one wrong setting changes
+//! no key. Readers and deletes depend only on the key's record, and not on the settings.
 
 use super::Replica;
 use super::effect::KeyUpdate;
 use crate::causality::Dot;
 use crate::types::{DatabaseSet, Siblings};
 
-/// How an entry has changed whether its key is [ended](Siblings::is_ended). The op alone does not tell that.
+/// The effect of an entry on the [ended](Siblings::is_ended) state of its key. It can't be derived from the op alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyEnding {
-    /// The key is ended after the entry. These siblings were shown before it, and are still stored.
+    /// The key is ended after the entry. The `hidden` siblings were visible before the entry, and are still stored.
     Ended { hidden: Vec<Dot> },
-    /// The entry has taken the last stale sibling, and so shows older siblings again.
+    /// The entry has replaced the last stale sibling, so older siblings are visible again.
     Revealed,
 }
 
 impl Replica {
-    /// Returns the session databases that all members have named.
+    /// Returns the session databases that all members have reported.
     pub(super) fn confirmed_sessions(&self) -> DatabaseSet {
         self.links.sessions().fold(self.options.sessions, DatabaseSet::common)
     }
 
-    /// Notes in an update by the op `dot` how it has changed whether its key is ended, and counts the writes that have become stale.
-    /// `ended_before` is the key before the update, if it was ended.
+    /// Sets `update.ending` for the op `dot`, and counts the writes that have become stale. `ended_before` is the key before the
+    /// update, if it was ended.
     pub(super) fn record_ending(&mut self, dot: Dot, ended_before: Option<Siblings>, update: &mut KeyUpdate) {
         let after = &update.siblings;
         let was_stale = |dot| ended_before.iter().flat_map(Siblings::stale).any(|stale| stale.dot == dot);

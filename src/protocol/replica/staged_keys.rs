@@ -1,5 +1,5 @@
-//! The key states as of the last staged op: the store, with the [overlay](super::overlay) and the [dot cache](super::dot_cache)
-//! before it.
+//! The key states as of the last staged op: the store, with the [overlay](super::overlay) and the [dot cache](super::dot_cache) in
+//! front of it.
 
 use super::apply::{ApplyError, KeptBytes, KeyBefore};
 use super::dot_cache::DotCache;
@@ -57,8 +57,8 @@ impl StagedKeys {
         self.dot_cache.get(key).map_or_else(|| Ok((&self.siblings(key, states)?).into()), Ok)
     }
 
-    /// Returns a key as it is before an op. If the op replaces all of its siblings, nothing is read, unless the
-    /// key may have a tally.
+    /// Returns a key as it is before an op. If the op replaces all of its siblings, nothing is read, unless the key may have
+    /// element counts.
     pub(super) fn before(
         &self,
         key: &str,
@@ -91,12 +91,13 @@ impl StagedKeys {
         self.overlay.insert(position, update);
     }
 
-    /// The store has all ops up to this position.
+    /// Drops the staged records up to this log position, because the store now has them.
     pub(super) fn record_durable(&mut self, through: u64) {
         self.overlay.drop_through(through);
     }
 
-    /// Forgets all, because the store has other records than the staged ops have left.
+    /// Clears the overlay and the dot cache. Call this when they no longer match the store: after a failed commit or a state
+    /// transfer.
     pub(super) fn clear(&mut self) {
         self.overlay.clear();
         self.dot_cache.clear();

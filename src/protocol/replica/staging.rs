@@ -1,4 +1,4 @@
-//! Staging: gives ops their position in the log and computes the new key states, ahead of the disk. Then handles the
+//! Staging: gives ops their position in the log and computes the new key states, before the ops are durable. Then handles the
 //! result of the commit.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -116,7 +116,7 @@ impl Replica {
         self.deliver_scanned(first, scans, usize::MAX, states, effects)
     }
 
-    /// Like [`deliver`](Self::deliver), for an op whose scans may have begun. It defers the ops after the first `most`.
+    /// Like [`deliver`](Self::deliver), for an op whose scans may have begun. It stages at most `most` ops, and defers the rest.
     fn deliver_scanned(
         &mut self,
         mut received: ReceivedOp,
@@ -156,7 +156,7 @@ impl Replica {
         }
     }
 
-    /// Moves the buffered ops to `ready` that waited only for the op `dot`.
+    /// Moves to `ready` the buffered ops that waited only for the op `dot`.
     fn take_deliverable(&mut self, dot: Dot, ready: &mut Vec<ReceivedOp>) {
         for waiting in self.buffer.take_blocked_on(dot) {
             match self.log.first_missing(&waiting.op) {
@@ -194,7 +194,7 @@ impl Replica {
         }
     }
 
-    /// Everything up to `through` is committed: makes it visible and answers the waiting requests.
+    /// Makes the committed ops up to the position `through` visible, and answers the requests that wait for them.
     pub(super) fn apply_through(&mut self, through: u64, effects: &mut Vec<Effect>) {
         // At most two effects for each op. Without this, the vector would be copied each time it grows.
         effects.reserve(2 * self.log.pending_ops());
@@ -238,13 +238,15 @@ impl Replica {
         self.answer_durable(effects);
     }
 
-    /// Whether an op has messages that are too old. A node that can't trust its time delivers them.
+    /// Whether an op has messages that are too old. Returns `false` if cluster time is disputed, so that the node delivers the
+    /// messages.
     fn is_late(&self, op: &Op) -> bool {
         let Some(published) = op.publication.as_ref().and_then(|publication| publication.at) else { return false };
         self.undisputed_time().is_some_and(|now| now.0.saturating_sub(published.0) > self.options.max_message_age_ms)
     }
 
-    /// A commit failed. Its ops may be on disk or not, and nothing staged after them can be kept.
+    /// Handles a failed commit. Its ops may or may not be on the disk, so the replica drops all staged ops and fails their
+    /// requests.
     pub(super) fn persist_failed(&mut self, effects: &mut Vec<Effect>) {
         for staged in self.log.fail() {
             if let OpSource::Client(request, ..) = staged.source {

@@ -1,9 +1,9 @@
-//! What a replica counts for its operator, since the start. No decision depends on it.
+//! The counters that a replica keeps for its operator, since the start. No decision depends on them.
 //!
 //! In a *lost update*, a command has computed a value from what its node showed, while another node wrote the same record. Readers
 //! see only one of the two values. No node can prevent that, but each can tell its operator. A node counts a lost update if a
-//! peer's read-modify-write leaves a concurrent value in place. Two values that depend on no read are no lost update: the newer one
-//! has overwritten the other, as it would at one node.
+//! peer's read-modify-write leaves a concurrent value in place. Two values that depend on no read are not a lost update: the newer
+//! one has overwritten the other, as it would at one node.
 //!
 //! The count covers `APPEND`, `SETRANGE`, `SETBIT`, `BITFIELD`, float increments that write a whole value, `XADD` with an
 //! id that another node has used, too, and [mixtures](super::mixtures). It misses conditional writes, writes that arrive by state
@@ -34,7 +34,7 @@ pub(super) struct ReplicaStatistics {
 }
 
 impl ReplicaStatistics {
-    /// Counts what an entry reveals of concurrent writes.
+    /// Counts the anomalies of concurrent writes that an entry reveals: duplicate deliveries, late stream entries and lost updates.
     pub(super) fn record_entry(&mut self, entry: &Entry, key: &KeyBefore, is_own: bool, effects: &mut Vec<Effect>) {
         effects.extend(self.pops.record(entry, &key.elements, is_own));
         if !is_own {

@@ -24,7 +24,8 @@ use super::{KeyStates, Replica, Seed, SplitMix64};
 use crate::causality::{Dot, Hlc, NodeId, VersionVector};
 use crate::types::Key;
 
-/// Names the ops of one term. A tentative entry may begin only when the ops of the term's earlier entries are staged.
+/// Assigns dots to the ops of one Raft term. A tentative entry may begin only when the ops of the term's earlier entries are
+/// staged.
 #[derive(Debug)]
 pub struct TermWriter {
     own: OwnOps,
@@ -36,7 +37,7 @@ pub struct TermWriter {
 
 impl TermWriter {
     pub fn new(seed: Seed) -> Self {
-        // A node can be replaced when it has used all its incarnations. The group can't.
+        // The group has no limit on incarnations, because it can't be replaced like a node that has reached its limit.
         let own = OwnOps::new(NodeId::GROUP, usize::MAX, Hlc::default());
         Self { own, seed, random: SplitMix64(seed.random), ops: 0 }
     }
@@ -73,13 +74,14 @@ impl<'a> TentativeEntry<'a> {
         &self.replica.log.staged().vector
     }
 
-    /// Returns the two layers above the store: the staged one, then the tentative one. The next op has the settings of the second.
+    /// Returns the two layers above the store: the staged one, then the tentative one. The next op uses the settings of the
+    /// tentative layer.
     pub fn layers(&self) -> [StagedState<'_>; 2] {
         let staged = self.replica.staged();
         [staged, StagedState { overlay: self.keys.overlay(), position: self.writer.ops, ..staged }]
     }
 
-    /// Adds a write as one op, or refuses it and changes nothing. The write has no context and no idempotency key.
+    /// Adds a write as one op, or rejects it and changes nothing. The write has no context and no idempotency key.
     pub fn write(&mut self, mut write: Write) -> Result<TentativeOp, WriteError> {
         debug_assert!(matches!(write.replaces, Replaces::Held) && write.once.is_none());
         let Self { replica, stored, writer, log, keys, .. } = self;

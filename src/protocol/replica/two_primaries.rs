@@ -1,10 +1,10 @@
 //! Notices that two primaries have written to ordered databases.
 //!
-//! While all is well, the writer of each [ordered op](Op::is_ordered) has all earlier ordered ops, also across a handover. So a
+//! In normal operation, the writer of each [ordered op](Op::is_ordered) has all earlier ordered ops, also across a handover. So a
 //! node counts each ordered op whose writer lacked an ordered op that is already visible at this node:
 //!
 //! ```text
-//! a1 <- a2             node b was cut off, and wrote apart
+//! a1 <- a2             node b was partitioned, and wrote without a quorum
 //!   ^-- b1 <- b2       node b counts a2, and the other side counts b1 and b2
 //! ```
 //!
@@ -12,8 +12,8 @@
 //! does not count the ops that it found on its disk, or got in a state transfer. Nor does it compare later ops with them, except
 //! for the ops of the consensus group, which it recognizes in its version vector.
 //!
-//! The two ops need not share a key. An op that was written apart does not count if it arrives before any other side has
-//! written. The writes of a node whose standing is `unordered` never count, because they are not ordered ops.
+//! The two ops need not share a key. An op that was written without a quorum does not count if it arrives before any other side has
+//! written. The writes of a node whose group state is `unordered` never count, because they are not ordered ops.
 
 use std::collections::BTreeSet;
 
@@ -46,14 +46,15 @@ pub struct TwoPrimaries {
 
 #[derive(Debug, Default)]
 pub(super) struct OrderedOps {
-    /// The visible ordered ops on which no other ordered op depends. A writer that has the frontier has all visible ordered ops.
+    /// The visible ordered ops on which no other ordered op depends. A writer that has these ops has all visible ordered ops.
     frontier: Vec<Dot>,
     last_counted: MonoMs,
     pub(super) two_primaries: Option<TwoPrimaries>,
 }
 
 impl OrderedOps {
-    /// Notes an op that becomes visible. If the op counts, returns an ordered op that its writer lacked.
+    /// Records an op that becomes visible. If it is an ordered op whose writer lacked another visible ordered op, counts it and
+    /// returns that other op.
     pub(super) fn record(&mut self, now: Now, op: &Op, visible: &VersionVector, ancestry: &Ancestry) -> Option<Dot> {
         if !op.is_ordered {
             return None;

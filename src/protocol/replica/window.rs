@@ -8,10 +8,10 @@
 //!                     pushed    0: op 1    2: ops 2, 3    9: op 4
 //! ```
 //!
-//! Each push continues where the previous order ended. If it overtakes that push, its ops wait in the peer's delivery
-//! buffer, and the answer to the overtaken push acknowledges both. If a push leaves a gap, the link
-//! [falls back](SendWindow::fall_back) to one message at a time.
-//! So does a failure. Messages that were in flight together count as one failure.
+//! Each push continues where the previous [`SendOrder`](super::SendOrder) ended. If it overtakes that push, its ops wait in the
+//! peer's delivery buffer, and the answer to the overtaken push acknowledges both. If a push leaves a gap, the link [falls
+//! back](SendWindow::fall_back) to one message at a time. It also falls back after a failure. Messages that were in flight together
+//! count as one failure.
 //!
 //! Pushes are spaced so that the window lasts for 1.25 round trips. So with [`MAX_IN_FLIGHT`] messages, an op waits up to 2 ms
 //! on a link with a round trip of 40 ms, and up to 7 ms on one of 160 ms.
@@ -20,9 +20,9 @@
 //! [samples](super::Input::RoundTrip) of digests can raise it, because their answers wait for no disk.
 //! So a short link that gets slower counts as long after eight digests, or after a failure.
 //!
-//! A push costs both nodes as much as many ops do. So a link whose last push had many writes is *busy*, and holds the next
-//! one until the next *beat*, unless [a client waits](super::Input::Hurry). All links of a node have the same beats.
-//! Otherwise one peer would often depend on ops that another has not got yet.
+//! A push costs both nodes as much as many ops do. So a link whose last push had many writes is *busy*, and delays the next push
+//! until the next *beat*, a tick of a fixed timer, unless [a client waits](super::Input::Hurry). All links of a node have the same
+//! beats. Otherwise one peer would often depend on ops that another has not got yet.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -31,17 +31,19 @@ use super::effect::{MonoMs, OpRange};
 use super::peer_progress::range_of;
 use crate::causality::{Dot, Origin};
 
-/// The most messages in flight on one link.
+/// The maximum number of messages in flight on one link.
 pub const MAX_IN_FLIGHT: usize = 32;
 
 /// The time between two beats.
 pub const BEAT_MS: u64 = 10;
-/// How long an [`Input::Hurry`](super::Input::Hurry) lasts. One in each beat then serves all clients.
+/// How long an [`Input::Hurry`](super::Input::Hurry) lasts. It lasts for two beats, so one such input in each beat is enough for
+/// all waiting clients.
 pub const HURRY_MS: u64 = 2 * BEAT_MS;
-/// A push with so many writes makes its link busy. Clients may share an op, so if a push has several, each key of this node counts.
+/// A push with at least this many writes makes its link busy. Several clients may share one op, so in a push with several ops, each
+/// key that this node has written counts as a write.
 const BUSY_WRITES: u64 = 16;
 
-/// The smallest round trip of a long link.
+/// A link counts as long if its round trip takes at least this long.
 const LONG_ROUND_TRIP_MS: u64 = 8;
 const MIN_SPACING_MS: u64 = 2;
 
@@ -51,7 +53,7 @@ const SAMPLES: usize = 8;
 
 #[derive(Debug, Default)]
 pub(super) struct SendWindow {
-    /// The oldest is first. The shell reports outcomes in this order.
+    /// The messages in flight, oldest first. The shell reports their outcomes in this order.
     in_flight: VecDeque<InFlight>,
     has_fallen_back: bool,
     /// For each sample, the smallest round trip of its digest and of the messages that followed.
@@ -68,11 +70,12 @@ pub(super) struct SendWindow {
 pub(super) struct InFlight {
     pub(super) sent: MonoMs,
     pub(super) payload: PushPayload,
-    /// The link's failures in a row when the message left. So messages that fail together count once.
+    /// The link's number of consecutive failures when the message was sent. With it, messages that fail together count as one
+    /// failure.
     pub(super) failures: u32,
     /// Whether the peer may lack ops that come before those of this message.
     pub(super) follows_gap: bool,
-    /// The ops of the order. The message may carry fewer.
+    /// The ops that the replica told the shell to send. The message may carry fewer.
     ops: Vec<OpRange>,
     /// Whether this is the digest that was due for a sample. It does not delay the next push.
     is_sample: bool,
@@ -113,7 +116,8 @@ impl SendWindow {
         Some(MonoMs(newest.map_or(0, |message| message.sent.0 + spacing_ms.max(MIN_SPACING_MS))))
     }
 
-    /// Returns the beat for which a busy link waits. A link that has fallen back has enough for a push.
+    /// Returns the beat for which a busy link waits. A link that has fallen back does not wait, because it already has enough ops
+    /// for a full push.
     pub(super) fn held_until(&self) -> Option<MonoMs> {
         self.held_until.filter(|_| !self.has_fallen_back)
     }
@@ -167,8 +171,8 @@ impl SendWindow {
         message
     }
 
-    /// Notes that the peer may lack ops that were ordered. Messages go one at a time until a new one has carried its
-    /// whole order.
+    /// Records that the peer may lack ops that the replica told the shell to send. The link then sends one message at a time, until
+    /// a new message has carried all ops of its [`SendOrder`](super::SendOrder).
     pub(super) fn fall_back(&mut self) {
         self.has_fallen_back = true;
         self.in_flight.iter_mut().for_each(|message| message.follows_gap = true);

@@ -12,7 +12,7 @@ use super::{KeyStates, Replica, protocol};
 use crate::types::Message;
 
 impl Replica {
-    /// Stages, defers or refuses a client's write. `scans` holds the scans that were made while the write was deferred.
+    /// Stages, defers or rejects a client's write. `scans` holds the scans that were made while the write was deferred.
     pub(super) fn write(
         &mut self,
         request: RequestId,

@@ -1,17 +1,17 @@
-//! What a node tells Sentinel clients, and when it sends its own clients away.
+//! What a node tells Sentinel clients, and when it disconnects its own clients.
 //!
-//! Most libraries ask a Sentinel only when they connect. So a node *dismisses* its clients, by closing their connections,
-//! when it stops naming itself. They may come back, sent by a node that has not noticed the change. So it dismisses them
-//! again a moment after the last node has stopped naming it.
+//! Most libraries ask a Sentinel only when they connect. So a node *dismisses* its clients, by closing their connections, when it
+//! stops giving out its own address. Another node that has not noticed the change may send the clients back. So the node dismisses
+//! them again shortly after the last peer has stopped giving out its address.
 
 use super::{Fitness, PeerRole, RoleView};
 use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
 use crate::replica::MonoMs;
 
-/// Time for a client that has got an address to connect.
+/// How long a client may take to connect after it has got an address.
 const CONNECT_MS: u64 = 1_000;
 
-/// Time for nodes that were cut off to choose a primary of their own, and to announce it.
+/// How long partitioned nodes may take to choose a primary of their own, and to announce it.
 const SECESSION_MS: u64 = 3_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,19 +20,19 @@ pub struct Directory {
     pub own: Option<ClientAddress>,
     /// Whether this node serves, or is read-only while no other node serves.
     pub is_available: bool,
-    /// Whether the clients of local databases and caches should use this node. They need no majority.
+    /// Whether the clients of active-active databases and caches should use this node. These databases need no quorum.
     pub serves_locally: bool,
-    /// The peer that stands for `nearest` while this node is not available.
+    /// The peer whose address this node gives out for the Sentinel name `nearest` while this node is not available.
     pub substitute: Option<ClientAddress>,
     /// The last known primary.
     pub primary: Option<Primary>,
-    /// The peers that have told their address, in the configured order.
+    /// The peers that have reported their address, in the configured order.
     pub peers: Vec<ListedPeer>,
     pub demand: SentinelDemand,
-    /// Counts the moments at which this node's clients must ask a Sentinel again.
+    /// Increases each time this node must close its client connections, so that the clients ask a Sentinel again.
     pub dismissals: u64,
-    /// Counts the moments at which this node must announce that it is still the primary. Some libraries believe the last
-    /// announcement of any node, also of one that has lost only its peers.
+    /// Increases each time this node must announce that it is still the primary. Some client libraries trust the last announcement
+    /// of any node, even of a node that is partitioned from its peers but still reaches clients.
     pub reminders: u64,
 }
 
@@ -41,7 +41,7 @@ pub struct Primary {
     pub node: u32,
     pub address: ClientAddress,
     pub term: u64,
-    /// Whether it has lost the role, and no other node has taken it yet.
+    /// Whether this primary has lost the role, and no other node has taken the role yet.
     pub is_down: bool,
 }
 
@@ -56,8 +56,8 @@ pub struct ListedPeer {
 #[derive(Clone, Debug)]
 pub(super) struct Announcer {
     pub(super) directory: Directory,
-    /// For each peer, whether it may send clients of `primary` here. At first, every peer may still name this node's previous
-    /// process.
+    /// For each peer, whether it may send clients that ask for the Sentinel name `primary` to this node. At first, every peer may
+    /// still name this node's previous process.
     referrers: Vec<bool>,
     /// The number of this node's followers at the last update.
     followers: u32,
@@ -98,7 +98,8 @@ impl Announcer {
         let before = &self.directory;
         let has_failed = (before.is_available && !next.is_available) || (before.serves_locally && !next.serves_locally);
         let has_found_substitute = before.substitute.is_none() && next.substitute.is_some();
-        // The earlier demand counts: a starting node learns of the demand and a substitute at once, but has sent no client to itself.
+        // Use the demand from before this update. A starting node learns of the demand and of a substitute at the same time, but it
+        // has not given out its own address yet, so it need not dismiss any client.
         let leaves_nearest = before.demand >= SentinelDemand::Nearest && (has_failed || has_found_substitute);
         let names_itself =
             |directory: &Directory| directory.primary.as_ref().is_some_and(|it| it.node == view.own.node);

@@ -5,9 +5,10 @@
 //!    the reports that it has itself, because a rival that was frozen still believes in its followers.
 //! 3. A node gives its claim up for a stronger one if their nodes reach each other, or if a majority follows that claim.
 //!
-//! So the role comes to rest under any lasting pattern of cuts: the node of a new claim reaches no rival, so no rival gives
-//! up for it until it has a majority, and then no claim is stronger. Without the condition in rule 3, one-way cuts in a
-//! ring would pass the role around for ever: 0 gives up for 1, so 2 reaches no claim and makes one, for which 1 gives up.
+//! So the choice converges under any stable pattern of broken links. A node makes a new claim only if it reaches no rival. So no
+//! rival yields to that claim until a majority follows it, and then no claim is stronger. Without the condition in rule 3, one-way
+//! link failures in a ring would pass the role around forever: node 0 yields to node 1, so node 2 reaches no claim and makes one,
+//! to which node 1 yields.
 //!
 //! A node with ordered databases does not choose: the consensus group [appoints](RoleChoice::appoint) its primary. Such a claim is
 //! stronger than all others.
@@ -31,22 +32,24 @@ use crate::format::group::reports::{GroupState, GroupStatus, VoterReport};
 use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
 use crate::replica::{LinkId, MonoMs};
 
-/// Time enough for a round of reports. A node claims the role only when it has been available for so long, so that its
-/// peers know of it. It also waits so long for each peer that may make its claim needless.
+/// Enough time for one round of reports. A node claims the role only after it has been available for this long, so that its peers
+/// know of it. It also waits this long for each peer that may make its claim unnecessary.
 const CLAIM_DELAY_MS: u64 = 1_000;
 
-/// A node that has not decided for so long was frozen, and its reports are too old for a claim.
+/// If `decide` was not called for this long, the process was frozen, and its reports are too old for a claim.
 const FROZEN_MS: u64 = 2_000;
 
 /// What a node can do for clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fitness {
     Serving,
-    /// The node answers reads, and takes deletes if only its disk is full. Clients are sent to it only if no node serves.
+    /// The node serves reads. It also accepts deletes if its only problem is a full disk. Clients are sent to it only if no node
+    /// serves.
     ReadOnly,
-    /// The node serves, but refuses the writes of ordered databases.
+    /// The node serves, but rejects the writes of ordered databases.
     Local,
-    /// Both of these. The node stands for the name `local` only if no peer is available.
+    /// Both `Local` and `ReadOnly` apply. The node gives out its own address for the Sentinel name `local` only if no peer is
+    /// available.
     LocalReadOnly,
     /// The node catches up, drains or stops.
     Unfit,
@@ -121,9 +124,9 @@ impl RoleView {
         suits_sentinel && self.is_eligible(node)
     }
 
-    /// Returns how long this node leaves a vacant role to its peers.
+    /// Returns how long this node waits for a peer to claim a vacant role, before it claims the role itself.
     fn claim_delay_ms(&self) -> u64 {
-        // A peer with a lower id comes first. A peer that still has a primary may be right.
+        // A peer with a lower id comes first. So does a peer that still names a primary, because that primary may be alive.
         let goes_first =
             |peer: &&RoleReport| peer.primary.is_some() || (self.may_follow(peer) && peer.node < self.own.node);
         CLAIM_DELAY_MS * self.peer_reports().filter(goes_first).count() as u64
@@ -136,7 +139,8 @@ impl RoleView {
         let strength = |claim: &&RoleReport| (duties(claim), self.followers(claim), claim.term, Reverse(claim.node));
         match claims().find(|claim| Some(claim.node) == self.own.primary) {
             None => claims().max_by_key(strength),
-            // If followers moved to the stronger claim, two nodes could each see the other ahead, and both give up.
+            // A follower stays with its claim. If followers moved to the stronger claim, two rivals could each see the other ahead,
+            // and both would give up.
             Some(followed) if followed.node != self.own.node => Some(followed),
             Some(own) => {
                 let rivals = claims().filter(|rival| rival.reaches(own.node) || self.has_majority(rival));
@@ -146,7 +150,7 @@ impl RoleView {
     }
 }
 
-/// Whether the group, or the lack of it, decides which primary a node names.
+/// Whether the state of the consensus group decides which primary a node names. That includes the states without a quorum.
 fn is_appointed(node: &RoleReport) -> bool {
     let group_state = node.voter.as_ref().map(|voter| voter.group_state);
     matches!(
@@ -155,7 +159,7 @@ fn is_appointed(node: &RoleReport) -> bool {
     )
 }
 
-/// One node's state in the choice. Changes take effect at the next call of [`decide`](Self::decide).
+/// One node's state in the choice of the primary. Changes take effect at the next call of [`decide`](Self::decide).
 #[derive(Clone, Debug)]
 pub struct RoleChoice {
     view: RoleView,
@@ -196,7 +200,7 @@ impl RoleChoice {
     /// Sets this node's voter report, and the primary that its group has appointed. Only a node with ordered databases calls this.
     pub fn appoint(&mut self, report: VoterReport, status: &GroupStatus) {
         self.view.own.voter = Some(report);
-        // A primary that is late for a second must not cost the Sentinel clients their connections.
+        // Keep the last primary while the group searches, so that a short delay does not close the connections of Sentinel clients.
         if status.primary.is_some() || status.group_state != GroupState::Searching {
             self.appointed = (status.primary, status.term);
         }
@@ -206,7 +210,7 @@ impl RoleChoice {
         self.view.own.demand = self.view.own.demand.max(demand);
     }
 
-    /// Takes a peer's report and how long it took; `None` if the peer does not answer.
+    /// Records a peer's report and its round-trip time. `answer` is `None` if the peer is unreachable.
     pub fn hear(&mut self, link: LinkId, answer: Option<(RoleReport, Duration)>) {
         self.view.peers[link.0] = match answer {
             Some((report, round_trip)) if report.node != self.view.own.node => {
@@ -245,7 +249,8 @@ impl RoleChoice {
         self.announcer.update(now, &self.view, fitness);
     }
 
-    /// Whether this node names the group's primary. It does not if it has Sentinel clients to serve and that primary has no address.
+    /// Whether this node names the group's primary. It does not if this node has an address for Sentinel clients and that primary
+    /// has none.
     fn follows_appointment(&self) -> bool {
         let own = &self.view.own;
         let primary = self.view.peer_reports().find(|peer| Some(NodeId(peer.node)) == self.appointed.0);

@@ -9,7 +9,7 @@ use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
 use crate::replica::{LinkId, MonoMs};
 
 const ROUND_MS: u64 = 50;
-/// The pause between two calls to a peer, and the silence after which it is away.
+/// The pause between two calls to a peer, and the timeout after which the peer is unreachable.
 const PAUSE_MS: u64 = 250;
 const SILENCE_MS: u64 = 2_000;
 
@@ -21,7 +21,7 @@ enum RoleCall {
     Answered { report: RoleReport, arrival: u64 },
 }
 
-/// Asks any node for the primary, connects a moment later, and stays until it is dismissed.
+/// A simulated Sentinel client. It asks any node for the primary, connects a moment later, and stays until it is dismissed.
 #[derive(Clone, Copy, Debug)]
 enum SentinelUser {
     Asking,
@@ -33,7 +33,7 @@ pub(super) struct Network {
     pub(super) nodes: Vec<RoleChoice>,
     pub(super) fitness: Vec<Fitness>,
     pub(super) frozen: Vec<bool>,
-    /// The calls of the first node of a pair don't reach the second.
+    /// The broken links: the calls of the first node of a pair don't reach the second.
     pub(super) cuts: BTreeSet<(usize, usize)>,
     /// How late a report can arrive.
     pub(super) max_delay_ms: u64,

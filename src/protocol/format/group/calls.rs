@@ -18,7 +18,7 @@ const VERSION: u8 = 1;
 pub struct GroupRequest {
     #[n(0)]
     pub from: VoterId,
-    /// No other voter takes the request, and so no node of another cluster.
+    /// The intended receiver. Any other voter rejects the request, so it can't affect a node of another cluster.
     #[n(1)]
     pub to: VoterId,
     /// The random id of the sender's group; `None` if the call needs no group.
@@ -46,7 +46,7 @@ pub enum GroupCall {
     /// Asks for replies that were too large for the log.
     #[n(6)]
     FetchReplies(#[n(0)] BatchId),
-    /// Asks a node that writes apart to run a batch, once it has the sender's ops.
+    /// Asks a node that writes without a quorum to run a batch, once it has the sender's ops.
     #[n(7)]
     RunWithoutQuorum(#[n(0)] VersionVector, #[n(1)] Box<ForwardedBatch>),
     /// Says that the fetched replies have arrived.
@@ -59,8 +59,8 @@ pub enum GroupCall {
     Relay(#[n(0)] RelayCall),
 }
 
-/// Asks the receiver to pass a request on to one of its peers, once, and to return that peer's answer. The call is between two nodes,
-/// so the voter ids around it have no identity.
+/// Asks the receiver to pass a request on to one of its peers, once, and to return that peer's answer. The call is between nodes
+/// and not voters, so the voter ids of the enclosing request have no `identity`.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct RelayCall {
     #[n(0)]
@@ -72,7 +72,7 @@ pub struct RelayCall {
     pub request: ByteVec,
 }
 
-/// Without entries, it is a heartbeat or tells of a commit.
+/// Raft's AppendEntries call. Without entries, it is a heartbeat or announces a commit.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct AppendCall {
     #[n(0)]
@@ -83,7 +83,7 @@ pub struct AppendCall {
     pub entries: Vec<GroupEntry>,
     #[n(3)]
     pub committed: Option<GroupEntryId>,
-    /// Whether the call that brings `previous` may still be under way.
+    /// Whether the call that brings `previous` may still be in flight.
     #[n(4)]
     pub may_overtake: bool,
 }
@@ -102,7 +102,7 @@ pub struct VoteCall {
     pub padding: Padding,
 }
 
-/// So many zero bytes.
+/// Padding, encoded as this many zero bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Padding(pub usize);
 
@@ -137,7 +137,7 @@ pub struct ProposalBundle {
     /// The id of the first batch; the others have the following numbers. It also names the bundle, which may be sent again.
     #[n(1)]
     pub first: BatchId,
-    /// The sender has given up, or had an answer to, all its bundles before this number.
+    /// The sender has got an answer for, or has abandoned, each of its bundles with a lower number than this.
     #[n(2)]
     pub settled_before: u64,
     /// The ops of the sender. The primary waits for them.
@@ -157,10 +157,10 @@ pub enum GroupAnswer {
     /// The receiver's log equals the sender's up to this entry, which may not be the last of the call.
     #[n(2)]
     Appended(#[n(0)] Option<GroupEntryId>),
-    /// The receiver lacks the previous entry. Some of its own entries may follow, as a hint.
+    /// The receiver lacks the previous entry. It may add the ids of some of its own entries, as a hint for the sender.
     #[n(3)]
     Conflict(#[n(0)] GroupEntryId, #[n(1)] Option<Vec<GroupEntryId>>),
-    /// The receiver's ballot: after a snapshot, or after entries of a deposed primary.
+    /// The receiver's ballot. It is the answer to a snapshot, and to entries from a deposed primary.
     #[n(4)]
     Ballot(#[n(0)] Ballot),
     #[n(5)]
@@ -172,13 +172,13 @@ pub enum GroupAnswer {
         #[n(2)]
         padding: Padding,
     },
-    /// With the ops that the client's node must have before it replies.
+    /// The outcome of a batch, with the ops that the client's node must have before it replies.
     #[n(6)]
     Outcome(#[n(0)] VersionVector, #[n(1)] BatchOutcome),
     /// The relay has not passed the request on.
     #[n(7)]
     RelayNotDelivered,
-    /// The relay has no answer. Its target may have got the request, or may still get it.
+    /// The relay has got no answer from its target. The target may have got the request, or may still get it.
     #[n(8)]
     RelayUnanswered,
 }

@@ -1,8 +1,8 @@
 //! The journal: what a member of a consensus group must remember through a crash.
 //!
 //! The file is a sequence of records, and then perhaps zeros. Each record is
-//! `[length of the frame: u32][the same with all bits inverted][frame]`, with the lowest bytes first. The first record comes
-//! with the file, by a rename. A crash can tear only the last one.
+//! `[length of the frame: u32][the same with all bits inverted][frame]`, with little-endian numbers. A new file is renamed into
+//! place with its first record already written. So a crash can tear only the last record.
 
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
@@ -14,7 +14,7 @@ const WHAT: &str = "record of the group's journal";
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 8;
 
-/// The group in the record of a node that is in none. Only its voter id counts.
+/// The group id in the record of a node that is in no group. Only the voter id of such a record is used.
 pub const NO_GROUP: u64 = 0;
 
 /// The whole state of a member, except for the entries that earlier records have.
@@ -49,8 +49,8 @@ pub fn encode(record: &JournalRecord) -> Vec<Bytes> {
     pieces
 }
 
-/// Returns the last record, with the entries of all.
-/// Fails if a record before the last one can't be read, because the node has then forgotten what it has promised.
+/// Returns the last record of the file, with the entries of all records merged into it. Fails if a record before the last one can't
+/// be read, because the node has then forgotten what it has promised.
 pub fn decode(mut file: &[u8]) -> Result<JournalRecord, FormatError> {
     let mut state: Option<JournalRecord> = None;
     while !file.is_empty() {
@@ -62,7 +62,7 @@ pub fn decode(mut file: &[u8]) -> Result<JournalRecord, FormatError> {
         if let Some(JournalRecord { mut entries, first, .. }) = state {
             let kept = entries.partition_point(|entry| entry.id.index < record.first);
             entries.truncate(kept);
-            // A snapshot leaves a gap.
+            // After a snapshot, the new entries may not continue the earlier ones. The earlier entries are then dropped.
             if entries.last().is_some_and(|last| last.id.index + 1 == record.first) {
                 entries.append(&mut record.entries);
                 record = JournalRecord { first, entries, ..record };
@@ -88,7 +88,7 @@ fn split_frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 fn has_later_record(bytes: &[u8]) -> bool {
-    // The values in a torn record are no records, whatever they look like.
+    // Skip the payload of a torn record if its length is intact, because a client's value in it could look like a record.
     let later = split_frame(bytes).map_or(&bytes[1..], |(_, rest)| rest);
     (0..later.len()).any(|start| split_frame(&later[start..]).is_some() && first_record(&later[start..]).is_ok())
 }

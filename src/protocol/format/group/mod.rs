@@ -1,5 +1,5 @@
-//! The consensus group of the ordered databases: the entries of its log, the [`calls`] between its members, the [`reports`] of
-//! each member, and the [`journal`] in a data directory. None of them depends on the types of the library for Raft.
+//! The consensus group of the ordered databases: the entries of its log, the [`calls`] between its members, the [`reports`] of each
+//! member, and the [`journal`] in a data directory. None of them depends on the types of the Raft library.
 
 pub mod calls;
 pub mod journal;
@@ -17,10 +17,10 @@ use minicbor::{Decode, Encode};
 use super::forwarding::BatchOutcome;
 use crate::causality::{Dot, NodeId, VersionVector};
 
-/// The encodings of a call and of a journal record don't copy a longer op.
+/// When a call or a journal record is encoded, an op that is longer than this is shared instead of copied.
 const MAX_COPIED_BYTES: usize = 64 << 10;
 
-/// A node with one journal. A node that has lost its journal is another voter.
+/// Identifies a voter: a node together with its journal. A node that has lost its journal becomes a different voter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct VoterId {
     #[n(0)]
@@ -30,7 +30,7 @@ pub struct VoterId {
     pub identity: u64,
 }
 
-/// The test suite of the library for Raft names its voters by numbers.
+/// The test suite of the Raft library identifies its voters by numbers.
 impl From<u64> for VoterId {
     fn from(identity: u64) -> Self {
         Self { identity, ..Self::default() }
@@ -66,7 +66,8 @@ pub struct Ballot {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct GroupMembers {
-    /// One set of voters. While they change, there are two, and a decision needs a majority of each.
+    /// The sets of voters. Normally there is one. During a membership change (joint consensus) there are two, and a decision needs
+    /// a majority of each.
     #[n(0)]
     pub voters: Vec<Vec<VoterId>>,
     /// The URLs of the voters and of the learners, which get the log and don't vote.
@@ -87,7 +88,7 @@ impl GroupEntry {
         if let GroupPayload::Writes(SharedWrites(writes)) = &self.payload { Some(writes) } else { None }
     }
 
-    /// Returns about how many bytes it takes in memory.
+    /// Returns the approximate size in memory, in bytes.
     pub fn size(&self) -> usize {
         size_of::<Self>() + self.writes().map_or(0, EntryWrites::size)
     }
@@ -127,7 +128,7 @@ impl EntryWrites {
         self.vector.entries().chain(self.last_op).collect()
     }
 
-    /// Returns about how many bytes it takes in memory.
+    /// Returns the approximate size in memory, in bytes.
     pub fn size(&self) -> usize {
         let outcomes = self.outcomes.iter().map(|(_, outcome)| outcome.size());
         size_of::<Self>() + self.ops.iter().map(|op| op.len()).chain(outcomes).sum::<usize>()
@@ -180,7 +181,7 @@ impl AsRef<[u8]> for OpInEntry {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct BatchId {
-    /// Random bits of the client's node, new for each start and each group.
+    /// Random bits that identify the client's node. They are new for each start and each group.
     #[n(0)]
     pub sender: u64,
     #[n(1)]
@@ -191,7 +192,7 @@ pub struct BatchId {
 pub enum LoggedOutcome {
     #[n(0)]
     Final(#[n(0)] BatchOutcome),
-    /// A command that takes several ops has written some of them.
+    /// A command that needs several ops has written only some of them so far.
     #[n(1)]
     HalfDone,
     /// The replies are too large for the log. The client's node fetches them from this voter.
@@ -200,7 +201,7 @@ pub enum LoggedOutcome {
 }
 
 impl LoggedOutcome {
-    /// Returns about how many bytes it takes in memory.
+    /// Returns the approximate size in memory, in bytes.
     pub fn size(&self) -> usize {
         size_of::<(BatchId, Self)>() + if let Self::Final(outcome) = self { outcome.size() } else { 0 }
     }

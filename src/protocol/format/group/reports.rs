@@ -1,7 +1,7 @@
 //! What a node with ordered databases reports about its state in the group: to its peers, and to operators.
 //!
-//! A *side* is a set of nodes that reach each other. A side *writes apart* if it runs ordered writes without a primary. A
-//! *bundle* is a call that carries batches of clients to the primary.
+//! A *side* is a set of nodes that reach each other. A side *writes without a quorum* if it runs ordered writes without a primary.
+//! A *bundle* is a call that carries batches of clients to the primary.
 
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
@@ -20,13 +20,14 @@ pub enum GroupState {
     /// The node is the primary and a majority answers it, or it follows such a primary.
     #[n(1)]
     Led,
-    /// The node has had no primary for five seconds, and refuses ordered writes.
+    /// The node has had no primary for five seconds, and rejects ordered writes.
     #[n(2)]
     Partitioned,
-    /// The node has had no primary for five seconds, and its side writes apart.
+    /// The node has had no primary for five seconds, and its side writes without a quorum.
     #[n(3)]
     WithoutQuorum,
-    /// No group can form yet, because a peer has no ordered databases in its settings. This node's writes are local.
+    /// No group can form yet, because a peer has no ordered databases in its settings. This node accepts writes as in an
+    /// active-active database.
     #[n(4)]
     Unordered,
     /// The node has no peer with a Redis port, and so needs no group.
@@ -80,7 +81,7 @@ pub struct VoterReport {
     #[n(8)]
     pub was_member: bool,
     /// The node's ops, with which a new group begins. Set only if the node has no primary and may form a group. Unless the node
-    /// writes apart, its writes outside of a group must also have ended.
+    /// writes without a quorum, its writes outside of a group must also have ended.
     #[n(9)]
     pub vector: Option<VersionVector>,
     /// The [weight](crate::types::OpSize::weight) of the largest write that the node has the memory for.
@@ -94,7 +95,7 @@ pub struct VoterReport {
     /// The term whose primary has just failed to answer a bundle of this node.
     #[n(13)]
     pub unanswered_term: Option<u64>,
-    /// Set while the node is cut off, and for a few seconds afterwards.
+    /// Set while the node is partitioned, and for a few seconds afterwards.
     #[n(14)]
     pub side: Option<SideReport>,
     /// The [voters](super::GroupMembers::voters) of the node's group, according to the node's log. `None` outside a group.
@@ -109,7 +110,7 @@ pub struct VoterReport {
     /// The peers that the node reaches only through a relay.
     #[cbor(n(18), default, skip_if = "Vec::is_empty")]
     pub reached_by_relay: Vec<NodeId>,
-    /// The reports of those peers that another peer does not reach. They have no relayed reports themselves.
+    /// The reports of peers that some other peer can't reach directly. These reports contain no relayed reports themselves.
     #[cbor(n(19), default, skip_if = "Vec::is_empty")]
     pub relayed_reports: Vec<RelayedReport>,
     /// The peers that have told the node that they have no Redis port.
@@ -130,7 +131,8 @@ pub struct RelayedReport {
     /// The time since the relay asked for the report.
     #[n(0)]
     pub age_ms: u64,
-    /// The encoded [`VoterReport`]. With the type itself, a deeply nested report could overflow the decoder's stack.
+    /// The encoded [`VoterReport`]. It is stored as bytes, because with a nested type, a deeply nested report could overflow the
+    /// decoder's stack.
     #[n(1)]
     encoded: ByteVec,
 }
@@ -156,7 +158,7 @@ pub struct SideReport {
     /// The claim that the node supports. It may be its own.
     #[n(1)]
     pub supported: Option<WriterClaim>,
-    /// Whether writes may have run that `needed` lacks.
+    /// Whether writes may have run whose ops are not in `needed`.
     #[n(2)]
     pub has_written: bool,
 }
@@ -178,7 +180,7 @@ pub struct GroupPosition {
     /// The last entry in the node's log.
     #[n(1)]
     pub last: Option<GroupEntryId>,
-    /// Whether so many voters are gone for good that the group can't have a majority again.
+    /// Whether so many voters are gone permanently that the group can't have a majority again.
     #[n(2)]
     pub is_doomed: bool,
 }
@@ -189,7 +191,7 @@ pub struct GroupPosition {
 pub struct GroupStatus {
     #[n(0)]
     pub group_state: GroupState,
-    /// The node that runs this node's ordered writes: the primary, or the node at which its side writes apart.
+    /// The node that runs this node's ordered writes: the primary, or the writer of its side, if the side writes without a quorum.
     #[n(1)]
     pub primary: Option<NodeId>,
     /// The term of the last entry that the node has applied.
@@ -207,16 +209,16 @@ pub struct GroupStatus {
     /// Why the node can't vote or has no primary, and the remedy, in sentences for people. Set only if an operator must act.
     #[n(6)]
     pub obstacle: Option<String>,
-    /// What can make ordered writes pause, or their expiries wrong. Sentences for people.
+    /// Sentences for operators, about conditions that can pause ordered writes or make their expiries wrong.
     #[cbor(n(7), skip_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
-/// The writes that a node has run apart. All fields but the first describe the latest incident.
+/// The ordered writes that a node has run without a quorum. All fields but the first describe the latest incident.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct WritesWithoutQuorum {
-    /// The number of writes that the node has run apart since its start.
+    /// The number of writes that the node has run without a quorum since its start.
     #[n(0)]
     pub writes: u64,
     #[n(1)]

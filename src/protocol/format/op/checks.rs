@@ -1,4 +1,4 @@
-//! The ops that no node can have made. Decoding refuses them.
+//! Detects ops that no correct node can have made. Decoding rejects them.
 
 use crate::format::{ancestry, bulk_delete, dto};
 use crate::replica::Op;

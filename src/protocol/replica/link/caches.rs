@@ -1,7 +1,7 @@
 //! Tracks which databases each member has reported as caches, so that a wrong setting at one node can't make any node delete data.
 //!
-//! A node can restart with other settings, and its writes can arrive through a third node before any statement does. So a report is
-//! *void* once this node has an incarnation of the peer that the peer's statement lacks.
+//! A node can restart with other settings, and its writes can arrive through a third node before any peer state does. So a peer's
+//! reported settings are *void* once this node has ops from an incarnation of the peer that the peer state does not include.
 
 use super::{Link, Links};
 use crate::causality::NodeId;
@@ -10,7 +10,7 @@ use crate::replica::log::LogState;
 use crate::replica::message::PeerState;
 use crate::types::DatabaseSet;
 
-/// Whether the statement is still current: no staged op of its node comes from a later start of that node.
+/// Whether the peer state is still current: no staged op of its node comes from a later start of that node.
 fn is_current(peer_state: &PeerState, log: &LogState) -> bool {
     let staged = &log.staged().vector;
     let has = |vector, origin| log.ancestry().covered_up_to(vector, origin) > 0;
@@ -24,7 +24,7 @@ impl Link {
         self.caches = peer_state.filter(|peer_state| is_current(peer_state, log)).map(|peer_state| peer_state.caches);
     }
 
-    /// Whether the peer may have commits without a sync.
+    /// Whether the peer has cache databases, and so may have commits that are not synced.
     pub(super) fn has_caches(&self) -> bool {
         let reported = self.progress.as_ref().map(|progress| progress.peer_state.caches).or(self.caches);
         reported.is_some_and(|caches| !caches.databases.is_empty())
@@ -32,7 +32,8 @@ impl Link {
 }
 
 impl Links {
-    /// Checks whether the report of `node` has become void. Call this when the log has got a new incarnation of that node.
+    /// Checks whether the cache settings that `node` has reported have become void. Call this when the log has got a new
+    /// incarnation of that node.
     pub(in crate::replica) fn record_incarnation(&mut self, node: NodeId, log: &LogState) {
         let is_known = node == self.options.node || node == NodeId::GROUP || self.nodes().any(|id| id == Some(node));
         // If `node` is not a known id, it may belong to any peer of which only the address is known. So check those links, too.
@@ -41,7 +42,7 @@ impl Links {
         }
     }
 
-    /// Notes the caches in a push, whose sender may have no link yet.
+    /// Records the cache settings in a push. No link may know the id of its sender yet.
     pub(in crate::replica) fn record_sender(&mut self, caches: CacheSettings) {
         self.caches_of_sender = Some(caches.databases);
     }

@@ -1,4 +1,4 @@
-//! What a link learns of its peer: from the outcome of its oldest message, an answer or a failure, and from the peer's pushes.
+//! Updates a link from the outcome of its oldest message in flight (an answer or a failure), and from the peer's pushes.
 
 use super::{FIRST_RETRY_MS, FORWARD_STAGGER_MS, Links, MAX_FORWARD_STAGGER_MS, SentOps, pause_ms};
 use crate::causality::{Dot, NodeId};
@@ -10,14 +10,15 @@ use crate::replica::message::{Echo, PeerState, Push, PushAnswer, Rejection};
 use crate::replica::peer_progress::{self, PeerProgress};
 use crate::replica::window::PushPayload;
 
-/// After a single failed push, the peer counts as away if the push took at least this long to fail.
+/// After a single failed push, the peer counts as unreachable if the push took at least this long to fail.
 const SILENT_MS: u64 = 1_500;
 
 /// How long this node waits before it offers its state again to a peer that did not take a chunk.
 const TRANSFER_RETRY_MS: u64 = 1_000;
 
 impl Links {
-    /// Notes which node has answered. Returns whether it is the expected peer; if not, the caller must treat the message as failed.
+    /// Records which node has answered. Returns whether it is the expected peer; if not, the caller must treat the message as
+    /// failed.
     pub(in crate::replica) fn identify(&mut self, id: LinkId, answering: &PeerState) -> bool {
         let link = &mut self.links[id.0];
         let PeerState { node, boot, number, .. } = *answering;
@@ -28,14 +29,14 @@ impl Links {
     pub(in crate::replica) fn record_chunk(&mut self, now: MonoMs, id: LinkId, accepted: bool) {
         let link = &mut self.links[id.0];
         if accepted {
-            // A peer with a full disk refuses ops but takes chunks. The pauses after refused pushes must not delay the chunks.
+            // A peer with a full disk rejects ops but accepts chunks. The backoff after rejected pushes must not delay the chunks.
             link.refusals = 0;
         } else {
             link.state_at = MonoMs(now.0 + TRANSFER_RETRY_MS);
         }
     }
 
-    /// Takes the answer of an [identified](Self::identify) peer. Returns when its message was sent.
+    /// Handles the answer of an [identified](Self::identify) peer. Returns when its message was sent.
     pub(in crate::replica) fn answered(
         &mut self,
         now: Now,
@@ -53,7 +54,7 @@ impl Links {
         self.ended(id, 0);
         let link = &mut self.links[id.0];
         link.record_push(&message, !carried.is_empty());
-        // A peer may answer digests but take no ops, so the answer to a digest does not end the pauses.
+        // A peer may answer digests but accept no ops, so the answer to a digest does not reset the backoff.
         link.retry_at = MonoMs(now.mono.0 + pause_ms(link.refusals));
         if !message.follows_gap {
             for dot in carried {
@@ -80,7 +81,8 @@ impl Links {
         let is_full = answer.receiver.is_full;
         self.learn(now, id, answer.receiver, Some(answer.implied), log, effects);
         let link = &mut self.links[id.0];
-        // A full peer takes no writes of clients. It may need a state without the expired values, so removals don't wait for it to get ops.
+        // A peer with a full disk accepts no writes of clients. It may need a state transfer without the expired values, so reaping
+        // does not wait until that peer has this node's ops.
         let is_undelivered = |ops: &OpRange| ops.origin.node == self.options.node && !is_full;
         let undelivered = Vec::from_iter(link.lacks(log).iter().copied().filter(is_undelivered));
         link.horizon.record_delivery(message.sent, &undelivered);
@@ -114,7 +116,7 @@ impl Links {
         link.back_off(now.mono, random);
         link.foreign = if let Some(Rejection::OtherCluster(foreign)) = rejection { Some(foreign) } else { None };
         if matches!(rejection, Some(Rejection::Misdirected { .. })) && !link.configured {
-            // Another node has that address now. Its next answer tells which.
+            // Another node has that address now. Its next answer shows its id.
             link.node = None;
             link.progress = None;
             link.lags.clear();
@@ -131,8 +133,8 @@ impl Links {
         }
     }
 
-    /// Notes a peer's push for its horizon. `next` names the next statement of this node. Only an answer proves which process is
-    /// at the peer's address, so the statement in a push counts only while no answers come.
+    /// Records a peer's push for its horizon. `next` identifies the next peer state that this node makes. Only an answer proves
+    /// which process is at the peer's address, so the peer state in a push counts only while the peer is unreachable.
     pub(in crate::replica) fn record_push_of_peer(&mut self, now: MonoMs, push: &Push, next: Echo, log: &LogState) {
         let Some(link) = self.links.iter_mut().find(|link| link.node == Some(push.sender.node)) else { return };
         if let Some(asked) = link.horizon.record_push(now, push.echo, next)
@@ -142,7 +144,7 @@ impl Links {
         }
     }
 
-    /// Takes the statement of a peer's own push. If the peer did not answer recently, the next attempt is made at once.
+    /// Handles the peer state in a peer's push. If the last message to that peer has failed, the link retries at once.
     pub(in crate::replica) fn heard_from(
         &mut self,
         now: Now,
@@ -163,8 +165,8 @@ impl Links {
         self.learn(now, LinkId(index), peer_state, None, log, effects);
     }
 
-    /// Takes a peer's statement and reports which of this node's ops it acknowledges. `implied` is set only for an
-    /// answer.
+    /// Stores a peer state, and reports which of this node's ops it acknowledges. `implied` is set only if the peer state came in
+    /// an answer.
     fn learn(
         &mut self,
         now: Now,
@@ -208,7 +210,7 @@ impl Links {
         (before.saturating_sub(1) as u64 * FORWARD_STAGGER_MS).min(MAX_FORWARD_STAGGER_MS)
     }
 
-    /// A message was answered or failed. `failures` counts failures in a row.
+    /// Records that a message was answered or has failed. `failures` is the new number of consecutive failures.
     fn ended(&mut self, id: LinkId, failures: u32) {
         let link = &mut self.links[id.0];
         link.make_due();

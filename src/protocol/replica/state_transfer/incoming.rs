@@ -41,14 +41,14 @@ pub enum InvalidState {
 pub struct IncomingState {
     merge: StateMerge,
     theirs: VersionVector,
-    /// The ops that the merged state includes, and those applied from the log since.
+    /// The ops of both merged states, and the ops that were applied from this node's log since.
     vector: VersionVector,
     ancestry: Ancestry,
     totals: Totals,
     /// The highest clock reading of the peer's siblings.
     peer_hlc: Hlc,
     through: KeyProgress,
-    /// The last merged key. It is emitted only after all its elements, because its tally must count them.
+    /// The last merged key. It is emitted only after all its elements, because its element counts must count them.
     open: Option<(Key, Siblings)>,
     /// The position up to which this node's log is applied.
     position: u64,
@@ -199,7 +199,8 @@ impl IncomingState {
         let mut update = KeyBefore::read(entry, records, &self.ancestry, kept)?.apply(op, position, entry);
         self.totals.remove(update.before.values);
         self.totals.add(update.after.values);
-        // Even if the peer's state has the op too, its sibling arrived here at this position: before all siblings of that state.
+        // The op reached this node's log at `position`. Its sibling gets that arrival position even if the peer's state has the op,
+        // too, and so sorts before the siblings that came with that state.
         update.siblings.arrived(op.dot, position);
         Ok(update)
     }

@@ -1,8 +1,8 @@
 //! State merge: what a key holds after another node's whole state was merged into this node's.
 //!
-//! The rule is that of dotted version vector sets. A sibling stays if both states have it, or if the other state's
-//! version vector does not cover it. (If a state's vector covers a sibling that this state lacks, a later write has
-//! replaced the sibling.) If both have it, the greater expiry wins. The same rule decides which births stay.
+//! The rule is that of dotted version vector sets. A sibling stays if both states have it, or if the other state's version vector
+//! does not cover it. (If a state's vector covers a sibling that this state lacks, a later write has replaced the sibling.) If both
+//! have it, the greater expiry wins. The same rule decides which creation dots stay.
 //!
 //! Siblings that this node held keep their place in its order of arrival. The peer's siblings keep their order, too,
 //! but must come after all ops that arrive during the transfer. The number of these ops is not known in advance. So the

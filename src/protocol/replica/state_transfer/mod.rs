@@ -17,7 +17,7 @@ use super::{KeyStates, Replica};
 use crate::causality::{Dot, VersionVector};
 
 impl Replica {
-    /// Continues from the state into which the store merged a peer's.
+    /// Continues from the merged state that the store has installed.
     pub(super) fn installed(&mut self, installed: InstalledState, states: &dyn KeyStates, effects: &mut Vec<Effect>) {
         let InstalledState { checkpoint, ancestry, log_start_vector } = installed;
         self.own.clock.observe(checkpoint.hlc, self.now.wall);
@@ -48,7 +48,7 @@ impl Replica {
                 Some(missing) => self.buffer.put_back(received, missing),
             }
         }
-        // The others are back in the buffer by now, so a delivery stages only a slice of them.
+        // The ops that still wait are back in the buffer by now. So `deliver` stages only a slice of the ops that it unblocks.
         for received in ready {
             // If a key can't be read, the op is dropped. It was not acknowledged, so it comes again.
             drop(self.deliver(received, states, effects));
@@ -57,7 +57,7 @@ impl Replica {
 }
 
 impl super::Replica {
-    /// Sets what the next statements say in [`is_receiving_state`](super::PeerState::is_receiving_state).
+    /// Sets [`is_receiving_state`](super::PeerState::is_receiving_state) for the next peer states that this node makes.
     pub fn set_receiving_state(&mut self, is_receiving: bool) {
         self.own_state.is_receiving_state = is_receiving;
     }
