@@ -16,7 +16,8 @@ use mimalloc::MiMalloc;
 #[global_allocator]
 static ALLOCATOR: NodeAllocator = NodeAllocator;
 
-/// [`MiMalloc`] asks for aligned memory each time. That takes several times the instructions of a plain request, and often a larger block.
+/// Wraps [`MiMalloc`], which uses mimalloc's aligned allocation for every request. An aligned allocation takes several times the
+/// instructions of a plain one, and often a larger block. So this allocator uses the plain one where word alignment is enough.
 struct NodeAllocator;
 
 // SAFETY: each block of mimalloc is aligned to a word, and mimalloc frees and resizes the blocks of all its functions alike.
@@ -38,8 +39,9 @@ unsafe impl GlobalAlloc for NodeAllocator {
     }
 }
 
-/// The number of `mi_option_purge_delay` in mimalloc.h. An update of mimalloc could give that number to another option. Then the test
-/// `allocator_frees_soon_…` fails, because it sets the option by its name, and the node logs what it reads by this number.
+/// The number of `mi_option_purge_delay` in mimalloc.h. An update of mimalloc could give that number to another option. The test
+/// `allocator_frees_soon_…` would then fail: the test sets the option by name, and checks the value that the node reads by this
+/// number and logs.
 const PURGE_DELAY: c_int = 15;
 const PURGE_DELAY_MS: c_long = 10;
 const DELAYS_PER_FORCED_PURGE: u32 = 10;
@@ -65,9 +67,9 @@ pub(super) fn tune() {
 /// Starts a thread that regularly gives freed memory back to the kernel.
 ///
 /// mimalloc 3.3 loses its timer for this if one thread frees memory while another ends a purge (`mi_arenas_try_purge`). From then
-/// on it keeps all freed memory, and a busy node outgrows its limit. A forced purge needs no timer, and lets it run again.
+/// on it keeps all freed memory, and a busy node outgrows its limit. A forced purge needs no timer, and restarts the lost one.
 pub(super) fn keep_purging() -> io::Result<()> {
-    // With other values, mimalloc purges at once, or never.
+    // With a delay of 0, mimalloc purges at once. With a negative delay, it never purges. Neither case needs this thread.
     let Ok(delay_ms @ 1..) = u64::try_from(purge_delay_ms()) else { return Ok(()) };
     let purge = move || {
         // Without this, `mi_collect` does nothing on a thread that has not allocated.

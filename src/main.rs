@@ -1,4 +1,5 @@
-//! Starts the components of a node, each with its own options from the configuration, and stops them in order. Only wiring.
+//! Starts the components of a node, each with its own options from the configuration, and stops them in order. This file only
+//! connects the components.
 
 mod allocator;
 mod options;
@@ -42,11 +43,12 @@ use self::options::{node_options, sender_options, status_options};
 use self::servers::{ListenerTask, ServerComponents, bind, http_options, serve};
 use self::signals::Signals;
 
-/// The source revision, if `deploy/binary` built this program.
+/// The source revision, if `deploy/binary` built this binary.
 const REVISION: Option<&str> = option_env!("CAUSEWAY_REVISION");
 
-/// A stop takes at most five seconds, after the node has resigned from ordered writes. These are the limits for requests in
-/// progress, the last commit and the last spans. If nobody reads standard error, the wait for the last log lines adds a second.
+/// A stop takes at most five seconds, once the node has resigned from its consensus group. These are the timeouts for the requests
+/// in flight, the last commit and the export of the last spans. If nobody reads standard error, the wait for the last log lines
+/// adds a second.
 const REQUESTS_GRACE: Duration = Duration::from_secs(3);
 const NODE_GRACE: Duration = Duration::from_secs(1);
 const SPANS_GRACE: Duration = Duration::from_millis(750);
@@ -131,7 +133,7 @@ fn run(config: Config, changes: ConfigWatch, log: &Arc<LogQueue>) -> ExitCode {
     })
 }
 
-/// Starts the runtime and the telemetry. Nothing can be logged before.
+/// Starts the runtime and the telemetry. Nothing can be logged before this call.
 fn start_telemetry(config: &Config, log: Arc<LogQueue>) -> Result<(Runtime, Telemetry), StartError> {
     let runtime = Runtime::new().map_err(system("can't start the runtime"))?;
     let inside = runtime.enter();
@@ -200,8 +202,8 @@ async fn start_and_stop(
     spawn_check_for_findings(&components, files, &telemetry, log);
     let servers = serve(&config, listeners, components, roles.as_ref());
     let urls = running.handle.members().addresses.clone();
-    // The senders start last: a node that asked for role reports before it could answer its peers would think that it is cut off.
-    // The senders stop when this function drops their set, or with the node.
+    // The senders start last. A node that asked for role reports before it could respond to its peers would think that it is
+    // partitioned. The senders stop when this function drops `_senders`, or when the node stops.
     let _senders = causeway_replication::spawn(&urls, &mut running, inspector, observer, options);
     start.in_scope(|| banner(&config));
     tokio::spawn(name_the_console(config.clone(), running.handle.clone()));
@@ -228,7 +230,8 @@ fn spawn_check_for_findings(
     findings::spawn_workers(components.inspector, sources);
 }
 
-/// Starts the thread for role reports and for the consensus group. If these waited behind clients, a busy node would seem cut off.
+/// Starts the thread for role reports and for the consensus group. If their messages queued behind client requests, a busy node
+/// would seem partitioned.
 fn start_role_thread() -> Result<ExpressThread, StartError> {
     let workers = Workers::start("roles", 1, || async {}).map_err(system("can't start the thread for role reports"))?;
     Ok(ExpressThread { mark: causeway_replication::ROLE_MARK, workers: workers.into() })
@@ -320,7 +323,7 @@ fn start_node(config: &Config, options: NodeOptions, observer: Arc<dyn Observer>
     Ok(running)
 }
 
-/// Returns an absolute path: its meaning does not depend on the working directory.
+/// Returns the absolute form of the path, or the path itself if that fails.
 fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }

@@ -65,7 +65,7 @@ pub(super) fn sender_options(config: &Config, roles: Option<&ExpressThread>) -> 
 }
 
 /// Returns the size limit of an op. Besides what its commands write, an op has *resets*, which cancel the increments of the
-/// elements that it removes.
+/// elements that it deletes.
 pub(super) fn max_op_bytes(config: &Config) -> usize {
     (config.max_result_bytes + DeleteBudgets::default().resets.bytes).max(COMMON_OP_BYTES)
 }

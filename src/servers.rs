@@ -1,4 +1,4 @@
-//! The ports of a node: binds them, and gives each its protocol and its limits. This module belongs to the program, like `main`.
+//! The ports of a node: binds them, and gives each its protocol and its limits. This module belongs to the binary, like `main`.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -34,7 +34,7 @@ pub(super) struct Listeners {
     clients: TcpListener,
     redis: Option<TcpListener>,
     sentinel: Option<TcpListener>,
-    /// Only if peers have an address of their own.
+    /// `None` if peers use the port of the clients.
     peers: Option<(TcpListener, Option<LocalFilter>)>,
 }
 
@@ -61,7 +61,7 @@ async fn bind_to(address: SocketAddr) -> Result<TcpListener, StartError> {
     TcpListener::bind(address).await.map_err(|source| StartError::Listen { address, source })
 }
 
-/// Connections of the Redis protocol may be idle for ever, so the kernel must find those whose client has vanished.
+/// Connections of the Redis protocol may be idle indefinitely, so TCP keepalive must detect those whose client has vanished.
 async fn bind_with_keepalive(address: Option<SocketAddr>) -> Result<Option<TcpListener>, StartError> {
     const IDLE: Duration = Duration::from_secs(300);
     let Some(address) = address else { return Ok(None) };
@@ -168,7 +168,8 @@ fn listen_options(config: &Config, registry: &Registry, workers: &Arc<Workers>, 
     }
 }
 
-/// Tells the inspector how to measure the usage for node reports. It sums the counters of the metrics, so requests need no extra counter.
+/// Tells the inspector how to measure the usage for node reports. The usage is the sum of existing metric counters, so requests
+/// need no extra counter.
 fn measure_usage(config: &Config, inspector: &Inspector, api: &HttpOptions, redis: Option<Arc<RedisMetrics>>) {
     let http = api.metrics.clone();
     let max_memory_bytes = config.memory.0;
@@ -179,8 +180,8 @@ fn measure_usage(config: &Config, inspector: &Inspector, api: &HttpOptions, redi
     });
 }
 
-/// Returns the budgets for bodies and for answers. The HTTP port and the Redis port share each limit; if both are open, each
-/// leaves an eighth to the other. Each port's budget for bodies has room for the largest request.
+/// Returns the budgets for request bodies and for responses. The HTTP port and the Redis port share each limit; if both are open,
+/// each leaves an eighth to the other. Each port's budget for bodies is large enough for the largest request.
 fn port_budgets(config: &Config, node: &NodeHandle, api: &HttpOptions) -> [[Arc<Budget>; 2]; 2] {
     [(config.max_bodies_bytes, api.limits.largest_request_bytes()), (config.max_answers_bytes, 0)].map(
         |(limit, least)| {
@@ -190,7 +191,7 @@ fn port_budgets(config: &Config, node: &NodeHandle, api: &HttpOptions) -> [[Arc<
     )
 }
 
-/// Open files reserved for the data, for connections to peers, and for connections that are being refused.
+/// Open files reserved for the data, for connections to peers, and for connections that are being rejected.
 const OTHER_FILES: u64 = 512;
 
 /// Returns how many connections a listener may have: the configured number, or its share if this process may not open
@@ -202,8 +203,8 @@ fn max_connections(wanted: usize, all_wanted: usize) -> usize {
     if possible < wanted {
         warn!("this process may open {files} files: {possible} connections may be open at once, not {wanted}");
     }
-    // Allow a few connections even if the limit leaves no room: a node that may run out of files is better than one
-    // that refuses everybody.
+    // Allow a few connections even if the limit on open files leaves none: a node that may run out of files is better than one that
+    // rejects everybody.
     wanted.min(possible.max(16))
 }
 

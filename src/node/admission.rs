@@ -1,31 +1,31 @@
-//! Admission: why a write or a push waits, and why it is refused.
+//! Admission: why a write or a push waits, and why it is rejected.
 //!
-//! Each request states its [`Demand`], and [`Admission::admit`] returns a [`Permit`] or a refusal. A refusal changes nothing. The
-//! request first [waits](Admission::prepare) for these, in this order:
+//! Each request states its [`Demand`], and [`Admission::admit`] returns a [`Permit`] or an error. A rejected request changes
+//! nothing. The request first [waits](Admission::prepare) for these, in this order:
 //!
 //! | it waits for | who | at most | then |
 //! |---|---|---|---|
 //! | the versions of the peers | a write that needs a newer protocol | 2 s after the start | it goes on |
-//! | room in the [caches](Caches) | a write or a push that adds to a cache | 10 s; a push 0.5 s | [`CacheFull`]; a push goes on |
+//! | capacity in the [caches](Caches) | a write or a push that adds to a cache | 10 s; a push 0.5 s | [`CacheFull`]; a push goes on |
 //! | the [read pool](DiskReads) | a write and ops, while reads are slow | until the disk counts as stalled | [`ReadPoolFull`] |
 //! | [memory](MemoryPool) | a large write, and the last chunk of a state | 2 s | it goes on |
 //! | a slot in the [queue](RequestQueue) | a transaction | no limit | |
 //!
 //! It then [passes](Admission::grant) these checks, in this order:
 //!
-//! | check | who | refusal |
+//! | check | who | rejection |
 //! |---|---|---|
 //! | all peers can read the op | each write whose changes are known | [`OlderPeer`] |
 //! | the node is [writable](Admission::check_writable) | clients | [`Draining`], [`NodeRemoved`], read-only, [`DiskReserveReached`] |
 //! | no commit has failed | committed ops, chunks | read-only |
 //! | the queue has a slot, or the slot can grow | clients and pushes, in separate queues | [`Overloaded`] |
-//! | the [disk reserve](DiskReserve) stays free | all that has content | [`DiskReserveReached`] |
+//! | the [disk reserve](DiskReserve) stays free | every request that carries data | [`DiskReserveReached`] |
 //!
-//! A transaction passes twice: before it runs, and with the write that it has decided on. The owner can't wait in between, so the
-//! caller loads the records, reserves the memory and waits for the caches itself.
+//! A transaction is checked twice: before it runs, and again with the write that it has produced. The owner can't wait between the
+//! two checks. So the transaction's caller must itself load the records, reserve the memory and wait for the caches.
 //!
 //! The node's workers write like clients, with two exceptions that only free space. The clean-up of stale values in caches is never
-//! refused. The primary's removal of expired values is checked only when its ops are committed.
+//! rejected. When the primary reaps expired values, its ops are checked only after the group has committed them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -66,7 +66,7 @@ pub enum SubmitError {
     Refused(#[from] WriteError),
     #[error(transparent)]
     OlderPeer(#[from] OlderPeer),
-    /// The node is stopping. The outcome is unknown if the request was under way.
+    /// The node is stopping. The outcome is unknown if the request was in flight.
     #[error("this node is stopping")]
     Stopping,
 }
@@ -75,7 +75,7 @@ pub enum SubmitError {
 #[derive(Clone, Copy)]
 pub(crate) struct Demand<'a> {
     pub(crate) kind: RequestKind<'a>,
-    /// The size of its keys and values. It is an estimate while the changes are not known.
+    /// The size of the request's keys and values. This is an estimate as long as the changes are not known.
     pub(crate) bytes: usize,
 }
 
@@ -83,17 +83,18 @@ pub(crate) struct Demand<'a> {
 pub(crate) enum RequestKind<'a> {
     /// A client's write whose body is not read yet.
     Announced,
-    /// A client's write that does not depend on present values.
+    /// A client's write that does not depend on current values.
     Write(&'a Write),
     /// A transaction that has not run yet.
     Transaction,
-    /// The write of a transaction, whose permit was given for `expected` bytes. A short command may rewrite a large value.
+    /// The write of a transaction, whose permit was given for `expected` bytes. The write can be larger than that, because a short
+    /// command may rewrite a large value.
     Decided { write: &'a Write, growth: Growth, expected: usize },
-    /// A write for the primary's tentative entry. It needs no slot, because only one entry is under way.
+    /// A write for the primary's tentative entry. It needs no slot, because only one entry is in flight.
     Proposed { write: &'a Write, growth: Growth },
     /// The ops of a peer. A push without ops only asks what this node has.
     Push(&'a [Arc<Op>]),
-    /// Ops that the group has committed. The group limits how many are under way.
+    /// Ops that the group has committed. The group limits how many are in flight.
     Committed(&'a [Arc<Op>]),
     /// A chunk of a peer's state.
     Chunk { is_last: bool },
@@ -117,7 +118,7 @@ impl<'a> Demand<'a> {
         }
     }
 
-    /// Whether a client's write enters the node with this demand.
+    /// Whether this is the first check of a client's write, and not a later check or a request of a peer.
     fn is_new_write(self) -> bool {
         matches!(self.kind, RequestKind::Announced | RequestKind::Write(_) | RequestKind::Transaction)
     }
@@ -165,7 +166,8 @@ impl Admission {
         Ok(permit)
     }
 
-    /// Waits for what the request needs. The rare waits are boxed, because each request pays for the size of this future.
+    /// Waits for what the request needs. The futures of the rare waits are boxed, because they would enlarge this future for every
+    /// request.
     pub(crate) async fn prepare(&self, demand: Demand<'_>, permit: &mut Permit) -> Result<(), SubmitError> {
         match demand.kind {
             RequestKind::Write(write) => {
@@ -198,7 +200,7 @@ impl Admission {
         Ok(())
     }
 
-    /// Runs all checks, and adds to the permit what the request takes. Never waits.
+    /// Runs all checks, and adds the request's queue slot to the permit. Never waits.
     pub(crate) fn grant(&self, demand: Demand<'_>, permit: &mut Permit) -> Result<(), SubmitError> {
         let Demand { kind, bytes } = demand;
         if let Some(write) = demand.write() {
@@ -217,11 +219,11 @@ impl Admission {
             _ => {}
         }
         if demand.is_new_write() {
-            // A drain waits until no write has a slot. The check before the slot keeps refused clients out of that count.
-            // This one ensures that no write follows once the drain has seen an empty queue.
+            // A drain waits until no write has a slot. The drain check in `check_writable` above keeps rejected writes from taking
+            // a slot. This second check ensures that no write is admitted after the drain has seen an empty queue.
             self.check_not_draining()?;
         }
-        // This comes last, because a later refusal would not give the space back.
+        // Takes the disk space last, because nothing would give the space back if a later check failed.
         if let Some(space) = demand.disk_space() {
             self.disk_reserve.take_for(space)?;
         }

@@ -1,5 +1,5 @@
-//! The patterns of both ports, as in `SCAN`, `PSUBSCRIBE` and `GET /keys`: `*`, `?`, `[a-c]`, `[^a]` and `\`. As in Redis, they
-//! match bytes, and none is invalid.
+//! Glob patterns for the Redis port and the HTTP port, as in `SCAN`, `PSUBSCRIBE` and `GET /keys`: `*`, `?`, `[a-c]`, `[^a]` and
+//! `\`. As in Redis, patterns match bytes, and no pattern is a syntax error.
 
 #[derive(Debug, thiserror::Error)]
 #[error("a pattern may have {} bytes", Glob::MAX_BYTES)]

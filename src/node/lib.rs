@@ -1,10 +1,11 @@
 //! A running node: the one owner of a [`Replica`](causeway_protocol::replica::Replica) and its storage.
 //!
-//! The *owner* takes commands, passes them to the replica and carries out its effects; it waits for the disk only to read
-//! key states that were not [loaded](DiskReads) for it. The *committer* makes staged writes durable. Two threads, the [writers](owner::writers), take turns in both roles. Writes
-//! that arrive during one commit go into the next, so commits grow with the load. The owner sends replies in
-//! one batch to each thread that serves requests ([`deliver_replies`]). `http`, `redis` and `replication` use the node
-//! through [`NodeHandle`] and the components that it hands out; telemetry, metrics and `status` watch it through [`Observer`].
+//! The *owner* takes commands, passes them to the replica and carries out the replica's effects. The owner waits for the disk only
+//! to read key states that were not [loaded](DiskReads) for it. The *committer* makes staged writes durable. Two threads, the
+//! [writers](owner::writers), take turns in both roles. Writes that arrive during one commit go into the next, so commits grow with
+//! the load. The owner sends replies in one batch to each thread that serves requests ([`deliver_replies`]). `http`, `redis` and
+//! `replication` use the node through [`NodeHandle`] and the components that it hands out; telemetry, metrics and `status` watch it
+//! through [`Observer`].
 //!
 //! Each module imports only those above it in this table, and never through the re-exports of this file.
 //!
@@ -16,16 +17,16 @@
 //! | [`events`] | messages, keyspace notifications, blocked clients |
 //! | [`caches`] | the size of cache databases, and the choice of keys to evict |
 //! | [`peers`] | contacts, versions, catching up, state transfers |
-//! | [`admission`] | why a write or a push waits, or is refused |
+//! | [`admission`] | why a write or a push waits, or is rejected |
 //! | [`service`] | health, draining, roles, ordered writes |
 //! | [`owner`] | the owner, the committer, and their threads |
 //! | [`handle`] | [`NodeHandle`], transactions, backups |
 //! | [`workers`] | expiry, tombstones, eviction |
 //! | [`mod@start`] | builds all of these |
 //!
-//! Promises: a write is answered only when it is durable; the published view never runs ahead of the disk, except
-//! in [`caches`]; there are limits on what waits ([`AdmissionLimit`]) and on how full writes make the disk ([`DiskReserveReached`]). This crate
-//! must not know HTTP, sockets or telemetry.
+//! Promises: a write is acknowledged only when it is durable; the published view never runs ahead of the disk, except in
+//! [`caches`]; there are limits on what waits ([`AdmissionLimit`]) and on how full writes make the disk ([`DiskReserveReached`]).
+//! This crate must not know HTTP, sockets or telemetry.
 
 mod admission;
 mod caches;

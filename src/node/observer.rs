@@ -1,5 +1,5 @@
-//! The interface through which telemetry, metrics and the status pages watch a node. The node's threads and the sender tasks call it, so
-//! its methods must return at once and never fail.
+//! The interface through which telemetry, metrics and the status pages watch a node. The node's threads and the sender tasks call
+//! it, so its methods must return at once and never fail.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -17,14 +17,15 @@ pub trait Observer: Send + Sync + 'static {
     /// The ops after the log position `after`, up to and including `through`, are about to become visible.
     fn advancing(&self, _after: u64, _through: u64) {}
 
-    /// A peer's statement says that it now has these ops of this node; `by_state`: by a state transfer. `latencies`:
-    /// pairs of a number of ops and the time since they were accepted, as far as this process knows.
+    /// A peer's state message shows that the peer now has these ops of this node. `by_state` is set if the ops arrived in a state
+    /// transfer. Each pair in `latencies` has a number of ops, and the time since this node accepted them. Ops whose time this
+    /// process does not know are left out.
     fn acknowledged(&self, _peer: NodeId, _ops: &[OpRange], _by_state: bool, _latencies: &[(u64, Duration)]) {}
 
     /// A peer became unreachable, or is back.
     fn peer(&self, _link: LinkId, _node: Option<NodeId>, _change: PeerChange) {}
 
-    /// A duplicate node id was seen, this node's or another's; or it is no longer seen.
+    /// Two running processes have the id `node`, which may be this node's own. `seen` is `false` when the duplicate is gone.
     fn duplicate_id(&self, _node: NodeId, _seen: bool) {}
 
     /// An attempt to reach a peer begins; `ops` are those of [`PushAttempt`]. Returns its span, which is disabled if
@@ -35,13 +36,13 @@ pub trait Observer: Send + Sync + 'static {
 
     fn tried(&self, _attempt: &PushAttempt) {}
 
-    /// A commit of `ops` ops is durable; it `took` this long.
+    /// A commit of `ops` ops has succeeded. `took` is its duration.
     fn committed(&self, _ops: usize, _took: Duration) {}
 
-    /// The delivery buffer is full ([`View::buffer_full`]) or has room again.
+    /// The delivery buffer is full ([`View::buffer_full`]) or has capacity again.
     fn delivery_buffer(&self, _view: &View) {}
 
-    /// A node that is not configured pushed, for the first time since the start.
+    /// A node that is not a configured peer has sent a push, for the first time since the start.
     fn unknown_member(&self, _node: NodeId) {}
 
     /// The peers of these links are catching up through a state transfer. The owner calls this about once a second.
@@ -50,7 +51,7 @@ pub trait Observer: Send + Sync + 'static {
     fn incident(&self, _incident: NodeIncident<'_>) {}
 }
 
-/// A fault that is over at once, and that operators should learn of.
+/// A fault that is a single event, not a lasting state. Operators should learn of it.
 #[derive(Clone, Copy, Debug)]
 pub enum NodeIncident<'a> {
     /// Consumers at two nodes got the same element.
@@ -63,7 +64,7 @@ pub enum NodeIncident<'a> {
     },
     /// The node can't tell whether both sides of a partition have written the same keys.
     UnknownOverlap,
-    /// The disk was low, so the node removed this many expired keys without waiting for all members.
+    /// The disk was low, so the node reaped this many expired keys without waiting for all members.
     ForcedExpiry {
         keys: u64,
     },
@@ -74,16 +75,16 @@ pub enum NodeIncident<'a> {
 #[derive(Clone, Debug)]
 pub struct PushAttempt {
     pub link: LinkId,
-    /// Its id, if known.
+    /// The peer's id, if known.
     pub node: Option<NodeId>,
     pub address: Arc<str>,
     pub ended: SystemTime,
-    /// The ops that the push carried; if the peer did not answer, those that wait for it.
+    /// The ops that the push carried. If the peer did not respond, the ops that wait to be sent to it.
     pub ops: Vec<OpRange>,
-    /// `None` when the peer answered; else the `error.type` of the span (a short stable word such as
-    /// `connect`, `timeout`, `misdirected`) and a sentence.
+    /// `None` if the peer responded. Otherwise the `error.type` of the span (a short stable word such as `connect`, `timeout`,
+    /// `misdirected`) and a sentence.
     pub error: Option<(&'static str, String)>,
-    /// What [`Observer::trying`] returned.
+    /// The span that [`Observer::trying`] returned.
     pub span: Span,
 }
 

@@ -48,9 +48,9 @@ pub struct NodeOptions {
     pub seed: Seed,
     pub admission: AdmissionLimit,
     pub memory_pool: Arc<MemoryPool>,
-    /// The addresses of the peers, in the order of `replica.peers`, for people to see.
+    /// The addresses of the peers, in the order of `replica.peers`, for messages and reports.
     pub addresses: Vec<String>,
-    /// The disk reserve: with fewer free bytes the node takes only deletes from clients. 0: there is none.
+    /// The disk reserve: with fewer free bytes, the node accepts only deletes from clients. 0 turns the reserve off.
     pub min_free_bytes: u64,
     /// About how many bytes the log may take, even if a peer still lacks some of its ops.
     pub max_log_bytes: u64,
@@ -67,8 +67,8 @@ impl NodeOptions {
 pub struct RunningNode {
     /// The interface for other modules.
     pub handle: NodeHandle,
-    /// What to send to each peer, in the order of `ReplicaOptions::peers`. Each order must end with a call of
-    /// `NodeHandle::answered`, `chunk_answered` or `send_failed`, the oldest first.
+    /// The send orders for each peer, in the order of `ReplicaOptions::peers`. The caller must complete each order, the oldest
+    /// first, with a call of `NodeHandle::answered`, `chunk_answered` or `send_failed`.
     pub orders: Vec<mpsc::Receiver<SendOrder>>,
     /// Resolves when the writer threads have ended, for whatever reason.
     pub ended: oneshot::Receiver<()>,

@@ -235,7 +235,7 @@ async fn failed_commit_makes_the_node_read_only() {
 #[tokio::test]
 async fn a_read_only_node_trims_nothing() {
     let node = TestNode::start(NodeOptions { max_log_bytes: 0, ..options(AMPLE_LIMIT) });
-    // The hold keeps the ops in the log, so there is always something to trim.
+    // The pin keeps the ops in the log, so there is always something to trim.
     let _pin = node.disk().pin_log();
     for value in ["1", "2"] {
         node.write(write("k", value)).await.unwrap();

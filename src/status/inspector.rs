@@ -41,7 +41,7 @@ pub struct NodeStatus {
     pub waiting_bytes: usize,
     /// How many writes may wait at the moment.
     pub may_wait: usize,
-    /// Requests refused because too many were waiting.
+    /// Requests rejected because too many were waiting.
     pub refused_requests: u64,
     /// Transactions that had to wait for a permit.
     pub delayed_requests: u64,
@@ -53,7 +53,7 @@ pub struct NodeStatus {
     pub moved: TransferTotals,
 }
 
-/// The fields of a [`UsageReport`] that only the program around the node knows.
+/// The fields of a [`UsageReport`] that only the code outside this crate can measure.
 pub struct ProcessUsage {
     pub requests: u64,
     pub memory_bytes: Option<u64>,
@@ -150,7 +150,8 @@ impl Inspector {
         })
     }
 
-    /// Makes each further report call `source`. Until then, reports have no usage. Only the first source counts.
+    /// Sets the function that measures the usage for each later report. Until then, reports have no usage. Only the first call has
+    /// an effect.
     pub fn measure_usage_with(&self, source: impl Fn() -> ProcessUsage + Send + Sync + 'static) {
         self.state.usage.get_or_init(|| Box::new(source));
     }
@@ -172,13 +173,14 @@ impl Inspector {
         }
     }
 
-    /// What this node knows about the arrival of a write.
+    /// Returns the receipt of a write: whether this node has the write, and since when.
     fn receipt(&self, view: &View, dot: Dot) -> Result<WriteReceipt, StorageError> {
         let visible = self.logged(dot)?.and_then(|stored| self.state.recorder.timings.visible_at(stored.position));
         let is_visible = view.is_visible(dot);
         let has = is_visible && (view.has_synced(dot) || self.node.disk().sync_log().is_ok());
         let waits_for = if has { Vec::new() } else { view.waiting_for.iter().copied().collect() };
-        // After a commit, the history has the write a moment before the view does. So the time is reported only together with `has`.
+        // After a commit, the write timings have the write a moment before the view does. So the time is reported only together
+        // with `has`.
         Ok(WriteReceipt { dot, has, visible_ms: visible.filter(|_| has).map(|at| at.0), waits_for })
     }
 

@@ -1,6 +1,6 @@
 //! What a node tells people about itself and its cluster: node reports, findings, receipts and latencies.
 //!
-//! The [`Recorder`] observes the node, and keeps its recent events. The [`Inspector`] combines these with the node's present state
+//! The [`Recorder`] observes the node, and keeps its recent events. The [`Inspector`] combines these with the node's current state
 //! and with the reports of its peers. `http`, `redis`, `replication` and `observability` share one inspector.
 //!
 //! Promise: no read or write of a key depends on this crate. It must not know HTTP, sockets or telemetry.

@@ -14,28 +14,28 @@ use tokio::time::timeout;
 
 use super::inspector::Inspector;
 
-/// A peer is not asked again within this time, and this node's own report is used again.
+/// How long a report stays cached. Within this time, a peer is not asked again, and this node's own report is reused.
 const FRESH: Duration = Duration::from_millis(400);
 
-/// How long a person waits for the reports of peers.
+/// The timeout for the reports of peers.
 pub const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How many requests to one peer may wait. Further ones get no answer.
+/// How many requests to one peer may wait. Further requests are dropped.
 const MAX_REPORT_REQUESTS: usize = 16;
 
-/// A request to a peer. The module `replication` sends it.
+/// A request for a peer's report. The crate `replication` sends it.
 pub struct PendingReport {
     pub request: ReportRequest,
     reply: oneshot::Sender<NodeReport>,
 }
 
 impl PendingReport {
-    /// Whether somebody still waits for the answer.
+    /// Whether somebody still waits for the response.
     pub fn is_wanted(&self) -> bool {
         !self.reply.is_closed()
     }
 
-    /// Passes the peer's report to the requester. If the peer does not answer, drop the request instead.
+    /// Passes the peer's report to the requester. If the peer does not respond, drop the request instead.
     pub fn answer(self, content: NodeReport) {
         // The requester may have stopped waiting.
         let _ = self.reply.send(content);
@@ -52,11 +52,12 @@ pub struct PeerReport {
 struct PeerSlot {
     requests: mpsc::Sender<PendingReport>,
     report: Mutex<Option<PeerReport>>,
-    /// When the peer was last asked. The asker holds the lock until the answer, so concurrent callers wait for that answer.
+    /// When the peer was last asked. The caller that asks holds the lock until the response arrives, so concurrent callers wait for
+    /// that response.
     asked: tokio::sync::Mutex<Option<Instant>>,
 }
 
-/// This node's last report on itself, and which peers were away then.
+/// This node's last report on itself, and which peers were unreachable then.
 struct OwnReport {
     content: Arc<NodeReport>,
     at: Instant,
@@ -66,7 +67,7 @@ struct OwnReport {
 /// The last reports: the peers' in the configured order, and this node's own.
 pub(super) struct PeerReports {
     slots: Vec<PeerSlot>,
-    /// Empty once `replication` has taken them.
+    /// The receivers of the requests for each peer. The list is empty once `replication` has taken them.
     receivers: Mutex<Vec<mpsc::Receiver<PendingReport>>>,
     own: Mutex<Option<OwnReport>>,
 }
@@ -80,7 +81,8 @@ impl PeerReports {
 }
 
 impl PeerSlot {
-    /// Asks the peer. Returns `None` if it does not answer, or was asked within [`FRESH`]. A request about a write is always sent.
+    /// Asks the peer. Returns `None` if the peer does not respond, or was asked within [`FRESH`]. A request about a write is always
+    /// sent.
     async fn ask(&self, request: ReportRequest) -> Option<PeerReport> {
         if request.about.is_some() {
             return self.send(request).await;
@@ -97,7 +99,7 @@ impl PeerSlot {
 
     async fn send(&self, request: ReportRequest) -> Option<PeerReport> {
         let (reply, answer) = oneshot::channel();
-        // There is no answer if too many requests wait, or if no task sends them.
+        // Returns `None` if too many requests wait, or if no task sends them.
         self.requests.try_send(PendingReport { request, reply }).ok()?;
         let report = PeerReport { content: Arc::new(answer.await.ok()?), at: Instant::now() };
         *self.report.lock() = Some(report.clone());
@@ -106,14 +108,14 @@ impl PeerSlot {
 }
 
 impl Inspector {
-    /// Returns the report requests to each peer, in the configured order. Answer each, or drop it if there is no answer. Only the
-    /// first call returns any.
+    /// Returns the report requests to each peer, in the configured order. Answer each request, or drop it if the peer does not
+    /// respond. Only the first call returns any receivers.
     pub fn take_report_requests(&self) -> Vec<mpsc::Receiver<PendingReport>> {
         std::mem::take(&mut self.state.reports.receivers.lock())
     }
 
-    /// Like [`Self::report`] without a write, for frequent calls. The report may be a moment old, unless a peer was
-    /// lost or came back.
+    /// Like [`Self::report`] without a write, for frequent calls. The report may be a moment old, unless a peer has become
+    /// unreachable or reachable since then.
     pub fn recent_report(&self) -> Result<Arc<NodeReport>, StorageError> {
         let unreachable: Vec<bool> =
             self.node.view().links.iter().map(|link| link.unreachable_since.is_some()).collect();
@@ -127,7 +129,7 @@ impl Inspector {
         Ok(content)
     }
 
-    /// The program version in a peer's last report.
+    /// Returns the release version in a peer's last report.
     pub fn version_of(&self, link: LinkId) -> Option<String> {
         let node = self.node.view().links.get(link.0)?.node?;
         let report = self.state.reports.slots.get(link.0)?.report.lock().clone()?;
@@ -141,11 +143,12 @@ impl Inspector {
         let view = self.node.view();
         let asked = view.links.iter().enumerate().map(|(index, link)| self.ask_peer(index, link, about, wait));
         let answers = join_all(asked).await;
-        // A peer that did not answer this call may have answered another one, though not about the same write.
+        // Falls back to the last report. A peer that did not respond to this call may have responded to another one, though not
+        // about the same write.
         answers.into_iter().zip(self.last_reports()).map(|(answer, last)| answer.or(last)).collect()
     }
 
-    /// Renews the reports that the findings rest on. Does not wait for peers that are away.
+    /// Refreshes the peers' reports, from which the findings are computed. Does not ask unreachable peers.
     pub async fn ask_reachable_peers(&self) {
         let view = self.node.view();
         let reachable = view.links.iter().enumerate().filter(|(_, link)| link.unreachable_since.is_none());

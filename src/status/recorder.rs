@@ -27,7 +27,8 @@ impl Default for StatusOptions {
     }
 }
 
-/// Start the node with this among its observers, and then pass it to [`Inspector::new`](crate::Inspector::new).
+/// Records a node's recent events. Start the node with the recorder among its observers, and then pass the recorder to
+/// [`Inspector::new`](crate::Inspector::new).
 pub struct Recorder {
     pub(crate) options: StatusOptions,
     pub(crate) timings: WriteTimings,

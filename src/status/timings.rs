@@ -1,5 +1,5 @@
-//! A node's recent history, for people: when ops became visible, and how long its own writes took to reach each peer.
-//! It is kept in memory, has limits, and is lost at a restart.
+//! Write timings, for status reports: when ops became visible, and how long its own writes took to reach each peer. The timings are
+//! kept in a bounded amount of memory, and are lost at a restart.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -18,7 +18,7 @@ const MAX_INTERVALS: usize = 180;
 /// How many intervals make up the last minute.
 const RECENT_INTERVALS: u64 = 12;
 
-/// Latency classes: one up to 64 µs, then four for each doubling, up to about a day.
+/// The buckets (*classes*) of the latency histogram: one up to 64 µs, then four for each doubling, up to about a day.
 const FIRST_CLASS_US: u64 = 64;
 const CLASSES: usize = 128;
 
@@ -59,7 +59,7 @@ impl WriteTimings {
         visible.get(index).filter(|commit| commit.after < position).map(|commit| commit.at)
     }
 
-    /// Records that a peer acknowledged own ops: how many of them took how long.
+    /// Records that a peer has acknowledged ops of this node. Each pair in `taken` has a number of ops and their latency.
     pub(super) fn acknowledged(&self, peer: NodeId, taken: &[(u64, Duration)], wall: WallMs) {
         let mut latencies = self.latencies.lock();
         let intervals = latencies.entry(peer).or_default();
@@ -75,14 +75,14 @@ impl WriteTimings {
         taken.iter().for_each(|(count, latency)| interval.record(*count, *latency));
     }
 
-    /// How long own writes took to reach a peer in the last minute.
+    /// Returns how long this node's writes took to reach a peer in the last minute.
     pub(super) fn recent_latency(&self, peer: NodeId, now: WallMs) -> Option<LatencyReport> {
         let latencies = self.latencies.lock();
         summary(since(latencies.get(&peer)?, now, RECENT_INTERVALS))
     }
 
-    /// How long own writes took to reach a peer in each interval of the last 15 minutes, with the interval's start time. Intervals
-    /// without writes are left out.
+    /// Returns how long this node's writes took to reach a peer in each interval of the last 15 minutes, with the interval's start
+    /// time. Intervals without writes are left out.
     pub(super) fn latencies(&self, peer: NodeId, now: WallMs) -> Vec<(WallMs, LatencyReport)> {
         let latencies = self.latencies.lock();
         let intervals =
@@ -144,7 +144,7 @@ fn class(us: u64) -> usize {
     class.min(CLASSES - 1)
 }
 
-/// Where a class ends.
+/// Returns the upper bound of a class, in microseconds.
 fn end_us(class: usize) -> u64 {
     if class == 0 {
         return FIRST_CLASS_US;

@@ -10,12 +10,13 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-/// One sentence for each end. A process runs one node, and a panic has no other way to `main` from every thread.
+/// One report for each task or thread that has ended. This is a global, because a panic on any thread must reach `main`, and a
+/// process runs only one node.
 static ENDS: LazyLock<watch::Sender<Vec<String>>> = LazyLock::new(watch::Sender::default);
 
 /// A task that works in rounds for as long as the node runs.
 pub trait Worker: Send + Sized + 'static {
-    /// Begins the report of a failure, such as "the removal of tombstones".
+    /// The worker's name, such as "the eviction from caches". The report of a failure begins with this name.
     const NAME: &str;
     /// The pause before the first round.
     const START_DELAY: Duration = Duration::ZERO;
@@ -58,7 +59,8 @@ async fn run<W: Worker>(mut worker: W) {
     }
 }
 
-/// Runs a task, and reports when it returns or panics. To drop the task is no failure. `name` begins the report.
+/// Runs a task, and reports when it returns or panics. Dropping the task does not count as a failure. The report begins with
+/// `name`.
 pub async fn watched<T>(name: impl Into<String>, task: impl Future<Output = T>) -> T {
     let guard = PanicGuard::new(name);
     let output = task.await;
@@ -89,7 +91,7 @@ impl Drop for PanicGuard {
     }
 }
 
-/// Waits for the first report that contains `text`, and returns it. All reports contain the empty text.
+/// Waits for the first failure report that contains `text`, and returns that report. Pass an empty text to wait for any failure.
 pub async fn failure(text: &str) -> String {
     let mut ends = ENDS.subscribe();
     loop {

@@ -41,8 +41,8 @@ pub fn trim_pasted(text: &str) -> &str {
     text.trim_matches(|character: char| character.is_whitespace() || character == BOM || "\"'“”‘’".contains(character))
 }
 
-/// Describes the error of a TOML parser in one line. It leaves out the lines that the parser quotes, since the user may have
-/// named a secret file by mistake. If the wrong line has a character that only looks right, it names that.
+/// Describes the error of a TOML parser in one line. It leaves out the lines that the parser quotes, since the user may have named
+/// a secret file by mistake. If the faulty line has a character that only looks like ASCII, the description names that character.
 pub fn toml_fault(text: &str, error: &str) -> String {
     let number = error.split_once(" at line ").and_then(|(_, rest)| rest.split_once(',')?.0.parse::<usize>().ok());
     let line = number.and_then(|number| text.lines().nth(number.checked_sub(1)?)).unwrap_or_default();
@@ -54,7 +54,8 @@ pub fn toml_fault(text: &str, error: &str) -> String {
     error.lines().filter(|line| !is_excerpt(line)).collect::<Vec<_>>().join(": ")
 }
 
-/// Describes a character that web pages and word processors put in the place of one of ASCII, with the remedy.
+/// If the character is one that web pages and word processors substitute for an ASCII character, returns its description and the
+/// remedy.
 fn look_alike(character: char) -> Option<String> {
     let (name, remedy) = match character {
         '\u{a0}' | '\u{202f}' => ("a no-break space", "type an ordinary space in its place"),

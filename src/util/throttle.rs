@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// The most keys that a throttle allows in one interval. A key may come from a stranger, who must fill neither memory nor the log.
+/// The most keys that a throttle allows in one interval. Keys may come from untrusted clients, which must not be able to fill the
+/// memory or the log.
 const MAX_KEYS: usize = 64;
 
 /// Allows an action at most once in an interval, for each key.

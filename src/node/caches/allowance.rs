@@ -1,8 +1,9 @@
-//! What this node's clients may add to caches that are above their hard limit.
+//! The allowance: how many bytes this node's clients may add to caches that are above their hard limit.
 //!
-//! Caches can be far above it, as after a partition. Writes don't wait until all of that excess is evicted: the members together may
-//! add half of what is freed. A write that adds more than is allowed leaves a debt, so the excess ends however large the writes are.
-//! The size may rise in between, because a node can spend at once what it has saved while it had no writers.
+//! Caches can be far above the hard limit, for example after a partition. Writes don't wait until the whole excess is evicted.
+//! Instead, all members together may add half of the bytes that are freed. A write that exceeds the allowance leaves a debt, so the
+//! excess shrinks to zero even if writes are large. The size may still rise for a moment, because a node saves up allowance while
+//! no client writes, and can then spend it all at once.
 
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
@@ -23,7 +24,8 @@ impl Allowance {
         self.bytes.load(Relaxed) > 0
     }
 
-    /// Counts a commit that has left the caches so many bytes above their hard limit.
+    /// Updates the allowance after a commit. `above_hard_limit` is the number of bytes by which the caches now exceed their hard
+    /// limit.
     pub(super) fn record(&self, turnover: Turnover, above_hard_limit: u64) {
         if above_hard_limit == 0 {
             self.bytes.store(0, Relaxed);

@@ -1,7 +1,7 @@
-//! About how many bytes of the caches belong to keys that have expired. Such keys stay in the store for a grace period.
+//! Estimates how many bytes of the caches belong to keys that have expired. Such keys stay in the store for a grace period.
 //!
-//! Keys are grouped by their *end*, the time of expiry. The bytes of a collection's elements are unknown when its end changes, so a group
-//! counts their records instead.
+//! Keys are grouped by their *end*, the time of expiry. The bytes of a collection's elements are unknown when its end changes, so a
+//! group counts the element records instead of their bytes.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
@@ -63,7 +63,8 @@ impl Endings {
         }
     }
 
-    /// Returns how many of the caches' `bytes` have expired. It also merges the groups that have ended, which keeps their number small.
+    /// Returns how many of the caches' `bytes` have expired. Also merges all expired groups into one, which keeps the number of
+    /// groups small.
     pub(super) fn expired_bytes(&mut self, now: WallMs, bytes: u64) -> u64 {
         let mut expired = KeySizes::default();
         while let Some(first) = self.by_end.first_entry().filter(|first| *first.key() <= now) {

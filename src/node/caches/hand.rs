@@ -1,10 +1,11 @@
 //! The hand chooses the keys to evict. It circles the keys of the caches in their order, as in the CLOCK algorithm.
 //!
-//! A key's *last use* is its last write at any node, or its last read at this one. It is a position of this node's log, so no
-//! wrong clock can change it. During each lap, the hand takes a random sample of the last uses of the keys that it spares. In the next
-//! lap, it takes the keys that are as old as the oldest third of that sample. So keys go by their age, and not by their names.
+//! A key's *last use* is its last write at any node, or its last read at this node. The last use is a position in this node's log,
+//! so a wrong clock can't change it. During each lap, the hand takes a random sample of the last uses of the keys that it does not
+//! evict. In the next lap, it evicts the keys that are as old as the oldest third of that sample. So a key's age decides its
+//! eviction, and its name does not.
 //!
-//! The hand always takes expired keys. While these take much room, it takes no others.
+//! The hand always picks expired keys. While expired keys take up much of the caches, the hand picks no live keys.
 
 use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::replica::DatabaseSet;
@@ -16,7 +17,7 @@ use super::recent_reads::RecentReads;
 use super::size::estimated_bytes;
 
 const SAMPLE_SIZE: usize = 1_024;
-/// The limits of one round. Other writes wait while the owner deletes its victims.
+/// The limits of one round. Other writes wait while the owner deletes the round's victims.
 const MAX_VISITS: usize = 4_096;
 const MAX_RECORDS: u64 = 256;
 const MAX_KEY_BYTES: usize = 256 << 10;
@@ -41,7 +42,7 @@ pub(crate) struct Victim {
     pub(crate) has_expired: bool,
 }
 
-/// What a round of the hand looks at.
+/// The inputs of one round of the hand.
 pub(crate) struct CacheKeys<'a> {
     pub(crate) snapshot: &'a dyn Snapshot,
     pub(crate) databases: DatabaseSet,
@@ -72,7 +73,7 @@ impl Hand {
             if visit == MAX_VISITS || bytes >= wanted_bytes || records >= MAX_RECORDS || key_bytes >= MAX_KEY_BYTES {
                 return Ok(victims);
             }
-            // The next round must not meet a damaged record again.
+            // On an error, skips to the next database, so that the next round does not read the damaged record again.
             let (key, siblings) = found.inspect_err(|_| self.next_database(keys.databases))?;
             self.after = Some(key.clone());
             if database_of(&key) != self.database || siblings.value_count() == 0 {

@@ -1,24 +1,25 @@
-//! Cache databases: their size, their eviction, and the wait of writes for room. `docs/redis/caches.md` describes them for users,
-//! and [`causeway_protocol::replica`] has the rule by which their commits skip the sync.
+//! Cache databases: their size, their eviction, and the backpressure on writes while they are full. `docs/redis/caches.md`
+//! describes them for users, and [`causeway_protocol::replica`] has the rule by which their commits skip the sync.
 //!
-//! Each node knows the [`size`] of the caches. Above the limit, it deletes the keys that the [`hand`] finds, with ordinary ops. With a
-//! limit of 1,000 bytes, which is the largest that a member names:
+//! Each node knows the [`size`] of the caches. Above the limit, it deletes the keys that the [`hand`] finds, with ordinary ops. If
+//! the members have different limits, the largest applies. With a limit of 1,000 bytes:
 //!
 //! | size | then |
 //! |---|---|
-//! | above 1,000 | the node with the lowest id evicts, of those that reach each other |
-//! | above 1,040 | every node evicts, because that one may be slow, drained or read-only |
-//! | above 1,080 | writes that add wait, unless evictions have left an [`allowance`] |
+//! | above 1,000 | of the nodes that reach each other, the one with the lowest id evicts |
+//! | above 1,040 | every node evicts, because the node with the lowest id may be slow, drained or read-only |
+//! | above 1,080 | writes that add data wait, unless evictions have left an [`allowance`] |
 //!
 //! Deleted keys give their disk space back only later, and a compaction takes space first. So caches keep a *headroom* free above the
 //! disk reserve. When the free space nears the headroom, the limit falls. Within the headroom, writes to caches wait, here and at
 //! the peers. The 4.5 GiB that the manual adds to a cache's disk are for the log, compactions, the disk reserve and the headroom.
 //!
-//! An eviction is an ordinary delete, so a concurrent write survives it. During a partition, each side evicts for itself.
-//! A node that [may be behind](causeway_protocol::replica::View::may_be_behind) would take hot keys for old ones. It leaves eviction to
-//! its peers, unless its own clients wait for room or its own disk is nearly full.
+//! An eviction is an ordinary delete, so a concurrent write survives it. During a partition, each side evicts for itself. A node
+//! that [may be behind](causeway_protocol::replica::View::may_be_behind) would mistake hot keys for cold ones. It leaves eviction
+//! to its peers, unless its own clients wait for capacity or its own disk is nearly full.
 //!
-//! `INFO` and `CONFIG GET` give the eviction policy of the selected database, because Sidekiq and BullMQ expect `noeviction` in theirs.
+//! `INFO` and `CONFIG GET` give the eviction policy of the selected database, because Sidekiq and BullMQ expect `noeviction` in
+//! their own database.
 
 mod allowance;
 mod endings;
@@ -44,12 +45,13 @@ use self::recent_reads::RecentReads;
 use self::size::CacheSize;
 use crate::channels::views::Views;
 
-/// How long a client's write waits for room.
+/// How long a client's write waits for capacity in the caches.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a peer's push waits for room. The wait is short, because its ops exist already and other ops may depend on them.
+/// How long a peer's push waits for capacity in the caches. The wait is short, because the push's ops exist already and other ops
+/// may depend on them.
 const PUSH_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A write has waited too long for room in the caches. Nothing changed.
+/// A write has waited too long for capacity in the caches. Nothing changed.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub enum CacheFull {
     #[error("the caches are over their limit, and eviction does not keep up (CAUSEWAY_REDIS_CACHE_MAX_BYTES)")]
@@ -70,26 +72,27 @@ pub struct Caches {
     pub(crate) limit: AtomicU64,
     allowance: Allowance,
     pub(crate) is_near_headroom: AtomicBool,
-    /// The room for caches on this node's disk.
+    /// Whether this node's disk has free space for the caches.
     pub(crate) capacity: Mutex<CacheCapacity>,
-    /// Whether a write has waited in vain, and the caches have been full since then. Further writes then fail at once.
+    /// Whether a write has timed out while it waited for capacity, and the caches have been full since then. Further writes then
+    /// fail at once.
     pub(crate) has_waited_in_vain: AtomicBool,
-    /// Whether a write has had to wait for room, and the caches have been full since then.
+    /// Whether a write has had to wait for capacity, and the caches have been full since then.
     pub(crate) has_waiting_write: AtomicBool,
     pub(crate) over_limit: Notify,
-    /// Is notified whenever there may be room again.
+    /// Wakes the waiting writes whenever the caches may have capacity again.
     pub(crate) changed: Notify,
     hits: AtomicU64,
     misses: AtomicU64,
     pub(crate) evicted_keys: AtomicU64,
 }
 
-/// Returns the size from which every node evicts.
+/// Returns the size above which every node evicts.
 pub(crate) fn shared_limit(limit: u64) -> u64 {
     limit + limit / 25
 }
 
-/// Returns the size from which writes wait.
+/// Returns the size above which writes that add data wait.
 pub(crate) fn hard_limit(limit: u64) -> u64 {
     limit + limit / 25 * 2
 }
@@ -142,7 +145,7 @@ impl Caches {
         })
     }
 
-    /// Notes that a client has used a key.
+    /// Records that a client has used a key.
     pub fn record_use(&self, key: &str) {
         if self.configured.has_key(key) {
             self.reads.record(key, self.next_position.load(Relaxed));
@@ -166,7 +169,8 @@ impl Caches {
 
     pub async fn until_capacity(&self) -> Result<(), CacheFull> {
         let is_hopeless = || self.least_capacity() == CacheCapacity::Exhausted || self.has_waited_in_vain.load(Relaxed);
-        // The check that ends the wait decides. At a later one, another write may have taken the room.
+        // Returns the result of the check that ended the wait. A further check could fail, because another write may have used the
+        // capacity.
         let mut capacity = Ok(());
         let is_decided = || {
             capacity = self.check_capacity();
@@ -199,7 +203,7 @@ impl Caches {
         let _ = timeout(max_wait, waiting).await;
     }
 
-    /// Returns the least room on the disks of this node and of the peers that it reaches.
+    /// Returns the worst [`CacheCapacity`] among this node and the peers that it reaches.
     fn least_capacity(&self) -> CacheCapacity {
         let own = *self.capacity.lock();
         let view = self.views.latest();
@@ -210,7 +214,7 @@ impl Caches {
             .fold(own, Ord::max)
     }
 
-    /// Returns the bytes by which the caches exceed the size from which writes wait.
+    /// Returns the bytes by which the caches exceed their [`hard_limit`].
     fn above_hard_limit(&self) -> u64 {
         self.size.bytes().saturating_sub(hard_limit(self.max_bytes()))
     }
@@ -248,7 +252,8 @@ impl Caches {
         let turnover = self.size.follow_commit(self.own, batch.appends(), storage, commit)?;
         self.allowance.record(turnover, self.above_hard_limit());
         for append in batch.appends() {
-            // A touch leaves the position of its siblings as it is.
+            // A touch only changes a key's expiry, and its siblings keep their old log position. So the use of the key is recorded
+            // here.
             for entry in append.op.entries.iter().filter(|entry| entry.is_touch()) {
                 self.record_use(&entry.key);
             }

@@ -1,14 +1,14 @@
 //! When keys of caches were last used at this node, as positions of its log.
 //!
-//! A table of fixed size has a bucket of a few slots for each hash. A new key takes the slot with the oldest use. The key that
-//! loses its slot counts as never read, until it is read again.
+//! The table has a fixed size. A key's hash selects a bucket of a few slots, and a new key replaces the least recently used slot.
+//! The key that loses its slot counts as never read, until it is read again.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 type Bucket = [AtomicU64; 8];
 
-/// The table has a bucket for so many bytes of the caches' limit.
+/// The table has one bucket per this many bytes of the caches' limit.
 const BYTES_PER_BUCKET: u64 = 2_048;
 /// Limits the table to 8 MiB.
 const MAX_BUCKETS: u64 = 1 << 17;

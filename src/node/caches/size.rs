@@ -1,9 +1,10 @@
 //! The bytes of the keys and values in the caches.
 //!
-//! A walk over a snapshot counts them, and each later commit adds its difference. A commit can't read all elements that a bulk
-//! removal takes, so it estimates many. The size is then *in doubt*, and the node counts again soon.
+//! A scan of a snapshot counts the bytes, and each later commit adds its difference. A commit can't read all elements of a large
+//! bulk delete, so it estimates their size. The size is then *in doubt*, and the node counts again soon.
 //!
-//! Readers see a commit before its difference is added. One lock covers both steps, so that a snapshot and a size can be taken together.
+//! Readers see a commit before its difference is added. One lock covers both steps, so that a snapshot and a size can be taken
+//! together.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use parking_lot::Mutex;
 
 use super::endings::Endings;
 
-/// Of a larger collection, only so many elements are read for an estimate.
+/// The most elements that are read to estimate the size of a collection.
 const SAMPLED_ELEMENTS: usize = 256;
 
 #[derive(Default)]
@@ -48,9 +49,9 @@ impl SizeChange {
 /// The bytes by which a commit has changed the keys of the caches.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Turnover {
-    /// Of the keys that have shrunk, through the ops of any node.
+    /// The bytes freed in the keys that have shrunk, through the ops of any node.
     pub(crate) freed: i64,
-    /// Of the keys that have grown, and that this node has written.
+    /// The bytes added to the keys that have grown, if this node has written them.
     pub(crate) added_here: i64,
 }
 
@@ -59,7 +60,7 @@ impl CacheSize {
         self.bytes.load(Relaxed).try_into().unwrap_or(0)
     }
 
-    /// Call this regularly; see [`Endings::expired_bytes`].
+    /// Estimates the bytes of the expired keys. Call this regularly, because it also compacts the groups of [`Endings`].
     pub(crate) fn expired_bytes(&self, now: WallMs) -> u64 {
         self.endings.lock().expired_bytes(now, self.bytes())
     }
@@ -76,13 +77,13 @@ impl CacheSize {
         self.is_in_doubt.load(Relaxed)
     }
 
-    /// Returns a snapshot, and the size that the caches have in it. Waits for a commit that is under way.
+    /// Returns a snapshot, and the size that the caches have in it. Waits for a commit that is in progress.
     pub(crate) fn with_snapshot(&self, storage: &dyn Storage) -> Result<(Arc<dyn Snapshot>, u64), StorageError> {
         let _between_commits = self.growth_since_count.lock();
         Ok((storage.snapshot()?, self.bytes()))
     }
 
-    /// Counts the keys of these databases. That may take long; calls must not overlap.
+    /// Counts the bytes of all keys in these databases. That may take long; calls must not overlap.
     pub(crate) fn count(&self, databases: DatabaseSet, storage: &dyn Storage) -> Result<(), Unreadable> {
         let snapshot = {
             let mut growth_since_count = self.growth_since_count.lock();
@@ -110,7 +111,7 @@ impl CacheSize {
         Ok(())
     }
 
-    /// Calls `commit`, which must store these appends, and adds their difference.
+    /// Calls `commit`, which must store these appends, and adds the resulting change to the size.
     pub(crate) fn follow_commit(
         &self,
         own: NodeId,
@@ -136,7 +137,7 @@ impl CacheSize {
         Ok(turnover)
     }
 
-    /// Returns the keys of caches that the appends write. Subtracts their old sizes from the sizes by expiry in `growth`.
+    /// Returns the keys of caches that the appends write. Subtracts the old size of each key from `growth.endings`.
     fn written_keys<'a>(
         &self,
         own: NodeId,
@@ -178,7 +179,8 @@ impl CacheSize {
 struct WrittenKey<'a> {
     last: &'a KeyUpdate,
     is_written_here: bool,
-    /// Whether a bulk removal takes elements, so that the size before and the size after the commit must be estimated.
+    /// Whether the commit has a bulk delete of the key's elements, so that the size before and the size after the commit must be
+    /// estimated.
     is_estimated: bool,
     /// The part of the key's growth that is known before the commit. Its new size is added afterwards.
     known_growth: i64,
@@ -209,7 +211,7 @@ fn growth_of_elements(key: &str, updates: &[&KeyUpdate], before: &dyn KeyStates)
     let mut written = HashMap::new();
     for change in updates.iter().flat_map(|update| &update.elements).filter(|change| !change.name.is_by_score()) {
         let new = element_bytes(&change.name, &change.after);
-        // A change lacks the long values that it replaces.
+        // `change.before` omits long values, so the old element is read from the store.
         let old = match written.insert(&change.name, new) {
             Some(old) => old,
             None if change.before.is_empty() => 0,

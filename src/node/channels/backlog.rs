@@ -1,8 +1,8 @@
 //! The backlog: the ops that are staged or being committed, and the commands that the owner holds back.
 //!
-//! A staged record takes about a kilobyte until its commit, however short it is. So admission, which counts bytes, does not bound
-//! this memory. The owner stages nothing more while the backlog has many records or a large op. Other writes lose little by that:
-//! their commit would have come after this one anyway.
+//! A staged record takes about a kilobyte of memory until its commit, even if its value is short. So admission, which counts the
+//! bytes of keys and values, does not bound this memory. Instead, the owner stages nothing more while the backlog has many records
+//! or a large op. That costs other writes little time, because they would have had to wait for the next commit anyway.
 //!
 //! The committer flushes the write buffers before and after a large op. While a state transfer replays an op of more than 2 MiB,
 //! or catches up with writes that have outrun it, the owner stages nothing either. All writes on this node then wait.
@@ -16,7 +16,7 @@ use tokio::sync::{OwnedMutexGuard, oneshot};
 use super::command::Command;
 use super::inbox::Inbox;
 
-/// A large op counts as so many records.
+/// The backlog is full at this number of records. One large op counts as this many records.
 const FULL_RECORDS: usize = 32_768;
 
 #[derive(Default)]
@@ -24,9 +24,10 @@ pub(crate) struct Backlog {
     staged_records: usize,
     committing_records: usize,
     has_staged_large_op: bool,
-    /// Whether a [`StagingPause`] lasts.
+    /// Whether a [`StagingPause`] is active.
     pub(crate) is_paused: bool,
-    /// Transactions, and all other commands. The two take turns, so that neither clients nor peers can keep the others out.
+    /// The commands that are held back: transactions at index 1, and all others at index 0. The two queues take turns, so that
+    /// neither clients nor peers can starve the other.
     held: [VecDeque<Command>; 2],
     next_queue: usize,
 }
@@ -72,14 +73,15 @@ impl Backlog {
     }
 }
 
-/// Gives the replay of a state transfer the room of a large op. The backlog counts as full until this is dropped.
+/// Stops the staging of ops, so that the replay of a state transfer can use the memory of a large op. The backlog counts as full
+/// until this value is dropped.
 pub(crate) struct StagingPause<'a> {
     inbox: &'a Inbox,
     _guard: OwnedMutexGuard<()>,
 }
 
 impl<'a> StagingPause<'a> {
-    /// Blocks until it has the large turn and the backlog has no large op, or the node stops.
+    /// Blocks until the caller holds the pool's `large_work_lock` and the backlog has no large op, or the node stops.
     pub(crate) fn begin(inbox: &'a Inbox, memory_pool: &MemoryPool) -> Self {
         let _guard = memory_pool.large_work_lock().blocking_lock_owned();
         let (begin, begun) = oneshot::channel();

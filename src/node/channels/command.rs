@@ -17,7 +17,8 @@ use crate::limits::permits::Permit;
 
 pub(crate) type WriteReply = Result<AcceptedWrite, WriteError>;
 
-/// Runs on a writer thread, and returns the write to stage, if any. The owner sends the time at which it has done so.
+/// Runs on a writer thread, and returns the write to stage, if any. After staging the write, the owner sends the current time
+/// through the returned channel.
 pub(crate) type Transaction =
     Box<dyn FnOnce(StagedState<'_>, &mut Permit) -> Option<(Write, oneshot::Sender<Instant>)> + Send>;
 
@@ -27,7 +28,8 @@ pub(crate) enum Command {
     /// The primary computes the next entry of its group.
     ComputeEntry(ReplicaTask),
     Push(Push, AdmittedRequest<Result<PushAnswer, Rejection>>),
-    /// The keys of [`Input::FoundSuspects`]. The reply is the position of the last op that is staged afterwards.
+    /// Passes keys to the replica as [`Input::FoundSuspects`]. The reply is the log position of the last staged op after that
+    /// input.
     CleanUp(Vec<Key>, oneshot::Sender<u64>),
     /// An input that needs no reply. The owner passes it to the replica unchanged.
     Input(Input),
@@ -66,7 +68,8 @@ impl Command {
         matches!(self, Self::Push(push, _) if push.ops.is_empty())
     }
 
-    /// Whether the command may [wait for others](super::group_commit). A digest may not, because it measures the round trip.
+    /// Whether the command may [wait for others](super::group_commit). A digest (a push without ops) may not, because it measures
+    /// the round trip.
     pub(crate) fn joins_group_commit(&self) -> bool {
         match self {
             Self::Push(..) => !self.is_digest(),
@@ -86,7 +89,7 @@ pub(crate) struct CommitEnd {
 /// The result of one piece of the committer's work.
 pub(crate) enum WorkOutcome {
     Commit(Result<CommitEnd, StorageError>),
-    /// The new floor of the log.
+    /// The outcome of a trim, with the new log start.
     Trim(Result<VersionVector, StorageError>),
     Install(Result<Box<InstalledState>, StorageError>),
     /// A change of the directory's identity file.
@@ -94,8 +97,8 @@ pub(crate) enum WorkOutcome {
     DirectoryCheck(Result<(), StorageError>),
 }
 
-/// A request on its way through the owner, with its permit. It keeps the permit until it is answered, even if the
-/// requester has gone, because it uses memory until then.
+/// A request on its way through the owner, with its permit. The request keeps its permit until the owner replies, even if the
+/// requester has gone, because the request uses memory until then.
 pub(crate) struct AdmittedRequest<T> {
     pub(crate) reply: ReplySender<T>,
     pub(crate) permit: Permit,

@@ -1,16 +1,17 @@
-//! Gathering: a short wait for more writes before a commit.
+//! Group commit: a short wait for more writes before a commit.
 //!
-//! A commit takes as much CPU time as several short writes. Clients that write again and again fall into two groups that take
-//! turns at the disk. To merge the groups, the node counts the unanswered (*open*) writes at the end of a commit. If there are
-//! several, the next commit waits until the same number is queued. PostgreSQL's `commit_delay` and `commit_siblings` do much the
-//! same.
+//! A commit takes as much CPU time as several short writes. Clients that write in a loop split into two sets, whose commits
+//! alternate. To merge the sets, the node counts the *open* writes (those without a response yet) at the end of a commit. If there
+//! are several, the next commit waits until the same number is queued. PostgreSQL's `commit_delay` and `commit_siblings` do much
+//! the same.
 //!
-//! A *short* wait ends at eight writes, or after a millisecond. But a write that misses a commit loses the time of a sync. So if
-//! the disk is slow enough for the number of open writes, a *long* wait is for that whole number, and may last for most of a
-//! sync. Clients that write at their own pace don't write again right after an answer, so long waits pause if they keep timing
-//! out.
+//! A *short* wait ends at eight writes, or after a millisecond. But a write that misses a commit must wait for a whole further
+//! sync. So if a sync takes long enough for all these clients to write again, the node uses a *long* wait. A long wait ends when as
+//! many writes are queued as were open, or after most of the time of a sync. Clients that write at their own pace don't write again
+//! right after a response, so the node backs off from long waits if they keep timing out.
 //!
-//! A node that gathers counts as *busy*, and the pushes and answers of its peers wait like writes.
+//! A node that uses group commit counts as *busy*. While it is busy, its peers' pushes and their responses to its own pushes wait
+//! like writes.
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +22,7 @@ const MIN_WRITES: usize = 5;
 /// A short wait ends at this number of writes. On a fast disk, a larger commit would save little, and leave the disk idle.
 const SHORT_WAIT_WRITES: usize = 8;
 const SHORT_WAIT: Duration = Duration::from_millis(1);
-/// The time that each further client needs to get its answer and to write again.
+/// The time that each further client needs to get its response and to write again.
 const WAIT_PER_WRITE: Duration = Duration::from_micros(64);
 /// The limit for a long wait, which also delays the peers' pushes.
 const MAX_WAIT: Duration = Duration::from_millis(4);
@@ -67,7 +68,7 @@ impl GroupCommit {
     }
 
     /// Begins a wait at the end of a commit, if enough writes are open. `open_writes` counts the writes of that commit, and those
-    /// that came meanwhile. A wait that is under way is never extended.
+    /// that came meanwhile. A wait that is in progress is never extended.
     pub(crate) fn begin(&mut self, now: Instant, open_writes: usize) {
         if open_writes >= MIN_WRITES && self.suspended_until.is_none_or(|until| until <= now) {
             let count = open_writes.min(SHORT_WAIT_WRITES);
@@ -97,8 +98,8 @@ impl GroupCommit {
         self.awaited = None;
     }
 
-    /// Turns gathering off for `HURRY_MS`, because a client waits for the peers' acknowledgements. That client would not write
-    /// again before a wait ends, and gathering would only delay it.
+    /// Turns group commit off for `HURRY_MS`, because a client waits for the peers' acknowledgements. That client would not write
+    /// again before a wait ends, so the wait would only delay it.
     pub(crate) fn suspend(&mut self, now: Instant) {
         *self = Self { suspended_until: Some(now + Duration::from_millis(HURRY_MS)), ..Self::default() };
     }

@@ -1,8 +1,8 @@
 //! The inbox of the [writers](crate::owner::writers): a queue of commands, and the decision whether to wake a thread for them.
 //!
-//! Waking a thread costs as much CPU time as staging several short writes. So short writes that arrive during a commit
-//! wake nobody: the committing writer stages them afterwards, all at once. They could not reach the disk earlier anyway.
-//! After a commit, a few writes may also wait for more: see [`GroupCommit`].
+//! Waking a thread costs as much CPU time as staging several short writes. So short writes that arrive during a commit wake nobody:
+//! the committing writer stages them afterwards, all at once. They could not reach the disk earlier anyway. After a commit, the
+//! queued writes may also wait for further writes: see [`GroupCommit`].
 
 use std::collections::VecDeque;
 use std::thread::{self, Thread};
@@ -19,7 +19,7 @@ const WRITERS: usize = 2;
 /// When the queued keys and values reach this size, the inbox wakes a writer. A writer also stops taking commands at this size,
 /// so that it can commit them while the other writer stages the next ones.
 const GROUP_BYTES: usize = 16 << 10;
-/// How many commands a writer takes before it looks at the clock and the disk again.
+/// How many commands a writer takes before it checks the timers and the pending disk work again.
 const MAX_COMMANDS_IN_A_ROW: usize = 1_024;
 
 #[derive(Default)]
@@ -30,7 +30,7 @@ pub(crate) struct Inbox {
 
 pub(crate) struct InboxClosed;
 
-/// A command with its bytes of keys and values, if it is a client's write.
+/// A command, and its bytes of keys and values. The bytes are 0 unless the command is a client's write.
 pub(crate) type QueuedCommand = (Command, usize);
 
 #[derive(Default)]
@@ -58,7 +58,7 @@ impl InboxState {
         self.commands.iter().filter(|(command, _)| command.is_write()).take(MAX_WRITES).count() + self.queued_joins
     }
 
-    /// Returns how much longer the queued writes wait for more.
+    /// Returns the remaining time of the group commit's wait; `None` if the queued writes need not wait.
     fn group_commit_delay(&self) -> Option<Duration> {
         let deadline = self.group_commit.deadline(self.writes()).filter(|_| self.bytes < GROUP_BYTES)?;
         deadline.checked_duration_since(Instant::now())
@@ -94,17 +94,17 @@ impl Inbox {
         })
     }
 
-    /// Counts a further client's write in a transaction that is queued.
+    /// Records that another client's write has joined a queued transaction.
     pub(crate) fn record_join(&self) {
-        // Ignores a closed inbox, because a stopping node gathers no writes.
+        // Ignores a closed inbox, because a stopping node needs no group commit.
         let _ = self.change(|state| {
             state.queued_joins += 1;
             !state.commands.is_empty() && state.needs_writer()
         });
     }
 
-    /// Puts the outcome of a writer's work first. That writer goes on to take commands, so no other is woken.
-    /// `writes`: how many writes of clients have waited for that work.
+    /// Puts the outcome of a writer's work at the front of the queue. Wakes no writer, because the calling writer takes commands
+    /// next. `writes` is the number of client writes that have waited for that work.
     pub(crate) fn send_outcome(&self, outcome: WorkOutcome, writes: usize) -> Result<(), InboxClosed> {
         self.change(|state| {
             let writes = writes + std::mem::take(&mut state.taken_joins);

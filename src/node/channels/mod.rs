@@ -1,4 +1,4 @@
-//! The ways to and from the owner. Commands wait in its inbox or its backlog, and it sends replies and publishes views.
+//! The channels to and from the owner. Commands wait in the inbox or the backlog. The owner sends replies and publishes views.
 
 pub(crate) mod backlog;
 pub(crate) mod command;

@@ -1,8 +1,8 @@
 //! Reply batches: how replies get from the owner to the threads whose requests wait for them.
 //!
-//! Waking a task of another thread takes a system call. A commit answers many requests at once, most of them on the
-//! same few threads. So a thread that runs [`deliver_replies`] gets all its replies of a commit as one batch; other
-//! threads get theirs one by one. This module must not hold replies back.
+//! Waking a task of another thread takes a system call. A commit completes many requests at once, most of them on the same few
+//! threads. So a thread that runs [`deliver_replies`] gets all its replies of a commit as one batch; other threads get theirs one
+//! by one. This module must not hold replies back.
 
 use std::cell::RefCell;
 
@@ -45,7 +45,7 @@ pub(crate) struct ReplySender<T> {
 }
 
 impl<T: Send + 'static> ReplySender<T> {
-    /// A sender for a reply to the current thread, and its receiver.
+    /// Returns a sender and a receiver for one reply to a task on the current thread.
     pub(crate) fn here() -> (Self, oneshot::Receiver<T>) {
         let (to, answer) = oneshot::channel();
         (Self { to, thread: THIS_THREAD.with_borrow(Clone::clone) }, answer)
@@ -63,11 +63,11 @@ impl<T: Send + 'static> ReplySender<T> {
     }
 }
 
-/// Replies that are not sent yet, in one batch per thread. They leave after all other effects of an input.
+/// Replies that are not sent yet, in one batch per thread. The owner sends them after all other effects of an input.
 #[derive(Default)]
 pub(crate) struct ReplyBatches {
     batches: Vec<(BatchSender, Vec<ReplyCall>)>,
-    /// For threads that take no batches.
+    /// The replies for threads that don't run [`deliver_replies`].
     single: Vec<ReplyCall>,
 }
 

@@ -14,15 +14,16 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::inbox::Inbox;
 
-/// A task that waits for a condition on the view checks it at each of the first commits, then at most once in
+/// A task that waits for a condition on the view checks the condition after each of this many commits, and then at most once in
 /// [`CHECK_INTERVAL`]. Thousands of tasks whose condition never comes true must not slow down every commit.
 const MAX_EAGER_CHECKS: u32 = 64;
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The pauses after each time that a request asks peers whether they have an op. Then it relies on the regular digests.
+/// The backoff of a request that asks peers whether they have an op. After the last pause, the request relies on the regular
+/// digests.
 const ASK_PAUSES_MS: [u64; 8] = [2, 4, 8, 16, 32, 64, 128, 256];
 
-/// How long after the start requests wait for the peers.
+/// Requests may wait for the first contact with the peers only during this time after the node's start.
 const START_WAIT: Duration = Duration::from_secs(2);
 
 /// This node did not reach a causal context in time.
@@ -40,8 +41,8 @@ pub struct OriginGap {
     pub wanted: Dot,
     /// The counter up to which this node has the origin's ops.
     pub have: u64,
-    /// Whether another member may still supply the op: it is known to have the op, or it has not been heard of.
-    /// `false`: every member was heard and none has it, because the node that wrote it restarted without it.
+    /// Whether another member may still supply the op: that member is known to have the op, or this node has not heard from it. If
+    /// `false`, all members have reported and none has the op, because the node that wrote the op restarted without it.
     pub obtainable: bool,
 }
 
@@ -149,7 +150,8 @@ impl Views {
         }
     }
 
-    /// Lets busy links push at once, because a client waits until a peer has the ops that are visible here.
+    /// Makes busy links push at once instead of batching. Call this when a client waits until a peer has the ops that are visible
+    /// here.
     pub(crate) fn hurry(&self) {
         let beat = self.mono_time().0 / BEAT_MS;
         if self.hurried_beat.swap(beat, Ordering::Relaxed) != beat {
@@ -164,7 +166,7 @@ impl Views {
         holders(&self.latest(), self.own, dot)
     }
 
-    /// Returns how many other nodes have the ops on disk; without ops, how many answer.
+    /// Returns how many peers have the ops on disk. If `ops` is empty, returns how many peers are reachable.
     pub fn peers_with(view: &View, ops: &[Dot]) -> usize {
         let has = |link: &&LinkView| match &link.vector {
             Some(_) if ops.is_empty() => link.unreachable_since.is_none(),
@@ -221,7 +223,8 @@ impl Views {
     }
 }
 
-/// Whether an effect tells only of published ops, which are durable. After a failed commit, no op may be staged.
+/// Whether the owner may carry out the effect while `view` is published. An effect may reveal only published ops, and no op may be
+/// staged after a failed commit.
 pub(crate) fn allows(view: &View, effect: &Effect) -> bool {
     let is_published = |dot| view.is_visible(dot);
     match effect {
@@ -244,9 +247,9 @@ fn holders(view: &View, own: NodeId, dot: Dot) -> BTreeSet<NodeId> {
     peers.chain(has(view.synced_vector()).then_some(own)).collect()
 }
 
-/// Whether some member may still supply the op. A peer is known to lack it only if it was heard after the request
-/// began, when the view was `asked`: older knowledge may be older than the op. A peer with an incarnation that this
-/// node lacks may have the op by implication.
+/// Whether some member may still supply the op. `asked` is the view from when the request began. A peer is known to lack the op
+/// only if this node has heard from it since then, because older information may predate the op. A peer that has ops of an
+/// incarnation that this node lacks may also have the op, as an ancestor of those.
 fn obtainable(asked: &View, view: &View, dot: Dot) -> bool {
     asked.links.iter().zip(&view.links).any(|(before, link)| match &link.vector {
         Some(vector) => {

@@ -1,4 +1,4 @@
-//! Hands the messages of visible ops to this node's subscribers.
+//! Hands the pub/sub messages of visible ops to this node's subscribers.
 //!
 //! An op becomes visible once, after its dependencies, so its messages are delivered once and in causal order. The ops that
 //! a node replays at its start, or gets as part of a state, deliver nothing.
@@ -10,22 +10,22 @@ use causeway_protocol::types::{Key, Message};
 
 /// Takes the messages for a node's subscribers. The owner and the committer call it, so its methods must return at once.
 pub trait MessageSink: Send + Sync + 'static {
-    /// Takes the messages of an op. Readers see the op already, and its writer has no answer yet.
+    /// Takes the messages of an op. Readers see the op already, and the client that wrote it has no response yet.
     fn deliver(&self, messages: &[Message]);
 
     /// Takes messages that have arrived too late to be delivered. Their subscribers must learn of the gap.
     fn skip(&self, messages: &[Message]);
 
-    /// Tells that messages may be missing, because the node has installed a state or a commit has failed.
+    /// Signals that messages may be missing, because the node has installed a state or a commit has failed.
     fn lose(&self);
 
     /// Whether a subscription may match a keyspace notification.
     fn has_event_subscribers(&self) -> bool;
 
-    /// Whether a client keeps copies of keys, and must hear of their changes.
+    /// Whether a client tracks keys for client-side caching, and so needs invalidations.
     fn has_trackers(&self) -> bool;
 
-    /// Takes keys whose values have changed. For a commit, the call ends before the view has its ops.
+    /// Takes keys whose values have changed. For a commit, this call returns before the published view includes the commit's ops.
     fn invalidate(&self, changes: KeyChanges<'_>);
 }
 
@@ -36,7 +36,7 @@ pub enum KeyChanges<'a> {
     All,
 }
 
-/// The way to the node's subscribers. It has no sink if the node has no Redis port.
+/// Holds the sink for the node's subscribers. There is no sink if the node has no Redis port.
 #[derive(Default)]
 pub struct MessageOutlet(OnceLock<Arc<dyn MessageSink>>);
 

@@ -1,5 +1,5 @@
-//! What follows from ops for others: messages and notifications for subscribers, wakeups for blocked clients, and the deletes that
-//! `WATCH` and the removal of tombstones need.
+//! The side effects of ops: pub/sub messages and keyspace notifications, wakeups for blocked clients, the recent deletes that
+//! `WATCH` needs, and the queue of tombstones to reap.
 
 pub(crate) mod keyspace_events;
 pub(crate) mod messages;

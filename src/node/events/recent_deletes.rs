@@ -8,7 +8,7 @@ use causeway_protocol::causality::{Ancestry, Dot, VersionVector};
 use causeway_protocol::replica::Append;
 use parking_lot::Mutex;
 
-/// After so many deletes, all older watches of keys without a value abort their transaction.
+/// The most deletes that are remembered. If more follow the `WATCH` of a key without a value, the transaction aborts.
 const MAX_DELETES: usize = 65_536;
 
 pub(crate) struct RecentDeletes(Mutex<Deletes>);
@@ -50,7 +50,7 @@ impl RecentDeletes {
         }
     }
 
-    /// Notes that any of these ops may have deleted any key, as after a state transfer.
+    /// Records that any of these ops may have deleted any key, as after a state transfer.
     pub(crate) fn forget_through(&self, ops: &VersionVector) {
         *self.0.lock() = Deletes { forgotten: ops.clone(), ..Deletes::default() };
     }

@@ -1,4 +1,4 @@
-//! The tombstones that this node has written, until a worker removes them. The queue is bounded and volatile.
+//! The tombstones that this node has written, until a worker reaps them. The queue is bounded, and is kept only in memory.
 
 use std::collections::VecDeque;
 
@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 
 /// The limit for the memory of the queue.
 const MAX_QUEUED_BYTES: usize = 8 << 20;
-/// About the memory of a queued tombstone, besides its key and name.
+/// The approximate memory of a queued tombstone, besides its key and name.
 const TOMBSTONE_BYTES: usize = 96;
-/// The limits of one op. Clients' writes wait while the owner reads its records.
+/// The limits of one op that reaps tombstones. Client writes wait while the owner reads the op's records.
 const MAX_RECORDS: usize = 512;
 const MAX_BYTES: usize = 256 << 10;
 
@@ -56,7 +56,7 @@ impl TombstoneQueue {
         }
     }
 
-    /// Dequeues tombstones that stable ops have written, as many as one op may remove. Also returns the op that wrote the last one.
+    /// Dequeues tombstones that stable ops have written, as many as one op may reap. Also returns the op that wrote the last one.
     pub(crate) fn take(&self, stable: &StableOps) -> Option<(Dot, Vec<Address>)> {
         let mut queue = self.0.lock();
         let mut batch = TombstoneBatch::default();
@@ -74,7 +74,7 @@ impl TombstoneQueue {
         Some((last?, batch.addresses))
     }
 
-    /// Returns the last op whose tombstones are not in the queue, once it is stable.
+    /// Returns the last op whose tombstones are not in the queue, once that op is stable.
     pub(crate) fn take_missed(&self, stable: &StableOps) -> Option<Dot> {
         self.0.lock().missed.take_if(|op| stable.has(*op))
     }

@@ -1,15 +1,17 @@
-//! Clients that wait for an element. Each key has a queue for each thing that they await, and only the first may take an
-//! element. The node wakes it when the key has changed, and when the waiter before it has left.
+//! Clients that are blocked until a key has an element. Each key has one queue for each [`WaitTarget`], and only the first waiter
+//! in a queue may take an element. The node wakes that waiter when the key has changed, and when the waiter before it has left.
 //!
-//! A waiter enters and takes its element inside a transaction. So it misses no write: an earlier one is part of the state that
-//! it has read, and a later one wakes it.
+//! A waiter enters its queues, and takes its element, inside a transaction. So the waiter misses no write: it has read the effect
+//! of each earlier write, and each later write wakes it.
 //!
-//! In an ordered database, a waiter *fetches* its element from the primary. Meanwhile the next one has the turn, but only for
-//! further elements.
+//! In an ordered database, a waiter *fetches* its element from the primary. Meanwhile it is the next waiter's turn, but that waiter
+//! may only take a further element.
 //!
-//! No write announces an expiry. So the consumer of a group, which must fail without its stream, sets an alarm.
+//! A key expires without a write, so its expiry wakes no waiter. But a consumer in a consumer group must get an error when its
+//! stream expires. So such a waiter sets an alarm.
 //!
-//! The readers of a stream take nothing, and read snapshots. So the node wakes all of them, and only when a change is visible.
+//! Plain readers of a stream consume nothing, and read from snapshots. So the node wakes all of them, and only once a change is
+//! visible.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -23,7 +25,7 @@ use tokio::time::{Instant, timeout_at};
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WaitTarget {
-    /// To pop it.
+    /// An element of a collection of this type, which the waiter pops.
     Element(CollectionType),
     /// An entry of a stream, from this consumer group.
     Delivery(Arc<[u8]>),
@@ -31,7 +33,7 @@ pub enum WaitTarget {
     Entry,
 }
 
-/// By ticket.
+/// The waiters by their ticket numbers, and so in the order of their arrival.
 type WaiterQueue = BTreeMap<u64, QueuedWaiter>;
 type KeyQueues = BTreeMap<WaitTarget, WaiterQueue>;
 
@@ -46,7 +48,7 @@ pub struct KeyWaiters {
     next_ticket: AtomicU64,
 }
 
-/// A place in the queues of some keys. It is left on drop.
+/// A blocked client's place in the queues of its keys. Dropping the waiter removes it from the queues.
 pub struct Waiter {
     waiters: Arc<KeyWaiters>,
     awaited: WaitTarget,
@@ -86,8 +88,8 @@ impl KeyWaiters {
         self.wake(entries, |element| element.name.is_note(), wake_readers);
     }
 
-    /// Skips an entry only if it has elements, and all are irrelevant. Even a delete can uncover a collection, which a concurrent
-    /// value had hidden.
+    /// Calls `wake` with the queues of each entry's key. Skips an entry only if it has elements, and all of them are irrelevant.
+    /// Even a delete matters, because it can uncover a collection that a concurrent value had hidden.
     fn wake(&self, entries: &[Entry], is_irrelevant: fn(&ElementEntry) -> bool, wake: fn(&KeyQueues)) {
         let queues = self.queues.lock();
         let matters = |entry: &&Entry| entry.elements.is_empty() || !entry.elements.iter().all(is_irrelevant);
@@ -102,13 +104,14 @@ impl KeyWaiters {
         }
     }
 
-    /// Returns a waiter that comes after all present ones. It is in no queue until it [enters](Waiter::enter).
+    /// Returns a waiter that comes after all existing waiters. It is in no queue until it [enters](Waiter::enter).
     pub fn waiter(self: &Arc<Self>, keys: Vec<Key>, awaited: WaitTarget) -> Waiter {
         let ticket = self.next_ticket.fetch_add(1, Ordering::Relaxed);
         Waiter { waiters: self.clone(), awaited, ticket, keys, signal: Arc::default(), alarm: Mutex::default() }
     }
 
-    /// Whether no other client waits for this key before `waiter`, or before a client that does not wait yet.
+    /// Whether no other client waits for this key ahead of `waiter`. Pass `None` for a client that does not wait yet: it has the
+    /// turn only if nobody waits.
     pub fn has_turn(&self, key: &str, awaited: &WaitTarget, waiter: Option<&Waiter>) -> bool {
         let first = self.queues.lock().get(key).and_then(|queues| Some(first(queues.get(awaited)?)?.0));
         first.is_none_or(|first| waiter.is_some_and(|waiter| waiter.ticket <= first))
@@ -124,19 +127,19 @@ impl Waiter {
         &self.awaited
     }
 
-    /// Returns how many waiters before this one fetch an element of the key; `None` if one before it still waits.
+    /// Returns how many waiters ahead of this one are fetching an element of the key; `None` if one of them is still waiting.
     pub fn fetchers_before(&self, key: &str) -> Option<usize> {
         let queues = self.waiters.queues.lock();
         let before = queues.get(key)?.get(&self.awaited)?.range(..self.ticket);
         before.map(|(_, waiter)| waiter.is_fetching.then_some(1)).sum()
     }
 
-    /// Enters the queues as one that fetches or waits, and wakes those who have the turn then.
+    /// Enters the queues, marked as fetching or as waiting. Then wakes the first waiter of each queue that is not fetching.
     pub fn set_fetching(&self, is_fetching: bool) {
         self.enter_as(is_fetching, wake_first);
     }
 
-    /// Enters the queues of its keys, unless it is in them. A waiter that enters again has its old place.
+    /// Enters the queues of its keys, unless the waiter is in them already. A waiter that enters again gets its old place.
     pub fn enter(&self) {
         self.enter_as(false, |_| {});
     }
@@ -150,7 +153,7 @@ impl Waiter {
         }
     }
 
-    /// Leaves its queues, and gives the turn to the next waiters.
+    /// Removes the waiter from its queues, and wakes the waiters whose turn it is then.
     pub fn leave(&self) {
         let mut queues = self.waiters.queues.lock();
         for key in &self.keys {
@@ -175,7 +178,8 @@ impl Waiter {
         self.signal.notify_one();
     }
 
-    /// Lets a consumer wake when the first of its streams expires. A change of an expiry wakes it too, and it sets the alarm again.
+    /// Sets the alarm of a group's consumer to the time at which the first of its streams expires. A change of an expiry also wakes
+    /// the consumer, which then sets the alarm again.
     pub fn set_alarm(&self, keys: &Keyspace) -> Result<(), KeyspaceError> {
         let WaitTarget::Delivery(_) = self.awaited else { return Ok(()) };
         let now = keys.now();

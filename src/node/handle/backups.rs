@@ -1,5 +1,5 @@
-//! The node's side of continuous backups: the node reads the ops that a backup client lacks, and restores deleted keys. It keeps
-//! nothing for a backup client, and never waits for one.
+//! The node's side of continuous backups: the node reads the ops that a backup agent lacks, and restores deleted keys. It keeps no
+//! state for a backup agent, and never waits for one.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -68,7 +68,7 @@ impl NodeHandle {
         })
     }
 
-    /// Writes, in one op, those of the keys that have no value and that no unchecked op has changed.
+    /// Restores the request's keys in one op. Skips a key that has a value, or that an op outside `checked` has changed.
     pub async fn put_back<E>(&self, UndoRequest { checked, keys }: UndoRequest) -> Result<UndoOutcome, E>
     where
         E: From<SubmitError> + From<StorageError> + From<KeyspaceError> + Send + 'static,

@@ -1,4 +1,4 @@
-//! Takes the chunks of a peer's state, and has the owner install the state after the last one.
+//! Receives the chunks of a peer's state. After the last chunk, asks the owner to install the state.
 
 use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome, TransferChunk};
 use causeway_protocol::replica::Rejection;
@@ -35,7 +35,8 @@ impl NodeHandle {
             let own = shared.members.own;
             let storage = &*shared.storage;
             if shared.transfer_receiver.declines(&chunk, space, &view, storage) {
-                // This answer ends the transfer. After a failure the peer would keep its snapshot, and the space of that.
+                // This response ends the transfer. After an error, the peer would instead keep its snapshot, and the disk space
+                // that the snapshot pins.
                 return Ok(ReceiveAction::Answer(ChunkOutcome::Busy { with: own }));
             }
             let node = ReceivingNode { own, storage, inbox: &shared.inbox, memory_pool: &shared.admission.memory_pool };
@@ -51,7 +52,7 @@ impl NodeHandle {
     }
 
     async fn install(&self, builder: Box<StateBuilder>, progress: TransferProgress) -> Result<(), PushError> {
-        // The installation replays the last ops.
+        // Takes the lock for large work, because the installation replays the newest ops, which may be large.
         let _guard = self.memory_pool().large_work_lock().lock_owned().await;
         let (reply, outcome) = oneshot::channel();
         self.shared.inbox.send(Command::Install { builder, reply }).map_err(|_| PushError::Stopping)?;

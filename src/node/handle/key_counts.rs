@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use crate::channels::views::Views;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// After the worker has read all keys, it rests so many times as long.
+/// After a count, the worker pauses for at least this multiple of the time that the count took.
 const REST_FACTOR: u32 = 4;
 const MAX_START_DELAY: Duration = Duration::from_secs(1);
 
@@ -26,8 +26,8 @@ pub struct KeyCounter {
 }
 
 impl KeyCounter {
-    /// Returns the counts without waiting. While the keys are read again, they are the last known ones; before the first count
-    /// has ended, there are none.
+    /// Returns the counts without waiting. During a new count, returns the last known counts. Returns `None` until the first count
+    /// has ended.
     pub fn recent(&self) -> Option<KeyCounts> {
         self.storage.disk().recent_key_counts(self.views.cluster_time())
     }
@@ -46,7 +46,7 @@ impl KeyCounter {
     pub async fn start(self) {
         let (first_count, counted) = oneshot::channel();
         KeyCountWorker { counter: self, first_count: Some(first_count) }.spawn();
-        // The worker only ever closes the channel.
+        // The worker sends nothing: it drops the sender after its first count.
         let _ = timeout(MAX_START_DELAY, counted).await;
     }
 }

@@ -1,5 +1,5 @@
 //! [`NodeHandle`]: how other crates write to a node, read from it, and reach its components. [`transaction`] adds the writes that
-//! depend on present values, [`chunks`] the state transfers from peers, and [`backups`] the calls of backup clients.
+//! depend on current values, [`chunks`] the state transfers from peers, and [`backups`] the calls of backup agents.
 
 pub(crate) mod backups;
 mod chunks;
@@ -43,10 +43,10 @@ use crate::service::health::NodeHealth;
 use crate::service::ordering::OrderedWrites;
 use crate::service::roles::Roles;
 
-/// How long the newest commit may take to be published.
+/// The timeout for the owner to publish a view with the latest change.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The members of the cluster by this node's configuration.
+/// The members of the cluster according to this node's configuration.
 #[derive(Clone, Debug)]
 pub struct ConfiguredMembers {
     pub cluster: Arc<str>,
@@ -181,7 +181,7 @@ impl NodeHandle {
     }
 
     /// Returns a permit for a write of `bytes`, or the reason why the node takes no such write now. [`Self::write`] takes its own
-    /// permit. Call this earlier, and drop the permit, to refuse a write before its body is read.
+    /// permit. Call this earlier, and drop the permit, to reject a write before its body is read.
     pub fn reserve(&self, bytes: usize) -> Result<Permit, SubmitError> {
         self.shared.admission.admit_now(Demand { kind: RequestKind::Announced, bytes })
     }
@@ -219,18 +219,18 @@ impl NodeHandle {
         Ok(outcome.await.map_err(|_| PushError::Stopping)??)
     }
 
-    /// Passes on a peer's answer to a [`SendOrder`](causeway_protocol::replica::SendOrder).
+    /// Passes on a peer's response to a [`SendOrder`](causeway_protocol::replica::SendOrder).
     pub fn answered(&self, link: LinkId, carried: Vec<Dot>, answer: PushAnswer) {
         self.contacts().record_answer(link, answer.receiver.boot);
         self.shared.inbox.feed(Input::Answered { link, carried, answer });
     }
 
-    /// Passes on a peer's answer to a chunk of this node's state.
+    /// Passes on a peer's response to a chunk of this node's state.
     pub fn chunk_answered(&self, link: LinkId, answer: PushAnswer, accepted: bool) {
         self.shared.inbox.feed(Input::ChunkAnswered { link, answer, accepted });
     }
 
-    /// Reports how long the answer to a digest took.
+    /// Reports the round-trip time of a digest, which is a push without ops.
     pub fn record_round_trip(&self, link: LinkId, took: Duration) {
         self.shared.inbox.feed(Input::RoundTrip { link, took_ms: took.as_millis() as u64 });
     }
@@ -240,12 +240,12 @@ impl NodeHandle {
         self.shared.inbox.feed(Input::SendFailed { link, rejection });
     }
 
-    /// Whether the disk has room for a log beyond its limit.
+    /// Whether the disk has enough free space to let the log exceed its size limit for a peer that is catching up.
     pub fn has_capacity_for_backlogs(&self) -> bool {
         self.shared.admission.disk_reserve.has_capacity_for_backlogs()
     }
 
-    /// Reports that a push or a chunk has been under way for a while, so that its sender does not count as stalled.
+    /// Reports that a push or a chunk has been in flight for a while, so that its sender does not count as stalled.
     pub fn record_slow_push(&self) {
         self.shared.inbox.feed(Input::SlowPush);
     }
@@ -261,7 +261,8 @@ impl NodeHandle {
         self.shared.drain.progress(&self.shared.admission, &self.members().addresses, self.contacts())
     }
 
-    /// Names the peers for which the removal of expired values has waited as long as it would on a low disk.
+    /// Returns the names of the peers that have delayed the reaping of expired values for at least `expiry_wait_ms`. If its disk is
+    /// low, a node waits no longer than that.
     pub fn peers_that_delay_reaping(&self, view: &View) -> Vec<String> {
         let now = self.views().mono_time();
         let is_overdue = |link: &LinkView| now.since(link.contact.shared.unwrap_or_default()) >= view.expiry_wait_ms;
@@ -290,7 +291,7 @@ impl NodeHandle {
         self.shared.inbox.closed().await;
     }
 
-    /// The store, to read its log and its sizes. Only the node may change it.
+    /// Returns the store, for reads of its log and its sizes. Only the node may change the store.
     pub fn disk(&self) -> &DiskStorage {
         self.shared.storage.disk()
     }
@@ -309,12 +310,13 @@ impl NodeHandle {
         self.shared.admission.disk_reserve.min_free()
     }
 
-    /// About how many bytes the log may take.
+    /// Returns the approximate size limit of the log.
     pub fn max_log_bytes(&self) -> u64 {
         self.shared.max_log_bytes
     }
 
-    /// Returns the time by which values expire; see [`Siblings::show`](causeway_protocol::types::Siblings::show).
+    /// Returns cluster time, which decides whether a value has expired; see
+    /// [`Siblings::show`](causeway_protocol::types::Siblings::show).
     pub fn cluster_time(&self) -> WallMs {
         self.views().cluster_time()
     }
@@ -324,7 +326,8 @@ impl NodeHandle {
         self.shared.storage.snapshot()
     }
 
-    /// Like [`snapshot`](Self::snapshot), for a reader that may take minutes, and so should keep little memory.
+    /// Like [`snapshot`](Self::snapshot), for a reader that may take minutes. First flushes the full write buffers, so that the
+    /// snapshot pins little memory.
     pub async fn lasting_snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError> {
         let storage = self.shared.storage.clone();
         let taking = spawn_blocking(move || {
@@ -348,7 +351,7 @@ impl NodeHandle {
         })
     }
 
-    /// What the replica knew at its last commit or message.
+    /// Returns the latest published view: the replica's state after its last commit or message.
     pub fn view(&self) -> Arc<View> {
         self.views().latest().clone()
     }

@@ -14,8 +14,8 @@ use crate::service::roles::OrderedRole;
 use crate::service::without_quorum::WithoutQuorumTracker;
 
 impl NodeHandle {
-    /// Turns ordered databases on, before any peer can ask for a report. `address` is this node's own URL, and `seed` are random
-    /// bits of this process. `has_setting` says whether `CAUSEWAY_REDIS_ORDERED` is set. Reads the journal.
+    /// Turns ordered databases on, before any peer can ask for a report. `address` is this node's own URL, and `seed` is a random
+    /// number of this process. `has_setting` says whether `CAUSEWAY_REDIS_ORDERED` is set. Reads the journal.
     pub fn enable_ordering(
         &self,
         settings: OrderedSettings,
@@ -59,8 +59,9 @@ impl NodeHandle {
         Ok(())
     }
 
-    /// Returns whether the node may have lost the majority setting. It then reports a finding, and leaves the directory's marks as
-    /// they are, so that the next start finds the same.
+    /// Returns whether `CAUSEWAY_REDIS_ORDERED` is missing, although the node's ordered writes may have required a quorum before.
+    /// The node then reports a finding, and leaves the marks in its data directory unchanged, so that the next start detects the
+    /// same problem.
     fn check_setting(&self, journal: &JournalFile, has_setting: bool) -> io::Result<bool> {
         let lacks_setting = !has_setting && journal.may_have_needed_majority()?;
         self.ordering().lacks_setting.store(lacks_setting, Ordering::Relaxed);

@@ -1,6 +1,6 @@
-//! Transactions: writes that depend on present values. The owner runs a function that reads keys and returns
-//! changes, and stages these before it takes anything else. So a transaction is atomic on this node, and never retried.
-//! At the primary of an ordered database, the same function runs on the tentative entry, which the primary computes for its group.
+//! Transactions: writes that depend on current values. The owner runs a function that reads keys and returns changes, and stages
+//! these changes before it takes another command. So a transaction is atomic on this node, and never retried. At the primary of an
+//! ordered database, the same function runs on the tentative entry, which the primary computes for its group.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -35,7 +35,7 @@ impl From<Write> for TransactionWrite {
 #[derive(Clone, Copy, Debug)]
 pub struct TransactionOp {
     pub dot: Dot,
-    /// Until then, other writes waited for the transaction.
+    /// When the op was staged. Until then, other writes waited for the transaction.
     pub staged: Instant,
 }
 
@@ -46,7 +46,7 @@ pub struct KeyReader<'a> {
     staged: Option<StagedState<'a>>,
     /// In a proposed batch, the earlier ops of the tentative entry.
     tentative: Option<StagedState<'a>>,
-    /// The keys of both. A script may begin thousands of walks.
+    /// The sorted keys of `staged` and `tentative`. They are computed only once, because a script may begin thousands of walks.
     staged_keys: OnceCell<BTreeSet<Key>>,
     /// Cluster time.
     pub now: WallMs,
@@ -59,7 +59,7 @@ impl KeyReader<'_> {
         Self { snapshot, staged: None, tentative: None, staged_keys: OnceCell::new(), now, counted: None }
     }
 
-    /// Calls `read` with all records.
+    /// Calls `read` with the snapshot's records, overlaid with the staged and tentative writes.
     pub fn with_records<T>(&self, read: impl FnOnce(&dyn KeyStates) -> T) -> T {
         match (self.staged, self.tentative) {
             (Some(staged), Some(tentative)) => read(&tentative.over(&staged.over(self.snapshot.records()))),
@@ -68,7 +68,7 @@ impl KeyReader<'_> {
         }
     }
 
-    /// Returns the settings of a transaction's op. Other readers make no op.
+    /// Returns the settings of a transaction's op. Returns `None` for a reader outside a transaction.
     pub fn op(&self) -> Option<OpSettings> {
         self.tentative.or(self.staged).map(StagedState::op)
     }
@@ -112,9 +112,10 @@ impl NodeHandle {
         Ok(KeyReader { counted: Some(counted.clone()), ..KeyReader::new(counted.snapshot.clone(), now) })
     }
 
-    /// Runs `decide` and makes its write, with `trace`, as one op; all other writes wait meanwhile. `bytes` is its expected size:
-    /// the transaction waits for a permit of that size, and is [`Overloaded`](crate::limits::permits::Overloaded) only if it needs more.
-    /// Returns once the op, and all that `decide` could read, is durable. An empty write has no op.
+    /// Runs `decide`, and stages its write as one op with `trace`. All other writes wait meanwhile. `bytes` is the expected size of
+    /// the write: the transaction waits for a permit of that size, and fails with
+    /// [`Overloaded`](crate::limits::permits::Overloaded) only if the write needs more. Returns once the op, and all that `decide`
+    /// could read, is durable. An empty write makes no op.
     pub async fn transact<T, W, E>(
         &self,
         bytes: usize,
@@ -159,7 +160,8 @@ impl NodeHandle {
         Ok((result, Some(TransactionOp { dot: accepted.dot, staged })))
     }
 
-    /// Call this when a further client's write has joined a transaction that has not begun. It [counts](crate::channels::group_commit) like any other.
+    /// Call this when another client's write has joined a transaction that has not begun. For
+    /// [group commit](crate::channels::group_commit), the joined write counts like any other write.
     pub fn record_joined_write(&self) {
         self.shared.inbox.record_join();
     }

@@ -1,10 +1,11 @@
-//! The disk reserve: free space that clients' writes must leave. A write that would use it is refused before anything is staged,
+//! The disk reserve: free space that clients' writes must leave. A write that would use it is rejected before anything is staged,
 //! because a commit that finds no space makes the node read-only. Writes that help to free space may use a share of the reserve:
 //! see [`Spender`].
 //!
-//! Programs that delete also publish, rename, and write in the same script. Such a write is *exempt*: it may use the reserve like
-//! a delete, but must leave 1.5 times as much free. All exempt writes together may add only a sixteenth of the reserve as new
-//! data until the disk has room again, so they don't use up the shares for the peers' ops and states.
+//! Applications often combine a delete with a publish, a rename or a write, for example in one script. Such a write is *exempt*: it
+//! may use the reserve like a delete, but must leave 1.5 times as much space free as a delete. All exempt writes together may add
+//! only a sixteenth of the reserve as new data until the whole reserve is free again, so they don't use up the shares for the
+//! peers' ops and states.
 //!
 //! Promises: threads that take space wait neither for each other nor for the disk, which may hang. A separate thread measures the
 //! free space at each [`CHECK_INTERVAL`]. Bytes that were admitted since then are subtracted from the result.
@@ -22,7 +23,7 @@ use causeway_util::background::PanicGuard;
 /// Even deletes must leave a quarter of the reserve free for flushes and compactions, but no more than this number of bytes.
 const MAX_LAST_SHARE_BYTES: u64 = 256 << 20;
 
-/// About what a key takes on the disk besides its name and value.
+/// The approximate disk space of a key, besides its name and value.
 const RECORD_BYTES: usize = 128;
 
 /// How often the free space is measured.
@@ -38,20 +39,21 @@ pub struct DiskReserveReached {
     pub min_free: u64,
 }
 
-/// The kinds of writes that take disk space. Each kind may use more of the reserve than the one before, so none locks out the next.
+/// The kinds of writes that take disk space. Each kind may use more of the reserve than the one before, so no kind can starve a
+/// later one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Spender {
     ClientWrite,
-    /// A peer's write. Refusing it would also keep space from being freed: the peer's later deletes can't overtake it, and a node
-    /// removes expired values only once it has the peers' earlier writes.
+    /// A peer's write. Rejecting it would also keep space from being freed: the peer's later deletes can't overtake it, and a node
+    /// reaps expired values only once it has the peers' earlier writes.
     PeerWrite,
     /// A client's change of an expiry. It may free space later, but ranks below deletes, because session stores renew an expiry
     /// at every page view.
     Touch,
     /// A state transfer from a peer. The state omits the keys that the peer has deleted, so it may fit where the peer's ops don't.
     TransferredState,
-    /// A delete from a client or a peer, or the removal of expired values. Also a peer's new expiry, which must not
-    /// hold up the deletes after it.
+    /// A delete from a client or a peer, or the reaping of expired values. Also a peer's new expiry, which must not hold up the
+    /// deletes after it.
     Delete,
 }
 
@@ -80,10 +82,10 @@ impl Spender {
 /// How the commands of a transaction can make the data grow. A transaction has the greatest `Growth` of its commands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Growth {
-    /// They only remove, move or publish.
+    /// The commands only delete, move or publish.
     #[default]
     None,
-    /// A script adds after it has removed.
+    /// A script adds data after it has deleted some.
     AfterDelete,
     Any,
 }
@@ -116,7 +118,7 @@ impl SpaceDemand {
     }
 
     /// Returns the demand of a peer's ops. A write that was exempt at the peer should be exempt here, or it would hold up the
-    /// deletes after it. An op does not name its commands, so it counts as exempt if it removes something or adds nothing.
+    /// deletes after it. An op does not name its commands, so it counts as exempt if it deletes something or adds nothing.
     pub(crate) fn of_ops(ops: &[Arc<Op>], bytes: usize) -> Self {
         if ops.iter().all(|op| op.only_removes_or_touches()) {
             return Self::new(bytes, Spender::Delete);
@@ -132,20 +134,20 @@ pub(crate) struct DiskReserve {
     min_free: u64,
     /// Returns the free bytes of the disk, less those of the writes that wait for it.
     ask: Box<dyn Fn() -> u64 + Send + Sync>,
-    /// Free bytes, less those admitted since the disk was asked.
+    /// Free bytes, less those admitted since the last measurement.
     free: AtomicU64,
-    /// The free bytes that the largest refused write of a client needed. Reset to 0 once that many bytes are free.
+    /// The free bytes that the largest rejected write of a client needed. Reset to 0 once that many bytes are free.
     needed: AtomicU64,
-    /// The bytes of new data that exempt writes have added since the disk last had room.
+    /// The bytes of new data that exempt writes have added since the whole reserve was last free.
     exempt_bytes: AtomicU64,
-    /// Whether a peer's write or state was refused, and none was taken since.
+    /// Whether a peer's write or state was rejected, and none was accepted since.
     refuses_peers: AtomicBool,
     /// Whether the last shortage was [`DiskShortage::PeerOps`], and no state was installed since.
     asks_for_state: AtomicBool,
 }
 
 impl DiskReserve {
-    /// Keeps `min_free` bytes free. With 0, it admits everything and never asks the disk.
+    /// Keeps `min_free` bytes free. With 0, it admits everything and never measures the free space.
     pub(crate) fn new(min_free: u64, ask: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
         let reserve = Self {
             min_free,
@@ -197,8 +199,8 @@ impl DiskReserve {
         self.free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left).map(drop)
     }
 
-    /// Takes space for an exempt write, and returns whether there was room. Concurrent callers may exceed the limit of growth by
-    /// one write each.
+    /// Takes space for an exempt write, and returns whether there was enough space. Concurrent callers may exceed the limit of
+    /// growth by one write each.
     fn take_exempt(&self, bytes: u64, growth: u64) -> bool {
         let may_grow = growth == 0 || self.exempt_bytes.load(Ordering::Relaxed) + growth <= self.min_free / 16;
         let is_taken = may_grow && self.subtract(bytes, Spender::Delete.must_leave(self.min_free) * 3 / 2).is_ok();
@@ -208,7 +210,7 @@ impl DiskReserve {
         is_taken
     }
 
-    /// Whether the last ops of a peer had no room.
+    /// Whether the last ops of a peer were rejected for lack of disk space.
     pub(crate) fn refuses_peers(&self) -> bool {
         self.refuses_peers.load(Ordering::Relaxed)
     }
@@ -232,12 +234,13 @@ impl DiskReserve {
         if self.free.load(Ordering::Relaxed) < 2 * self.min_free { DiskShortage::Low } else { DiskShortage::Nothing }
     }
 
-    /// Whether the log may exceed its limit for a peer that is catching up. That ends a whole reserve before the disk is low.
+    /// Whether the log may exceed its limit for a peer that is catching up. This needs free space of three times the reserve. The
+    /// disk counts as low below twice the reserve.
     pub(crate) fn has_capacity_for_backlogs(&self) -> bool {
         self.free.load(Ordering::Relaxed) / 3 >= self.min_free
     }
 
-    /// Whether the largest refused write of a client still does not fit. It can be larger than the reserve.
+    /// Whether the largest rejected write of a client still does not fit. Such a write can be larger than the reserve.
     pub(crate) fn lacks_capacity_for_a_write(&self) -> bool {
         let if_met = |needed| (needed <= self.free.load(Ordering::Relaxed)).then_some(0);
         self.needed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, if_met).is_err()

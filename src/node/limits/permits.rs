@@ -1,7 +1,8 @@
 //! Permits, and the queues of the requests that wait for the disk.
 //!
-//! A request holds a slot of its queue until it is answered. If all slots or all bytes are in use, a transaction waits, and any
-//! other request is refused at once. While the disk answers every request late, a queue has only [`FEW`] slots.
+//! A request holds a slot of its queue until the owner replies. If all slots or all bytes are in use, a transaction waits, and any
+//! other request is rejected at once. While every request takes longer than [`AdmissionLimit::wait`], a queue has only [`FEW`]
+//! slots.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -13,10 +14,10 @@ use causeway_util::budget::{Budget, LargeReservation, Reservation};
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 
-/// The number of slots while answers are late. This is enough to keep a disk busy.
+/// The number of slots while all responses are late. This is enough to keep a disk busy.
 const FEW: usize = 64;
 
-/// How long all answers must be late before the number of slots drops. One stalled commit is no overload.
+/// How long all responses must be late before the number of slots drops. One stalled commit is no overload.
 const GRACE: Duration = Duration::from_millis(500);
 
 /// How much may wait for the disk. Writes and pushes are counted separately, so clients can't keep peers out.
@@ -26,7 +27,7 @@ pub struct AdmissionLimit {
     /// Bytes of the waiting keys and values. One request counts as at most three quarters of this limit, so a huge one never
     /// keeps all others out.
     pub bytes: usize,
-    /// An answer that takes longer than this is late.
+    /// A response that takes longer than this counts as late.
     pub wait: Duration,
 }
 
@@ -36,11 +37,11 @@ pub struct AdmissionLimit {
 pub struct Overloaded {
     pub requests: usize,
     pub bytes: usize,
-    /// The bytes of the refused request alone.
+    /// The bytes of the rejected request alone.
     pub own_bytes: usize,
 }
 
-/// What admission has given to a request. Dropping the permit frees it.
+/// The queue slot and the memory that admission has given to a request. Dropping the permit frees both.
 #[derive(Default)]
 pub struct Permit {
     pub(crate) slot: Option<QueueSlot>,
@@ -66,7 +67,7 @@ pub struct RequestQueue {
     delayed: AtomicU64,
     /// The number of slots: `limit.requests` or [`FEW`].
     may_wait: AtomicUsize,
-    /// Since when all answers are late. Only the owner locks this.
+    /// The time since which all responses have been late. Only the owner locks this.
     late_since: Mutex<Option<Instant>>,
 }
 
@@ -108,7 +109,7 @@ impl RequestQueue {
         // Check before a slot exists. A dropped slot wakes the first waiter, which would otherwise wake itself in a loop.
         check(self.requests() + 1, self.bytes() + self.counted(bytes))?;
         let requests = self.requests.fetch_add(1, SeqCst) + 1;
-        // If another thread was quicker, dropping the slot undoes both additions.
+        // If another thread took the capacity first, the check below fails, and dropping the slot undoes both additions.
         let mut slot = QueueSlot { queue: self.clone(), bytes: self.bytes.new_reservation(0), since: Instant::now() };
         check(requests, slot.bytes.grow(self.counted(bytes)))?;
         Ok(slot)
@@ -122,7 +123,7 @@ impl RequestQueue {
         self.bytes.used()
     }
 
-    /// Returns how many requests were refused since the start.
+    /// Returns how many requests were rejected since the start.
     pub fn refused(&self) -> u64 {
         self.refused.load(Relaxed)
     }
@@ -158,7 +159,7 @@ impl QueueSlot {
         Ok(())
     }
 
-    /// Frees the slot, and records whether the answer was late.
+    /// Frees the slot, and records whether the response was late.
     fn answered(self, now: Instant) {
         let RequestQueue { limit, may_wait, late_since, .. } = &*self.queue;
         let mut late_since = late_since.lock();

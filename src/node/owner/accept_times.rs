@@ -1,5 +1,5 @@
-//! When this node accepted its own writes, to measure how long peers take to get them. Bounded, however long a peer is
-//! away.
+//! When this node accepted its own writes, to measure how long peers take to get them. The memory is bounded, even if a peer is
+//! unreachable for a long time.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -7,14 +7,15 @@ use std::time::{Duration, Instant};
 use causeway_protocol::causality::Origin;
 use causeway_protocol::replica::OpRange;
 
-/// If more commits wait for a peer, groups merge. The latency of the oldest ops is then measured as longer than it was.
+/// The most groups, each of which begins as one commit. Beyond this number, groups merge, and the measured latency of the oldest
+/// ops becomes too high.
 const MAX_GROUPS: usize = 16_384;
 
 /// When the ops of this node's current origin were accepted.
 #[derive(Debug, Default)]
 pub(crate) struct AcceptTimes {
     origin: Option<Origin>,
-    /// In order. Each group ends where the next begins.
+    /// The oldest group is first. Each group ends where the next begins.
     groups: VecDeque<AcceptedGroup>,
     last: u64,
 }
@@ -52,7 +53,7 @@ impl AcceptTimes {
         });
     }
 
-    /// Returns how many of these ops were accepted how long before `now`, as far as that is known.
+    /// Returns pairs of a number of ops and the time from their acceptance until `now`. Leaves out ops whose time is not known.
     pub(crate) fn latencies(&self, ops: &[OpRange], now: Instant) -> Vec<(u64, Duration)> {
         let groups = ops.iter().flat_map(|range| self.of(*range));
         groups.map(|(at, count)| (count, now.saturating_duration_since(at))).collect()

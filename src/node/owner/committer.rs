@@ -22,11 +22,11 @@ pub(crate) enum Work {
     Commit { batch: CommitBatch, checkpoint: Checkpoint, has_large_op: bool },
     /// Drop the log up to a position.
     Trim { through: u64 },
-    /// End the section of the log that ops are appended to.
+    /// Close the log's open section, to which ops are appended.
     CloseLogSection,
     /// Drop the log up to the end of its damaged range.
     DropDamagedLog,
-    /// Replace this node's state with the merge of it and a peer's.
+    /// Replace this node's state with the result of merging it with a peer's state.
     Install { builder: Box<StateBuilder> },
     /// Change the identity file.
     Identity(IdentityChange),
@@ -37,7 +37,7 @@ pub(crate) enum Work {
 /// A change of the identity file. It replaces an earlier change of the same kind.
 #[derive(Clone)]
 pub(crate) enum IdentityChange {
-    /// The versions that the peers last spoke.
+    /// The protocol versions that the peers last reported.
     PeerVersions(BTreeMap<String, u32>),
     /// What the peers last reported of their caches.
     PeerCaches(BTreeMap<String, CacheSettings>),

@@ -1,5 +1,5 @@
-//! Reports double pops, lost updates and concurrent ordered writes as incidents, and logs their counts. No line names a key, because
-//! a key can be a secret, such as a session id. Only findings name keys, to clients whose tokens may read them.
+//! Reports duplicate deliveries, lost updates and concurrent ordered writes as incidents, and logs their counts. No line names a
+//! key, because a key can be a secret, such as a session id. Only findings name keys, to clients whose tokens may read them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,7 +77,8 @@ impl KeyWarnings {
         }
     }
 
-    /// Records a write apart of this node, or compares another ordered op with these writes.
+    /// If this node wrote the ordered op itself, records it as a write without a quorum. Otherwise compares the op with those
+    /// writes, and reports concurrent writes to the same keys.
     pub(crate) fn ordered_op(&mut self, visible: &Visible, view: &View) {
         let op = &*visible.op;
         if visible.from.is_none() {
@@ -89,7 +90,8 @@ impl KeyWarnings {
             }
             return;
         }
-        // No partition gives two groups, so their writes are a fault whatever their keys.
+        // A partition alone can't give two primaries that each have a quorum. So concurrent ops of the group are a fault, even on
+        // different keys.
         let other_writer = visible.concurrent_with.map(|dot| dot.origin.node);
         if op.dot.origin.node == NodeId::GROUP && other_writer == Some(NodeId::GROUP) {
             let keys = op.entries.iter().map(|entry| &entry.key);
@@ -104,7 +106,8 @@ impl KeyWarnings {
         }
     }
 
-    /// `before` is the view without the peer's state.
+    /// Reports an incident if a state transfer may hide ops that are concurrent with this node's writes without a quorum. `before`
+    /// is the view from before the installation.
     pub(crate) fn state_transfer(&self, before: &View) {
         if self.without_quorum.lock().awaits_other_side(before) {
             self.observer.incident(NodeIncident::UnknownOverlap);

@@ -13,7 +13,8 @@ use super::Owner;
 use super::committer::{IdentityChange, Work};
 use crate::clock::wall_now;
 
-/// How long the disk is low before the replica hears of it, and forces removals. The trim of the log may free enough.
+/// How long the disk must be low before the owner tells the replica, which then forces reaping. Until then, trimming the log may
+/// free enough space.
 const TRIM_FIRST: Duration = Duration::from_secs(3);
 
 impl Owner {
@@ -41,7 +42,7 @@ impl Owner {
         self.peer_versions.take_changed().map(IdentityChange::PeerVersions)
     }
 
-    /// Passes a cluster id that this node has made to the replica, once it is stored.
+    /// Passes a cluster id that this node has made to the replica, once the id is stored.
     pub(super) fn record_stored_identity(&mut self) {
         let lacks_id = self.view.borrow().cluster_id.is_none();
         if let Some(id) = self.storage.disk().cluster_id().filter(|_| lacks_id) {
@@ -98,7 +99,7 @@ impl Owner {
         self.publish();
         let view = self.view.borrow().clone();
         self.peer_versions.warn_of_older(&view, self.storage.disk().versions().held);
-        // An unfinished state transfer keeps ops in the log.
+        // Drops a stalled or needless state transfer, because an unfinished transfer pins ops in the log.
         self.transfer_receiver.end_if_over(&view);
         let sections = self.storage.disk().log_sections();
         self.trimming.follow_peers(&sections, &view, Instant::now());

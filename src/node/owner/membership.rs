@@ -9,7 +9,7 @@ use super::committer::IdentityChange;
 pub(crate) struct StoredMembership {
     is_loading: bool,
     cluster_id: Option<ClusterId>,
-    /// The id that this node gives its cluster, if that is up to this node.
+    /// The id that this node gives its cluster, if this node is the one that must create the id.
     new_id: ClusterId,
 }
 

@@ -1,4 +1,4 @@
-//! The owner: takes commands, passes them to the replica and carries out its effects. It waits for the disk only
+//! The owner: takes commands, passes them to the replica and carries out the replica's effects. The owner waits for the disk only
 //! to read key states. The committer makes all changes to the store, one at a time.
 
 mod accept_times;
@@ -102,7 +102,7 @@ struct Installation {
 }
 
 impl Owner {
-    /// Carries out commands. Returns the next change of the store, unless one is under way.
+    /// Carries out commands. Returns the next change of the store, unless one is in progress.
     pub(crate) fn run_round(&mut self, commands: impl Iterator<Item = Command>) -> Option<Work> {
         for command in commands {
             if self.must_hold(&command) { self.state.backlog.hold(command) } else { self.take(command) }
@@ -159,8 +159,8 @@ impl Owner {
         self.state.stopping && !self.state.committing && self.state.staged.is_empty()
     }
 
-    /// Returns how long a writer may sleep before the owner's next round. Even without commands, the owner checks the log and the
-    /// store for damage.
+    /// Returns how long a writer may sleep before the owner's next round. The time is limited, because the owner must check the log
+    /// and look for damage even without commands.
     pub(crate) fn timeout(&self) -> Duration {
         if self.may_resume() || self.may_release() {
             return Duration::ZERO;
@@ -280,7 +280,7 @@ impl Owner {
 
     fn take_over(&mut self, installed: Box<InstalledState>) {
         self.advance(installed.checkpoint.position);
-        // This must come first, because the answers below tell peers whether this node still wants a state.
+        // This must come first, because the responses below tell peers whether this node still wants a state transfer.
         self.record_damage();
         self.disk_reserve.record_installed_state();
         self.caches.record_installed_state();
@@ -319,7 +319,8 @@ impl Owner {
         Some(Work::Commit { batch, checkpoint, has_large_op })
     }
 
-    /// The installation of a peer's state. It comes last, so that everything staged is durable first.
+    /// Returns the installation of a peer's state as work, if one is waiting. It has the lowest priority, so that all staged ops
+    /// are durable first.
     fn installation(&mut self) -> Option<Work> {
         let builder = self.state.installation.as_mut()?.builder.take()?;
         Some(Work::Install { builder })
@@ -345,7 +346,8 @@ impl Owner {
         let effects = self.replica.handle(now, input, &*self.storage);
         let publish = publish || effects.iter().any(|effect| matches!(effect, Effect::DuplicateId { .. }));
         if publish {
-            // The view is published before the replies go out: a client that was told of its write must find it.
+            // The view is published before the replies go out: a client must be able to read its write as soon as it has the
+            // response.
             self.publish();
         }
         for effect in effects {

@@ -1,9 +1,9 @@
-//! Trimming: decides when ops leave the log. They do when every configured node has them and no interrupted watch is
-//! likely to need them, or earlier if the log would exceed its size limit. The [backlog](crate::peers::peer_backlogs) of a
-//! peer that is catching up stays beyond that limit.
+//! Trimming: decides when ops leave the log. Ops leave when every configured node has them, and no interrupted watch is likely to
+//! need them. They leave earlier if the log would exceed its size limit. The [backlog](crate::peers::peer_backlogs) of a peer that
+//! is catching up stays beyond that limit.
 //!
-//! On a disk that is low on space, nothing stays for watches, and the limit is the size of the keys. Beyond that, a state
-//! transfer brings a peer up to date with fewer bytes than the log.
+//! On a disk that is low on space, the log keeps nothing for watches, and its limit is the total size of the keys. If a peer lacks
+//! more than that, a state transfer needs fewer bytes than the log.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,7 @@ use crate::peers::peer_backlogs::PeerBacklogs;
 const KEEP_MS: u64 = 10 * 60 * 1_000;
 const KEEP_BYTES: u64 = 64 << 20;
 
-/// The section that ops are appended to is not closed early if it is smaller: that takes a flush.
+/// The log's open section is closed early only if it has at least this size, because closing a section needs a flush.
 const MIN_SECTION_BYTES: u64 = 1 << 20;
 
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -29,10 +29,11 @@ pub(crate) struct TrimPolicy {
     pub(crate) keeps_what_peers_lack: bool,
     /// The size of the keys, if the disk is low on space.
     pub(crate) low_on_space: Option<u64>,
-    /// Whether the disk has room for a log beyond its size limit.
+    /// Whether the disk has enough free space for a log beyond its size limit.
     pub(crate) has_capacity_for_backlogs: bool,
     pub(crate) backlogs: PeerBacklogs,
-    /// Whether the last check closed a section. The next one must trim, even if as much has been written again.
+    /// Whether the last check closed a section. The next check must then trim, even if the new open section is already large enough
+    /// to close.
     has_closed: bool,
     next_check: Instant,
     /// Whether the last trim failed.
@@ -40,7 +41,7 @@ pub(crate) struct TrimPolicy {
 }
 
 impl TrimPolicy {
-    /// For a log of about `max_bytes` at most.
+    /// Returns a policy that limits the log to about `max_bytes`.
     pub(crate) fn new(max_bytes: u64) -> Self {
         Self {
             max_bytes,
@@ -64,7 +65,7 @@ impl TrimPolicy {
         self.low_on_space.is_some() || now.0.saturating_sub(written.wall().0) >= KEEP_MS
     }
 
-    /// Whether it is time to decide.
+    /// Whether the next check of the log is due. If it is, the next interval begins.
     pub(crate) fn is_due(&mut self) -> bool {
         let now = Instant::now();
         let is_due = self.next_check <= now;
@@ -87,7 +88,7 @@ impl TrimPolicy {
     /// The position up to which the log can be dropped, if any of it can. `sections` are its closed sections, oldest first.
     pub(crate) fn through(&self, sections: &[LogSection], view: &View, now: WallMs) -> Option<u64> {
         let mut bytes: u64 = sections.iter().map(|section| section.bytes).sum();
-        // The limit for the closed sections leaves room for the open section, to which ops are appended.
+        // The limit for the closed sections leaves space for the open section, to which ops are appended.
         let open_bytes = (self.max_bytes / 16).max(MIN_SECTION_BYTES);
         let max_bytes = self.max_bytes.saturating_sub(open_bytes).min(self.low_on_space.unwrap_or(u64::MAX));
         let gone = sections.iter().take_while(|section| {

@@ -1,6 +1,6 @@
-//! The two writer threads. They take turns at running the [owner](super). A writer that gets a change of the store
-//! from the owner makes that change itself, and leaves the owner to the other writer meanwhile. So a short write stays
-//! on one thread from its staging to its answer, and the replica never waits for a sync.
+//! The two writer threads. They take turns at running the [owner](super). A writer that gets a change of the store from the owner
+//! makes that change itself, and leaves the owner to the other writer meanwhile. So a short write stays on one thread from its
+//! staging to its response, and the replica never waits for a sync.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -26,7 +26,7 @@ pub(crate) struct Writers {
     pub(crate) inbox: Arc<Inbox>,
 }
 
-/// Ends the other writer with this one, even after a panic.
+/// Closes the inbox when a writer ends, even by a panic. That stops the other writer, too.
 struct ClosingGuard<'a>(&'a Inbox);
 
 impl Drop for ClosingGuard<'_> {
@@ -36,7 +36,7 @@ impl Drop for ClosingGuard<'_> {
 }
 
 impl Writers {
-    /// Starts both threads. The returned one ends last, and then drops `ended`.
+    /// Starts both threads. The returned thread ends last, and then drops `ended`.
     pub(crate) fn spawn(self, ended: oneshot::Sender<()>) -> io::Result<JoinHandle<()>> {
         let named = |name: &str| thread::Builder::new().name(name.to_owned()).stack_size(TRANSACTION_STACK_BYTES);
         let first = Arc::new(self);

@@ -1,16 +1,15 @@
 //! Whether a node has caught up, since its start, with the peers that it reaches.
 //!
-//! The node has caught up with a peer when it has its first [horizon](PeerContact) for it: it has all ops that the peer's *first*
-//! answer named. The node does not wait for a peer that is away, or that stops pushing. But if that answer comes late, the node
-//! catches up again.
+//! The node has caught up with a peer when it has all ops that the peer's *first* response named. That gives the node its first
+//! [horizon](PeerContact) for the peer. The node does not wait for a peer that is unreachable, or that stops pushing. But if such a
+//! peer's first response comes later, the node catches up again.
 //!
 //! Once the node has caught up with a peer, that is final. Otherwise a partition that heals would take the nodes of both sides out
 //! of service.
 //!
-//! A node is *new* until it has caught up once, in any start on its data directory. It may lack all data, so two rules are
-//! stricter. It does not serve while it is [stalled](CatchUp::Stalled). And empty peers, which may be new themselves, prove
-//! nothing as long as another peer has not answered.
-//! A new node is *joining* while it catches up.
+//! A node is *new* until it has caught up once, in any start on its data directory. A new node may lack all data, so two stricter
+//! rules apply. First, it does not serve while it is [stalled](CatchUp::Stalled). Second, catching up with an empty peer, which may
+//! be new itself, does not count as long as another peer has not responded. A new node is *joining* while it catches up.
 
 #[cfg(test)]
 mod tests;
@@ -19,20 +18,21 @@ use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::replica::{LinkView, MonoMs, PeerContact, PeerFlow, SILENCE_MS};
 use tokio::sync::watch;
 
-/// In a busy cluster, each answer names a few ops that are just on their way. So a node that already serves goes on
-/// serving for this long after a peer's late first answer. It sends its clients away only if ops are still missing then.
+/// In a busy cluster, each response names a few ops that are still in flight. So a node that already serves goes on serving for
+/// this long after a peer's late first response. It sends its clients away only if ops are still missing then.
 const IN_FLIGHT_MS: u64 = 500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CatchUp {
-    /// A peer has neither answered nor failed yet, or is sending ops that this node missed.
+    /// A peer has neither responded nor failed yet, or is sending ops that this node missed.
     UnderWay,
-    /// This peer answers, but does not send what this node missed: it can't reach this node, or does not list it. The node
-    /// serves what it has, unless it is new.
+    /// This peer responds, but does not send the ops that this node missed. The peer can't reach this node, or does not list it as
+    /// a peer. This node serves the data that it has, unless it is new.
     Stalled(NodeId),
-    /// The node has caught up with no peer, and no peer answers, except empty peers that a new node ignores. It serves what it has.
+    /// The node has caught up with no peer, and no peer responds, except empty peers that a new node ignores. The node serves the
+    /// data that it has.
     Partitioned,
-    /// The node has caught up with a peer, and with all others that answer. Or it has no peers.
+    /// The node has caught up with a peer, and with all others that respond. Or it has no peers.
     Done,
 }
 
@@ -43,7 +43,7 @@ impl CatchUp {
     }
 }
 
-/// A new node can't catch up, because `peer` answers its requests but pushes no ops to it.
+/// A new node can't catch up, because `peer` responds to its requests but pushes no ops to it.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error(
     "this node is new and can't catch up, because node {peer} answers but sends nothing: add this node to CAUSEWAY_PEERS \
@@ -65,7 +65,8 @@ pub(crate) struct CatchUpStatus {
 /// Follows the owner's views, and publishes the node's [`CatchUp`].
 pub(crate) struct CatchUpTracker {
     has_joined: bool,
-    /// For each link with whose peer the node has caught up, whether the peer was empty then.
+    /// For each link, whether the peer was empty when this node caught up with it; `None` until this node has caught up with that
+    /// peer.
     was_empty: Vec<Option<bool>>,
     status: watch::Sender<CatchUpStatus>,
 }
@@ -130,7 +131,7 @@ impl CatchUpTracker {
             if before.state == CatchUp::Done && awaits_since.is_none_or(|since| now.since(since) < IN_FLIGHT_MS) {
                 continue;
             }
-            // A new node stays stalled for a while after the peer's last answer, because the peer may be restarting with this
+            // A new node stays stalled for a while after the peer's last response, because the peer may be restarting with this
             // node in its list of peers.
             let may_return = is_new && answered.is_some_and(|answered| now.since(answered) < SILENCE_MS);
             match link.contact.flow(now) {

@@ -1,7 +1,8 @@
-//! The last contact with each peer: which process answered, and why an attempt failed. Also the bytes of all contacts.
+//! The last contact with each peer: which process responded, and why an attempt failed. Also counts the bytes exchanged with each
+//! peer.
 //!
-//! A *boot* is a random number that a process chooses at its start. Unlike names, node ids and origins, no other cluster has it,
-//! not even one restored from a backup.
+//! A *boot* is a random number that a process chooses at its start. Another cluster may have the same name, node ids and origins,
+//! but never the same boot, even if it was restored from a backup.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,11 +15,11 @@ use causeway_protocol::replica::{LinkId, LinkView};
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 
-/// How long a removed node counts as running after its last push. A running node repeats a refused push several times a second.
+/// How long a removed node counts as running after its last push. A running node repeats a rejected push several times a second.
 const REMOVED_SENDER_LIFETIME: Duration = Duration::from_secs(10);
 
-/// A boot. It is displayed as a hash, because the number also seeds hash tables that clients fill. `causeway copy` compares
-/// the hashes of different nodes, so all releases must compute the same.
+/// The random number that identifies one process. It is displayed as a hash, because the number also seeds hash tables that clients
+/// fill. `causeway copy` compares the hashes of different nodes, so all releases must compute the same hash.
 #[derive(Clone, Copy)]
 pub struct BootId(u64);
 
@@ -112,7 +113,7 @@ impl Contacts {
         !std::mem::replace(&mut self.peers[link.0].lock().is_incompatible, true)
     }
 
-    /// Whether the peer has refused this node's protocol, and has not answered a push since.
+    /// Whether the peer has rejected this node's protocol, and has not responded to a push since.
     pub fn is_incompatible(&self, link: LinkId) -> bool {
         self.peers[link.0].lock().is_incompatible
     }
@@ -134,7 +135,7 @@ impl Contacts {
         self.own_boot
     }
 
-    /// Returns the boot of each peer in the configured order, if the peer has answered since this node's start.
+    /// Returns the boot of each peer in the configured order, if the peer has responded since this node's start.
     pub fn peer_boots(&self) -> Vec<Option<BootId>> {
         self.peers.iter().map(|peer| peer.lock().boot).collect()
     }

@@ -1,8 +1,9 @@
 //! The peers that are catching up through a state transfer, and the ops that they still lack: their *backlogs*.
 //!
 //! Clients may write more than the log's limit during one transfer. If a node then trimmed these ops, the peer would need another
-//! transfer, and so on for ever. So every node keeps a peer's backlog from the start of its transfer, whoever sends that, until the backlog is
-//! small. That ends early if the peer makes no progress, or if the disk runs short of room.
+//! transfer, and would never catch up. So every node keeps a peer's backlog from the start of the transfer until the backlog is
+//! small, even if another node sends the state. A node drops the backlog early if the peer makes no progress, or if the disk runs
+//! short of space.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::{LinkView, View};
 use causeway_storage::LogSection;
 
-/// A peer that makes no progress for so long loses its backlog. This outlasts a short cut or a restart.
+/// A peer that makes no progress for this long loses its backlog. The timeout outlasts a short partition or a restart.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The backlog of each peer, in the configured order.

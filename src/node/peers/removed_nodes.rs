@@ -5,7 +5,7 @@ use std::sync::Arc;
 use causeway_protocol::format::identity::StoredRemovals;
 use causeway_protocol::replica::{AgreedRemovals, LinkId};
 
-/// This node takes no writes, because no peer would take them from it. Nothing changed.
+/// This node is removed from its cluster. It accepts no writes, because no peer would accept them from it. Nothing changed.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("this node is REMOVED from its cluster (CAUSEWAY_REMOVED of its peers), and takes no writes: use another node")]
 pub struct NodeRemoved;

@@ -1,9 +1,9 @@
-//! Decides whether clients may write what needs a newer protocol. An older peer could not read such an op, and
-//! so could not get any later op of this node either.
+//! Decides whether clients may make a write that needs a newer protocol version. An older peer could not read such an op, and so
+//! could not get any later op of this node either.
 //!
-//! Only a peer that is *known* to be older causes a refusal: a node needs no other node to accept a write. If a peer that
-//! was never heard turns out to be older, it gets nothing from this node until it is upgraded. It then gets everything,
-//! like a peer that was away. A peer that is too old for [`Protocol::OWN`] is away anyway, so it causes no refusal.
+//! Only a peer that is *known* to be older causes a rejection: a node needs no other node to accept a write. If a peer that has
+//! never responded turns out to be older, it gets nothing from this node until it is upgraded. It then gets everything, like a peer
+//! that was unreachable. A peer that is too old for [`Protocol::OWN`] is unreachable anyway, so it causes no rejection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -45,8 +45,8 @@ impl VersionCheck {
         Self { storage, views, addresses, allowed: Protocol::OWN.oldest.into() }
     }
 
-    /// Right after the start, lets a write that needs a newer protocol wait until each peer of unknown version has
-    /// answered or failed. So a new node in an older cluster learns that in time.
+    /// Right after the start, makes a write that needs a newer protocol wait until each peer of unknown version has responded or
+    /// failed. So a new node learns in time that its cluster has older nodes.
     pub(crate) async fn wait_for_versions(&self, write: &Write) {
         let needs_check = |_: &_| write.min_protocol() as u32 > Protocol::OWN.oldest;
         let Some(left) = self.views.start_wait_left().filter(needs_check) else { return };
@@ -104,7 +104,7 @@ pub fn unreadable_for(link: &LinkView, held: MinProtocol) -> Option<String> {
     ))
 }
 
-/// Notices when the versions, the caches and the session databases of the peers must be stored again, or logged.
+/// Tracks the peers' protocol versions, caches and session databases. Detects the changes that must be stored or logged.
 pub(crate) struct PeerVersions {
     addresses: Arc<[String]>,
     known: KnownVersions,
@@ -128,7 +128,7 @@ impl PeerVersions {
     }
 
     /// Returns the newest version of the protocol that this node may use for a write that an older version could express, too. A
-    /// peer that was never heard is assumed to speak the oldest supported version. `held` returns [`StoredVersions::held`].
+    /// peer that has never responded is assumed to speak the oldest supported version. `held` returns [`StoredVersions::held`].
     pub(crate) fn writable(&self, held: impl FnOnce() -> MinProtocol) -> u32 {
         self.writable_within(Protocol::OWN, held)
     }
@@ -152,7 +152,7 @@ impl PeerVersions {
         }
     }
 
-    /// Logs once for each peer that it can't read what this node holds.
+    /// Logs a warning, once for each peer, if the peer's release can't read the ops that this node holds.
     pub(crate) fn warn_of_older(&mut self, view: &View, held: MinProtocol) {
         let warnings: BTreeSet<String> = view.links.iter().filter_map(|link| unreadable_for(link, held)).collect();
         warnings.difference(&self.logged).for_each(|warning| tracing::warn!("{warning}"));

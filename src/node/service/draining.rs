@@ -1,9 +1,9 @@
-//! Draining: a node that is to be stopped for good takes no more client writes, so that the other nodes can get all it
-//! has. Reads and replication go on. Draining is not stored: a restart ends it.
+//! Draining: a node that is to be stopped permanently accepts no more client writes, so that the other nodes can get all its ops.
+//! Reads and replication go on. Draining is not stored: a restart ends it.
 //!
 //! Only the node that wrote a stale value to a cache is sure to clean it up. So a node with caches drains in three stages. First
-//! the peers get its writes. Then it gets all ops that the peers have by then, which include each delete that is concurrent with
-//! its writes, and it cleans up. The drain ends when the peers have the clean-ups.
+//! the peers get its writes. Then the node gets all ops that the peers have by then, and cleans up. These ops include each delete
+//! that is concurrent with the node's writes. The drain ends when the peers have the clean-ups.
 
 use std::sync::atomic::Ordering;
 
@@ -18,9 +18,9 @@ use crate::peers::contacts::Contacts;
 #[derive(Clone, Debug)]
 pub struct DrainProgress {
     pub since: WallMs,
-    /// Writes that were accepted before the drain and are not answered yet. The clean-up of the caches counts as one.
+    /// Writes that were accepted before the drain and have no response yet. The clean-up of the caches counts as one.
     pub writes_under_way: usize,
-    /// The configured peers that don't answer, or that lack ops which they must get before the drain ends.
+    /// The configured peers that are unreachable, or that lack ops which they must get before the drain ends.
     pub behind: Vec<PeerBehind>,
     /// Whether there are other configured nodes, and all of them are known to have everything.
     pub done: bool,
@@ -29,19 +29,20 @@ pub struct DrainProgress {
 /// A peer that is not known to have everything.
 #[derive(Clone, Debug)]
 pub struct PeerBehind {
-    /// Its id, if known.
+    /// The peer's id, if known.
     pub node: Option<NodeId>,
-    /// Its configured address.
+    /// The peer's configured address.
     pub address: String,
-    /// How many ops it lacks by its last statement; `None` if it never made one. Can be 0 if the peer is away.
+    /// How many ops the peer lacks, according to its last peer state; `None` if it has never sent one. Can be 0 if the peer is
+    /// unreachable.
     pub ops: Option<u64>,
-    /// Since when it does not answer.
+    /// The time since which the peer has been unreachable.
     pub unreachable_since: Option<WallMs>,
-    /// Why it does not answer.
+    /// Why the peer is unreachable.
     pub why: Option<String>,
 }
 
-/// The drain of this node, if one is under way.
+/// The drain of this node, if one is in progress.
 #[derive(Debug, Default)]
 pub(crate) struct Drain(Mutex<Option<DrainStart>>);
 
@@ -53,7 +54,7 @@ struct DrainStart {
 
 #[derive(Debug)]
 enum DrainStage {
-    /// The writes from before the drain are not all answered yet.
+    /// Some writes from before the drain are still in flight.
     Writing,
     /// The peers must get these ops, and a clean-up follows.
     Sending(VersionVector),
@@ -103,7 +104,7 @@ impl Drain {
         let mut began = self.0.lock();
         let DrainStart { since, stage } = began.as_mut()?;
         let mut writes_under_way = writes.requests();
-        // The view is read after the count, so it includes all writes answered by then.
+        // The view is read after the count, so it includes all writes that were acknowledged by then.
         let view = views.latest().clone();
         if !view.cache_agreement.undisputed.is_empty() {
             // Asks the peers to sync their last writes to caches at once, so that the drain need not wait for their timers.
@@ -127,7 +128,7 @@ fn peers_behind(view: &View, all: &VersionVector, addresses: &[String], contacts
     let behind = view.links.iter().enumerate().filter_map(|(index, link)| {
         let lacks = view.lacks_of(link, all);
         let has_all = link.vector.is_some() && lacks.is_empty();
-        // A peer that is away may have lost its disk since its last statement.
+        // An unreachable peer may have lost its disk since it last sent its peer state.
         let is_heard = link.unreachable_since.is_none();
         (!has_all || !is_heard).then(|| PeerBehind {
             node: link.node,

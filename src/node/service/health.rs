@@ -22,7 +22,7 @@ const LOADING_WAIT: Duration = Duration::from_millis(400);
 /// What a node can do for clients. If several states apply, the one that is listed last here counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServiceState {
-    /// The node accepts writes, and has caught up or can't.
+    /// The node accepts writes, and has caught up or is unable to catch up.
     Serving,
     /// The disk hangs. Writes wait for it, and reads go on.
     Stalled,
@@ -55,7 +55,7 @@ pub struct NodeHealth {
     pub(crate) transfers: Arc<Transfers>,
     /// Set from the start of a node with ordered databases until it [is ready](causeway_consensus::GroupView::is_ready).
     pub(crate) awaits_group: AtomicBool,
-    /// Saves each request a look at the view, because loading never begins again.
+    /// Caches that loading has ended, so that requests need not read the view. Loading never begins again.
     pub(crate) has_loaded: AtomicBool,
     pub(crate) addresses: Arc<[String]>,
 }
@@ -92,8 +92,8 @@ impl NodeHealth {
         }
     }
 
-    /// Whether the node is fit to be the group's primary. It stays so if it catches up again for a peer that answers late: the
-    /// group has its own log, and that peer may have a narrow link.
+    /// Whether the node is fit to be the group's primary. The node stays fit while it catches up again with a peer that responded
+    /// late. The group has its own log, and the link to that peer may be slow.
     pub(crate) fn serves_group(&self) -> bool {
         match self.state_of_store() {
             ServiceState::CatchingUp => self.catches_up_again(),
@@ -134,7 +134,7 @@ impl NodeHealth {
         self.admission.check_not_draining().is_err()
     }
 
-    /// Whether a state transfer to this node is under way. Costs nothing.
+    /// Whether a state transfer to this node is in progress. This is only an atomic load.
     pub fn is_receiving_state(&self) -> bool {
         self.transfers.is_receiving_state()
     }
@@ -143,7 +143,7 @@ impl NodeHealth {
         self.catch_up.borrow().state
     }
 
-    /// Whether the node had caught up, and then a further peer has answered.
+    /// Whether the node had caught up, and is now catching up again because another peer has responded for the first time.
     pub fn catches_up_again(&self) -> bool {
         let CatchUpStatus { state, was_done, .. } = *self.catch_up.borrow();
         was_done && state == CatchUp::UnderWay && !self.is_loading()
@@ -167,7 +167,7 @@ impl NodeHealth {
         Err(Loading::of(&self.views.latest(), &self.addresses, catch_up))
     }
 
-    /// Like [`check_loaded`](Self::check_loaded), but waits briefly during the first 2 s. A new cluster then refuses no request.
+    /// Like [`check_loaded`](Self::check_loaded), but waits briefly during the first 2 s. A new cluster then rejects no request.
     pub async fn until_loaded(&self) -> Result<(), Loading> {
         if let Some(left) = self.views.start_wait_left().filter(|_| self.is_loading()) {
             Box::pin(self.views.until(left.min(LOADING_WAIT), |view| !view.is_loading)).await;
@@ -181,7 +181,7 @@ impl NodeHealth {
         self.catch_up.borrow().is_new && self.views.latest().links.iter().any(|link| link.foreign.is_some())
     }
 
-    /// Whether the node is loading or foreign, or has never caught up and may lack ops of a peer that answers.
+    /// Whether the node is loading or [foreign](Self::is_foreign), or has never caught up and may lack ops of a reachable peer.
     pub(crate) fn is_joining(&self) -> bool {
         let CatchUpStatus { state, is_new, .. } = *self.catch_up.borrow();
         (is_new && state.is_behind()) || self.is_loading() || self.is_foreign()
@@ -204,7 +204,7 @@ impl NodeHealth {
         let Ok(()) = self.until_loaded().await else { return };
         let Some(left) = self.views.start_wait_left() else { return };
         let mut status = self.catch_up.clone();
-        // After the time limit, and on a node that has ended, the request goes on with what the node has.
+        // After the timeout, and on a node that has ended, the request goes on with what the node has.
         let _ = timeout(left, status.wait_for(|status| status.state != CatchUp::UnderWay)).await;
     }
 }

@@ -1,4 +1,4 @@
-//! The refusal of a node that is still loading the cluster's data.
+//! The error with which a node rejects requests while it is still loading the cluster's data.
 
 use causeway_protocol::replica::{LinkView, View};
 
@@ -13,13 +13,13 @@ use crate::peers::contacts::peer_name;
     stalled.map_or(String::new(), |stalled| format!("So far, {stalled}. "))
 )]
 pub struct Loading {
-    /// Names the peers.
+    /// The names of the peers whose data this node waits for.
     pub awaited: String,
     stalled: Option<StalledJoin>,
 }
 
 impl Loading {
-    /// Names the peers that this node has not caught up with. The others are loading themselves.
+    /// Returns an error that names the peers with which this node has not caught up. The other peers are still loading, too.
     pub(crate) fn of(view: &View, addresses: &[String], catch_up: CatchUp) -> Self {
         let peers = || view.links.iter().zip(addresses);
         let is_awaited = |link: &LinkView| {

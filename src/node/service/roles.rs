@@ -1,9 +1,9 @@
 //! Which nodes the Sentinel names `nearest`, `local` and `primary` stand for. docs/redis/failover.md describes them for users.
 //!
-//! A node with a [`ClientAddress`] or ordered databases asks each peer for its [`RoleReport`] several times a second;
-//! `replication` makes the calls. [`causeway_protocol::roles`] has the rule. Its results are the [`Directory`], from which the Redis port
-//! answers. A role report also carries the voter report for the [consensus group](super::ordering). If there is a group, it names
-//! the primary. Nothing is stored.
+//! A node with a [`ClientAddress`] or ordered databases asks each peer for its [`RoleReport`] several times a second; `replication`
+//! makes the calls. [`causeway_protocol::roles`] has the rule that chooses the roles. The result is the [`Directory`], from which
+//! the Redis port answers Sentinel queries. A role report also carries the voter report for the [consensus group](super::ordering).
+//! If there is a group, the group names the primary. Nothing is stored.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -74,7 +74,7 @@ impl Roles {
         self.choose(RoleChoice::set_http_only);
     }
 
-    /// Passes on a peer's report and how long it took; `None` if the peer does not answer.
+    /// Passes on a peer's report and how long it took; `None` if the peer does not respond.
     pub fn hear(&self, link: LinkId, answer: Option<(RoleReport, Duration)>) {
         if let Some(ordered) = self.ordered() {
             let news = answer.as_ref().and_then(|(report, took)| Some((self.news_in(report, link)?, *took)));
@@ -83,9 +83,9 @@ impl Roles {
         self.choose(|choice| choice.hear(link, answer));
     }
 
-    /// Returns what a role report tells the group. A report without a voter report comes from a peer that has no ordered
-    /// databases, or from one whose release is too old. So the peer counts as an outsider only once it has answered a push in
-    /// this node's protocol.
+    /// Returns what a role report tells the group. A report without a voter report comes from a peer that has no ordered databases,
+    /// or from one whose release is too old. So the peer counts as an outsider only once it has responded to a push in this node's
+    /// protocol.
     fn news_in(&self, report: &RoleReport, link: LinkId) -> Option<PeerNews> {
         if report.node == self.own.0 {
             return None;
@@ -111,7 +111,8 @@ impl Roles {
         self.directory.borrow().clone()
     }
 
-    /// The receiver sees a change of the node's [health](NodeHealth) only after the next call of a method of this module.
+    /// Subscribes to changes of the directory. A change of the node's [health](NodeHealth) shows there only after the next call
+    /// that chooses the roles again, such as [`Self::report`].
     pub fn watch_directory(&self) -> watch::Receiver<Directory> {
         self.directory.subscribe()
     }
@@ -120,7 +121,7 @@ impl Roles {
         self.report().claims()
     }
 
-    /// Makes this node unfit to be the primary, for good.
+    /// Makes this node permanently unfit to be the primary.
     pub(crate) fn resign(&self) {
         self.has_resigned.store(true, Ordering::Relaxed);
         self.choose(|_| {});

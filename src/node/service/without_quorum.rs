@@ -1,16 +1,16 @@
-//! The writes that this node has run apart: its own ops with the mark of an ordered write.
+//! The writes that this node has run without a quorum: its own ops that are marked as ordered.
 //!
-//! Such a write is normal in a partition. It matters only if another side has written the same key. Each op that is concurrent with
-//! one of this node arrives here after it. So the writer alone can find all such keys, by comparing the ordered ops of other origins
-//! with its own:
+//! Such a write is normal in a partition. It matters only if another side has written the same key. An op that is concurrent with a
+//! write of this node always arrives here after that write. So the writer alone can find all such keys, by comparing the ordered
+//! ops of other origins with its own:
 //!
 //! ```text
 //! g1 <- g2 (id) <- g3 (cart)      the group's ops lack a1 and a2
-//!   ^-- a1 (id) <- a2 (page)      this node wrote apart: it reports `id` when g2 arrives
+//!   ^-- a1 (id) <- a2 (page)      this node wrote without a quorum: it reports `id` when g2 arrives
 //! ```
 //!
-//! The node can't tell if it has forgotten the keys of an op that the other writer lacked, or if a state transfer hides the other
-//! side's ops.
+//! In two cases, the node can't tell whether the keys overlap: if it has forgotten the keys of an op that the other writer lacked,
+//! or if a state transfer hides the other side's ops.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher;
@@ -22,36 +22,37 @@ use causeway_protocol::replica::{Op, OpRange, View};
 use causeway_protocol::types::Key;
 use causeway_storage::{BatchLimit, DiskStorage};
 
-/// An incident ends when the node has not written apart for so long.
+/// An incident ends when the node has not written without a quorum for this long.
 const INCIDENT_GAP_MS: u64 = 60_000;
 /// The most keys that the node remembers. They take about 4 MiB.
 const MAX_KEYS: usize = 100_000;
-/// A start reads at most so much of the node's last ops.
+/// At its start, the node reads at most this much of its own last ops.
 const RECOVERY_LIMIT: BatchLimit = BatchLimit { ops: 4_096, bytes: 8 << 20 };
 
 #[derive(Default)]
 pub(crate) struct WithoutQuorumTracker {
-    /// `None` if the node has not written apart since its start.
+    /// `None` if the node has not written without a quorum since its start.
     pub(crate) counts: Option<WritesWithoutQuorum>,
-    /// The last write apart of each key, by the key's hash.
+    /// The last write without a quorum to each key, by the key's hash.
     keys: HashMap<u64, Dot>,
-    /// The own ops that may have run apart, and whose keys are unknown.
+    /// This node's ops that may have run without a quorum, and whose keys are unknown.
     forgotten: VersionVector,
     /// The ops of `keys` and of `forgotten`.
     all: VersionVector,
-    /// The number of writes apart since the last op of the group that depended on `all`.
+    /// The number of writes without a quorum since the last op of the group that depended on `all`.
     unmerged: u64,
     /// An origin whose ops depend on `all`. Its further ops need no comparison.
     informed: Option<Origin>,
 }
 
-/// How an ordered op of another origin relates to this node's writes apart.
+/// How an ordered op of another origin relates to this node's writes without a quorum.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Overlap<'a> {
     None,
-    /// The op is the group's first that depends on this many writes apart.
+    /// The op is the group's first op that depends on all of this node's writes without a quorum. The value is the number of these
+    /// writes.
     Merged(u64),
-    /// Both have written these keys concurrently.
+    /// The op and this node have written these keys concurrently.
     Keys(Vec<&'a Key>),
     Unknown,
 }
@@ -72,7 +73,8 @@ impl WithoutQuorumTracker {
         tracker.all = tracker.forgotten.clone();
         ops.iter().for_each(|op| tracker.remember(op));
         if !ops.is_empty() {
-            // Only learns whether the writes have merged. The previous process has reported their overlap.
+            // Compares the group's last ops only to learn whether the writes have merged. The previous process has reported their
+            // overlap.
             for op in view.vector.entries_of(NodeId::GROUP).flat_map(|last| last_ops(last, 1, view, disk)) {
                 tracker.compare(&op, &view.ancestry);
             }
@@ -80,7 +82,7 @@ impl WithoutQuorumTracker {
         tracker
     }
 
-    /// Records a write apart. Returns whether it is the first of a partition, as far as the node knows.
+    /// Records a write without a quorum. Returns whether it is the first of a partition, as far as the node knows.
     pub(crate) fn record(&mut self, op: &Op, now: WallMs) -> bool {
         let is_first = self.unmerged == 0 || self.counts.is_none();
         let counts = self.counts.get_or_insert_default();
@@ -138,7 +140,7 @@ impl WithoutQuorumTracker {
         }
     }
 
-    /// Whether a peer may have ordered ops that are concurrent with a write apart, and that this node has not compared.
+    /// Whether a peer may have ordered ops that are concurrent with a write without a quorum, and that this node has not compared.
     pub(crate) fn awaits_other_side(&self, view: &View) -> bool {
         let is_stable = |dot| view.stable_ops.as_ref().is_some_and(|stable| stable.has(dot));
         self.unmerged > 0 && !self.all.entries().all(is_stable)

@@ -1,9 +1,9 @@
-//! The worker that removes expired values. It only finds the records; the replica checks
-//! each again. A removal is a write like any other, so it pauses while the node is drained or overloaded. Like every
-//! delete, it may use the disk reserve. In an ordered database, only the primary removes, through its group.
+//! The worker that reaps expired values. The worker only finds the records; the replica checks each record again. Reaping is a
+//! write like any other, so it pauses while the node is draining or overloaded. Like every delete, it may use the disk reserve. In
+//! an ordered database, only the primary reaps, through its group.
 //!
-//! A removal that a low disk has forced takes the oldest values first, and only a few of the keys each second. The store frees their
-//! space a little later, and a faster removal would lose more renewals than it must.
+//! If a low disk forces reaping, the worker takes the oldest values first, and only a small share of the keys each second. The
+//! store frees their space a little later, so faster reaping would lose more renewals than necessary.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,19 +23,19 @@ use crate::observer::{NodeIncident, Observer};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The limits of one op. Clients' writes wait while the owner reads its keys.
+/// The limits of one op. Client writes wait while the owner reads the op's keys.
 const MAX_KEYS: usize = 256;
 const MAX_ELEMENTS: usize = 2_048;
 const MAX_BYTES: usize = 256 << 10;
 /// The most bytes of values that the owner reads for one op.
 const MAX_READ_BYTES: usize = 16 << 20;
 
-/// The percentage of the stored keys from which a node removes values in one second, if that is forced.
+/// The percentage of the stored keys that forced reaping handles in one second.
 const FORCED_PERCENT: u64 = 2;
 
-/// A search through keys that have expired values to remove. The removal may take several ops.
+/// A search through keys that have expired values to reap. Reaping them may take several ops.
 ///
-/// Each op is found in a new snapshot. One snapshot for the whole search would keep every table that compaction replaces
+/// The search takes a new snapshot for each op. One snapshot for the whole search would keep every table that compaction replaces
 /// meanwhile, and writes would wait while the store deletes them all at the end.
 struct GarbageSearch {
     node: NodeHandle,
@@ -44,8 +44,8 @@ struct GarbageSearch {
     /// Whether more keys may be due.
     is_full: bool,
     /// Set if the first of `keys` needs a further op: the garbage that was due when its search began, and the range of elements
-    /// that is not searched yet. The garbage is not computed again, because a later clearing needs a search from the first
-    /// element on.
+    /// that is not searched yet. The garbage is not computed again, because a later clearing of the collection would need a search
+    /// from the first element on.
     begun: Option<(DueGarbage, NameRange)>,
 }
 
@@ -108,7 +108,7 @@ impl Worker for ExpiryWorker {
             return WorkerState::Busy;
         }
         if !node.peers_that_delay_reaping(&node.view()).is_empty() {
-            // The finding needs the number of live keys, which a node without a Redis port does not count otherwise.
+            // The finding `expiry-waits` needs the number of live keys. A node without a Redis port does not count them otherwise.
             let _ = node.key_counter().until_counted().await;
         }
         WorkerState::Idle(CHECK_INTERVAL)
@@ -128,16 +128,16 @@ async fn force_reaping(node: &NodeHandle, observer: &dyn Observer) {
     }
 }
 
-/// The databases from which a batch removes.
+/// The databases from which a batch reaps.
 #[derive(Clone, Copy)]
 enum Databases<'a> {
-    /// Those whose values the primary removes, through its group.
+    /// Those whose values the primary reaps, through its group.
     Ordered(&'a Proposal),
     Unordered,
     All,
 }
 
-/// Removes the garbage of one batch of keys. Returns whether more may be due.
+/// Reaps the garbage of one batch of keys. Returns whether more may be due.
 async fn remove_expired(node: &NodeHandle, databases: Databases<'_>) -> bool {
     let searching = node.clone();
     let ordered = node.ordering().removed_by_primary().databases;
@@ -147,7 +147,7 @@ async fn remove_expired(node: &NodeHandle, databases: Databases<'_>) -> bool {
         Databases::All => (DatabaseSet(u16::MAX), None),
     };
     let is_ordered = proposal.is_some();
-    // A read error needs no handling here: the store notes a damaged record, and the owner logs it.
+    // A read error needs no handling here: the store records a damaged record, and the owner logs it.
     let Ok(Ok(Some(mut search))) = spawn_blocking(move || begin_search(&searching, wanted, is_ordered)).await else {
         return false;
     };
@@ -163,8 +163,8 @@ async fn remove_expired(node: &NodeHandle, databases: Databases<'_>) -> bool {
         match remove(node, proposal, Write { may_skip_sync: true, ..Write::new(entries) }).await {
             Ok(()) => has_removed = true,
             Err(SubmitError::Refused(WriteError::NothingExpired)) => {}
-            // Aborts the search. A later op would remove the key's clearing, although the elements of this failed op, which the
-            // clearing hides, are still stored.
+            // Aborts the search. Otherwise a later op would reap the key's clearing, the marker that hides its cleared elements,
+            // while the elements of this failed op are still stored.
             Err(error) => {
                 tracing::debug!(%error, "no expired values were removed");
                 return false;
@@ -188,7 +188,7 @@ fn begin_search(node: &NodeHandle, wanted: DatabaseSet, is_ordered: bool) -> Res
     let snapshot = node.snapshot()?;
     let mut keys = Vec::new();
     let mut is_full = false;
-    // Each range of the index has its own limit, so that ended sessions, which can't go yet, hold back no other keys.
+    // Each range of the index has its own limit, so that ended sessions, which can't be reaped yet, delay no other keys.
     for through in if is_ordered { view.all_due_reap_times() } else { view.due_reap_times(node.members().own) } {
         let due = snapshot.keys_to_reap(through, MAX_KEYS, &|key| wanted.has_key(key))?;
         is_full |= due.len() == MAX_KEYS;

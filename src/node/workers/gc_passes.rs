@@ -1,5 +1,5 @@
-//! The worker that lets the store free the space of bulk removals, and migrate the elements of format 8. It writes no ops, so
-//! it also runs on a node that is cut off or drained.
+//! The worker that lets the store free the space of bulk deletes, and migrate the elements of format 8. It writes no ops, so it
+//! also runs on a node that is partitioned or draining.
 
 use std::time::{Duration, Instant};
 
@@ -11,9 +11,10 @@ use crate::handle::NodeHandle;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// With at most this many pending sweeps, the worker pauses after each round for as long as the round took. With more, it does not pause.
+/// With at most this many pending GC passes, the worker pauses after each round for as long as the round took. With more, it does
+/// not pause.
 const FEW_GC_PASSES: usize = 4;
-/// While ops are written, the pauses are so many times as long.
+/// While the node commits ops, the pauses are longer by this factor.
 const BUSY_FACTOR: u32 = 4;
 
 pub(super) struct GcPassWorker {
@@ -52,7 +53,7 @@ impl Worker for GcPassWorker {
     }
 }
 
-/// Does one round of the work. Returns whether the store has advanced a sweep.
+/// Does one round of the work. Returns whether the store has advanced a GC pass.
 fn run_gc_round(node: &NodeHandle) -> Result<bool, StorageError> {
     let storage = node.disk();
     Ok(storage.gc_passes() > 0 && storage.run_gc_round()?)

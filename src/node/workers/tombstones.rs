@@ -1,9 +1,9 @@
-//! The worker that removes tombstones as soon as their resets are [spent](StableOps). Otherwise [`expiry`](super::expiry) removes them
+//! The worker that reaps tombstones as soon as their resets are [spent](StableOps). Otherwise [`expiry`](super::expiry) reaps them
 //! after a week.
 //!
-//! Each node [queues](crate::events::tombstone_queue) the tombstones that it writes. If the queue has
-//! overflowed, as while a member is away, the node walks over all keys once the peers have caught up. The replica checks each
-//! tombstone again, so nothing here is needed for exact counts.
+//! Each node [queues](crate::events::tombstone_queue) the tombstones that it writes. If the queue has overflowed, for example while
+//! a member is unreachable, the node walks over all keys once the peers have caught up. The replica checks each tombstone again, so
+//! a mistake here can't make a counter wrong.
 
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ async fn remove_all_spent(node: &NodeHandle, stable: &StableOps) -> Result<(), S
     loop {
         let walking = node.clone();
         let stable = stable.clone();
-        // A read error needs no handling here: the store notes a damaged record, and the owner logs it.
+        // A read error needs no handling here: the store records a damaged record, and the owner logs it.
         let Ok(Ok((found, passed))) = spawn_blocking(move || walk(&walking, &stable, after)).await else {
             return Ok(());
         };
@@ -106,7 +106,7 @@ fn walk(
     Ok((batch.addresses, None))
 }
 
-/// Removes the spent tombstones at these addresses. Skips those of ordered databases, where only the primary removes.
+/// Reaps the spent tombstones at these addresses. Skips those of ordered databases, where only the primary reaps.
 async fn remove_spent(node: &NodeHandle, mut addresses: Vec<Address>) -> Result<(), SubmitError> {
     addresses.sort_unstable();
     addresses.dedup();

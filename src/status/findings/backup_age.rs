@@ -1,17 +1,18 @@
-//! How far the continuous backup has come, and whether that is a finding.
+//! Tracks the age of the continuous backup, and decides whether that age is a finding.
 //!
-//! A follower sends its archive's horizon with each request for ops. It talks to one node, so each node passes the youngest horizon
-//! that it knows on in its node report. A node that restarts thus learns it back from its peers. Nothing is stored: after a restart
-//! of all nodes, the backup is unknown until a follower asks.
+//! With each request for ops, a backup agent sends its *horizon*: the time up to which its archive has the writes. The agent talks
+//! to only one node, so each node includes the newest horizon that it knows in its node report. A node that restarts thus learns
+//! the horizon again from its peers. Nothing is stored: after a restart of all nodes, the backup is unknown until an agent sends a
+//! request.
 //!
-//! Only the node that the follower asks compares the horizon with cluster time. From then on, the age grows by monotonic clocks,
+//! Only the node that the agent talks to compares the horizon with cluster time. From then on, the age grows by monotonic clocks,
 //! so a wall clock that goes back can't make a backup younger:
 //!
 //! | known | heard | result |
 //! |---|---|---|
 //! | 10:00, 60 s old | 10:01, 1 s old | 10:01, 1 s old |
-//! | 10:00, 60 s old | 09:00, 1 h old, from a second follower | 10:00, 60 s old |
-//! | 10:00, 60 s old | 10:00, 1 s old, from a stuck follower after the clocks went back | 10:00, 60 s old |
+//! | 10:00, 60 s old | 09:00, 1 h old, from a second agent | 10:00, 60 s old |
+//! | 10:00, 60 s old | 10:00, 1 s old, from a stuck agent after the clocks went back | 10:00, 60 s old |
 //! | 12:00, 60 s old | 10:01, 1 s old, after the clocks were corrected | 10:01, 1 s old |
 
 use std::time::{Duration, Instant};
@@ -24,8 +25,8 @@ use parking_lot::Mutex;
 use super::{Finding, FindingKind};
 use crate::Inspector;
 
-/// An unknown backup is a finding once a node has run this long, or as long as the limit on the backup's age if that is shorter.
-/// A follower needs some seconds to find a node again after a restart of the cluster.
+/// An unknown backup is a finding once a node has run this long, or as long as the limit on the backup's age if that is shorter. A
+/// backup agent needs some seconds to find a node again after a restart of the cluster.
 const AGENT_TIMEOUT_MS: u64 = 60_000;
 
 pub(super) struct BackupTracker {
@@ -40,7 +41,7 @@ impl BackupTracker {
         Self { max_age_ms, started: Instant::now(), youngest: Mutex::default() }
     }
 
-    /// Notes a backup that had this age at the instant `at`.
+    /// Records a backup that had this age at the instant `at`.
     fn record(&self, heard: BackupProgress, at: Instant) {
         let mut youngest = self.youngest.lock();
         let now = Instant::now();
@@ -68,14 +69,14 @@ fn replaces(heard: BackupProgress, known: BackupProgress) -> bool {
 }
 
 impl Inspector {
-    /// Notes that a follower's archive has a whole backup, and the writes up to `horizon`. A horizon in the future comes from a wrong
-    /// clock, so it counts as being that far in the past.
+    /// Records that a backup agent's archive has a whole backup, and the writes up to `horizon`. A horizon in the future comes from
+    /// a wrong clock, so it counts as being that far in the past.
     pub fn record_backup_horizon(&self, horizon: WallMs) {
         let age_ms = self.node.cluster_time().0.abs_diff(horizon.0);
         self.state.findings.backup.record(BackupProgress { horizon_ms: horizon.0, age_ms }, Instant::now());
     }
 
-    /// Returns this node's report on the backup, after it has noted the backups in the last reports of all peers.
+    /// Returns this node's report on the backup, after it has recorded the backups in the last reports of all peers.
     pub(crate) fn own_backup_report(&self) -> BackupReport {
         let tracker = &self.state.findings.backup;
         for report in self.last_reports().into_iter().flatten() {

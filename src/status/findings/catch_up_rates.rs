@@ -1,4 +1,4 @@
-//! Says why a peer can't catch up: it receives less than the clients write, or this node's disk has no room for its
+//! Says why a peer can't catch up: it receives less than the clients write, or this node's disk has no space for the peer's
 //! backlog.
 
 use std::collections::BTreeMap;
@@ -38,9 +38,9 @@ struct ByteCounts {
 
 #[derive(Clone, Copy)]
 enum CatchUpPhase {
-    /// This node sends its state, and has sent so many bytes of it.
+    /// This node sends its state, and has sent this many bytes of the state.
     State(u64),
-    /// The peer gets ops, and lacks so many bytes of them.
+    /// The peer gets ops, and still lacks this many bytes of ops.
     Ops(u64),
     /// The peer gets the state of another node, or replays its own writes.
     Unknown,
@@ -53,7 +53,7 @@ impl CatchUpRates {
         *known = links.map(|link| (link, known.remove(&link).unwrap_or_default())).collect();
     }
 
-    /// May read from the disk.
+    /// Returns a symptom for each peer that can't catch up. May read from the disk.
     pub(super) fn symptoms(&self, node: &NodeHandle, view: &View) -> Vec<Symptom> {
         let links = Vec::from_iter(self.links.lock().keys().copied());
         links.into_iter().filter_map(|link| self.symptom(node, view, link)).collect()

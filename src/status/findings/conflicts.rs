@@ -1,4 +1,5 @@
-//! The conflicts that need a person's choice. Equal values need none, HyperLogLogs merge, and any value in a cache is good enough.
+//! Finds the conflicts that a person must resolve by choosing a value. Equal values need no choice, HyperLogLogs merge, and any
+//! value in a cache is good enough.
 //!
 //! The store's index has all keys with several values, which can be millions. So each walk reads only one range of the index, and
 //! the next walk resumes the count after that range.
@@ -89,12 +90,12 @@ impl ConflictCounter {
             return Vec::new();
         }
         let is_new_lap = self.after.is_none();
-        // Damage ends the lap. It is a finding itself, and must not hide the others.
+        // Damage ends the lap. Damage has its own finding, and an error here must not hide the other findings.
         self.after = self.walk(node).unwrap_or(None);
         if self.after.is_none() {
             self.last_lap = std::mem::take(&mut self.this_lap);
         }
-        // A lap of several walks misses the conflicts that arise behind it.
+        // A lap of several walks misses the conflicts that arise in the ranges that it has already passed.
         let is_exact = is_new_lap && self.after.is_none();
         let mut known = self.last_lap.clone();
         for (database, so_far) in &self.this_lap {
@@ -113,7 +114,8 @@ impl ConflictCounter {
         findings
     }
 
-    /// Returns where the next walk goes on, unless the lap is complete.
+    /// Counts the conflicts in the next range of the index. Returns the key after which the next walk resumes; `None` if the lap is
+    /// complete.
     fn walk(&mut self, node: &NodeHandle) -> Result<Option<Key>, Unreadable> {
         let snapshot = node.snapshot()?;
         let mut walk = ConflictWalk::new(node, &*snapshot, "", self.after.as_deref());

@@ -1,5 +1,5 @@
-//! What has happened since the node's start: the findings that have ended, and the changes of the primary. Only memory has them.
-//! Each verdict is a sample, so an end can be up to one regular check late.
+//! What has happened since the node's start: the findings that have ended, and the changes of the primary. Both are kept only in
+//! memory. The node computes its findings periodically, so the recorded end of a finding can be up to one interval late.
 
 use std::collections::VecDeque;
 
@@ -7,14 +7,15 @@ use causeway_protocol::causality::WallMs;
 
 use super::{Finding, FindingKind};
 
-/// The history keeps this many findings, and as many changes of the primary.
+/// The node keeps this many findings, and as many changes of the primary.
 const MAX_EVENTS: usize = 200;
-/// A shorter finding leaves no trace. Reports that arrive a moment apart cause such findings.
+/// A finding that lasts less than this is not recorded. Reports that arrive a moment apart cause such findings.
 const MIN_DURATION_MS: u64 = 2_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndedFinding {
-    /// The finding in the form that it had for the longest time. A partition begins and ends link by link.
+    /// The finding in the form that it had for the longest time. The form can change, because a partition begins and ends link by
+    /// link.
     pub finding: Finding,
     pub began: WallMs,
     pub ended: WallMs,
@@ -105,9 +106,11 @@ impl FindingHistory {
         let is_cut_known = self.open.iter().any(|open| is_cut(&open.latest))
             || self.past.findings.iter().any(|past| is_cut(&past.finding) && past.ended > since);
         match new.kind {
-            // At the end of a partition, the other side reports the same cut as it saw it. That must not count as a second partition.
+            // At the end of a partition, the other side reports the same partition from its own view. That must not count as a
+            // second partition.
             FindingKind::Unreachable if is_cut_known => now,
-            // Its time is that of the oldest missing write. A peer that was wiped or cut off has not lagged for that long.
+            // The finding's `since_ms` is the time of the oldest missing write. A peer that was wiped or partitioned has not lagged
+            // for that long.
             FindingKind::ReplicationLags => now,
             _ => since,
         }
@@ -122,7 +125,8 @@ fn push_bounded<T>(events: &mut VecDeque<T>, event: T) {
 }
 
 impl Finding {
-    /// Whether an earlier finding has ended. While one of its nodes does not report, the finding counts as lasting.
+    /// Whether this earlier finding has ended, given the current `findings`. It has not ended while one of its nodes does not
+    /// report.
     pub fn is_over(&self, findings: &[Self]) -> bool {
         let silent =
             findings.iter().filter(|finding| matches!(finding.kind, FindingKind::Unreachable | FindingKind::NoReport));

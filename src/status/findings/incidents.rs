@@ -1,4 +1,5 @@
-//! Incidents: faults that are over at once, such as a double pop. Each remains a symptom for a while after its last event.
+//! Incidents: faults that are single events, such as a duplicate delivery. Each incident remains a symptom for a while after its
+//! last event.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -23,7 +24,7 @@ struct Incident {
 }
 
 impl Incidents {
-    /// A finding leaves longer keys out.
+    /// A finding omits keys that are longer than this.
     pub const MAX_KEY_BYTES: usize = super::MAX_KEY_BYTES;
 
     pub(crate) fn new(lifetime: Duration) -> Self {
@@ -35,7 +36,7 @@ impl Incidents {
         self.lifetime
     }
 
-    /// Notes events at this node. See [`FindingKind::at`] for the text.
+    /// Records events at this node. See [`FindingKind::at`] for the text.
     pub fn record(&self, kind: FindingKind, text: &str, key: Option<&str>, events: u64) {
         let database = key.map(|key| database_of(key) as u32);
         let now = Instant::now();

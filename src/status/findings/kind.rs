@@ -214,7 +214,7 @@ kinds! {
 }
 
 impl FindingKind {
-    /// Returns the remedy for a cluster of `members` nodes. A node with the majority setting does not start with fewer than three
+    /// Returns the remedy for a cluster of `members` nodes. A node that requires a quorum does not start with fewer than three
     /// members, so a remedy that could lead to that case gets a further sentence.
     pub(super) fn remedy_in(self, members: usize, needs_majority: bool) -> String {
         let condition = match self {

@@ -1,9 +1,9 @@
 //! Findings: the one verdict on a cluster. `GET /findings`, the console, `causeway status` and the log all show it.
 //!
-//! A *symptom* is one fault at one node. A node puts the symptoms that only it can see into its node report: its present
+//! A *symptom* is one fault at one node. A node puts the symptoms that only it can see into its node report: its current
 //! [state](own), and its recent [incidents]. Any node can then [judge](verdict) the cluster from the reports of the nodes that it
-//! reaches. It adds the [conflicts] in its own store, since all nodes have the same, and the [age of the backup](backup_age).
-//! Findings that have ended go to the [history].
+//! reaches. It adds the [conflicts] in its own store, since all nodes have the same conflicts, and the
+//! [age of the backup](backup_age). Findings that have ended are kept as [past events](history).
 //!
 //! To add a finding, give it a row in [`kind`], and make a symptom in one of these places.
 
@@ -48,7 +48,7 @@ const MAX_KEY_BYTES: usize = 512;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     pub kind: FindingKind,
-    /// Where the fault is.
+    /// The nodes that have the fault.
     pub nodes: Vec<u32>,
     pub database: Option<u32>,
     /// Describes the fault in whole sentences. It names no key, because the reader's token may not cover that key.
@@ -152,7 +152,8 @@ impl Inspector {
         self.state.findings.history.lock().past.clone()
     }
 
-    /// While reads are slow, returns the result of the last count, so that a read which hangs hides no other finding.
+    /// Counts the conflicts, and returns their findings. While disk reads are slow, counts in the background and returns the
+    /// previous result, so that a hanging read hides no other finding.
     fn conflict_findings(&self) -> Vec<Finding> {
         let sources = &self.state.findings;
         if self.node.disk_reads().are_slow() {
@@ -177,7 +178,8 @@ impl Inspector {
     fn current_reports(&self) -> Vec<Arc<NodeReport>> {
         let mut current = Vec::new();
         for (link, report) in self.node.view().links.iter().zip(self.last_reports()) {
-            // A peer with a slow disk answers no push in time, so it counts as away. Its report is kept, because nothing else tells the cause.
+            // A peer with a slow disk responds to no push in time, so it counts as unreachable. Its report is kept, because nothing
+            // else tells the cause.
             if let Some(report) = report
                 && (link.unreachable_since.is_none() || waits_for_its_disk(&report.content))
                 && link.node.is_some_and(|node| node.0 == report.content.node)
@@ -189,7 +191,8 @@ impl Inspector {
         current
     }
 
-    /// Whether clients could write at a peer, by its last report. Unlike [`Roles`](causeway_node::Roles), this needs no Sentinel settings.
+    /// Whether any reachable peer accepts client writes, according to its last report. Unlike [`Roles`](causeway_node::Roles), this
+    /// needs no Sentinel settings.
     pub fn reaches_serving_peer(&self) -> bool {
         use FindingKind::{
             CatchUpStalled, CatchingUp, DiskFull, DiskStalled, Draining, Loading, NoMajority, ReadOnly, Removed,
@@ -204,7 +207,7 @@ impl Inspector {
         self.current_reports().iter().any(serves)
     }
 
-    /// Replaces the symptoms that the program's regular check has found, such as a certificate that expires.
+    /// Replaces the symptoms that the periodic check outside this crate has found, such as a certificate that expires soon.
     pub fn set_checked_symptoms(&self, symptoms: Vec<Symptom>) {
         *self.state.findings.checked.lock() = symptoms;
     }

@@ -1,4 +1,4 @@
-//! The symptoms in a node's present state that no other field of its report shows.
+//! The symptoms in a node's current state that no other field of its report shows.
 
 use std::time::Instant;
 
@@ -72,7 +72,7 @@ pub(super) fn symptoms(inspector: &Inspector, data_bytes: u64) -> Vec<Symptom> {
     symptoms
 }
 
-/// Returns a symptom if expired values have waited for a member for as long as they would on a low disk.
+/// Returns a symptom if a member has delayed the reaping of expired values for at least `expiry_wait_ms`.
 fn delayed_reaping(node: &NodeHandle, view: &View) -> Option<Symptom> {
     let peers = node.peers_that_delay_reaping(view);
     if peers.is_empty() {
@@ -105,14 +105,14 @@ fn foreign_peers(node: &NodeHandle, view: &View) -> Vec<Symptom> {
     view.links.iter().zip(node.members().addresses.iter()).filter_map(symptom).collect()
 }
 
-/// A node that is just catching up is no finding.
+/// Returns a symptom if the node is loading. Returns none while the node is catching up, which is normal.
 fn loading(node: &NodeHandle) -> Option<Symptom> {
     let Loading { awaited, .. } = node.health().check_loaded().err()?;
     let text = format!("the data directory is new, and the node waits for the data of {awaited}");
     (node.health().catch_up() != CatchUp::UnderWay).then(|| FindingKind::Loading.at(node.members().own.0, text))
 }
 
-/// Returns a symptom if this node is removed. The text names only the peers that still refuse this node, because the other peers
+/// Returns a symptom if this node is removed. The text names only the peers that still reject this node, because the other peers
 /// may have undone the removal already.
 fn removal(own: u32, view: &View, addresses: &[String]) -> Option<Symptom> {
     let name = |link: &LinkId| peer_name(&view.links[link.0], &addresses[link.0]);
@@ -132,7 +132,7 @@ fn disk(node: &NodeHandle, data_bytes: u64) -> Option<Symptom> {
         .then(|| FindingKind::DiskLow.at(own, format!("the disk has only {} MiB left for writes", capacity.free >> 20)))
 }
 
-/// Whether the room is below a tenth of the disk, and also below the size of the data plus 1 GiB. A tenth of a large disk is
+/// Whether the free space is below a tenth of the disk, and also below the size of the data plus 1 GiB. A tenth of a large disk is
 /// plenty for a node with little data. The alert `CausewayDiskLow` has the same rule.
 fn is_low(capacity: DiskSpace, data_bytes: u64) -> bool {
     capacity.free < capacity.size / 10 && capacity.free < data_bytes + (1 << 30)

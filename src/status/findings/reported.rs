@@ -6,12 +6,13 @@ use causeway_protocol::format::report::{LinkReport, NodeReport, Symptom};
 
 use super::FindingKind;
 
-/// Replication lags if a write has waited longer than this for a peer that answers.
+/// Replication lags if a write has waited longer than this for a reachable peer.
 const MAX_LAG_MS: u64 = 10_000;
-/// The node adds a symptom with this text and a key. The two merge into one finding.
+/// The text of the symptom for damaged keys. [`own`](super::own) adds a symptom with the same text and the name of a key, so that
+/// the two merge into one finding.
 pub(super) const DAMAGED_KEYS: &str = "stored keys are damaged";
 
-/// `made` is the time of the report by its node's clock.
+/// Returns the symptoms that a report's fields show. `made` is the time of the report, by the clock of the reporting node.
 pub(super) fn symptoms(report: &NodeReport, made: WallMs) -> Vec<Symptom> {
     let node = report.node;
     let members = &report.members;
@@ -53,7 +54,8 @@ fn lag(link: &LinkReport, made: WallMs) -> Option<Symptom> {
 
 fn of_group(node: u32, group: &GroupStatus) -> Vec<Symptom> {
     let of_group_state = match group.group_state {
-        // `Searching` is no symptom, because the search for a primary ends within six seconds, with a primary or with another standing.
+        // `Searching` is no symptom, because the search for a primary ends within six seconds, with a primary or with another group
+        // state.
         GroupState::Led | GroupState::Alone | GroupState::Searching => None,
         GroupState::Partitioned => Some(FindingKind::NoMajority.at(node, "the ordered databases have no primary")),
         GroupState::WithoutQuorum => {

@@ -1,4 +1,4 @@
-//! The symptoms of session databases whose setting can't work yet.
+//! The symptoms of session databases that are not protected yet, because a peer has not confirmed the setting.
 
 use causeway_node::{NodeHandle, peer_name};
 use causeway_protocol::format::report::Symptom;
@@ -20,7 +20,7 @@ pub(super) fn symptoms(node: &NodeHandle, view: &View) -> Vec<Symptom> {
     symptoms
 }
 
-/// Says why a peer has not named a session database. Returns `None` while the first push to it is under way.
+/// Says why a peer has not named a session database. Returns `None` while the first push to the peer is in flight.
 fn obstacle(link: &LinkView) -> Option<&'static str> {
     match link.protocol {
         Some(_) => Some("lacks the database in CAUSEWAY_REDIS_SESSIONS"),

@@ -1,4 +1,4 @@
-//! The findings about peers that don't answer.
+//! The findings about unreachable peers.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,8 @@ use causeway_protocol::members::nodes;
 
 use super::{Finding, FindingKind, waits_for_its_disk};
 
-/// `current` has `own` and the reports of the peers that this node reaches.
+/// Returns the findings for peers that are unreachable or send no report. `current` has `own` and the reports of the peers that
+/// this node reaches.
 pub(super) fn findings(own: &NodeReport, current: &[&NodeReport]) -> Vec<Finding> {
     let mut by_peer = BTreeMap::<_, (Vec<u32>, Vec<&LinkReport>)>::new();
     for report in current.iter().filter(|report| !report.members.is_removed) {
@@ -33,7 +34,7 @@ pub(super) fn findings(own: &NodeReport, current: &[&NodeReport]) -> Vec<Finding
     findings
 }
 
-/// Whether the peer answers no push because its disk hangs or is slow, which is a finding itself.
+/// Whether the peer responds to no push because its disk hangs or is slow. Such a disk has its own finding.
 fn is_stalled(link: &LinkReport, current: &[&NodeReport]) -> bool {
     current.iter().any(|report| Some(report.node) == link.to && waits_for_its_disk(report))
 }

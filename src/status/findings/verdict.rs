@@ -11,7 +11,8 @@ use super::{Finding, FindingKind, MAX_REPORT_AGE, add_key, reported, unreachable
 
 const SHARDS_SETTING: &str = "CAUSEWAY_REDIS_SHARDS";
 
-/// `current` has `own` and the reports of the peers that this node reaches, in the order of their ids.
+/// Returns the findings that follow from the reports. `current` has `own` and the reports of the peers that this node reaches, in
+/// the order of their ids.
 pub(super) fn judge(own: &NodeReport, current: &[&NodeReport], now: WallMs) -> Vec<Finding> {
     let mut symptoms = Vec::new();
     let mut lists = Vec::new();
@@ -47,7 +48,7 @@ fn is_consequence(symptom: &Symptom, current: &[&NodeReport], of_links: &[Findin
         Some(FindingKind::ReplicationLags | FindingKind::VoterLags) if has_slow_disk => true,
         Some(FindingKind::ReplicationLags) => report.is_some_and(must_lag),
         Some(FindingKind::VoterLags) => report.is_some_and(must_lag) || of_links.iter().any(is_unreachable),
-        // Writing apart is what a node should do in a partition.
+        // In a partition, a node is expected to write without a quorum.
         Some(FindingKind::WritingWithoutQuorum) => {
             of_links.iter().any(|finding| finding.kind == FindingKind::Unreachable)
         }
@@ -150,7 +151,7 @@ fn differing_maps(current: &[&NodeReport]) -> Option<Finding> {
     difference(FindingKind::ShardMapsDiffer, SHARDS_SETTING, &maps)
 }
 
-/// Spells a set of databases as the settings do.
+/// Formats a set of databases in the syntax of the settings.
 fn databases(bits: u16) -> String {
     let numbers = (0..u16::BITS).filter(|number| bits >> number & 1 == 1);
     match bits {
@@ -181,7 +182,8 @@ fn several_primaries(current: &[&NodeReport]) -> Option<Finding> {
     (ids.len() > 1).then(|| Finding::new(FindingKind::TwoPrimaries, ids, message))
 }
 
-/// Whether a node that calls itself the primary has lost the majority of its group. It then commits nothing, or writes apart.
+/// Whether a node that calls itself the primary has lost the quorum of its group. It then commits nothing, or writes without a
+/// quorum.
 fn is_deposed(report: &NodeReport, current: &[&NodeReport]) -> bool {
     let Some(group) = &report.group else { return false };
     let mut others = current.iter().filter_map(|other| other.group.as_ref());

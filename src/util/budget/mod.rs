@@ -1,11 +1,13 @@
 //! Byte budgets: each bounds the memory of one kind of buffer, over all requests and connections. The budgets for requests and
 //! replies draw from one [`MemoryPool`].
 //!
-//! Without room, a buffer's user either refuses its request, or [waits](Reservation::take). Two rules keep the waiting fair:
+//! If a budget has no capacity for a buffer, the caller either rejects the request or [waits](Reservation::take). Two rules keep
+//! the waiting fair:
 //!
-//! - **Small buffers pass large ones.** The smallest is served first, and each leaves a quarter of its size free for smaller ones.
-//! - **No buffer starves.** One at a time may stay outside of the budget, in the order of arrival. This *overdraft* also ends the
-//!   deadlock of unfinished buffers that fill the budget together.
+//! - **Small buffers pass large ones.** The smallest waiting buffer is served first. Each buffer must leave a quarter of its own
+//!   size free for smaller ones.
+//! - **No buffer starves.** One buffer at a time may exceed the budget, in the order of arrival. This right is the *overdraft*. It
+//!   also resolves the deadlock in which unfinished buffers fill the budget, and all wait for more.
 
 mod pool;
 mod waitlist;
@@ -26,14 +28,14 @@ pub struct Budget {
     own: Arc<BudgetUser>,
     /// The other user of a [shared](MemoryPool::shared_budgets) limit.
     other: Arc<BudgetUser>,
-    /// The bytes that stay for the other user, even if it needs none now.
+    /// The bytes of the shared limit that are kept free for the other user, even if that user needs none now.
     reserve: usize,
 }
 
 #[derive(Debug, Default)]
 struct BudgetUser {
     used: AtomicUsize,
-    /// The buffers that wait for room, the smallest first.
+    /// The buffers that wait for capacity, the smallest first.
     waiting_buffers: Waitlist,
     waiting_conditions: Waitlist,
     overdraft: Arc<Mutex<()>>,
@@ -47,7 +49,7 @@ impl BudgetUser {
 }
 
 impl Budget {
-    /// Returns a budget with an unlimited account of its own, so that no [`LargeReservation`] reduces it.
+    /// Returns a budget with an unlimited memory pool of its own, so that no [`LargeReservation`] reduces it.
     pub fn new(limit: usize) -> Arc<Self> {
         MemoryPool::unlimited().budget(limit)
     }
@@ -60,7 +62,7 @@ impl Budget {
         self.own.used.load(SeqCst)
     }
 
-    /// The bytes that this user may have now, including those that it has.
+    /// Returns how many bytes this user may reserve in total at the moment, including those that it has already reserved.
     pub fn capacity(&self) -> usize {
         self.limit.saturating_sub(self.other.used.load(SeqCst).max(self.reserve)).min(self.pool.left_to(self))
     }
@@ -73,18 +75,19 @@ impl Budget {
         self.admits(self.used(), bytes)
     }
 
-    /// Whether a buffer that can't wait fits beside the `others` bytes of this user. A lone buffer of any size fits, because it
-    /// could otherwise never be served.
+    /// Whether a buffer of `bytes` fits, if this user's other buffers take `others` bytes. This is the rule for callers that can't
+    /// wait. A user's only buffer fits at any size, because it could otherwise never be served.
     fn admits(&self, others: usize, bytes: usize) -> bool {
         others == 0 || others + bytes <= self.capacity()
     }
 
-    /// Returns an empty lease, whose first `allowance` bytes don't count.
+    /// Returns an empty reservation. Its first `allowance` bytes don't count against the budget.
     pub fn new_reservation(self: &Arc<Self>, allowance: usize) -> Reservation {
         Reservation { budget: self.clone(), allowance, counted: 0, overdraft: None }
     }
 
-    /// Counts a buffer if there is room for it. A buffer without room never counts, so it can't keep out another.
+    /// Reserves `bytes` if the budget has capacity for them. A failed attempt never counts against the budget, so it can't make
+    /// another attempt fail.
     pub fn try_reserve(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
         let mut reservation = self.new_reservation(0);
         (bytes == 0 || reservation.count_if(bytes, |others| self.admits(others, bytes))).then_some(reservation)
@@ -95,7 +98,8 @@ impl Budget {
         self.own.waiting_buffers.length()
     }
 
-    /// Waits for earlier callers, and then until `condition` returns a value. It is asked again whenever a lease shrinks or ends.
+    /// Waits for earlier callers, and then until `condition` returns a value. Calls `condition` again whenever a reservation
+    /// shrinks or is dropped.
     pub async fn until<T>(&self, mut condition: impl FnMut() -> Option<T>) -> T {
         let waiting = &self.own.waiting_conditions;
         match waiting.would_be_first(0).then(&mut condition).flatten() {
@@ -111,12 +115,13 @@ impl Budget {
     }
 }
 
-/// The memory of one buffer. It counts until the lease is dropped, even if it does not [fit](Self::fits).
+/// The bytes that one buffer counts against a budget. They count until the reservation is dropped, even if they don't
+/// [fit](Self::fits).
 pub struct Reservation {
     pub budget: Arc<Budget>,
     allowance: usize,
     counted: usize,
-    /// The right to stay outside of the budget. The lease keeps it until the buffer is within its allowance again.
+    /// The right to exceed the budget. The reservation keeps this right until the buffer is within its allowance again.
     overdraft: Option<OwnedMutexGuard<()>>,
 }
 
@@ -126,7 +131,7 @@ impl Reservation {
         self.counted
     }
 
-    /// The bytes that this lease takes from the budget: none while it has the overdraft.
+    /// Returns the bytes that this reservation takes from the budget. That is 0 while the reservation has the overdraft.
     pub fn charged(&self) -> usize {
         if self.is_overdraft() { 0 } else { self.counted }
     }
@@ -159,7 +164,7 @@ impl Reservation {
         }
     }
 
-    /// Counts more bytes. Returns all bytes that the budget's user has then.
+    /// Adds `bytes` to the reservation, without a check of the limit. Returns the new total of the budget's user.
     pub fn grow(&mut self, bytes: usize) -> usize {
         debug_assert!(!self.is_overdraft(), "a buffer that waits takes its room");
         self.counted += bytes;
@@ -171,7 +176,8 @@ impl Reservation {
         self.charged() == 0 || self.budget.admits(self.budget.used() - self.counted, self.counted)
     }
 
-    /// Resizes the lease when there is room, or when it gets the overdraft. Can be cancelled.
+    /// Waits until the budget has capacity or the overdraft is free, and then resizes the reservation to `bytes`. This method is
+    /// cancel safe.
     pub async fn take(&mut self, bytes: usize) {
         let user = self.budget.own.clone();
         let counted = bytes.saturating_sub(self.allowance);
@@ -185,7 +191,7 @@ impl Reservation {
         }
     }
 
-    /// Like [`take`](Self::take), but only if the lease needs no new overdraft and no wait. Returns whether it was resized.
+    /// Like [`take`](Self::take), but never waits and never acquires the overdraft. Returns whether the reservation was resized.
     pub fn try_take(&mut self, bytes: usize) -> bool {
         let counted = bytes.saturating_sub(self.allowance);
         if counted == 0 || self.is_overdraft() {
@@ -195,7 +201,8 @@ impl Reservation {
         self.budget.own.waiting_buffers.would_be_first(counted) && self.take_capacity(counted)
     }
 
-    /// Takes the overdraft and resizes the lease, unless the overdraft is in use. Returns whether it was resized.
+    /// Takes the overdraft and resizes the reservation, unless the overdraft is in use. Returns whether the reservation was
+    /// resized.
     pub fn try_overdraw(&mut self, bytes: usize) -> bool {
         self.budget.own.overdraft.clone().try_lock_owned().map(|overdraft| self.overdraw(overdraft, bytes)).is_ok()
     }
@@ -256,7 +263,7 @@ mod tests {
         assert_eq!((one.used(), other.used()), (0, 0));
     }
 
-    /// Returns a task that has got its lease, or waits for it. Only a wake-up lets it go on.
+    /// Returns a task that has got its reservation, or waits for it. Only a wake-up lets it go on.
     async fn ask(budget: &Arc<Budget>, bytes: usize) -> JoinHandle<Reservation> {
         let mut reservation = budget.new_reservation(0);
         let task = tokio::spawn(async move {

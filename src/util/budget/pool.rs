@@ -1,19 +1,20 @@
-//! The account: the memory that a node has for all requests, replies and ops under way.
+//! The memory pool: the memory that a node has for all requests, replies and ops in flight.
 //!
-//! Its [budgets](Budget) fit into it together, but a large write needs most of it. So a large write first *claims* its memory. The
-//! budgets then share the rest, and the write waits a moment until their buffers have shrunk to that. With an account of 512 MiB:
+//! All [budgets](Budget) together fit into the pool, but a large write needs most of the pool. So a large write first makes a
+//! *large reservation*. The budgets then share the rest, and the write waits briefly until their buffers have shrunk to that size.
+//! With a pool of 512 MiB:
 //!
-//! | a write that weighs | claims | and the budgets may have |
+//! | a write that weighs | reserves | and the budgets may have |
 //! |---|---|---|
 //! | up to 16 MiB | nothing | their limits, 416 MiB in all |
 //! | 40 MiB | 200 MiB | 312 MiB |
 //! | 80 MiB | 400 MiB | 112 MiB |
 //!
-//! Claims don't add up, because a node stages one large write at a time. Each budget keeps an eighth of its limit, so that small
-//! requests go on.
+//! Large reservations don't add up, because a node stages one large write at a time. Each budget keeps an eighth of its limit, so
+//! that small requests go on.
 //!
-//! A large op or HTTP write claims [`WRITE_FACTOR`] times its weight. A Redis command does not know its weight in advance, so it
-//! claims for a write of `CAUSEWAY_MAX_RESULT_BYTES`.
+//! A large op or HTTP write reserves [`WRITE_FACTOR`] times its weight. A Redis command does not know its weight in advance, so it
+//! reserves memory for a write of `CAUSEWAY_MAX_RESULT_BYTES`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -25,19 +26,20 @@ use tokio::time::timeout;
 
 use super::{Budget, BudgetUser};
 
-/// A write that weighs more, or a longer reply, is *large*.
+/// A write or a reply is *large* if its weight or length exceeds this number of bytes.
 pub const ORDINARY_BYTES: usize = 16 << 20;
 
-/// Until its commit, a write takes about so many times its weight: as changes, as an op, as records, and encoded.
+/// Until its commit, a write needs about this multiple of its weight in memory. It exists in several forms at once: as changes, as
+/// an op, as records, and encoded.
 pub const WRITE_FACTOR: usize = 5;
 
-/// A claim waits no longer, because the buffers of a slow client may stay for minutes.
+/// The longest time for which a large reservation waits for free memory. The buffers of a slow client may stay for minutes.
 const RESERVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub struct MemoryPool {
     size: usize,
-    /// The largest of the claims. Without one, a budget needs no lock.
+    /// The largest value in `reservations`, or 0. While it is 0, a budget can compute its capacity without a lock.
     largest_reservation: AtomicUsize,
     reservations: Mutex<Vec<usize>>,
     users: Mutex<Vec<Arc<BudgetUser>>>,
@@ -90,12 +92,13 @@ impl MemoryPool {
     }
 
     /// Returns the lock for work that takes much memory before the node stages it: a large command, or the decoding of a large op.
-    /// Take it before the claim.
+    /// Take the lock before you make the large reservation.
     pub fn large_work_lock(&self) -> Arc<AsyncMutex<()>> {
         self.large_work_lock.clone()
     }
 
-    /// Claims memory, and waits a moment until the budgets have left it. Can be cancelled.
+    /// Makes a large reservation, and waits until the budgets have freed that much memory. After `RESERVE_TIMEOUT`, returns the
+    /// reservation anyway. This method is cancel safe.
     pub async fn reserve_large(self: &Arc<Self>, bytes: usize) -> LargeReservation {
         let reservation = self.add_reservation(bytes);
         let until_free = async {
@@ -111,7 +114,8 @@ impl MemoryPool {
         reservation
     }
 
-    /// Like [`reserve_large`](Self::reserve_large), for a write of any weight. A lease of the caller has `reserved` bytes for it already.
+    /// Like [`reserve_large`](Self::reserve_large), for a write of any weight. Returns `None` if the write is not large. `reserved`
+    /// is the number of bytes that the caller has already reserved for the write.
     pub async fn reserve_for_write(self: &Arc<Self>, weight: usize, reserved: usize) -> Option<LargeReservation> {
         if weight <= ORDINARY_BYTES {
             return None;
@@ -119,12 +123,13 @@ impl MemoryPool {
         Some(Box::pin(self.reserve_large((weight * WRITE_FACTOR).saturating_sub(reserved))).await)
     }
 
-    /// Like [`reserve_large`](Self::reserve_large), for a write whose weight is not known. It leaves a fifth to the budgets, as the largest command does.
+    /// Like [`reserve_large`](Self::reserve_large), for a write whose weight is not known. Leaves a fifth of the pool to the
+    /// budgets, as the largest command does.
     pub async fn reserve_for_unknown_write(self: &Arc<Self>) -> LargeReservation {
         self.reserve_large(self.size - self.size / 5).await
     }
 
-    /// Claims memory if it is free.
+    /// Makes a large reservation if that much memory is free now.
     pub fn try_reserve_large(self: &Arc<Self>, bytes: usize) -> Option<LargeReservation> {
         self.has_capacity_for(bytes.min(self.size)).then(|| self.add_reservation(bytes))
     }
@@ -145,7 +150,7 @@ impl MemoryPool {
         self.users.lock().iter().map(|user| user.used.load(SeqCst)).sum()
     }
 
-    /// Returns the bytes that the claims and the other budgets leave to one.
+    /// Returns the bytes that the large reservations and the other budgets leave to `budget`.
     pub(super) fn left_to(&self, budget: &Budget) -> usize {
         match self.largest_reservation.load(SeqCst) {
             0 => usize::MAX,
@@ -156,7 +161,8 @@ impl MemoryPool {
         }
     }
 
-    /// Call this when a budget has freed bytes. During a claim, any other may be waiting for them.
+    /// Call this when a budget has freed bytes. While a large reservation exists, its owner or any other budget may be waiting for
+    /// these bytes.
     pub(super) fn record_freed(&self) {
         if self.largest_reservation.load(SeqCst) > 0 {
             self.freed.notify_waiters();

@@ -1,4 +1,5 @@
-//! Tasks that wait for room. Only the first one is woken, and it wakes the next when it leaves. So a long list costs no CPU time.
+//! Tasks that wait for capacity. Only the first task is woken, and it wakes the next one when it leaves the list. So a long list
+//! costs no CPU time.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -11,7 +12,7 @@ use parking_lot::Mutex;
 #[derive(Debug, Default)]
 pub(super) struct Waitlist {
     tasks: Mutex<BTreeMap<(usize, u64), Waker>>,
-    /// An empty list needs no lock.
+    /// The number of waiting tasks. Callers read it to skip the lock while the list is empty.
     length: AtomicUsize,
     arrivals: AtomicU64,
 }
@@ -40,11 +41,11 @@ impl Waitlist {
         }
     }
 
-    /// Waits until the task is the first, and `take_capacity` succeeds. Can be cancelled.
+    /// Waits until the task is the first, and `take_capacity` succeeds. This method is cancel safe.
     pub(super) async fn until<T>(&self, rank: usize, mut take_capacity: impl FnMut() -> Option<T>) -> T {
         self.length.fetch_add(1, SeqCst);
         let place = ListPlace { list: self, key: (rank, self.arrivals.fetch_add(1, SeqCst)) };
-        // The waker is there before the task looks, so it misses no room that is freed meanwhile.
+        // Registers the waker before it checks the capacity, so that the task misses no capacity that is freed in between.
         poll_fn(|context| {
             place.is_first(context.waker()).then(&mut take_capacity).flatten().map_or(Poll::Pending, Poll::Ready)
         })

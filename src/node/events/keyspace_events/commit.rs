@@ -11,9 +11,10 @@ use super::schedule::ExpirySchedule;
 pub(super) struct CommitEvents<'a> {
     pub(super) before: &'a dyn KeyStates,
     pub(super) after: &'a dyn KeyStates,
-    /// Cluster time; not before that of the schedule.
+    /// Cluster time, or the schedule's time if that is later.
     pub(super) now: WallMs,
-    /// Equal to `now`, but earlier if the node may be behind. An op that is still on its way may renew a key that ended between the two.
+    /// Equal to `now`, but earlier if the node may be behind. An op that is still in flight may renew a key that expired between
+    /// the two times.
     pub(super) present: WallMs,
     pub(super) schedule: &'a mut ExpirySchedule,
     /// The keys that earlier entries of the commit have written.
@@ -23,8 +24,9 @@ pub(super) struct CommitEvents<'a> {
 impl<'a> CommitEvents<'a> {
     /// Returns the events of the next entry, and corrects the schedule.
     ///
-    /// Subscribers hear of each end once. The schedule announces it, unless an entry replaces the value first, or arrives
-    /// when the schedule and the present have passed its end.
+    /// Subscribers get one event for each expiry (*end*). Normally the schedule sends that event. This function sends it instead if
+    /// the entry replaces an expired value that is not announced yet, or if the entry arrives after both the schedule and `present`
+    /// have passed its end.
     pub(super) fn of_entry(
         &mut self,
         op: &Op,
@@ -49,7 +51,8 @@ impl<'a> CommitEvents<'a> {
         let came_in_time = entry.is_touch() || (old_end > present && op.hlc.wall() < old_end);
         let had_value = old_end > now || (is_unannounced && came_in_time);
         let writes_nothing = entry.is_delete() || (!had_value && (entry.is_touch() || old_end == new_end));
-        // A value that has ended already, as after a partition, gets the events that it had on its own node.
+        // A value may arrive after its expiry, for example after a partition. It then gets the same events as on the node that
+        // wrote it.
         let has_value = new_end > now || (new_end > WallMs(0) && !writes_nothing);
         let shown = if has_value { update.siblings.shown_before(new_end, key, after)? } else { None };
         let old_end = had_value.then_some(old_end);

@@ -1,11 +1,12 @@
-//! Keyspace notifications. No op holds them: each node derives its own, and only while it has subscribers for them.
+//! Keyspace notifications. Ops don't contain them: each node derives its own notifications, and only while it has subscribers for
+//! them.
 //!
-//! The committer derives the events of each [`commit`]. They wait in a queue until the owner makes their op visible, and
-//! leave just before its messages. A worker announces the keys that expire, from a [`schedule`]. Its events join the same
-//! queue, so the events of a key keep their order.
+//! The committer derives the events of each [`commit`]. The events wait in a queue until the owner makes their op visible, and are
+//! delivered just before the op's pub/sub messages. A worker announces the keys that expire, from a [`schedule`]. Its events join
+//! the same queue, so the events of a key keep their order.
 //!
-//! A node that may be behind announces only the ends before its [present](causeway_protocol::replica::View::present), because
-//! renewals of the other keys may be on their way.
+//! A node that may be behind announces only the expiries before its [present](causeway_protocol::replica::View::present), because
+//! renewals of the other keys may be in flight.
 //!
 //! The committer and that worker also send invalidations to the clients that track keys. Invalidations need no order, so they skip
 //! the queue.
@@ -33,14 +34,15 @@ use super::messages::{KeyChanges, MessageOutlet, MessageSink};
 use crate::channels::views::Views;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The most keys that a task handles while it keeps commits waiting, and the most events in one delivery.
+/// The most keys that a task handles while it holds the lock that commits need, and the most events in one delivery.
 const BATCH_KEYS: usize = 256;
 /// The pause between two batches of expired keys. It gives subscribers time to read while many keys expire at once.
 const BATCH_PAUSE: Duration = Duration::from_millis(1);
 /// If cluster time goes back by more than this, the schedule is rebuilt: expired keys are visible again, so their expiry must be
 /// announced again.
 const MAX_CLOCK_STEP_BACK_MS: u64 = 1_000;
-/// How often all tracked keys are invalidated while the node holds back the announcement of keys that it already hides.
+/// A node that may be behind delays its `expired` events, although reads already hide the keys. Meanwhile, it invalidates all
+/// tracked keys at this interval.
 const FLUSH_INTERVAL_MS: u64 = 1_000;
 
 pub struct KeyspaceEvents {
@@ -57,7 +59,7 @@ struct EventState {
     before_commit: Option<Arc<dyn Snapshot>>,
     /// Events, each with the op that must be visible first. Events from the schedule have no op, and wait only for earlier events.
     queue: VecDeque<(Option<Dot>, Key, KeyEvent)>,
-    /// When all tracked keys were last invalidated because of keys that are held back.
+    /// When all tracked keys were last invalidated because `expired` events were delayed.
     flushed: MonoMs,
 }
 
@@ -72,7 +74,7 @@ impl KeyspaceEvents {
         EventFlags(self.flags.load(SeqCst))
     }
 
-    /// Replaces the flags, if `may_replace` allows it for the present ones. Returns whether it did.
+    /// Replaces the flags, if `may_replace` allows it for the current flags. Returns whether it did.
     pub fn set_flags(&self, flags: EventFlags, may_replace: impl Fn(EventFlags) -> bool) -> bool {
         let replace = |old| may_replace(EventFlags(old)).then_some(flags.0);
         self.flags.fetch_update(SeqCst, SeqCst, replace).is_ok()
@@ -83,7 +85,7 @@ impl KeyspaceEvents {
         ExpiryAnnouncer { events: self.clone(), walk: None }.spawn();
     }
 
-    /// Returns the flags, or none if nobody listens.
+    /// Returns the flags, or empty flags if no client has subscribed to events.
     fn wanted(&self) -> EventFlags {
         let has_subscribers = self.outlet.sink().is_some_and(|sink| sink.has_event_subscribers());
         EventFlags(if has_subscribers { self.flags.load(SeqCst) } else { 0 })
@@ -130,7 +132,7 @@ impl KeyspaceEvents {
         self.send_ready(&mut self.state.lock(), Some(op));
     }
 
-    /// Forgets what was derived from a state that the node has replaced.
+    /// Clears the schedule and the queue. Call this after the node has installed a peer's state, or a commit has failed.
     pub(crate) fn reset(&self) {
         let mut state = self.state.lock();
         state.schedule.clear();
@@ -175,7 +177,7 @@ impl KeyspaceEvents {
         is_full
     }
 
-    /// Returns the state to walk over, if the schedule needs a walk.
+    /// Returns the snapshot to scan, if the schedule needs a walk.
     fn begin_walk(&self) -> Option<Arc<dyn Snapshot>> {
         let mut state = self.needs_schedule().then(|| self.state.lock())?;
         let snapshot = state.before_commit.clone().or_else(|| self.storage.disk().snapshot().ok())?;
@@ -246,7 +248,7 @@ impl EventState {
                 if entry.removes_only_tombstones() {
                     continue;
                 }
-                // A delete without events needs no invalidation of its key. Either it removes a value whose expiry was announced
+                // A delete without events needs no invalidation of its key. Either it deletes a value whose expiry was announced
                 // already, or it belongs to a flush, which invalidates all keys below.
                 let is_silent_delete = events.is_empty() && update.after.values == 0;
                 changed.extend(trackers.filter(|_| !is_silent_delete).map(|_| update.key.clone()));

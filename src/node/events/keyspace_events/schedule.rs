@@ -1,7 +1,7 @@
-//! The keys that expire next, in memory and within a limit.
+//! The schedule: the keys that expire next, kept in a bounded amount of memory.
 //!
-//! A walk over all keys fills the schedule, and each commit corrects it. If there is no room for all keys, it keeps the
-//! earliest, and another walk finds the next ones before they are due.
+//! A walk over all keys fills the schedule, and each commit corrects it. If not all keys fit, the schedule keeps those that expire
+//! first, and another walk finds the next ones before they are due.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,10 +12,11 @@ use causeway_protocol::types::Key;
 pub(super) const MAX_BYTES: usize = 8 << 20;
 /// The memory of an entry, besides the bytes of its key.
 const ENTRY_BYTES: usize = 96;
-/// A walk begins at most so long before the schedule runs out.
+/// A walk begins at most this long before the schedule runs out.
 const WALK_LEAD_MS: u64 = 120_000;
 
-/// A key and its end. Many keys may end at one moment, so a bound between them needs the key, too.
+/// The time at which a key expires (its *end*), and the key. Many keys may expire at the same time, so a bound between them must
+/// include the key.
 pub(super) type Deadline = (WallMs, Key);
 
 /// Returns the bound between the keys that have ended at `now`, and the others.
@@ -23,17 +24,18 @@ fn bound_after(now: WallMs) -> Deadline {
     (WallMs(now.0.saturating_add(1)), Key::default())
 }
 
-/// Invariant: `taken <= complete <= known`, and all entries lie between the first and the last.
+/// Invariant: `taken <= complete <= known`, and all entries of `counts` lie between `taken` and `known`.
 pub(super) struct ExpirySchedule {
-    /// 1 for each key. During a walk, -1 for a key that a commit took back before the walk found it.
+    /// The count is 1 for each scheduled key. During a walk, it is -1 for a deadline that a commit has cancelled before the walk
+    /// found it.
     counts: BTreeMap<Deadline, i8>,
     bytes: usize,
     max_bytes: usize,
-    /// The keys before this bound were taken, or ended while nobody listened.
+    /// The keys before this bound were taken for their announcement, or expired while no client listened.
     taken: Deadline,
-    /// No key before this bound is missing.
+    /// The schedule has all keys that expire before this bound.
     complete: Deadline,
-    /// No key before this bound is missing once the walk has ended.
+    /// Once the current walk has ended, the schedule has all keys that expire before this bound.
     known: Deadline,
     is_walking: bool,
     /// The keys that end before `taken`, but were not taken, because their ops arrived after the schedule had passed their ends.
@@ -92,7 +94,7 @@ impl ExpirySchedule {
         }
     }
 
-    /// Notes that a commit gave a key another end.
+    /// Records that a commit has changed a key's expiry from `old` to `new`.
     pub(super) fn change(&mut self, key: &Key, old: WallMs, new: WallMs) {
         if old != new {
             let old = (old, key.clone());
@@ -148,8 +150,8 @@ impl ExpirySchedule {
         keys
     }
 
-    /// Takes the late keys that end by `now`. If the others need too much memory, also takes those that end first. A backlog arrives
-    /// roughly in the order of time, so these are the least likely to be renewed.
+    /// Takes the late keys that end by `now`. If the remaining late keys need too much memory, also takes those among them that end
+    /// first. A backlog arrives roughly in the order of time, so these are the least likely to be renewed.
     fn take_late(&mut self, now: WallMs, limit: usize) -> Vec<Key> {
         let mut keys = Vec::new();
         while keys.len() < limit
@@ -171,7 +173,7 @@ impl ExpirySchedule {
         is_due
     }
 
-    /// Adds keys that the walk has found. Returns whether it should go on.
+    /// Adds keys that the walk has found. Returns whether the walk should continue.
     pub(super) fn add_walked(&mut self, deadlines: Vec<Deadline>) -> bool {
         for deadline in deadlines {
             if deadline >= self.complete {

@@ -6,7 +6,7 @@
 //!
 //! | limit | value |
 //! |---|---|
-//! | reads under way | [`POOL_THREADS`] |
+//! | reads in flight | [`POOL_THREADS`] |
 //! | bytes that one of them may read | [`POOL_READ_BYTES`]; each port has its own queue for larger reads |
 //! | records that are loaded for one request | [`MAX_LOADED_RECORDS`]; the request reads further ones itself |
 //! | requests that load more than [`FEW_RECORDS`] at once | [`LARGE_LOADS`]; the others wait before they list their records |
@@ -36,15 +36,17 @@ pub const POOL_READ_BYTES: usize = 256 << 10;
 /// Limits the loads for one request. More records might not fit into the caches.
 pub const MAX_LOADED_RECORDS: usize = 4_096;
 
-/// No budget counts the list of a request's records, so only a few long lists may exist at once. Half as many would fill the pool.
+/// The most requests that may load more than [`FEW_RECORDS`] at once. No budget counts the memory for their lists of records, so
+/// the number must be small. Half this number is enough to keep all threads of the pool busy.
 const LARGE_LOADS: usize = 8;
 const FEW_RECORDS: usize = 64;
 
-/// The threads that load for one request of a client. Other requests get the rest.
+/// The most threads of the pool that load records for one client request. Other requests get the rest.
 const CLIENT_THREADS: usize = POOL_THREADS / 4;
 /// A thread loads this many records in a row, and then goes to the request that has waited longest.
 const MAX_JOB_RECORDS: usize = 8;
-/// A serving thread looks for this many records of a request in memory. It leaves the others to the pool.
+/// A serving thread checks for at most this many records of a request whether they are in memory. It passes further records to the
+/// pool unchecked.
 const MAX_CHECKED_RECORDS: usize = 1_024;
 
 /// No thread of the read pool became free in time. Nothing changed.
@@ -56,7 +58,7 @@ pub struct DiskReads {
     storage: Arc<dyn Storage>,
     speed: Arc<ReadSpeed>,
     pool: ReadPool,
-    /// One permit for each thread of the pool. Requests wait here, where they can give up.
+    /// One permit for each thread of the pool. Requests wait here, where they can time out.
     threads: Arc<Semaphore>,
     large_loads: Semaphore,
 }
@@ -77,13 +79,13 @@ impl DiskReads {
         self.speed.is_slow()
     }
 
-    /// Returns how many threads of the pool are at work.
+    /// Returns how many threads of the pool are busy.
     pub fn under_way(&self) -> usize {
         POOL_THREADS - self.threads.available_permits()
     }
 
-    /// Runs `read` on the pool. It must take its snapshot itself, so that no snapshot is held while it waits. Returns `None` if
-    /// it has panicked.
+    /// Runs `read` on the pool. `read` must take its own snapshot, so that no snapshot is held during the wait for a thread.
+    /// Returns `None` if `read` has panicked.
     pub async fn run<T: Send + 'static>(
         &self,
         read: impl FnOnce() -> T + Send + 'static,
@@ -123,7 +125,8 @@ impl DiskReads {
         Box::pin(self.load(write.entries.len(), list)).await
     }
 
-    /// Loads the keys that the node is about to remove or evict. Like the ops of peers, they may use all threads of the pool.
+    /// Loads the keys that the node is about to reap or evict. Like the loads for the ops of peers, these loads may use all threads
+    /// of the pool.
     pub(crate) async fn load_for_delete(&self, keys: Vec<Key>) -> Result<(), ReadPoolFull> {
         if !self.are_slow() {
             return Ok(());
@@ -158,7 +161,7 @@ impl DiskReads {
     }
 
     fn missing(&self, mut records: impl Iterator<Item = WantedRecord>) -> Vec<WantedRecord> {
-        // The request itself meets the same error, and reports it.
+        // Ignores an error, because the request will get the same error and report it.
         let Ok(snapshot) = self.storage.snapshot() else { return Vec::new() };
         let mut in_memory: Arc<dyn Snapshot> = snapshot.limited(0);
         let mut missing = Vec::new();

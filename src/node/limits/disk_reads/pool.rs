@@ -1,7 +1,8 @@
 //! The threads of the read pool. They start when they are needed, and end when they have been idle for some seconds.
 //!
-//! `tokio::task::spawn_blocking` would not limit their number. Each serving thread has its own runtime, and each runtime keeps its own
-//! blocking threads. Together they can exceed a container's limit on threads, and then the node can't look up its peers.
+//! `tokio::task::spawn_blocking` would not limit their number. Each serving thread has its own runtime, and each runtime keeps its
+//! own blocking threads. Together they can exceed a container's limit on threads, and then the node can't resolve the host names of
+//! its peers.
 
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;

@@ -16,14 +16,14 @@ pub struct WantedRecord {
     pub part: KeyPart,
 }
 
-/// What is wanted of a key besides its own record.
+/// The part of a key to load, besides the key's own record.
 #[derive(Clone)]
 pub enum KeyPart {
     Nothing,
-    /// Its long strings, and the first elements of a collection.
+    /// The key's long string values, and the first elements of a collection.
     Value,
     Element(Name),
-    /// The first and the last elements of a collection. The elements of a small one share a block of a table.
+    /// The first and the last elements of a collection. The elements of a small collection share one block of an LSM table.
     Ends,
 }
 
@@ -44,8 +44,8 @@ impl WantedRecord {
     }
 
     pub(super) fn load(&self, storage: &dyn Storage) {
-        // The cache of keys refuses a record if a commit has written to its shard during the read. The second read is quick, because
-        // the block is cached, and so it nearly always succeeds.
+        // Reads twice, because the cache of keys does not accept a record if a commit has written to the same cache shard during
+        // the read. The second read is quick, because the block is cached by then, and so it nearly always succeeds.
         for _ in 0..2 {
             if let Ok(snapshot) = storage.snapshot() {
                 self.read(&*snapshot.limited(POOL_READ_BYTES));
@@ -82,7 +82,7 @@ impl WantedRecord {
     }
 }
 
-/// Iterates over the types of which a key has records of elements.
+/// Iterates over the collection types for which the key has element records.
 fn kinds_of(key: &Siblings) -> impl Iterator<Item = CollectionType> {
     CollectionType::ALL.into_iter().filter(|kind| key.element_counts.groups().iter().any(|group| group.kind == *kind))
 }

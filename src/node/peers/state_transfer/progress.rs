@@ -1,4 +1,4 @@
-//! The progress of state transfers, for people to see and for the disk reserve.
+//! The progress of state transfers, for status reports and for the disk reserve.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -33,11 +33,11 @@ impl TransferProgress {
 /// Totals of all state transfers since the start, completed or not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TransferTotals {
-    /// Keys of chunks that peers took.
+    /// The keys in the chunks that peers have accepted.
     pub sent_keys: u64,
     /// Bytes of these chunks.
     pub sent_bytes: u64,
-    /// Keys of chunks that this node took.
+    /// The keys in the chunks that this node has accepted.
     pub received_keys: u64,
     /// Bytes of these chunks.
     pub received_bytes: u64,
@@ -46,12 +46,12 @@ pub struct TransferTotals {
 /// The state transfers to and from this node.
 #[derive(Debug, Default)]
 pub struct Transfers {
-    /// To each peer, in the configured order.
+    /// The outgoing transfer to each peer, in the configured order.
     sending: Mutex<Vec<Option<TransferProgress>>>,
     incoming: Mutex<Option<TransferProgress>>,
-    /// Whether `incoming` is set. Every read checks this, so it needs no lock.
+    /// Whether `incoming` is set. This is an atomic, because every read checks it and should not take a lock.
     is_receiving_state: AtomicBool,
-    /// The bytes of the incoming state that were taken, and that the disk has yet to get.
+    /// The bytes of the incoming state that were received, but are not on the disk yet.
     unflushed_bytes: AtomicU64,
     totals: Mutex<TransferTotals>,
 }
@@ -87,7 +87,7 @@ impl Transfers {
         self.is_receiving_state.load(Ordering::Acquire)
     }
 
-    /// Counts a chunk of this node's state that a peer took.
+    /// Counts a chunk of this node's state that a peer has accepted.
     pub fn record_sent(&self, keys: u64, bytes: u64) {
         let mut totals = self.totals.lock();
         totals.sent_keys += keys;

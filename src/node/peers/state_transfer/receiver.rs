@@ -1,10 +1,10 @@
 //! State transfer, receiving side: takes a peer's state chunk by chunk, until it can be installed.
 //!
-//! Promises: there is one transfer at a time. A chunk that is repeated or comes too early changes nothing; the answer
-//! says how far the state is here. A sender may stop at any time: nothing of its state is visible before the
-//! installation, and another sender can take over. A transfer that is no longer needed or has stalled holds neither
-//! disk space nor log. Chunks are written to the disk, so the owner must not take them. The owner may end
-//! a transfer, because that does not wait for the disk.
+//! Promises: there is one transfer at a time. A chunk that is repeated or comes too early changes nothing; the response says up to
+//! which record this node has the state. A sender may stop at any time: nothing of its state is visible before the installation,
+//! and another sender can take over. A transfer that is no longer needed or has stalled takes no disk space, and does not pin the
+//! log. The owner must not process chunks, because that writes to the disk. The owner may end a transfer, because that does not
+//! wait for the disk.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,31 +25,32 @@ use crate::channels::backlog::StagingPause;
 use crate::channels::inbox::Inbox;
 use crate::clock::wall_now;
 
-/// How long a silent sender keeps others from taking over.
+/// After a sender has been silent for this long, another sender may take over.
 const SILENT: Duration = Duration::from_secs(10);
 
 /// A transfer without a new chunk for this long is dropped.
 const ABANDONED: Duration = Duration::from_secs(60);
 
-/// A node that is short of disk space asks for states until one fits. It pauses this long between two transfers.
+/// A node that is short of disk space asks for state transfers until one fits. It pauses this long between two transfers.
 const LOW_DISK_PAUSE: Duration = Duration::from_secs(10);
 
-/// After a round of adding at most so much, a new state is ready. The installation adds the ops that arrived during that round, while
-/// nothing else is committed.
+/// The new state is ready when one round has replayed at most this many ops and bytes from the node's log onto it. The installation
+/// then replays the ops that arrived during that round, and blocks all commits meanwhile.
 const FEW_OPS: ReplayedOps = ReplayedOps { count: 1_000, bytes: 4 << 20 };
 
-/// The most rounds of adding recent ops before that: new ops may arrive faster than a round adds them.
+/// The most rounds of replay before the installation. The limit is needed because new ops may arrive faster than a round replays
+/// them.
 const MAX_ROUNDS: usize = 32;
 
-/// A new state has write buffers, caches and compactions of its own. They count as one such part of the node's account, so that the
-/// budgets shrink further beside a large write.
+/// A new state has write buffers, caches and compactions of its own. They count as the size of the memory pool divided by this
+/// number. So during a transfer, a large write leaves less memory to the other budgets.
 const POOL_DIVISOR: usize = 6;
 
 /// Receives one state transfer at a time.
 pub(crate) struct TransferReceiver {
     /// Shows the progress from the first chunk until the state is installed or dropped.
     transfers: Arc<Transfers>,
-    /// Its poison shows that a chunk is half written.
+    /// The open transfer. If this mutex is poisoned, a panic has left a chunk half written.
     open: std::sync::Mutex<Option<OpenTransfer>>,
     /// A complete state is being installed. No other transfer can begin meanwhile.
     is_installing: AtomicBool,
@@ -71,7 +72,7 @@ pub(crate) struct ReceivingNode<'a> {
     pub(crate) memory_pool: &'a MemoryPool,
 }
 
-/// The room that the disk has for a chunk.
+/// Whether the disk has free space for a chunk: above the disk reserve, only within the reserve, or not at all.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ChunkSpace {
     Ample,
@@ -81,7 +82,7 @@ pub(crate) enum ChunkSpace {
 
 struct OpenTransfer {
     transfer: u64,
-    /// Names the sending process, because node ids may be duplicate.
+    /// Identifies the sending process. A node id is not enough, because two processes may have the same id.
     boot: u64,
     builder: Box<StateBuilder>,
     /// The peer's version vector, which includes ops that this node lacks. `None` if the transfer replaces damaged keys.
@@ -92,7 +93,7 @@ struct OpenTransfer {
 }
 
 pub(crate) enum ReceiveAction {
-    /// Answer the sender with this.
+    /// Send this response to the sender.
     Answer(ChunkOutcome),
     /// The chunk was the last: the state can be installed.
     Complete(Box<StateBuilder>, TransferProgress),
@@ -118,7 +119,8 @@ impl TransferReceiver {
         self.idle_since.lock().map(|since| since.elapsed()).unwrap_or_default()
     }
 
-    /// Whether a chunk is not to be taken, mostly for lack of disk space. A transfer that does not fit is dropped.
+    /// Whether the node declines a chunk, which is mostly for lack of disk space. Drops the open transfer if it does not fit on the
+    /// disk.
     pub(crate) fn declines(
         &self,
         chunk: &TransferChunk,
@@ -126,7 +128,8 @@ impl TransferReceiver {
         view: &View,
         storage: &dyn Storage,
     ) -> bool {
-        // If the peer heard that this node has all of its state and still wants one, it would send it again at once.
+        // Declines a state that has nothing new. If this node responded that it has the whole state, but still wants a transfer,
+        // the peer would send the same state again at once.
         let is_useless =
             |head: &StateHead| !storage.damage().keys && view.ancestry.includes(&view.vector, &head.vector);
         match space {
@@ -203,7 +206,7 @@ impl TransferReceiver {
         self.is_installing.store(false, Ordering::SeqCst);
     }
 
-    /// The open transfer, if any. `None` while a chunk is being written.
+    /// Locks the open transfer, if there is one, without waiting. Returns `None` while a chunk is being written.
     fn try_open(&self) -> Option<MutexGuard<'_, Option<OpenTransfer>>> {
         match self.open.try_lock() {
             Ok(open) => Some(open),
@@ -224,8 +227,8 @@ impl TransferReceiver {
         self.transfers.set_incoming(None);
     }
 
-    /// Makes sure that the chunk belongs to the open transfer; a first chunk begins one. Returns the answer if the
-    /// chunk is not to be taken.
+    /// Makes sure that the chunk belongs to the open transfer; a first chunk begins one. Returns the response for the sender if the
+    /// chunk must be skipped.
     fn begin(
         &self,
         open: &mut Option<OpenTransfer>,
@@ -259,7 +262,7 @@ impl TransferReceiver {
         let builder = match begun {
             Err(StorageError::Unfit(why)) => {
                 self.log_unfit(sender, &why);
-                // Another peer may have what this one lacks, or this one may get it later.
+                // Another peer may have the ops that this peer lacks, or this peer may get them later.
                 return Ok(Some(ChunkOutcome::Busy { with: own }));
             }
             other => other?,
@@ -285,7 +288,7 @@ impl TransferReceiver {
         memory.resize(bytes);
     }
 
-    /// Logs, once for each peer, that its state can't replace this node's damaged keys.
+    /// Logs, once for each peer, that the peer's state can't replace this node's damaged keys.
     fn log_unfit(&self, peer: NodeId, why: &str) {
         if self.unfit.lock().insert(peer) {
             tracing::warn!(%peer, "the state of node{peer} can't replace the damaged keys; waiting for another peer: {why}");

@@ -69,7 +69,7 @@ impl GroupHost for NodeHost {
     }
 
     fn load(&self, ops: Vec<Arc<Op>>) -> BoxFuture<'_, ()> {
-        // Committed ops can't be refused. Without a load, the owner reads their records itself.
+        // Committed ops can't be rejected. Without a load, the owner reads their records itself.
         async move { _ = self.admission.prepare(Demand::of_committed(&ops), &mut Permit::default()).await }.boxed()
     }
 

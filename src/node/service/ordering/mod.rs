@@ -1,9 +1,9 @@
-//! The writes of ordered databases. [`causeway_consensus`] decides where they run and when they are answered; [`host`] gives it the
-//! components of this node.
+//! The writes of ordered databases. [`causeway_consensus`] decides where they run and when clients get their replies; [`host`]
+//! gives it the components of this node.
 //!
 //! The Redis port [opens](OrderedWrites::open) a write and passes it a batch. The [`BatchRunner`] of the primary runs the batch.
 //!
-//! Promise: a batch runs at most once for each call. If the node can't tell whether it has, the outcome says so.
+//! Promise: a batch runs at most once for each call. If the node can't tell whether the batch has run, the outcome says so.
 
 mod host;
 
@@ -33,7 +33,7 @@ use crate::peers::catch_up::StalledJoin;
 
 /// The pause after a batch was declined, before the caller tries again. Also how often a resigning node checks if it is still needed.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// A node that stops has `RESIGN_TIMEOUT` to hand its role over, and `STOP_TIMEOUT` for that and its clients' last writes
+/// A node that stops has `RESIGN_TIMEOUT` to hand its role over, and `STOP_TIMEOUT` for the handover and its clients' last writes
 /// together. The whole stop then stays under Docker's ten seconds.
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(3);
 const STOP_TIMEOUT: Duration = Duration::from_secs(4);
@@ -73,7 +73,7 @@ pub struct OrderedWrites {
     health: Arc<NodeHealth>,
     roles: Arc<Roles>,
     runner: Arc<RunnerSlot>,
-    /// The writes that this node has run apart. The owner records them.
+    /// The writes that this node has run without a quorum. The owner records them.
     pub(crate) without_quorum: Arc<Mutex<WithoutQuorumTracker>>,
     /// Each write of this node's clients holds a read lock. A node that stops takes the write lock, and never releases it.
     gate: RwLock<()>,
@@ -101,7 +101,7 @@ impl OrderedWrites {
         }
     }
 
-    /// Whether the node may have had the majority setting, and has started without `CAUSEWAY_REDIS_ORDERED`.
+    /// Whether the node may have required a quorum for ordered writes before, and has now started without `CAUSEWAY_REDIS_ORDERED`.
     pub fn lacks_setting(&self) -> bool {
         self.lacks_setting.load(Ordering::Relaxed)
     }
@@ -124,7 +124,7 @@ impl OrderedWrites {
         Some(self.group()?.views().borrow().status.clone())
     }
 
-    /// Returns `None` if this node has not written apart since its start.
+    /// Returns `None` if this node has not written without a quorum since its start.
     pub fn writes_without_quorum(&self) -> Option<WritesWithoutQuorum> {
         self.without_quorum.lock().counts.clone()
     }
@@ -134,12 +134,12 @@ impl OrderedWrites {
         self.group().is_some_and(|group| !self.views.latest().links.is_empty() || group.report().group.is_some())
     }
 
-    /// Whether clients should use another node, because this one is cut off or far behind.
+    /// Whether clients should use another node, because this one is partitioned or far behind.
     pub fn is_unavailable(&self) -> bool {
         self.group().is_some_and(|group| group.views().borrow().is_unavailable)
     }
 
-    /// Whether the disk is full, and a peer with room may be the primary in a moment.
+    /// Whether the disk is full, and a peer with free space may become the primary in a moment.
     pub fn gives_way_for_capacity(&self) -> bool {
         self.health.has_capacity().is_err() && self.group().is_some_and(ConsensusGroup::may_have_successor)
     }
@@ -204,8 +204,8 @@ impl OrderedWrites {
         }
     }
 
-    /// Returns the databases whose expired values only the primary removes. Without a group, and while this node writes apart, it
-    /// removes them like those of other databases. A dead member would otherwise stop all removals.
+    /// Returns the databases whose expired values only the primary reaps. Without a group, and while this node writes without a
+    /// quorum, the node reaps these values like those of other databases. Otherwise a dead member would stop all reaping.
     pub(crate) fn removed_by_primary(&self) -> OrderedSettings {
         let awaits_primary = |status: GroupStatus| match status.group_state {
             GroupState::Searching | GroupState::Led => true,
@@ -215,8 +215,8 @@ impl OrderedWrites {
         self.settings().filter(|_| self.status().is_some_and(awaits_primary)).unwrap_or_default()
     }
 
-    /// Prepares a stop that leaves no ordered write in doubt. Peers must still reach this node. Afterwards, its clients'
-    /// ordered writes wait for ever.
+    /// Prepares the node to stop, so that no ordered write has an unknown outcome. Call this while peers can still reach this node.
+    /// Afterwards, the ordered writes of its clients wait forever.
     pub async fn resign(&self) {
         let Some(group) = self.group().filter(|_| !self.views.latest().links.is_empty()) else { return };
         group.resign();

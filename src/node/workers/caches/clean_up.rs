@@ -1,5 +1,6 @@
 //! The worker that searches the caches for values that may be stale, after a flush or a state transfer. The replica has
-//! [the rule](causeway_protocol::replica::Suspects), and deletes the keys. It does so at a draining or full node, too.
+//! [the rule](causeway_protocol::replica::Suspects), and deletes the keys. The replica does so even while the node is draining or
+//! its disk is full.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,7 +56,8 @@ async fn search(node: &NodeHandle, view: &Arc<View>, databases: Vec<usize>) -> O
             let searching = node.clone();
             let view = view.clone();
             let page = spawn_blocking(move || search_page(&searching, &view, database, after)).await.ok()?;
-            // The store notes a damaged record. The state transfer that repairs the record begins another search.
+            // Ignores a read error, because the store records a damaged record. The state transfer that repairs the damage begins
+            // another search.
             let SearchPage { found, after: passed } = page.unwrap_or_default();
             if !found.is_empty() {
                 let (reply, staged) = oneshot::channel();

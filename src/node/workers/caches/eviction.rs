@@ -21,8 +21,8 @@ use crate::limits::disk_reserve::Growth;
 use crate::observer::Observer;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// While expired keys take more than the limit divided by this number, the hand evicts no other keys. With fewer expired keys, it
-/// would take long to find them.
+/// While expired keys take more than the limit divided by this number, the hand evicts no live keys. With fewer expired keys, the
+/// hand would take too long to find them.
 const EXPIRED_DIVISOR: u64 = 32;
 
 pub(super) struct EvictionWorker {
@@ -55,7 +55,7 @@ impl Worker for EvictionWorker {
         }
         let searching = node.clone();
         let mut hand = std::mem::take(&mut self.hand);
-        // If the hand finds none of the expired keys, cluster time has gone back.
+        // If the hand has found no expired key in two laps, cluster time has gone back. The hand must then evict live keys.
         let spares_live_keys = expired_bytes > limit / EXPIRED_DIVISOR && hand.idle_laps < 2;
         let round = move || (find_victims(&searching, &mut hand, own_limit, spares_live_keys), hand);
         let Ok((victims, hand)) = spawn_blocking(round).await else { return WorkerState::Failed };
@@ -93,8 +93,8 @@ fn evicts_first(node: &NodeHandle) -> bool {
     !view.links.iter().any(|link| link.unreachable_since.is_none() && link.node.is_some_and(|peer| peer < own))
 }
 
-/// Moves the hand only over a snapshot that is above the limit. After a large delete, the hand would otherwise take the few keys
-/// that are left, however new they are.
+/// Returns the next keys to evict. Moves the hand only if the caches are above the limit in the snapshot that the hand reads. After
+/// a large delete, the hand would otherwise take the few keys that are left, however new they are.
 fn find_victims(
     node: &NodeHandle,
     hand: &mut Hand,
@@ -113,13 +113,13 @@ fn find_victims(
         now: node.views().present(),
         spares_live_keys,
     };
-    // A little more than the excess, so that each op evicts many keys.
+    // Frees a little more than the excess, so that each op evicts many keys.
     hand.round(&keys, bytes - limit + limit / 128)
 }
 
 /// Deletes the victims that were not written meanwhile.
 async fn evict(node: &NodeHandle, mut victims: Vec<Victim>) -> Result<(), EvictionFailure> {
-    // Evictions must come first in an op. The removal of an expired key does not count as an eviction.
+    // Evictions must come first in an op. Deleting an expired key does not count as an eviction.
     victims.sort_by_key(|victim| victim.has_expired);
     let keys = victims.iter().map(|victim| victim.key.clone()).collect();
     node.disk_reads().load_for_delete(keys).await.map_err(SubmitError::from)?;

@@ -18,13 +18,14 @@ use self::eviction::EvictionWorker;
 use crate::handle::NodeHandle;
 use crate::observer::Observer;
 
-/// With the time that a sync takes, a power cut loses less than a second of writes.
+/// The pause between two syncs of the log. Including the time of the sync itself, a power failure loses less than a second of
+/// writes.
 const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// After a count, the next one waits so many times as long as it took.
+/// After a count, the next count waits for this multiple of the time that the count took.
 const COUNT_PAUSE_FACTOR: u32 = 10;
 
-/// The headroom has the bytes that a compaction may take, and some more for the writes that are under way.
+/// The headroom is the disk space that a compaction may need, plus some space for the writes in flight.
 const MAX_COMPACTION_BYTES: u64 = 1_280 << 20;
 const UNDER_WAY_BYTES: u64 = 64 << 20;
 /// Near the headroom, the limit falls by an eighth in each such interval. The store needs that time to give space back.
@@ -106,7 +107,7 @@ impl Worker for HeadroomWorker {
             caches.has_waited_in_vain.store(false, Relaxed);
             caches.has_waiting_write.store(false, Relaxed);
         }
-        // A peer's disk may have room again, too.
+        // Wakes the waiting writes in every round, because a peer's disk may have free space again, too.
         caches.changed.notify_waiters();
         WorkerState::Idle(CHECK_INTERVAL)
     }
