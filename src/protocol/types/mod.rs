@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! commands ──transaction──▶ Change ──write──▶ Entry ──record──▶ Siblings<Value> ──view──▶ Siblings<ShownValue>
-//!                           (a request)       (in an op)        (in the store)            (in an answer)
+//!                           (a request)       (in an op)        (in the store)            (in a response)
 //! ```
 //!
 //! Each layer imports only those above it in this table.
@@ -14,7 +14,7 @@
 //! | [`mod@write`] | turns a change into an entry |
 //! | [`transaction`] | runs commands on drafts, and turns these into changes |
 //!
-//! Earlier releases are known in two places.
+//! Only two places in this module deal with earlier releases.
 //!
 //! - The first three layers have a module `legacy`, with the forms that these releases wrote. Other code carries such a form, but
 //!   never looks into it: a rule that the form affects calls `legacy`. Only [`Value`] has a match arm for them.

@@ -1,5 +1,5 @@
-//! The version of the protocol that a record, an entry or a change needs. It decides about their encoding, the format of the data
-//! directory, and whether a write must wait for the upgrade of a peer.
+//! The protocol version that a record, an entry or a change needs. That version determines their encoding, the format of the data
+//! directory, and whether a write must wait until a peer is upgraded.
 
 use super::record::{
     ByteString, CollectionType, DataType, Entry, Expiry, LegacyValue, Meta, Number, Sibling, Siblings, Ttl, Value,
@@ -7,8 +7,8 @@ use super::record::{
 use super::write::{Change, ExpiryChange};
 use MinProtocol::{V1, V3, V4, V5, V7, V8};
 
-/// The oldest version of the protocol that can carry a value, an op or a key. It selects their encoding, so that
-/// the previous release can read all that needs no newer protocol.
+/// The oldest protocol version that can represent a value, an op or a key. A node encodes each item in that version, so the
+/// previous release can read every item that uses no newer feature.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MinProtocol {
     /// Text that never expires.
@@ -18,16 +18,17 @@ pub enum MinProtocol {
     V3 = 3,
     /// Counters with resets, and collections.
     V4 = 4,
-    /// Streams; HyperLogLogs; bulk removals; parts of float increments, and their resets.
+    /// Streams; HyperLogLogs; bulk deletes; counter shards with float increments, and their resets.
     V5 = 5,
-    /// Invalidations. A store may have archives of parts.
+    /// Invalidations. A store may contain packed counter shards.
     V7 = 7,
-    /// Births.
+    /// Creation dots.
     V8 = 8,
 }
 
 impl Change {
-    /// Returns the oldest protocol that has a form for the change. Its entry may have a newer form, if all peers can read that.
+    /// Returns the oldest protocol version that can represent the change. The change's entry may use a newer form, if all peers can
+    /// read that form.
     pub(crate) fn min_protocol(&self) -> MinProtocol {
         match self {
             Self::Set(value, ExpiryChange::Set(Ttl::Unlimited)) => of_value(value),
@@ -72,7 +73,7 @@ impl Siblings {
         self.iter().map(Sibling::min_protocol).fold(of_element_counts, MinProtocol::max)
     }
 
-    /// Whether the key has more than strings, old parts and old maps.
+    /// Whether the key holds anything that release 0.2.0 could not store: more than strings, legacy counter shards and legacy maps.
     pub(crate) fn has_new_forms(&self) -> bool {
         !self.element_counts.is_empty() || self.min_protocol() >= V4
     }
@@ -85,7 +86,7 @@ impl Sibling {
 }
 
 impl CollectionType {
-    /// Returns the oldest protocol that has records for the elements.
+    /// Returns the oldest protocol version that stores each element of this type in a record of its own.
     pub(super) fn min_protocol(self) -> MinProtocol {
         if self == Self::Stream { V5 } else { V4 }
     }
@@ -119,7 +120,7 @@ fn of_expiry(expiry: Expiry) -> MinProtocol {
     if expiry.is_set() { V3 } else { V1 }
 }
 
-/// Returns the oldest protocol in which a part or a reset can have this total.
+/// Returns the oldest protocol in which a counter shard or a reset can have this total.
 fn of_total(total: Number) -> MinProtocol {
     match total {
         Number::Whole(_) => V4,

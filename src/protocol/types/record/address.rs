@@ -20,8 +20,8 @@ pub type Key = Arc<str>;
 
 /// The address of an element within its key: a byte for the type, then the element's name. Cheap to clone.
 ///
-/// The [legacy records](super::legacy) of a type have the next byte, so that a walk meets them after its elements. The
-/// [score index](crate::types::score_index_changes) comes last.
+/// The [legacy records](super::legacy) of a type have the next byte, so that they sort after its elements. The [score
+/// index](crate::types::score_index_changes) comes last.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Name(CompactBytes);
 
@@ -29,7 +29,7 @@ fn tag(kind: CollectionType) -> u8 {
     2 * kind as u8
 }
 
-/// The first byte of the addresses in the score index. No [range of records](NameRange::all) has them.
+/// The first byte of the addresses in the score index. [`NameRange::all`] excludes these addresses.
 const BY_SCORE: u8 = 0x80;
 
 impl Name {
@@ -73,7 +73,7 @@ impl Name {
         self.0[0] == BY_SCORE
     }
 
-    /// Returns `None` unless the bytes are [those of a name](Self::as_bytes).
+    /// Parses the [bytes of an address](Self::as_bytes). Returns `None` if they are not a valid address.
     #[inline]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (score, name) = Self::split(bytes)?;
@@ -96,7 +96,7 @@ impl Name {
         CollectionType::of_number(tag / 2).expect("a name has a valid type")
     }
 
-    /// Like [`kind`](Self::kind), but `None` for a [legacy record](super::legacy), which is no element.
+    /// Like [`kind`](Self::kind), but `None` for a [legacy record](super::legacy), which is not an element.
     #[inline]
     pub fn element_type(&self) -> Option<CollectionType> {
         self.0[0].is_multiple_of(2).then(|| self.kind())
@@ -128,10 +128,10 @@ pub struct NameRange {
     pub end: Bound<Name>,
     /// Whether the read begins at the end.
     pub is_reverse: bool,
-    /// Whether the reader needs the records that have only tombstones. If not, a store may leave them out.
+    /// Whether the reader needs the records that have only tombstones. If not, a store may skip them.
     pub has_tombstones: bool,
-    /// The beginning of the life that the reader shows, if the key also has earlier lives. A store may then leave out the records
-    /// that the range [hides](Self::hides).
+    /// When the key's current life began (see `view/life.rs`); set only if the key also has elements of earlier lives. A store may
+    /// then skip the records that the range [hides](Self::hides).
     pub life: Option<WallMs>,
 }
 
@@ -210,7 +210,7 @@ impl NameRange {
         Self { is_reverse: end == End::Last, ..self }
     }
 
-    /// Whether a read of the range meets one name before another.
+    /// Whether `name` comes before `other` in the direction in which the range is read.
     pub(crate) fn is_before(&self, name: &Name, other: &Name) -> bool {
         if self.is_reverse { name > other } else { name < other }
     }

@@ -1,12 +1,14 @@
-//! Block counts: *fences* cut a collection or a score index into blocks of a few hundred elements, and each block has a count. So the
-//! rank of an element is a sum of counts, plus a walk inside one block. Like the tally, they are local.
+//! Block counts, an index for access by rank. *Fences* (boundary addresses) divide a collection or a score index into blocks of a
+//! few hundred elements, and each block has a count. So the rank of an element is a sum of counts, plus a walk inside one block.
+//! Like the element counts of a key, block counts are local to each node.
 //!
 //! ```text
 //! addresses   a b c | f g | k m n p      fences f, k
 //! counts        3   |  2  |    4         the rank of m is 3 + 2 + 1
 //! ```
 //!
-//! A fence stays when its element goes. A bulk removal makes the counts of its blocks *unknown*, until a walk finds them again.
+//! A fence stays when the element at its address is deleted. A bulk delete makes the counts of the affected blocks *unknown*, until
+//! a walk counts these blocks again.
 
 use std::ops::{Bound, Range};
 use std::sync::Arc;
@@ -15,7 +17,7 @@ use super::address::{Name, NameRange};
 use super::data_type::CollectionType;
 use crate::causality::WallMs;
 
-/// It is greater than any count.
+/// Marks a block whose count is unknown. The value is greater than any real count.
 const UNKNOWN: u64 = u64::MAX;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,17 +29,18 @@ pub struct BlockCounts {
     /// The sum of the known counts.
     total: u64,
     min_capacity: u64,
-    /// The values of lives that began earlier are not counted.
+    /// Only the values of lives that began at this time or later are counted. `view/life.rs` explains lives.
     pub since: WallMs,
     pub(crate) mixed: Option<MixedMembers>,
 }
 
-/// The members of a sorted set that have values of several lives. They are counted at the score of all their values.
+/// The members of a sorted set whose records have values from several lives of the key. Each such member is counted once, at the
+/// score that all its values give together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MixedMembers {
-    /// There are at most so many.
+    /// An upper bound for the number of these members.
     pub(crate) count: u64,
-    /// None of these lives began earlier.
+    /// A lower bound for the times at which the lives of these members began.
     pub(crate) since: WallMs,
 }
 
@@ -48,7 +51,7 @@ pub struct BlockCut {
     pub fence: Name,
 }
 
-/// Ascending addresses in one piece of memory, which is quick to copy and to search.
+/// Ascending addresses in one contiguous buffer, which is fast to copy and to search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Fences {
     bytes: Vec<u8>,
@@ -78,7 +81,7 @@ impl Fences {
 impl BlockCounts {
     pub const DEFAULT_CAPACITY: u64 = 256;
 
-    /// Returns one block, whose count is unknown.
+    /// Returns block counts that consist of a single block, whose count is unknown.
     pub fn new(kind: CollectionType, min_capacity: u64) -> Self {
         debug_assert!(min_capacity >= 2);
         Self {
@@ -100,7 +103,7 @@ impl BlockCounts {
         0..self.counts.len()
     }
 
-    /// Returns `None` if the count is unknown.
+    /// Returns the number of elements in a block, or `None` if that number is unknown.
     pub fn count(&self, block: usize) -> Option<u64> {
         Some(self.counts[block]).filter(|count| *count != UNKNOWN)
     }
@@ -110,7 +113,8 @@ impl BlockCounts {
         self.total
     }
 
-    /// Returns how many elements a block should have at most. That grows with the collection, so that the counts stay few.
+    /// Returns how many elements a block should have at most. The capacity grows with the collection, so that the number of blocks
+    /// stays small.
     pub fn capacity(&self) -> u64 {
         self.min_capacity.max(self.total.isqrt() / 2)
     }
@@ -121,7 +125,7 @@ impl BlockCounts {
         self.counts.iter().position(|count| *count > capacity)
     }
 
-    /// Returns when the counted life began, unless all lives count.
+    /// Returns when the life whose elements are counted began; `None` if the elements of all lives are counted.
     pub fn life(&self) -> Option<WallMs> {
         Some(self.since).filter(|since| *since > WallMs(0))
     }
@@ -152,7 +156,7 @@ impl BlockCounts {
         first..first + self.counts[block]
     }
 
-    /// Returns the block that has a rank. All counts must be known.
+    /// Returns the block that contains the element with this rank. All counts must be known.
     pub(crate) fn block_at(&self, rank: u64) -> Option<usize> {
         let mut end = 0;
         self.counts.iter().position(|count| {
@@ -161,7 +165,7 @@ impl BlockCounts {
         })
     }
 
-    /// Counts a new element. Returns `false` if its block is unknown.
+    /// Counts a new element. Returns `false` and does nothing if the count of its block is unknown.
     pub(crate) fn add(&mut self, address: &Name) -> bool {
         let block = self.block_of(address);
         let Some(count) = self.count(block) else { return false };
@@ -207,7 +211,8 @@ impl BlockCounts {
         }
     }
 
-    /// Makes one unknown block of those that a range touches. Ignores a range of other records.
+    /// Merges all blocks that overlap `range` into one block with an unknown count. Does nothing if the range has no counted
+    /// addresses.
     pub fn forget(&mut self, range: &NameRange) {
         use Bound::{Excluded, Included};
         let range = NameRange::in_order(self.kind).clipped(range.start.clone(), range.end.clone());

@@ -1,13 +1,13 @@
-//! Bulk removals: an entry removes many elements without naming them.
+//! Bulk deletes: an entry deletes many elements without listing them.
 //!
-//! The entry says which ops its writer had seen, and takes each value that one of these wrote. Every node has these ops before
-//! it applies the entry, so that equals naming the values by their dots:
+//! The entry says which ops its writer had seen, and deletes each value that one of these ops wrote. Every node has these ops
+//! before it applies the entry, so the result is the same as if the entry listed the values by their dots:
 //!
 //! ```text
 //! op   command                     entry                        elements after all ops so far
 //! a1   RPUSH q x y                 x, y                         a1: x   a1: y
 //! b1   RPUSH q z                   z                            a1: x   a1: y   b1: z
-//! a2   DEL q (unaware of b1)       bulk removal, seen {a: 1}                    b1: z
+//! a2   DEL q (unaware of b1)       bulk delete, seen {a: 1}                     b1: z
 //! ```
 //!
 //! The entry leaves no replicated record. A node hides the values behind a [`DeleteMask`] until it has freed their space.
@@ -21,16 +21,17 @@ use super::entry::BulkDelete;
 use super::siblings::{Sibling, Siblings};
 use crate::causality::Ancestry;
 
-/// Shows records as they are after a bulk removal. It never hides a later write, so it may be applied any number of times.
+/// A filter that shows stored records as they are after a bulk delete. It never hides a later write, so it may be applied any
+/// number of times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteMask {
     pub delete: BulkDelete,
-    /// Knows at least the incarnations that the writer had seen.
+    /// Covers at least the incarnations that the writer had seen.
     pub ancestry: Arc<Ancestry>,
 }
 
 impl DeleteMask {
-    /// Returns the ranges from which the removal takes values, that of the score index included.
+    /// Returns the address ranges in which the delete removes values. For a sorted set, they include the score index.
     pub(crate) fn ranges(&self) -> Vec<NameRange> {
         let kind = self.delete.kind;
         match self.delete.spared.clone().map(RangeInclusive::into_inner) {
@@ -46,7 +47,7 @@ impl DeleteMask {
         self.delete.seen.covers(sibling.dot, &self.ancestry)
     }
 
-    /// Returns what the removal leaves of a record.
+    /// Returns the siblings of a record that survive the delete.
     pub fn apply(&self, name: &Name, record: Siblings) -> Siblings {
         let is_spared = self.delete.spared.as_ref().is_some_and(|spared| spared.contains(name));
         if name.element_type() != Some(self.delete.kind) || is_spared {

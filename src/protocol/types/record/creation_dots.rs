@@ -1,18 +1,19 @@
-//! Births, by which a delete in a *session database* wins against concurrent writes.
+//! Creation dots, which make a delete in a *session database* win against concurrent writes.
 //!
-//! A key's record has a second list of dots. The write that begins a session adds its dot, the *birth*. Each string, part and head
-//! of a hash *names* all births of its record. Only a delete ends births. A sibling that names a missing birth is *stale*, and its
-//! key is *ended*: it has no value until the next write, which replaces all siblings and elements.
+//! Besides its siblings, a key's record has a list of *creation dots*. The write that begins a session adds its own dot to that
+//! list. Each string, counter shard and head of a hash *names* (stores a copy of) all creation dots of its record. Only a delete
+//! *ends* creation dots, that is, takes them off the list. A sibling that names a missing creation dot is *stale*, and its key is
+//! *ended*: the key has no value until the next write, which replaces all siblings and elements.
 //!
 //! ```text
-//! op   command                   births   siblings after all ops so far      shown
-//! a1   SET k one                 a1       a1 names a1                        one
-//! a2   DEL k                                                                 nothing
-//! b1   SET k two (unaware of a2)          b1 names a1, which is missing      nothing
-//! a3   SET k three               a3       a3 names a3                        three
+//! op   command                   creation dots   siblings after all ops so far      shown
+//! a1   SET k one                 a1              a1 names a1                        one
+//! a2   DEL k                                                                        nothing
+//! b1   SET k two (unaware of a2)                 b1 names a1, which is missing      nothing
+//! a3   SET k three               a3              a3 names a3                        three
 //! ```
 //!
-//! A stale sibling hides its whole key, because the fields of a hash don't tell to which session they belong.
+//! A stale sibling hides its whole key, because the fields of a hash don't record to which session they belong.
 
 use std::sync::Arc;
 
@@ -20,7 +21,8 @@ use super::meta::Meta;
 use super::siblings::{Sibling, Siblings};
 use crate::causality::Dot;
 
-/// The dots of the ops that began a session, in ascending order. Nodes that begin it concurrently make one birth each.
+/// The dots of the ops that began a session, in ascending order. If several nodes begin the session concurrently, each adds one
+/// dot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CreationDots(Option<Arc<[Dot]>>);
 
@@ -60,14 +62,14 @@ impl FromIterator<Dot> for CreationDots {
     }
 }
 
-/// What an entry does with the births of its key.
+/// How an entry changes the creation dots of its key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CreationDotChange {
-    /// The births that a delete ends.
+    /// The creation dots that a delete takes out of the key's record.
     pub ended: CreationDots,
-    /// The births that the entry's value names.
+    /// The creation dots of the session that the entry's value continues. The new sibling stores them.
     pub named: CreationDots,
-    /// Whether the entry's op is a new birth. The value then names only that one.
+    /// Whether the entry begins a session. The op's dot then becomes a creation dot, and the new sibling names only that dot.
     pub is_creation: bool,
 }
 
@@ -77,7 +79,7 @@ impl CreationDotChange {
         (self.is_creation || !self.named.is_empty() || !self.ended.is_empty()).then(|| self.into())
     }
 
-    /// Returns the metadata of the sibling that the op `dot` writes. `meta` is that of its entry.
+    /// Returns the metadata of the sibling that the op `dot` writes. `meta` is the metadata in the op's entry.
     pub(super) fn meta_of_sibling(&self, dot: Dot, meta: Option<&Meta>) -> Option<Arc<Meta>> {
         let creation_dots = if self.is_creation { dot.into() } else { self.named.clone() };
         Meta { creation_dots, ..meta.cloned().unwrap_or_default() }.shared()
@@ -97,7 +99,7 @@ impl Siblings {
         self.iter().filter(|sibling| self.is_stale(sibling))
     }
 
-    /// Whether a stale sibling hides the key.
+    /// Whether the key is *ended*: one of its siblings continues a deleted session, and so hides the whole key.
     #[inline]
     pub fn is_ended(&self) -> bool {
         self.iter().any(|sibling| self.is_stale(sibling))
@@ -110,12 +112,13 @@ impl Siblings {
         (!self.is_stale(only)).then_some(only)
     }
 
-    /// Whether the key has births or is ended. Such a key is deleted and removed only as a whole.
+    /// Whether the key has creation dots or [is ended](Self::is_ended). Such a key is deleted and reaped only as a whole.
     pub fn is_session(&self) -> bool {
         !self.creation_dots.is_empty() || self.is_ended()
     }
 
-    /// Applies the change of the op `dot`, after the rest of its entry. `position` is that of the op in this node's log.
+    /// Applies the op `dot`'s change of the creation dots. Call this after the rest of the op's entry is applied. `position` is the
+    /// op's position in this node's log.
     pub(super) fn change_creation_dots(&mut self, dot: Dot, position: u64, change: &CreationDotChange) {
         if change.is_creation || !change.ended.is_empty() {
             let kept = self.creation_dots.iter().filter(|creation_dot| !change.ended.contains(*creation_dot));
@@ -124,8 +127,8 @@ impl Siblings {
         self.record_if_ended(position);
     }
 
-    /// If the key is ended, stores `position` as the arrival of its latest sibling, so that the record tells since when it is ended.
-    /// No reader sees that sibling, and the order of arrival does not change.
+    /// If the key [is ended](Self::is_ended), stores `position` as the arrival of its latest sibling, so that the record shows
+    /// since when the key is ended. This is safe: no reader sees that sibling, and the order of arrival does not change.
     pub(crate) fn record_if_ended(&mut self, position: u64) {
         if let Some(latest) = self.latest().filter(|latest| latest.arrival < position && self.is_ended()) {
             self.arrived(latest.dot, position);

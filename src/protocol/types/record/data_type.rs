@@ -37,12 +37,13 @@ impl CollectionType {
         self == Self::SortedSet || self.has_positions()
     }
 
-    /// Whether the node names the elements, and these names have the order that clients see.
+    /// Whether the node generates the names of the elements (list positions or stream ids), so that they sort in the order that
+    /// clients see.
     pub(crate) fn has_positions(self) -> bool {
         matches!(self, Self::List | Self::Stream)
     }
 
-    /// Whether clients can increment the elements. Only such elements have parts, resets and tombstones.
+    /// Whether clients can increment the elements. Only such elements have counter shards, resets and tombstones.
     pub fn has_increments(self) -> bool {
         matches!(self, Self::Hash | Self::SortedSet)
     }

@@ -1,5 +1,5 @@
-//! The tally of a key's elements, so that no reader has to count them. It is local: each node derives it from the records
-//! that it stores, and keeps it in the key's record.
+//! The counts of a key's element records, so that no reader has to count them. They are not replicated: each node derives them from
+//! the records that it stores, and keeps them in the key's record.
 
 use std::sync::Arc;
 
@@ -11,23 +11,24 @@ use crate::causality::WallMs;
 /// What the record of an element holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RecordClass {
-    /// A value; with the latest beginning of a life in which one was written.
+    /// The record has a value. The time is the start of the key's latest life in which one of the record's values was written.
     Live(WallMs),
-    /// Only tombstones; with the day from which they may be removed.
+    /// The record has only tombstones. The time is the day from which they may be reaped.
     Dead(WallMs),
-    /// A [legacy record](super::legacy); with its time.
+    /// A [legacy record](super::legacy), with the time at which it was written.
     Legacy(WallMs),
     /// Like `Live`, for a [note](super::Name::is_note).
     Note(WallMs),
 }
 
 impl RecordClass {
-    /// Returns the beginning of the life of a record that has a value.
+    /// Returns the start of the life to which the record's value belongs; `None` if the record has no value.
     pub fn since(self) -> Option<WallMs> {
         if let Self::Live(since) | Self::Note(since) = self { Some(since) } else { None }
     }
 
-    /// Returns the class of tombstones of which the last was written then. Whole days keep the number of groups small.
+    /// Returns the class of a record that has only tombstones, the last of which has the time `written`. Rounding up to whole days
+    /// keeps the number of groups small.
     pub(super) fn dead(written: WallMs) -> Self {
         let day = written.plus(Reset::TTL_MS).0 / DAY_MS + 1;
         Self::Dead(WallMs(day.saturating_mul(DAY_MS)))
@@ -41,7 +42,8 @@ pub struct RecordGroup {
     pub count: u64,
 }
 
-/// The groups that have records, in order. Cheap to clone.
+/// The number of a key's element records for each collection type and [`RecordClass`], sorted by both. Groups without records are
+/// left out. Cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ElementCounts(Option<Arc<Vec<RecordGroup>>>);
 
@@ -107,7 +109,7 @@ impl ElementCounts {
         self.groups_of(kind).filter(|group| group.class.since().is_some()).copied().collect()
     }
 
-    /// Notes that a record has changed its class; `None` if it does not exist.
+    /// Moves one record from the class `before` to the class `after`. `None` means that the record does not exist.
     pub(crate) fn change(&mut self, kind: CollectionType, before: Option<RecordClass>, after: Option<RecordClass>) {
         if before == after {
             return;

@@ -30,12 +30,13 @@ pub struct Entry {
     pub replaces: Vec<Dot>,
     /// The expiry of the new value, and of the siblings in `touches`.
     pub expiry: Expiry,
-    /// The siblings that get `expiry`, unless they are gone or have a greater one.
+    /// The existing siblings whose expiry becomes `expiry`. A sibling that is gone, or already has a greater [`Expiry`], is not
+    /// changed.
     pub touches: Vec<Dot>,
     pub meta: Option<Arc<Meta>>,
     /// The changes of elements. No element appears twice.
     pub elements: Vec<ElementEntry>,
-    /// At most one bulk removal for each type of collection.
+    /// At most one bulk delete for each type of collection.
     pub bulk_deletes: Vec<BulkDelete>,
     pub cause: Option<KeyCause>,
     pub invalidation: Option<Invalidation>,
@@ -58,16 +59,17 @@ impl Invalidation {
     }
 }
 
-/// [Removes](super::bulk_delete) all values of one type of elements that a writer had seen. It leaves tombstones alone.
+/// [Deletes](super::bulk_delete) all element values of one collection type that the writer had seen, without listing them.
+/// Tombstones are not affected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BulkDelete {
     pub kind: CollectionType,
-    /// The ops that the writer had seen. The removal's op depends on all of them.
+    /// The ops that the writer had seen. The op with this delete depends on all of them.
     pub seen: SeenOps,
     /// The range of a list or a stream that a trim keeps.
     pub spared: Option<RangeInclusive<Name>>,
-    /// Whether the removal left no record of this type at the writer's node, except tombstones of the elements that the entry
-    /// names. A node whose key has no sibling beyond `seen` then need not look for surviving elements.
+    /// Whether the delete left no record of this type on the writer's node, except tombstones of the elements that the entry lists.
+    /// If so, a node need not look for surviving elements, provided that `seen` covers all its siblings of the key.
     pub is_total: bool,
 }
 
@@ -82,7 +84,7 @@ pub struct ElementEntry {
 }
 
 /// The kind of command that changed an element, if the change itself does not reveal that. A node uses the cause to name keyspace
-/// notifications, and to notice double pops. Applying an entry does not depend on the cause.
+/// notifications, and to detect duplicate deliveries. Applying an entry does not depend on the cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     Push(End),
@@ -91,14 +93,14 @@ pub enum Cause {
 }
 
 /// The command that changed a key, if the entry's effect does not reveal that. A node uses the cause to name keyspace
-/// notifications, and to notice lost updates. Applying an entry does not depend on the cause. Ops store the discriminants, so
-/// they must not change.
+/// notifications, and to detect lost updates. Applying an entry does not depend on the cause. Ops store the discriminants, so they
+/// must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyCause {
     /// A `SET` whose entry does not look like one: it repeated the stored bytes and became a touch, or it wrote a HyperLogLog. On
     /// a delete, this cause means [`Self::TOMBSTONES`].
     Set = 0,
-    /// A removal of the last elements, as opposed to a delete of their key.
+    /// A delete of a collection's last elements, as opposed to a delete of the key itself.
     LastElement = 1,
     Append = 2,
     SetRange = 3,
@@ -125,7 +127,7 @@ pub enum KeyCause {
     PfAdd = 23,
     XSetId = 24,
     XGroupSetId = 25,
-    /// A node has removed the key from a full cache.
+    /// A node has evicted the key from a full cache.
     Evict = 26,
 }
 
@@ -133,8 +135,8 @@ impl KeyCause {
     /// The cause of a delete that removes only tombstones. It reuses `Set`, which no other delete has. Stored ops fix that choice.
     pub(crate) const TOMBSTONES: Self = Self::Set;
 
-    /// The cause of the deletes of an HTTP request that empties a database. Unlike [`Self::Flush`], it leaves the events of a plain
-    /// delete. It reuses `Copy`, which deletes nothing, because stored ops have this encoding.
+    /// The cause of the deletes of an HTTP request that empties a database. Unlike [`Self::Flush`], it causes the keyspace events
+    /// of a plain delete. It reuses `Copy`, which deletes nothing, because stored ops have this encoding.
     pub const DATABASE_DELETE: Self = Self::Copy;
 
     /// Whether the command gives its target a whole new value.
@@ -222,17 +224,17 @@ impl Entry {
         self.value.as_ref().is_some_and(|value| !value.is_tombstone() && (is_edit || !value.is_string()))
     }
 
-    /// Whether the entry only removes.
+    /// Whether the entry only deletes: it writes no value other than a tombstone, and sets no expiry.
     pub fn is_delete(&self) -> bool {
         self.value.as_ref().is_none_or(Value::is_tombstone) && !self.expiry.is_set()
     }
 
-    /// Whether the entry is a delete that has found a value.
+    /// Whether the entry is a delete that replaces at least one sibling of the key, and does not just reap tombstones.
     pub fn deletes_key(&self) -> bool {
         self.is_delete() && !self.replaces.is_empty() && !self.removes_only_tombstones()
     }
 
-    /// Whether the entry ends a session that its node held.
+    /// Whether the entry deletes a session that existed on the writer's node.
     pub fn ends_creation_dots(&self) -> bool {
         self.creation_dots.as_ref().is_some_and(|change| !change.ended.is_empty())
     }
@@ -252,7 +254,7 @@ impl Entry {
         self.value.as_ref()?.collection_type()
     }
 
-    /// Whether the entry writes or removes elements.
+    /// Whether the entry writes or deletes elements.
     pub fn changes_elements(&self) -> bool {
         !self.elements.is_empty() || !self.bulk_deletes.is_empty()
     }

@@ -1,12 +1,12 @@
-//! Expiry: when a value is hidden, and when it may be removed. All times are cluster time.
+//! Expiry: when a value is hidden, and when it may be reaped. All times are cluster time.
 
 use crate::causality::{Hlc, NodeId, WallMs};
 
-/// The longest time to live that the HTTP API takes: ten years, with their leap days.
+/// The longest time to live that the HTTP API accepts: ten years, with their leap days.
 pub const MAX_TTL_MS: u64 = 3_653 * DAY_MS;
 
-/// An expired value stays in the store for its time to live again, within these limits: the *grace period*. A renewal
-/// that a partition delays for less than this still finds the value.
+/// The limits of the *grace period*, for which an expired value stays in the store. Within these limits, the period equals the
+/// value's time to live. A renewal that a partition delays for less than the grace period still finds the value.
 pub(crate) const MIN_GRACE_MS: u64 = 60_000;
 const MAX_GRACE_MS: u64 = 7 * DAY_MS;
 
@@ -23,15 +23,17 @@ pub enum Ttl {
 /// When a sibling expires. Of two expiries for one sibling, the greater wins, so the order of the fields matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Expiry {
-    /// The clock reading of the op that set the expiry, raised above the stamps that the op replaced.
+    /// The clock reading of the op that set the expiry. If needed, it is raised above the stamps of the expiries that the op
+    /// replaced, so that it wins against them.
     pub stamp: Hlc,
-    /// The first moment at which the sibling is hidden; [`WallMs::NEVER`] if it has no end.
+    /// The first moment at which the sibling is hidden; [`WallMs::NEVER`] if it never expires.
     pub at: WallMs,
     /// The time to live that was asked for; 0 for unlimited.
     pub ttl_ms: u64,
 }
 
-/// When the first sibling of a key may be removed, and which node wrote it. Stores keep an index in this order.
+/// The earliest time at which a sibling of a key may be reaped, and the node that wrote that sibling. Stores keep the reap index in
+/// this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReapTime {
     pub kind: ReapKind,
@@ -39,7 +41,7 @@ pub struct ReapTime {
     pub at: WallMs,
 }
 
-/// What a removal takes. Each kind has its own range in the index.
+/// The kind of data that is reaped. Each kind has its own range in the reap index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ReapKind {
     /// Strings, counters, tombstones and resets.
@@ -52,19 +54,20 @@ impl ReapKind {
     pub(crate) const ALL: [Self; 3] = [Self::Values, Self::Collections, Self::Sessions];
 }
 
-/// How far a node may remove garbage.
+/// The point up to which a node may reap expired values and tombstones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReapHorizon {
-    /// The node waits for no renewal from before this cluster time.
+    /// A cluster time. The node does not wait for any more renewals that were made before this time.
     pub at: WallMs,
-    /// The node has the writes that all members made until a grace period after its log had this position.
+    /// A position in this node's log. The node has all writes that any member made up to one grace period after the log reached
+    /// this position.
     pub settled_position: u64,
-    /// Whether a low disk has ended the wait for a member, so that renewals may be lost.
+    /// Whether the node has stopped waiting for a member because it is low on disk space. Renewals may then be lost.
     pub is_forced: bool,
 }
 
 impl Expiry {
-    /// The expiry of a sibling that never got one. It loses against all others.
+    /// The expiry of a sibling for which none was ever set. It loses against every other expiry.
     pub const UNSET: Self = Self { stamp: Hlc(0), at: WallMs::NEVER, ttl_ms: 0 };
 
     pub fn new(stamp: Hlc, now: WallMs, ttl: Ttl) -> Self {

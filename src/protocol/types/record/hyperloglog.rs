@@ -1,5 +1,5 @@
-//! HyperLogLogs, in the format of Redis 7.0. The hash of an element chooses one of 16,384 *registers*, and a rank. A register
-//! keeps the highest rank that it has got, so the union of two HyperLogLogs is the maximum of each register.
+//! HyperLogLogs, in the format of Redis 7.0. The hash of an element chooses one of 16,384 *registers*, and a rank. A register keeps
+//! the highest rank that it has received, so the union of two HyperLogLogs is the maximum of each register.
 //!
 //! ```text
 //! header  "HYLL", the encoding, 3 unused bytes, a cached count (8 bytes, little endian; stale if its highest bit is set)
@@ -25,10 +25,10 @@ const DENSE_BYTES: usize = HEADER_BYTES + REGISTERS / 4 * 3;
 /// The default of Redis' setting `hll-sparse-max-bytes`.
 const MAX_SPARSE_BYTES: usize = 3_000;
 const MAX_SPARSE_RANK: u8 = 32;
-/// The longest runs that one byte holds.
+/// The longest run of zeros, and the longest run of another rank, that fit into one byte of the sparse encoding.
 const MAX_SHORT_ZEROS: usize = 64;
 const MAX_EQUAL_RANKS: usize = 4;
-/// After a change, Redis tries so often to join two runs.
+/// How many times Redis tries to join two adjacent runs after it has changed a register.
 const JOIN_ATTEMPTS: usize = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,8 @@ pub enum HyperLogLogError {
 
 type Result<T> = std::result::Result<T, HyperLogLogError>;
 
-/// A string with a valid header. As in Redis, only a method that needs damaged runs fails.
+/// A string with a valid HyperLogLog header. Its sparse runs may be corrupt. As in Redis, a method fails only if it has to read
+/// these runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HyperLogLog(Vec<u8>);
 
@@ -58,7 +59,7 @@ impl HyperLogLog {
         encoding_of(bytes).map(|_| Self(bytes.to_vec()))
     }
 
-    /// Whether a string is a HyperLogLog without damage.
+    /// Whether a string is a HyperLogLog whose header and runs are valid.
     pub fn is_valid(bytes: &[u8]) -> bool {
         checked_encoding_of(bytes).is_ok()
     }
@@ -73,7 +74,7 @@ impl HyperLogLog {
         if cached >= 0 { Ok(cached) } else { Ok(Registers::of(&self.0)?.count()) }
     }
 
-    /// Returns whether a register has changed.
+    /// Adds an element, and returns whether that changed a register.
     pub fn add(&mut self, element: &[u8]) -> Result<bool> {
         let hash = murmur_hash_64a(element);
         let rank = MAX_RANK.min((hash >> INDEX_BITS).trailing_zeros() + 1);
@@ -108,7 +109,7 @@ impl HyperLogLog {
         true
     }
 
-    /// Splits the run that has the register in up to three.
+    /// Raises a register in the sparse encoding. The run that contains the register is split into up to three runs.
     fn raise_sparse(&mut self, index: usize, rank: u8) -> Result<bool> {
         let mut previous = HEADER_BYTES;
         let mut start = HEADER_BYTES;
@@ -196,7 +197,7 @@ impl Registers {
         Ok(())
     }
 
-    /// The result is sparse if all sources were, and if it fits.
+    /// Encodes the registers. The result is sparse if all merged HyperLogLogs were sparse, and if it fits into `MAX_SPARSE_BYTES`.
     pub fn encode(&self) -> HyperLogLog {
         let mut bytes = new_header();
         if !self.has_dense_source {
@@ -213,7 +214,7 @@ impl Registers {
         HyperLogLog(bytes)
     }
 
-    /// Replaces all that follows the header.
+    /// Writes the registers in the dense encoding, in place of everything after the header in `bytes`.
     fn write_dense(&self, bytes: &mut Vec<u8>) {
         bytes[ENCODING_AT] = DENSE;
         bytes.truncate(HEADER_BYTES);
@@ -281,7 +282,7 @@ impl RegisterRun {
         Some(match first >> 6 {
             0 => (Self { rank: 0, length: low_bits + 1 }, start + 1),
             1 => {
-                // Redis takes a missing second byte for 0.
+                // Redis treats a missing second byte as 0.
                 let second = usize::from(bytes.get(start + 1).copied().unwrap_or(0));
                 (Self { rank: 0, length: (low_bits << 8 | second) + 1 }, bytes.len().min(start + 2))
             }
@@ -289,7 +290,7 @@ impl RegisterRun {
         })
     }
 
-    /// An empty run has no bytes.
+    /// Appends the run in the sparse encoding. Appends nothing for an empty run.
     fn write(self, to: &mut Vec<u8>) {
         debug_assert!(self.rank == 0 || (self.rank <= MAX_SPARSE_RANK && self.length <= MAX_EQUAL_RANKS));
         let Some(stored) = self.length.checked_sub(1) else { return };

@@ -30,8 +30,8 @@ pub fn database_of(key: &str) -> usize {
     if key.starts_with("db") { DATABASES.iter().rposition(|prefix| key.starts_with(prefix)).unwrap_or(0) } else { 0 }
 }
 
-/// Returns the place after which a walk goes on, to skip the rest of this key's database. Database 0 can't be skipped, because the
-/// others lie in its middle. Keys that begin with the last character of Unicode are still visited.
+/// Returns the key after which a scan resumes in order to skip the rest of this key's database. Returns `None` for database 0,
+/// because the keys of the other databases sort in between its keys. The scan still visits names that begin with `char::MAX`.
 pub fn skip_database(key: &str) -> Option<String> {
     let database = database_of(key);
     (database > 0).then(|| format!("{}{}", DATABASES[database], char::MAX).max(key.to_owned()))
@@ -49,7 +49,8 @@ pub fn name_of(key: &str) -> Cow<'_, [u8]> {
     escaped_name(database, text).map_or(text.as_bytes().into(), Cow::Owned)
 }
 
-/// Returns text with which the stored keys of all names with this prefix begin.
+/// Converts a prefix of names to a prefix of stored keys: each name that begins with `prefix` has a stored key that begins with the
+/// result.
 pub fn stored_prefix(database: usize, prefix: &[u8]) -> String {
     // The rest of a name decides whether an incomplete character is escaped, and whether a marker is doubled.
     let last = prefix.utf8_chunks().last().map_or(&[][..], |chunk| chunk.invalid());
@@ -61,7 +62,8 @@ pub fn stored_prefix(database: usize, prefix: &[u8]) -> String {
     }
 }
 
-/// Returns the length to which the limit of a key applies: that of its name, if the store can hold the key.
+/// Returns the length that is checked against the key length limit: the length of the unescaped name, or of the stored key if that
+/// exceeds `MAX_KEY_BYTES`.
 pub fn counted_bytes(key: &str) -> usize {
     if key.len() <= MAX_KEY_BYTES { name_of(key).len() } else { key.len() }
 }
@@ -76,8 +78,8 @@ fn unchanged(database: usize, name: &[u8]) -> Option<&str> {
     storable(database, name).filter(|text| escaped_name(database, text).is_none())
 }
 
-/// Returns the name that needs escaping and has this escaped form, if there is one. Each level of the recursion has at
-/// most half of the markers.
+/// Returns the name whose escaped form is `text`, if there is one and it needs escaping. The recursion is shallow: each level has
+/// at most half of the markers.
 fn escaped_name(database: usize, text: &str) -> Option<Vec<u8>> {
     let name = text.contains(MARKER).then(|| unescape(text))??;
     (escape(database, &name) == text && unchanged(database, &name).is_none()).then_some(name)
@@ -104,7 +106,7 @@ fn escape(database: usize, name: &[u8]) -> String {
     text
 }
 
-/// Reverses [`escape`]. Also accepts some text that it never returns.
+/// Reverses [`escape`]. Also accepts some text that `escape` never returns.
 fn unescape(mut text: &str) -> Option<Vec<u8>> {
     if text == EMPTY {
         return Some(Vec::new());

@@ -1,4 +1,4 @@
-//! Messages, which clients publish to channels. A message travels in an op, and changes no key.
+//! Pub/sub messages, which clients publish to channels. A message is replicated in an op, and changes no key.
 
 use std::sync::Arc;
 

@@ -10,23 +10,24 @@ use crate::causality::{Hlc, WallMs};
 pub struct Meta {
     /// The beginning of the key's life in which the sibling was written. `view/life.rs` explains lives.
     pub since: WallMs,
-    /// The writer's cluster time, raised to that of the writes of this life that it had seen.
+    /// The cluster time of the write. It is never earlier than that of any write of the same life that the writer had seen.
     pub written: WallMs,
     /// The resets that the sibling carries, in the order of their origins.
     pub resets: Vec<Reset>,
     /// The name of an element, if it is too long for its address.
     pub name: Option<Arc<[u8]>>,
-    /// Whether a string was written with a causal context that did not cover a part of the key's counter. Readers don't add
-    /// that part to the string.
+    /// Whether a string was written with a causal context that did not cover one of the key's counter shards. Readers don't add
+    /// that shard to the string.
     pub ignores_shards: bool,
-    /// The sibling has replaced its field in [old maps](super::legacy), up to this stamp.
+    /// The sibling overrides the versions of its field in [legacy maps](super::legacy) whose stamps are at most this one.
     pub over: Hlc,
     /// A field's number in the order of insertion into its hash; in a head, the highest such number so far. Fields that
     /// release 0.3.0 added have 0.
     pub ordinal: u64,
     /// Whether the sibling is a valid [HyperLogLog](super::HyperLogLog) that the Redis port wrote, or the renewal of one.
     pub is_hyperloglog: bool,
-    /// The births that the sibling names. An op has them in its [entry](super::CreationDotChange) instead, and an element has none.
+    /// The creation dots of the session to which the sibling belongs. An op carries them in its [entry](super::CreationDotChange)
+    /// instead. The siblings of elements have none.
     pub creation_dots: CreationDots,
 }
 

@@ -1,12 +1,12 @@
 //! The numbers that counters and fields add up.
 //!
-//! Float increments are fixed-point numbers, so their sum is exact and does not depend on their order. All arithmetic wraps:
-//! the total of a part may overflow while another origin subtracts as much, and the sum is still right.
+//! Float increments are fixed-point numbers, so their sum is exact and does not depend on their order. All arithmetic wraps: the
+//! total of a counter shard may overflow while another origin subtracts as much, and the sum is still right.
 
 use std::fmt;
 use std::ops::{Add, Sub};
 
-/// Redis prints the result of a float increment with so many decimal places.
+/// Redis prints the result of a float increment with this many decimal places.
 const PLACES: usize = 17;
 const ONE: i128 = 10_i128.pow(PLACES as u32);
 
@@ -19,9 +19,11 @@ pub struct Decimal {
 
 impl Decimal {
     pub const ZERO: Self = Self { units: 0 };
-    /// 10¹⁹ covers every `i64`, and leaves room for concurrent increments across the whole range at 80 nodes.
+    /// The largest magnitude of a base. 10¹⁹ covers every `i64`, and leaves enough headroom for 80 nodes that concurrently
+    /// increment across that whole range.
     const MAX_BASE_UNITS: u128 = 10_u128.pow(19) * ONE.unsigned_abs();
-    /// Stores don't [load](super::Value::NotLoaded) long strings for every reader, so these can't be bases.
+    /// The longest string that can be a base. Longer strings are excluded because stores don't [load](super::Value::NotLoaded) them
+    /// for every reader.
     const MAX_BASE_BYTES: usize = 64;
 
     /// Parses a float, and drops the places after the 17th.
@@ -32,8 +34,8 @@ impl Decimal {
         Some(Self { units: format!("{whole}{fraction:0<PLACES$.PLACES$}").parse().ok()? })
     }
 
-    /// Parses a string on top of which float increments can count. This gives stored records their meaning, so the result
-    /// must stay the same in later releases.
+    /// Parses a string as a *base*: a number to which float increments are added. The meaning of stored records depends on the
+    /// result, so it must stay the same in later releases.
     pub(crate) fn parse_base(bytes: &[u8]) -> Option<Self> {
         if bytes.len() > Self::MAX_BASE_BYTES {
             return None;
@@ -138,7 +140,8 @@ impl fmt::Display for Number {
     }
 }
 
-/// Which strings are numbers. `10.5`, `5.0` and `1e3` are bases of decimal parts, but only text beside whole ones.
+/// Decides which strings count as numbers. `10.5`, `5.0` and `1e3` are valid bases for decimal counter shards, but are plain text
+/// next to whole-number shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Precision {
     Whole,
@@ -154,7 +157,7 @@ impl Precision {
     }
 }
 
-/// Parses a whole number in its shortest form, as Redis does: without blanks, a plus sign or leading zeros.
+/// Parses a whole number in its shortest form, as Redis does: without spaces, a plus sign or leading zeros.
 pub fn whole_number(bytes: &[u8]) -> Option<i64> {
     let (sign, digits) = match bytes {
         [b'0'] | [b'1'..=b'9', ..] => (1, bytes),

@@ -1,17 +1,20 @@
-//! Archives of parts. A number has a part for each process that has ever added to it, and no process may take over an older one's.
-//! So that an increment need not read and write them all, a node *packs* the old parts of a record into one sibling:
+//! Packed counter shards. A number has one shard for each process that has ever added to it, and no process may take over the shard
+//! of an earlier process. A node *packs* the old shards of a record into one sibling, so that an increment need not read and write
+//! all of them:
 //!
 //! ```text
 //! the record on any node                 the same record, packed
-//! a1: part 5    (first start of a)       a7: part 8, with the archive of a1 and a7
-//! a7: part 3    (second start)
-//! a9: part 1    (third start)            a9: part 1
+//! a1: shard 5   (first start of a)       a7: shard 8, which packs a1 and a7
+//! a7: shard 3   (second start)
+//! a9: shard 1   (third start)            a9: shard 1
 //! ```
 //!
-//! Readers take that sibling for a part like any other. It has the dot of the newest packed part, and the sum of all.
+//! Readers treat the packed sibling like any other shard. It has the dot of the newest packed shard, and the sum of all packed
+//! shards.
 //!
-//! Packing is local, like the order of arrival: ops, states and fingerprints never show an archive. Whatever treats some of the packed
-//! parts differently from the others must [unpack](Siblings::unpacked) the record first. No reset of a record concerns a packed part.
+//! Packing is local to a node, like the order of arrival: ops, state transfers and fingerprints never contain packed shards. Code
+//! that treats some of the packed shards differently from the others must [unpack](Siblings::unpacked) the record first. No reset
+//! in a record applies to a packed shard.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -28,15 +31,15 @@ use crate::causality::{Dot, Hlc, Incarnation, NodeId, Origin, WallMs};
 
 const INFALLIBLE: &str = "writing to memory can't fail";
 
-/// Parts without a base, which [are alike](Sibling::is_like).
+/// Old counter shards, encoded into one sibling. None of them carries a base, and all [are alike](Sibling::is_like).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PackedShards {
     pub(crate) count: usize,
-    /// A sequence of CBOR items for each part. Its times and its arrival are differences from those of the part before it.
+    /// A sequence of CBOR items for each shard. The times and the arrival of a shard are delta-encoded against the previous shard.
     pub(crate) bytes: Box<[u8]>,
 }
 
-/// The clock reading of a part, the time at which it was written, and its arrival.
+/// The clock reading of a shard, the time at which it was written, and its arrival.
 type Moments = [u64; 3];
 
 impl PackedShards {
@@ -58,7 +61,7 @@ impl PackedShards {
         Self { count: shards.len(), bytes: to.into_writer().into() }
     }
 
-    /// Decodes the archive's parts. `packed` is the sibling that holds the archive; it supplies the fields that all parts share.
+    /// Decodes the shards. `packed` is the sibling that holds them; it supplies the fields that all shards share.
     fn shards(&self, packed: &Sibling, continues: Option<Dot>) -> Result<Vec<Sibling>, decode::Error> {
         let mut from = Decoder::new(&self.bytes);
         let mut moments = Moments::default();
@@ -81,7 +84,7 @@ impl PackedShards {
     }
 }
 
-/// Encodes the total of a part. A decimal begins with a flag that says whether a float increment wrote it. A large number is
+/// Encodes the total of a shard. A decimal begins with a flag that says whether a float increment wrote it. A large number is
 /// written without its trailing zero bytes, of which the total of a score has many.
 fn write_total(to: &mut Encoder<Vec<u8>>, shard: &CounterShard) {
     let bits = match shard.total {
@@ -115,14 +118,15 @@ impl Sibling {
         self.value.shard()?.packed_shards.as_ref()
     }
 
-    /// Whether two parts can share an archive: they differ only in the fields that an archive stores for each part.
+    /// Whether two counter shards can be packed together: they differ only in the fields that [`PackedShards`] stores for each
+    /// shard.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
         let shared = |sibling: &Self| Meta { written: WallMs(0), ..sibling.meta().clone() };
         let continues = |sibling: &Self| sibling.value.shard().map(|shard| shard.continues);
         self.expiry == other.expiry && continues(self) == continues(other) && shared(self) == shared(other)
     }
 
-    /// Returns the parts of the sibling's archive, or else the sibling itself.
+    /// Returns the counter shards that are packed into this sibling, or the sibling itself if it has none.
     pub(crate) fn unpacked(&self) -> Cow<'_, [Self]> {
         match self.value.shard() {
             Some(CounterShard { packed_shards: Some(packed_shards), continues, .. }) => packed_shards
@@ -143,7 +147,7 @@ impl Siblings {
         self.all_packed_shards().next().is_some()
     }
 
-    /// Returns the record with each archive replaced by its parts. This form is the same on every node.
+    /// Returns the record with one sibling for each packed counter shard. This form is the same on every node.
     pub fn unpacked(&self) -> Cow<'_, Self> {
         if !self.is_packed() {
             return Cow::Borrowed(self);
@@ -156,7 +160,8 @@ impl Siblings {
         self.iter().map(|sibling| sibling.packed_shards().map_or(1, |packed_shards| packed_shards.count)).sum()
     }
 
-    /// Unpacks the record if an entry may concern a packed part: by a dot that it `names`, or by a reset in its `meta`.
+    /// Unpacks the record if an entry may affect a packed counter shard. `names` has the dots that the entry replaces or touches,
+    /// and `meta` has the entry's resets.
     pub(super) fn unpack_for<'a>(&mut self, mut names: impl Iterator<Item = &'a Dot>, meta: Option<&Meta>) {
         if !self.is_packed() {
             return;

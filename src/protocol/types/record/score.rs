@@ -19,7 +19,7 @@ impl Score {
         f64::from_bits(if self.0 & SIGN == 0 { !self.0 } else { self.0 & !SIGN })
     }
 
-    /// Returns bytes that have the order of the scores.
+    /// Returns an order-preserving encoding: the bytes of two scores compare as the scores do.
     pub fn to_bytes(self) -> [u8; Self::BYTES] {
         self.0.to_be_bytes()
     }
@@ -29,7 +29,8 @@ impl Score {
         Self::new(score.get()).filter(|valid| *valid == score)
     }
 
-    /// Returns the least bytes after those of this score and any member.
+    /// Returns the exclusive upper bound for this score in the score index: bytes that sort after this score followed by any member
+    /// name.
     pub(crate) fn after(self) -> [u8; Self::BYTES] {
         (self.0 + 1).to_be_bytes()
     }

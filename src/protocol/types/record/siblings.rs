@@ -1,8 +1,8 @@
-//! Siblings: the values of one key whose writes did not know of each other. This is a dotted version vector set, as in
-//! Preguiça, Baquero et al., "Dotted Version Vectors", 2010. Because delivery is causal, one version vector for the
-//! whole node is enough, instead of one for each key.
+//! Siblings: the values of one key that were written concurrently. This is a dotted version vector set, as in Preguiça, Baquero et
+//! al., "Dotted Version Vectors", 2010. Because delivery is causal, one version vector for the whole node is enough, instead of one
+//! for each key.
 //!
-//! This file knows dots and expiries, and nothing of what a value means.
+//! This file deals with dots and expiries. It does not interpret values.
 
 use std::slice;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ impl Sibling {
         self.value.size() + self.meta.as_ref().map_or(0, |meta| meta.memory_bytes())
     }
 
-    /// Whether the sibling is a string that is never united with others.
+    /// Whether the sibling is a string but not a HyperLogLog, so that readers never merge it with concurrent strings.
     pub(crate) fn is_plain_string(&self) -> bool {
         self.value.is_string() && !self.meta().is_hyperloglog
     }
@@ -57,7 +57,7 @@ impl Sibling {
 }
 
 impl<V> Sibling<V> {
-    /// Orders siblings from the oldest to the newest, alike on every node.
+    /// Returns a sort key that orders siblings from the oldest to the newest, in the same way on every node.
     pub(crate) fn age(&self) -> (Hlc, Dot) {
         (self.hlc, self.dot)
     }
@@ -76,9 +76,9 @@ impl<V> Sibling<V> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Siblings<V = Value> {
     all: Option<Arc<[Sibling<V>]>>,
-    /// The counts of a key's element records. Like the order of arrival, the tally is not replicated.
+    /// The counts of a key's element records. Like the order of arrival, they are not replicated.
     pub element_counts: ElementCounts,
-    /// Only a key that has siblings has births.
+    /// The dots of the writes that began the key's session. Always empty if the record has no siblings.
     pub creation_dots: CreationDots,
 }
 
@@ -109,7 +109,7 @@ impl<V> Siblings<V> {
         }
     }
 
-    /// Returns a record with these siblings and with the tally and the births of `self`.
+    /// Returns a record with these siblings and with the element counts and the creation dots of `self`.
     pub fn with(&self, siblings: Vec<Sibling<V>>) -> Self {
         Self {
             element_counts: self.element_counts.clone(),
@@ -127,7 +127,7 @@ impl<V> Siblings<V> {
         self.as_slice().iter()
     }
 
-    /// Iterates over the names of the ops that wrote the values.
+    /// Iterates over the dots of the siblings.
     pub fn dots(&self) -> impl Iterator<Item = Dot> {
         self.iter().map(|sibling| sibling.dot)
     }
@@ -158,7 +158,7 @@ impl<V> Siblings<V> {
 }
 
 impl Siblings {
-    /// Iterates over the siblings that are no tombstones.
+    /// Iterates over the siblings that are not tombstones.
     pub(crate) fn values(&self) -> impl Iterator<Item = &Sibling> + Clone {
         self.iter().filter(|sibling| !sibling.value.is_tombstone())
     }
@@ -172,7 +172,7 @@ impl Siblings {
         self.iter().filter(|sibling| sibling.value.is_shard())
     }
 
-    /// Iterates over the siblings that stand for a collection of this type, or renew it.
+    /// Iterates over the *heads* of a type: the siblings in a key's record that represent a collection of this type, or renew it.
     pub(crate) fn heads(&self, kind: CollectionType) -> impl Iterator<Item = &Sibling> + Clone {
         self.iter().filter(move |sibling| sibling.value.collection_type() == Some(kind))
     }
@@ -192,7 +192,7 @@ impl Siblings {
         self.sole().filter(|only| only.value.is_string() && self.element_counts.is_empty())
     }
 
-    /// Like [`only_string`](Self::only_string), but also for a counter that has one part.
+    /// Like [`only_string`](Self::only_string), but also for a counter that has a single shard.
     #[inline]
     pub(crate) fn only_value(&self) -> Option<&Sibling> {
         self.sole()
@@ -212,7 +212,7 @@ impl Siblings {
         }
     }
 
-    /// Returns the expiry with the latest end among the values. From that end on, no port shows the key.
+    /// Returns the expiry of the value that expires last. From that time on, neither HTTP nor the Redis port shows the key.
     pub fn last_expiry(&self) -> Option<Expiry> {
         self.values().map(|sibling| sibling.expiry).reduce(Expiry::last_to_end)
     }
@@ -232,8 +232,8 @@ impl Siblings {
         self.iter().all(|sibling| sibling.value.is_loaded())
     }
 
-    /// Puts empty strings in place of the strings that are not loaded. An unloaded string is too long to be a number, and an
-    /// empty string is no number either, so the key shows the same types and lives.
+    /// Puts empty strings in place of the strings that are not loaded. An unloaded string is too long to be a number, and an empty
+    /// string is not a number either, so the key shows the same types and lives.
     pub fn blanked(self) -> Self {
         if self.is_loaded() {
             return self;
@@ -245,8 +245,8 @@ impl Siblings {
         self.with(all)
     }
 
-    /// Drops the long strings and names of the siblings that an entry replaces. Nothing needs them, and they may be far larger
-    /// than the entry.
+    /// Drops the long strings and names of the siblings that an entry replaces, to save memory. Nothing needs them, and they may be
+    /// far larger than the entry.
     pub(crate) fn outlined(self, is_replaced: impl Fn(Dot) -> bool) -> Self {
         if self.size() <= Name::SHORT_BYTES {
             return self;
@@ -294,8 +294,8 @@ impl Siblings {
         *self = self.with(all);
     }
 
-    /// Applies one entry of the op `dot` to the record of its key, and to `elements`: one record for each of `entry.elements`.
-    /// The caller has already applied the entry's bulk removals to these records, and to the tally.
+    /// Applies one entry of the op `dot` to the record of its key, and to `elements`: one record for each of `entry.elements`. The
+    /// caller has already applied the entry's bulk deletes to these records, and to the key's element counts.
     pub fn apply_entry(&mut self, dot: Dot, hlc: Hlc, arrival: u64, entry: &Entry, elements: &mut [Self]) {
         debug_assert_eq!(entry.elements.len(), elements.len());
         let sibling = |value: &Option<Value>, expiry, meta: &Option<Arc<Meta>>| {
@@ -343,8 +343,8 @@ impl Siblings {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordChange {
     pub name: Name,
-    /// The earlier record, without the long strings and names that the entry replaces. It may still have values that the
-    /// entry's bulk removals take.
+    /// The earlier record, without the long strings and names that the entry replaces. It may still have values that the entry's
+    /// bulk deletes remove.
     pub before: Siblings,
     /// Empty: the record is deleted.
     pub after: Siblings,

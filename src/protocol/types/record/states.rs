@@ -16,7 +16,7 @@ use crate::causality::{Dot, Origin, WallMs};
 #[error("{0}")]
 pub struct Unreadable(pub String);
 
-/// The records of some elements, in order. A store reads them as they are asked for.
+/// The records of some elements, in order. A store reads them lazily.
 pub type ElementRecords<'a> = Box<dyn Iterator<Item = Result<(Name, Siblings), Unreadable>> + 'a>;
 
 /// What a reader needs of a record that has one sibling: a string, a member or a score. Nearly all elements have such a record.
@@ -41,12 +41,12 @@ pub trait RecordCursor {
     fn count(&mut self) -> Result<u64, Unreadable>;
 }
 
-/// Why a bulk removal must name an element, and leave a tombstone with its resets.
+/// Why a bulk delete must list an element in its entry, and leave a tombstone with resets in the element's record.
 #[derive(Clone, Copy, Debug)]
 pub enum ResetNeed {
     /// The record has resets or tombstones beside a value.
     Carried,
-    /// The record has a part of another origin.
+    /// The record has a counter shard of another origin.
     New { own: Option<Origin> },
 }
 
@@ -69,7 +69,7 @@ pub struct StringChunk {
 }
 
 impl StringChunk {
-    /// Reads all of the string of a sibling.
+    /// Reads the whole string of the sibling `dot`.
     pub fn whole(records: &(impl KeyStates + ?Sized), key: &str, dot: Dot) -> Result<Self, Unreadable> {
         let string = records.siblings(key)?.get(dot).and_then(|sibling| sibling.value.string().cloned());
         let string = string.ok_or_else(|| Unreadable(format!("key '{key}' lacks the string of {dot}")))?;
@@ -79,7 +79,8 @@ impl StringChunk {
 
 /// Reads stored records. A missing record is returned as one without siblings, never as an error.
 ///
-/// No method has a default, so that no store lacks a shortcut by accident. A store without any is a [`PlainKeyStates`].
+/// Only `preload` has a default implementation, so that no store lacks an optimization by accident. A store without any
+/// optimizations implements [`PlainKeyStates`] instead.
 pub trait KeyStates {
     /// Returns the siblings of a key. For the replica, a store may leave out [values](super::Value::NotLoaded). If the replica
     /// writes such a sibling back, the store keeps the value that it has.
@@ -111,18 +112,18 @@ pub trait KeyStates {
     /// Lets a store whose reads are slow cache these records, several at once. It may leave out all but the first ones.
     fn preload(&self, _records: &mut dyn Iterator<Item = Address>) {}
 
-    /// Returns how many bulk removals of a key the store still applies to each record that it reads.
+    /// Returns the number of a key's delete masks: the bulk deletes that the store still has to apply to each record that it reads.
     fn mask_count(&self, key: &str) -> usize;
 
-    /// Returns the counts of a collection, if the store has them. Without them, a read by rank walks from an end.
+    /// Returns the block counts of a collection, if the store has them. Without them, a read by rank walks from an end.
     fn block_counts(&self, key: &str, kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable>;
 
-    /// Iterates over at least the records to which `need` applies: in any order, and some more than once. A store with an index
-    /// reads few others.
+    /// Iterates over the records to which `need` applies, in any order. It may also return other records, and may return a record
+    /// more than once. A store with an index returns few other records.
     fn elements_with(&self, need: ResetNeed, key: &str, kind: CollectionType) -> ElementRecords<'_>;
 }
 
-/// A store without shortcuts: it has no digests, cursors, caches, counts or indexes. Its methods are those of [`KeyStates`].
+/// A store without optimizations: it has no digests, cursors, caches, counts or indexes. Its methods are those of [`KeyStates`].
 pub trait PlainKeyStates {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable>;
 
@@ -179,10 +180,10 @@ impl<T: PlainKeyStates> KeyStates for T {
     }
 }
 
-/// An address, and what each of two series has for it.
+/// An address, and the item that each of the two joined iterators has for that address.
 pub(crate) type Joined<K, A, B> = (K, Option<A>, Option<B>);
 
-/// Joins two series that are in the order of their addresses.
+/// A full outer merge join of two iterators that are sorted by address, in descending order if `is_reverse`.
 pub(crate) fn join<K: Ord, A, B, E>(
     stored: impl Iterator<Item = Result<(K, A), E>>,
     others: impl Iterator<Item = (K, B)>,

@@ -26,7 +26,7 @@ impl ByteString {
     }
 }
 
-/// What a store knows of a string without reading it.
+/// The length and the checksum of a string, which a store can return without reading the string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StringDigest {
     pub length: u32,

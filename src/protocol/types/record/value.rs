@@ -1,4 +1,4 @@
-//! Values as ops and the store have them.
+//! Values, in the form in which ops carry them and the store keeps them.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ pub enum Value {
     String(ByteString),
     /// What one origin added to a counter, a field or a score.
     CounterShard(Arc<CounterShard>),
-    /// Stands for a collection in the record of its key.
+    /// Represents a collection in the record of its key. The elements have records of their own.
     Head(CollectionType),
     /// Gives a counter, a collection or a HyperLogLog (a string) another expiry.
     Renewal(DataType),
@@ -24,7 +24,8 @@ pub enum Value {
     Member,
     /// A member of a sorted set.
     Score(Score),
-    /// No value. It keeps [resets](super::Reset), or a key's record while the key has records of elements.
+    /// No value. A tombstone carries [resets](super::Reset), or keeps a key's record in existence while the key has element
+    /// records.
     Tombstone,
     Legacy(LegacyValue),
     /// A string that the store has not read, because a write that keeps the sibling does not need it. No op has this
@@ -33,7 +34,7 @@ pub enum Value {
 }
 
 impl Value {
-    /// The least size of a [large](Self::large_bytes) value.
+    /// The minimum size of a [large](Self::large_bytes) value.
     pub const LARGE_BYTES: usize = 16 << 10;
 
     pub fn from_bytes(bytes: &[u8]) -> Self {
@@ -57,17 +58,18 @@ impl Value {
         if let Self::CounterShard(shard) = self { Some(shard) } else { None }
     }
 
-    /// Returns the number of a string that can be the base of parts with this precision.
+    /// Parses a string value as the base to which counter shards of this precision are added. Returns `None` if the value is not
+    /// such a number.
     pub(crate) fn base(&self, precision: Precision) -> Option<Number> {
         precision.parse_base(self.string()?.as_bytes())
     }
 
-    /// Whether the value is a part that a float increment wrote.
+    /// Whether the value is a counter shard that a float increment wrote.
     pub(crate) fn is_float_shard(&self) -> bool {
         self.shard().is_some_and(|shard| shard.is_float)
     }
 
-    /// Whether the value is what an origin added, in any form.
+    /// Whether the value is a counter shard, in the current or the legacy form.
     pub(crate) fn is_shard(&self) -> bool {
         self.data_type() == Some(DataType::Counter) && !self.is_renewal()
     }
@@ -80,7 +82,7 @@ impl Value {
         matches!(self, Self::Tombstone)
     }
 
-    /// Whether the value names the births of its key: it is a string, a part or the head of a hash.
+    /// Whether a sibling with this value stores the creation dots of its key. Strings, counter shards and heads of hashes do.
     pub(crate) fn names_creation_dots(&self) -> bool {
         matches!(self, Self::String(_) | Self::CounterShard(_) | Self::Head(CollectionType::Hash))
     }
@@ -97,7 +99,7 @@ impl Value {
         }
     }
 
-    /// Returns the type of the collection for which the value stands in the record of its key.
+    /// Returns the type of the collection that the value represents or renews in the record of its key.
     pub fn collection_type(&self) -> Option<CollectionType> {
         if let Some(DataType::Collection(kind)) = self.data_type() { Some(kind) } else { None }
     }
@@ -141,12 +143,13 @@ impl Value {
         }
     }
 
-    /// Returns about how long the value's encoding is.
+    /// Returns the approximate length of the value's encoding.
     pub(crate) fn stored_bytes(&self) -> usize {
         if let Self::Legacy(legacy) = self { legacy.stored_bytes() } else { self.size() }
     }
 
-    /// Returns the bytes of a string that is so long that a store should avoid copies of it.
+    /// Returns the bytes of a string that is *large*: so long that a store should avoid copying it. Returns `None` for all other
+    /// values.
     pub fn large_bytes(&self) -> Option<&[u8]> {
         self.string().map(ByteString::as_bytes).filter(|bytes| bytes.len() >= Self::LARGE_BYTES)
     }

@@ -1,5 +1,6 @@
-//! What an op keeps of its commands besides their effects: the order of their keys and their [causes](KeyCause), for keyspace
-//! notifications, the [marks](Invalidation) of deletes in caches, and [those](SessionMarks) of writes to sessions.
+//! The information that an op keeps about its commands, besides their effects: the order of their keys and their [causes](KeyCause)
+//! for keyspace notifications, the [invalidations](Invalidation) of deletes in caches, and the [marks](SessionMarks) of writes to
+//! sessions.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +25,7 @@ pub(super) struct DraftSource {
 }
 
 impl Keyspace<'_> {
-    /// Names the cause of the following changes.
+    /// Sets the cause that is recorded for the following changes.
     pub fn set_cause(&mut self, cause: Option<KeyCause>) {
         self.cause = cause;
     }
@@ -47,7 +48,7 @@ impl Keyspace<'_> {
     pub fn invalidate_database(&mut self, database: usize) -> Result<bool> {
         let is_cache = self.op.invalidated.has(database);
         if is_cache {
-            // The client has not asked for this key, so it must not make the op too large.
+            // The client did not ask to change the key with the mark, so that key must not push the op over its limit.
             self.limits.op_keys = self.limits.op_keys.saturating_add(1);
             self.mark(&stored_key(database, b""), Invalidation::Database)?;
         }
@@ -63,7 +64,7 @@ impl Keyspace<'_> {
         Ok(())
     }
 
-    /// Returns the source of a key's draft after a change by the present command.
+    /// Returns the source of a key's draft after a change by the current command.
     pub(super) fn source_of(&self, key: &str) -> DraftSource {
         match self.drafts.get(key) {
             None => DraftSource { order: self.drafts.len(), cause: self.cause, invalidation: None },

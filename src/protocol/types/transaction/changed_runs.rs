@@ -1,5 +1,5 @@
-//! Runs of consecutive stored elements that a transaction has removed or replaced. One walk passes over such a run and notes it.
-//! Later walks jump over it. A draft never forgets a change, so a run stays valid.
+//! Runs of consecutive stored elements that a transaction has deleted or replaced. The first walk that passes over such a run
+//! records it, and later walks skip it. A draft never forgets a change, so a recorded run stays valid.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -8,10 +8,10 @@ use std::iter;
 use crate::types::record::{Name, NameRange};
 use crate::types::view::{Element, Walk};
 
-/// A jump takes about as long as reading so many elements.
+/// The shortest run that is recorded. Skipping a run takes about as long as reading this many elements.
 const MIN_RUN: usize = 16;
 
-/// The last address of each run, by its first. Runs don't overlap.
+/// Maps the first address of each run to its last. Runs don't overlap.
 #[derive(Default)]
 pub(super) struct ChangedRuns(RefCell<BTreeMap<Name, Name>>);
 
@@ -56,7 +56,7 @@ impl ChangedRuns {
         }))
     }
 
-    /// Removes and returns the run that has an address.
+    /// Removes and returns the run that contains `address`.
     fn take(&self, address: &Name) -> Option<(Name, Name)> {
         let mut runs = self.0.borrow_mut();
         let first = runs.range(..=address).next_back().filter(|(_, last)| *last >= address)?.0.clone();

@@ -1,4 +1,4 @@
-//! The draft of a collection: its changed elements, which lie over the stored ones.
+//! The draft of a collection: an overlay of its changed elements on the stored ones.
 
 use std::cell::{Cell, OnceCell};
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ pub(super) struct CollectionDraft {
     /// that element, so walks skip them.
     popped: [Option<Name>; 2],
     runs: ChangedRuns,
-    /// The counts of the shown elements, once a command has needed them.
+    /// The block counts of the shown elements, once a command has needed them.
     pub(super) counts: Cell<Option<Arc<BlockCounts>>>,
 }
 
@@ -143,7 +143,7 @@ impl CollectionDraft {
         Some(Element { value: collection.value(&name, &change.stored)?, address: address.clone(), name, ordinal: 0 })
     }
 
-    /// Applies all changes to the counts of the stored elements.
+    /// Applies all changes of the draft to the block counts of the stored elements.
     pub(super) fn correct(&self, counts: &mut BlockCounts) {
         if let Some(ListTrim { spared, .. }) = &self.changes.trim {
             counts.forget(&NameRange::new(Bound::Unbounded, Bound::Excluded(spared.start().clone())));
@@ -189,7 +189,7 @@ impl CollectionDraft {
 
     /// Removes some of the elements that the transaction has written to a list.
     pub(super) fn remove_written(&mut self, is_removed: impl Fn(&Name) -> bool) {
-        // The counts become invalid, because the caller removes stored elements, too.
+        // The block counts become invalid, because the caller removes stored elements, too.
         self.counts.take();
         let removed: Vec<_> = self.ranked().keys().filter(|address| is_removed(address)).cloned().collect();
         for address in removed {
@@ -203,7 +203,7 @@ impl CollectionDraft {
         self.changes.trim.as_ref().is_some_and(|trim| !trim.spared.contains(address))
     }
 
-    /// Notes that an element at this end was removed.
+    /// Records that `element` was popped from this end, so that later walks start after it.
     pub(super) fn record_pop(&mut self, end: End, element: &Element) {
         // The store does not keep long names in the order of pops, so a walk can't skip to such an element.
         if element.address.short().is_none() {

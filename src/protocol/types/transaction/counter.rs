@@ -20,7 +20,8 @@ impl Increment {
         Self { amount: Number::Whole(amount), sum: Number::Whole(before + amount) }
     }
 
-    /// Returns `None` if either number is beyond the range of a base.
+    /// Returns the float increment that takes `old` to `sum`; `None` if either is not a valid base, for example because it is too
+    /// large.
     fn float(old: Option<&[u8]>, sum: &[u8]) -> Option<Self> {
         let before = Precision::Decimal.parse_base(old.unwrap_or(b"0"))?;
         let sum = Precision::Decimal.parse_base(sum)?;
@@ -29,7 +30,8 @@ impl Increment {
 }
 
 impl Keyspace<'_> {
-    /// Adds to `old`, which is nothing, a counter, or reads as a [whole number](whole_number).
+    /// Increments a key by `amount`. `old` is the key's current value, which must be missing, a counter, or a string that is a
+    /// [whole number](whole_number).
     pub fn add(&mut self, key: &str, old: Option<Item>, amount: i128) -> Result<()> {
         let before = match old.as_ref().map(|old| &old.value) {
             None => 0,
@@ -46,7 +48,8 @@ impl Keyspace<'_> {
         self.increment_field(field, Increment::whole(before.into(), amount))
     }
 
-    /// Adds to `old` as much as makes it the float `sum`. Writes `sum` as a string if no part can hold the difference.
+    /// Increments a key from its current value `old` to the float `sum`. Writes `sum` as a string if a counter shard can't hold the
+    /// difference.
     pub fn raise_float(&mut self, key: &str, old: Option<&Item>, sum: &[u8]) -> Result<()> {
         self.check(Limit::ValueBytes, sum.len())?;
         match Increment::float(old.map(|old| old.value.bytes()).as_deref(), sum) {

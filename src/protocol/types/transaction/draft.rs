@@ -22,7 +22,7 @@ pub struct Outline {
 }
 
 impl Item {
-    /// Whether the commands for strings work on the value.
+    /// Whether the string commands accept the value: it is a string or a counter.
     pub fn is_string(&self) -> bool {
         match self.value.data_type() {
             DataType::String | DataType::Counter => true,
@@ -40,7 +40,7 @@ impl Item {
 }
 
 impl ExpiryChange {
-    /// Returns the expiry of a value that is written in place of `item`, and keeps its expiry.
+    /// Returns the expiry for a value that replaces `item` and keeps its expiry. Without an `item`, the value never expires.
     pub fn kept(item: Option<&Item>) -> Self {
         item.map_or(Self::UNLIMITED, |item| item.expiry)
     }
@@ -53,7 +53,7 @@ pub(super) struct Draft {
     /// What the draft adds to the size of the op.
     pub(super) size: OpSize,
     pub(super) source: DraftSource,
-    /// Whether a command has deleted the key, before a later one has changed it again.
+    /// Whether an earlier command of the transaction deleted the key before a later command changed it again.
     pub(super) follows_delete: bool,
 }
 
@@ -69,7 +69,7 @@ pub(super) enum Edit {
     Nothing,
     Add(Number),
     Restart(Restart),
-    /// A write of a string, which may turn out to be a renewal.
+    /// A `SET` of a string. If it repeats the stored string with a time to live, it becomes a renewal.
     Set,
     /// The last write was a `PFADD` or a `PFMERGE`.
     HyperLogLog {

@@ -28,7 +28,7 @@ pub(super) struct ElementSlot<'a> {
 }
 
 impl ElementSlot<'_> {
-    /// Returns the concurrent values of a note, before any merge.
+    /// Returns the concurrent values of a stream's note, before any merge.
     pub(super) fn concurrent_values(&self) -> Vec<&[u8]> {
         match (&self.continued, &self.value) {
             (Some(stream), Some(_)) if self.edit.is_none() => {
@@ -92,7 +92,7 @@ impl Keyspace<'_> {
         self.element_of(key, self.collection(key, kind)?.as_ref(), name)
     }
 
-    /// Like [`element`](Self::element), for a caller that has the key's present [collection](Self::collection).
+    /// Like [`element`](Self::element), for a caller that has the key's current [collection](Self::collection).
     pub fn element_of(&self, key: &str, item: Option<&Item>, name: &[u8]) -> Result<Option<CompactBytes>> {
         self.count_read(0)?;
         let mut stored = item.and_then(Item::collection);
@@ -110,7 +110,7 @@ impl Keyspace<'_> {
         Ok(value)
     }
 
-    /// Returns an upper bound for the number of resets that the removal of an element writes.
+    /// Returns an upper bound for the number of resets that a delete of this element writes.
     pub fn resets_of_delete(&self, key: &str, address: &Name) -> Result<usize> {
         if !address.kind().has_increments() {
             return Ok(0);
@@ -125,7 +125,7 @@ impl Keyspace<'_> {
         self.write_element(key, kind, name, NewElement::written(Some(value), None))
     }
 
-    /// Returns whether the element is new.
+    /// Writes an element, and returns whether it is new.
     pub(super) fn write_element(
         &mut self,
         key: &str,
@@ -139,7 +139,7 @@ impl Keyspace<'_> {
         Ok(is_new)
     }
 
-    /// Returns whether the element existed.
+    /// Deletes an element, and returns whether it existed.
     pub fn remove_element(&mut self, key: &str, kind: CollectionType, name: &[u8]) -> Result<bool> {
         self.remove_element_for(None, key, kind, name)
     }
@@ -243,8 +243,8 @@ impl Keyspace<'_> {
         if slot.is_taken {
             return Err(KeyspaceError::NameCollision);
         }
-        // Drop the long strings of the replaced record, to save memory. An increment and a note need them: they leave some
-        // siblings in place, and the record is written whole.
+        // Drop the long strings of the replaced record, to save memory. An increment and a write to a stream's note need them: they
+        // leave some siblings in place, and the record is written whole.
         if !matches!(edit, ElementEdit::Add(_) | ElementEdit::AddScore(_)) && !address.is_note() {
             stored = stored.outlined(|_| true);
         }
@@ -276,7 +276,8 @@ impl Keyspace<'_> {
         draft
     }
 
-    /// Writes the draft of a key that showed `item`, and has `growth` more elements now.
+    /// Stores the draft of a collection. `item` is the key's value before the change, and `growth` is the change in the number of
+    /// elements.
     pub(super) fn put_collection_draft(
         &mut self,
         key: &str,
@@ -303,7 +304,7 @@ impl Keyspace<'_> {
         self.draft(key, item, Edit::Elements(draft))
     }
 
-    /// Returns all elements of a collection, unless they are too large for one op.
+    /// Returns all elements of a collection, for a caller that writes them to another key. Fails if they are too large for one op.
     pub fn elements_to_write(&self, key: &str, kind: CollectionType) -> Result<Vec<Element>> {
         let mut all = Vec::new();
         let mut bytes = 0;

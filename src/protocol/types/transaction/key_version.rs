@@ -5,7 +5,8 @@ use crate::causality::{Dot, WallMs};
 use crate::types::record::{Expiry, Siblings};
 use crate::types::view::values;
 
-/// The siblings of a key's live values, with their expiries, sorted. They are unpacked, so they are the same on every node.
+/// The siblings of a key's live values, with their expiries, sorted. Counter shards are unpacked, so the version is the same on
+/// every node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyVersion(pub Vec<(Dot, Expiry)>);
 

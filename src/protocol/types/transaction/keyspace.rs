@@ -26,7 +26,7 @@ const FULL_RECORDS: u64 = 4_096;
 const LIGHT_BYTES: usize = 16 << 10;
 const LIGHT_RECORDS: u64 = 64;
 
-/// How often a key was looked up and had a value, or had none.
+/// The number of key lookups that found a value, and of those that found none.
 #[derive(Clone, Copy, Default)]
 pub struct Lookups {
     pub hits: u64,
@@ -38,15 +38,15 @@ pub struct Keyspace<'a> {
     pub(super) limits: KeyspaceLimits,
     now: WallMs,
     pub(crate) op: OpSettings,
-    /// How many positions in lists and lanes in streams the commands have taken.
+    /// How many list positions and stream lanes the commands have allocated. The count makes each new one unique within the op.
     pub(super) positions: u32,
     pub(super) supervisor: Option<&'a dyn Supervisor>,
     pub(super) work: Cell<u64>,
     pub(super) drafts: BTreeMap<Key, Draft>,
-    /// The cause that the changes of the present command get.
+    /// The cause that is recorded for the changes of the current command.
     pub(super) cause: Option<KeyCause>,
     pub(super) last_counts: LastCounts,
-    /// Few transactions search a list, so the others don't pay for building and dropping this.
+    /// The cache of list searches. It is created lazily, because few transactions search a list.
     pub(super) searched: LazyCell<Box<SearchedLists>>,
     messages: Vec<Message>,
     known_siblings: Vec<(Key, Siblings)>,
@@ -80,7 +80,7 @@ impl<'a> Keyspace<'a> {
         }
     }
 
-    /// Names the [op](crate::replica::StagedState::op) that the changes will become. Only readers may omit it.
+    /// Sets the [op](crate::replica::StagedState::op) that the changes will become. Only read-only transactions may skip this call.
     pub fn for_op(self, op: OpSettings) -> Self {
         Self { op, ..self }
     }
@@ -99,7 +99,7 @@ impl<'a> Keyspace<'a> {
         self.drafts.range::<str, _>((from, Bound::Unbounded)).map(|(key, _)| key)
     }
 
-    /// Whether the commands so far need no op.
+    /// Whether the commands so far have neither changed a key nor published a message, so that no op is needed.
     pub fn is_unchanged(&self) -> bool {
         self.op_keys() == 0
     }
@@ -137,12 +137,12 @@ impl<'a> Keyspace<'a> {
         Ok(self.get_blanked(key)?.as_ref().map(Item::outline))
     }
 
-    /// Whether a key has a string, and no counter.
+    /// Whether the key's value is a string, as opposed to a counter or a collection.
     pub fn holds_string(&self, key: &str) -> Result<bool> {
         Ok(self.get_blanked(key)?.is_some_and(|item| matches!(item.value, ShownValue::String(_))))
     }
 
-    /// Returns the outline of a key that has these siblings, and is not changed.
+    /// Returns the type and the expiry of a key from its `stored` siblings. The transaction must not have changed the key.
     pub fn outline_of(&self, key: &str, stored: Siblings) -> Result<Option<Outline>> {
         Ok(self.item_of(key, &stored.blanked())?.as_ref().map(Item::outline))
     }
@@ -155,7 +155,7 @@ impl<'a> Keyspace<'a> {
         })
     }
 
-    /// Counts the result of a lookup.
+    /// Counts a lookup as a hit or a miss and as work, and returns `found`.
     fn looked_up(&self, found: Option<Item>) -> Result<Option<Item>> {
         self.count_read(found.as_ref().filter(|item| item.is_string()).map_or(0, |item| item.value.size()))?;
         let mut lookups = self.lookups.get();
@@ -177,7 +177,7 @@ impl<'a> Keyspace<'a> {
         Ok(self.records.siblings_in_line(key)?)
     }
 
-    /// Returns what commands see of a key that is not changed.
+    /// Returns the value and the expiry that commands see for these stored siblings. Ignores the transaction's own changes.
     pub(super) fn item_of(&self, key: &str, siblings: &Siblings) -> Result<Option<Item>> {
         let (value, expiry) = if let Some(only) = siblings.only_string() {
             (ShownValue::of_string(&only.value), only.expiry)
@@ -227,7 +227,8 @@ impl<'a> Keyspace<'a> {
         Ok(())
     }
 
-    /// Runs a change that deletes a key and writes it again. No client sees the key disappear, so that ends no session.
+    /// Runs a change that deletes a key and writes it again. No client sees the key disappear, so this delete does not end the
+    /// key's session.
     pub fn overwrite(&mut self, key: &str, change: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
         let follows_delete = self.drafts.get(key).is_some_and(Draft::has_deleted);
         change(self)?;
@@ -248,7 +249,8 @@ impl<'a> Keyspace<'a> {
         self.draft(key, Some(Item { expiry: ExpiryChange::Set(ttl), ..item }), edit)
     }
 
-    /// Returns whether the key had a value. Expired siblings are deleted too, because another node may have renewed them.
+    /// Deletes a key, and returns whether it had a value. Expired siblings are deleted too, because another node may have renewed
+    /// them.
     pub fn delete(&mut self, key: &str) -> Result<bool> {
         let had_value = self.outline(key)?.is_some();
         let stored = self.stored(key)?;
@@ -264,12 +266,14 @@ impl<'a> Keyspace<'a> {
         self.draft(key, None, Edit::Write)
     }
 
-    /// Notes the siblings that a key had before the transaction, right before its first change. The replica then need not read them.
+    /// Records the siblings that a key had before the transaction, right before its first change. The replica then need not read
+    /// them.
     pub fn record_siblings(&mut self, key: Key, stored: Siblings) {
         self.known_siblings.push((key, stored));
     }
 
-    /// Takes the [noted](Self::record_siblings) siblings, which belong to the write of the [changes](Self::into_changes).
+    /// Takes the [recorded](Self::record_siblings) siblings. The caller passes them to the replica with the
+    /// [changes](Self::into_changes).
     pub fn take_known_siblings(&mut self) -> Vec<(Key, Siblings)> {
         std::mem::take(&mut self.known_siblings)
     }
@@ -319,7 +323,7 @@ impl<'a> Keyspace<'a> {
         self.check_op()
     }
 
-    /// Adds a message to the op. Its channel has the limit of a key, and its payload that of a value.
+    /// Adds a message to the op. The size limit for keys applies to its channel, and the limit for values to its payload.
     pub fn publish(&mut self, message: Message) -> Result<()> {
         self.check(Limit::KeyBytes, message.channel.len())?;
         self.check(Limit::ValueBytes, message.payload.len())?;
@@ -334,12 +338,12 @@ impl<'a> Keyspace<'a> {
         self.ask_supervisor(self.size)
     }
 
-    /// Fails early if the supervisor would refuse an op that writes this number of elements.
+    /// Fails early if the supervisor would reject an op that writes this number of elements.
     pub fn check_capacity_for(&self, elements: usize) -> Result<()> {
         self.ask_supervisor(OpSize { bytes: elements * ELEMENT_BYTES, keys: 1, elements })
     }
 
-    /// Takes the published messages, which belong into one op with the [changes](Self::into_changes).
+    /// Takes the published messages, which must go into the same op as the [changes](Self::into_changes).
     pub fn take_messages(&mut self) -> Vec<Message> {
         std::mem::take(&mut self.messages)
     }
@@ -362,8 +366,8 @@ impl<'a> Keyspace<'a> {
                 Change::Add(Add { amount, ttl: item.expiry.ttl(), replaces_others: true })
             }
             (Edit::Restart(restart), Some(item)) => Change::Restart(restart, item.expiry),
-            // A `SET` of the same value with a time to live becomes a touch. Many session stores renew like this with every
-            // page, and a write would undo a log-out on another node.
+            // A `SET` of the same value with a time to live becomes a touch. Many session stores renew like this on every page
+            // view, and a write would undo a concurrent logout on another node.
             (Edit::Set, Some(Item { value, expiry: ExpiryChange::Set(ttl @ Ttl::Millis(_)) }))
                 if self.holds_only(key, &value)? =>
             {

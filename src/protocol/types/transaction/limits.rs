@@ -11,7 +11,8 @@ pub enum KeyspaceError {
     WrongType,
     /// The command exceeds this limit, whose value is the second field.
     OverLimit(Limit, usize),
-    /// An ordered write is too large for a member. Holds the weight of the largest write that all members have the memory for.
+    /// An ordered write is too large for a member. Holds the [weight](super::OpSize::weight) of the largest write for which all
+    /// members have enough memory.
     TooLargeForMember(usize),
     /// A command that writes exceeds this limit on its units of work.
     TooMuchWork(usize),
@@ -63,16 +64,16 @@ impl KeyspaceLimits {
 /// What a transaction knows of the op that its changes will become.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OpSettings {
-    /// A number that only this op has. It makes the positions of new elements in lists unique. The op's dot would not do:
-    /// an op that opens an incarnation has none yet.
+    /// A unique id of the op. It makes the positions of new list elements unique. The op's dot can't serve for that, because an op
+    /// that opens an incarnation has no dot yet.
     pub id: u64,
     pub node: NodeId,
-    /// A number that only this run of the node has.
+    /// A unique id of this process. It changes when the node restarts.
     pub process: u64,
-    /// The most elements that a trim removes by name. A larger trim is a bulk removal.
+    /// The maximum number of elements that a trim lists in its entry. A larger trim becomes a bulk delete.
     pub max_trimmed: u64,
     /// The databases in which a client's delete is an [invalidation](crate::types::Invalidation).
     pub invalidated: DatabaseSet,
-    /// The databases in which a write may make a [birth](crate::types::CreationDots).
+    /// The databases in which a write may begin a session, by adding a [creation dot](crate::types::CreationDots).
     pub sessions: DatabaseSet,
 }

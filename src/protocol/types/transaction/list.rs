@@ -1,9 +1,9 @@
 //! Lists. The name of an element is its *position*, so a walk by name is a walk through the list.
 //!
-//! A position is a path of [`PathLevel`]s, as in Logoot (Weiss, Urso and Molli, 2009). The position of a push has one level,
-//! whose tick follows cluster time: upwards at the last end, and downwards at the first. So the pushes of different nodes line up
-//! by time, and a queue never returns to the positions that it has popped. An insert takes a tick between those of its
-//! neighbours. If there is no room, it adds a level to the path of the earlier neighbour.
+//! A position is a path of [`PathLevel`]s, as in Logoot (Weiss, Urso and Molli, 2009). The position of a push has one level, whose
+//! tick follows cluster time: upwards at the last end, and downwards at the first. So the pushes of different nodes line up by
+//! time, and a queue never returns to the positions that it has popped. An insert takes a tick between those of its neighbours. If
+//! no tick is free, it adds a level to the path of the earlier neighbour.
 
 use std::ops::Range;
 
@@ -24,7 +24,7 @@ const TICKS_PER_MS: u64 = 1 << 16;
 const MIDDLE: u64 = 1 << 63;
 /// The index of the first position that an op takes.
 const FIRST_INDEX: u32 = 1 << 31;
-/// How much room an insert leaves beside a neighbour if its other side is free.
+/// The distance in ticks between an inserted element and its neighbour, if no element bounds the other side.
 const STRIDE: u64 = 1 << 32;
 
 /// One level of a position. Encoded levels sort by `tick`, then by `op_id`, then by `index`.
@@ -115,11 +115,11 @@ impl Keyspace<'_> {
         self.put_at(key, &position, value, None)
     }
 
-    /// Removes all elements but those with the ranks `kept`, without reading the removed ones. Returns `false` and does
-    /// nothing if the caller must remove them one by one: they are few, or a clearing hides some. A stream must keep all its
-    /// notes.
+    /// Deletes all elements except those with the ranks `kept`, without reading the deleted ones. Returns `false` and does nothing
+    /// if the caller must delete them one by one: either they are few, or a legacy clearing hides some of them. For a stream,
+    /// `kept` must include all notes.
     ///
-    /// The hidden elements that lie beyond a removed one go, too.
+    /// Hidden elements of an earlier life are deleted, too, if they lie further out than a deleted element.
     pub fn trim_in_bulk(&mut self, key: &str, kind: CollectionType, kept: Range<u64>) -> Result<bool> {
         let item = self.collection(key, kind)?;
         let Some(stored) = self.continued(key, item.as_ref()) else { return Ok(false) };
@@ -176,7 +176,7 @@ impl Keyspace<'_> {
         Ok(self.records.elements(key, &range).next().transpose()?.map(|(address, _)| address))
     }
 
-    /// Returns a level for a new position towards one end, at the present time. No other position has the same op and index, even
+    /// Returns a level for a new position towards one end, at the current time. No other position has the same op and index, even
     /// in another list, because `COPY` and `RENAME` bring the positions of different lists together.
     fn next_level(&mut self, end: End) -> PathLevel {
         let elapsed = self.now().0.saturating_mul(TICKS_PER_MS).min(MIDDLE / 2);
@@ -202,7 +202,7 @@ mod tests {
 
     use super::*;
 
-    /// Inserts into a list of two neighbours, at the gaps that `choose` returns. Returns how many inserts had room.
+    /// Inserts into a list of two neighbours, at the gaps that `choose` returns. Returns how many inserts found a position.
     fn inserts(most: u64, mut choose: impl FnMut(u64, usize) -> usize) -> u64 {
         let level = |tick, op_id| PathLevel { tick, op_id, index: FIRST_INDEX };
         let mut list = Vec::from([MIDDLE, MIDDLE + 1].map(|tick| level(tick, 0).append_to(Vec::new())));

@@ -1,8 +1,8 @@
-//! Searching a list for a value. A search notes the hashes of the values that it passes, in *stretches*. Later searches of the
-//! transaction read only the stretches that have the wanted hash, or to which the draft has written the value. No write has to
-//! correct a stretch: each element in it was either shown when it was noted, or is in the draft.
+//! Searching a list for a value. A search records the hashes of the values that it passes, in *segments* of consecutive elements.
+//! Later searches of the transaction read only the segments that have the wanted hash, or to which the draft has written the value.
+//! No write has to update a segment: each element in it was either visible when the segment was recorded, or is in the draft.
 //!
-//! Without stretches, a script with some hundred `LREM` on a list of 20,000 elements exceeds the time limit of scripts.
+//! Without segments, a script with some hundred `LREM` on a list of 20,000 elements exceeds the time limit of scripts.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -20,13 +20,13 @@ use crate::types::record::{End, Key, Name, NameRange};
 use crate::types::view::Element;
 
 const SEGMENT_ELEMENTS: usize = 128;
-/// The most stretches for all lists of a transaction: two million elements, in about 10 MB. Each search reads the elements beyond
-/// the last stretch again.
+/// The maximum number of segments for all lists of a transaction: two million elements, in about 10 MB. Each search reads the
+/// elements beyond the last segment again.
 const MAX_SEGMENTS: usize = 16_384;
 
 #[derive(Default)]
 pub(super) struct SearchedLists {
-    /// The consecutive stretches from each [`End`].
+    /// The consecutive segments from each [`End`].
     lists: [RefCell<BTreeMap<Key, Vec<ListSegment>>>; 2],
     segments: Cell<usize>,
 }
@@ -46,12 +46,12 @@ struct ListSearch<'a> {
     from: End,
     wanted: &'a [u8],
     max_distance: u64,
-    /// The known stretches of this list. The search gives them back to the keyspace when it is dropped.
+    /// The known segments of this list. The search gives them back to the keyspace when it is dropped.
     segments: Vec<ListSegment>,
-    /// The index of the stretch that `walk` reads. `segments.len()` stands for the rest of the list.
+    /// The index of the segment that `walk` reads. `segments.len()` stands for the rest of the list.
     index: usize,
     walk: Option<Elements<'a>>,
-    /// The hashes of the values that `walk` has read in this stretch.
+    /// The hashes of the values that `walk` has read in this segment.
     hashes: Vec<u32>,
     /// The distance of the next element from the end `from`.
     distance: u64,
@@ -93,7 +93,7 @@ impl ListSearch<'_> {
             };
             let Some(element) = walk.next().transpose()? else {
                 let Some(segment) = self.segments.get_mut(self.index) else { break };
-                // Renew the hashes, so that later searches don't read this stretch for values that were removed meanwhile.
+                // Refresh the hashes, so that later searches don't read this segment for values that were removed meanwhile.
                 segment.hashes = mem::take(&mut self.hashes);
                 self.index += 1;
                 self.walk = None;
@@ -122,7 +122,7 @@ impl ListSearch<'_> {
         }
     }
 
-    /// Goes on to the next stretch that may have the value.
+    /// Advances to the next segment that may contain the wanted value.
     fn skip_segments(&mut self) -> Result<()> {
         let wanted = hash(self.wanted);
         let first = self.index;
@@ -140,7 +140,7 @@ impl ListSearch<'_> {
         Ok(())
     }
 
-    /// Returns the list from the present stretch on.
+    /// Returns the address range from the start of the current segment to the far end of the list.
     fn rest(&self) -> NameRange {
         let whole = NameRange::of(List).read_from(self.from);
         match self.segments[..self.index].last() {
@@ -149,7 +149,7 @@ impl ListSearch<'_> {
         }
     }
 
-    /// Returns the present stretch.
+    /// Returns the address range of the current segment.
     fn range(&self) -> NameRange {
         let last = self.segments.get(self.index).map(|segment| Bound::Included(segment.last.clone()));
         match (last, self.from) {

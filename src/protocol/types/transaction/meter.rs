@@ -12,7 +12,7 @@ use crate::types::record::{Entry, Value};
 pub(super) const BYTES_PER_WORK_UNIT: usize = 4 << 10;
 const WORK_PER_CHECK: u64 = 64;
 
-/// Decides whether the commands of a transaction may go on.
+/// Decides whether the commands of a transaction may continue.
 pub trait Supervisor {
     /// The keyspace calls this after every few units of work, with the transaction's total. An error stops the command.
     fn check_work(&self, work: u64) -> Result<()>;
@@ -21,7 +21,7 @@ pub trait Supervisor {
     fn check_op(&self, size: OpSize) -> Result<()>;
 }
 
-/// What an op writes or removes.
+/// The amount of data that an op writes or deletes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OpSize {
     pub bytes: usize,
@@ -34,7 +34,8 @@ impl OpSize {
     pub const KEY_WEIGHT: usize = 320;
     const ELEMENT_WEIGHT: usize = 128;
 
-    /// Estimates the size that a transaction has counted for these entries. The resets and parts that the node has added don't count.
+    /// Estimates the size that a transaction has counted for these entries. The resets and counter shards that the node has added
+    /// don't count.
     pub fn of_entries(entries: &[Entry]) -> Self {
         let string_bytes =
             |value: &Option<Value>| value.as_ref().and_then(Value::string).map_or(0, |it| it.as_bytes().len());

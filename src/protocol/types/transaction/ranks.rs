@@ -1,4 +1,4 @@
-//! From the address of an element to its rank and back, by [`BlockCounts`]. These ranks follow the order of the addresses;
+//! Converts the address of an element to its rank and back, with [`BlockCounts`]. These ranks follow the order of the addresses;
 //! [`span`](super::span) corrects them for long names.
 //!
 //! A transaction begins with the block counts of the store, or else with one block. It corrects the counts for its own changes,
@@ -20,7 +20,8 @@ const MAX_CUTS: u64 = 1_024;
 /// Walks add no more fences once a collection has this many blocks.
 const MAX_BLOCKS: usize = 32_768;
 
-/// The counts of the last unchanged collection that was read by rank. A changed one has them in its draft.
+/// Caches the block counts of the last unchanged collection that was read by rank. A changed collection keeps its block counts in
+/// its draft.
 #[derive(Default)]
 pub(super) struct LastCounts(Cell<Option<(Key, Arc<BlockCounts>)>>);
 
@@ -102,7 +103,8 @@ impl Keyspace<'_> {
         Ok(counts.hold_for(&collection, &self.stored(key)?.element_counts).then_some((collection, counts)))
     }
 
-    /// Returns the element with a rank. Sets and hashes have the order of their addresses, and so do members with long names and equal scores.
+    /// Returns the element with the rank `wanted`. Sets and hashes are ranked by address. So are the members of a sorted set that
+    /// have long names and equal scores.
     pub fn element_at(&self, key: &str, kind: CollectionType, wanted: u64) -> Result<Option<Element>> {
         self.with_counts(key, kind, |counts| {
             let Some(block) = counts.block_at(wanted) else { return Ok(None) };
@@ -112,7 +114,8 @@ impl Keyspace<'_> {
         })
     }
 
-    /// Walks into a block from these ends in turn, until `check` returns something for an element and its rank.
+    /// Walks into a block from each of `ends` alternately, until `check` returns `Some` for an element and its rank. Adds fences
+    /// along the way, so that later searches are shorter.
     fn search_block<T>(
         &self,
         key: &str,

@@ -1,4 +1,4 @@
-//! The order in which Redis 7.0 lists small collections. It promises none, but programs rely on it.
+//! The order in which Redis 7.0 lists small collections. Redis promises no order, but applications rely on this one.
 //!
 //! A hash lists its fields in the order of insertion. A new field gets the next [ordinal](crate::types::Meta::ordinal) after
 //! those in the heads, and later writes of the field copy it. Names decide between equal ordinals.
@@ -17,7 +17,8 @@ use super::walk::Elements;
 use crate::types::record::{CollectionType, NameRange, whole_number};
 use crate::types::view::{Element, ElementRef};
 
-/// Redis' default for `hash-max-listpack-entries` and for `set-max-intset-entries`. Larger collections have no order there.
+/// Redis' default for `hash-max-listpack-entries` and for `set-max-intset-entries`. In Redis, larger collections have no
+/// predictable order.
 pub const MAX_SORTED_ELEMENTS: usize = 512;
 /// Limits the names and values that a sort holds in memory. A hash that has an order in Redis has at most 64 KiB.
 const MAX_SORTED_BYTES: usize = 256 << 10;
@@ -60,7 +61,7 @@ impl RedisOrder {
         Self { kind, bytes: 0, keys: Some(Vec::with_capacity(16)) }
     }
 
-    /// Notes the next element in the order of the names.
+    /// Records the next element. The caller must pass the elements in the order of their names.
     #[inline]
     pub fn record(&mut self, element: ElementRef<'_>) {
         let Some(keys) = &mut self.keys else { return };
@@ -77,7 +78,7 @@ impl RedisOrder {
         }
     }
 
-    /// Sorts `items`, which must have one item for each noted element, in the order in which they were noted.
+    /// Sorts `items`, which must have one item for each recorded element, in the order in which they were recorded.
     pub fn sort<T: Clone>(self, items: &mut Vec<T>) {
         if let Some(mut keys) = self.keys {
             keys.sort_by_key(|(key, _)| *key);
@@ -86,7 +87,7 @@ impl RedisOrder {
     }
 }
 
-/// Gives elements their [`RedisOrder`].
+/// Sorts elements into their [`RedisOrder`].
 pub fn sort_in_redis_order(elements: &mut Vec<Element>) {
     let Some(kind) = elements.first().map(|first| first.address.kind()) else { return };
     if kind == CollectionType::SortedSet {

@@ -1,7 +1,7 @@
 //! Reads a key from one keyspace and writes it to another, as `causeway undo` does.
 //!
-//! A collection is copied in *pages*, in the order of its addresses. Clients may write to the collection as soon as its first
-//! page is back, so a later page never replaces an existing element. The first page of a stream also has the stream's state, from
+//! A collection is copied in *pages*, in the order of its addresses. Clients may write to the collection as soon as its first page
+//! is restored, so a later page never replaces an existing element. The first page of a stream also has the stream's state, from
 //! which a new entry gets its id and its lane.
 
 use super::draft::{Draft, Edit, Item};
@@ -47,7 +47,7 @@ pub enum SavedValue {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyPresence {
     Missing,
-    /// A counter, or a string that `INCR` would take for one.
+    /// A counter, or a string that `INCR` would accept as one.
     Counter(i128),
     Other,
 }
@@ -57,7 +57,7 @@ pub enum KeyPresence {
 pub struct SavingProgress(Option<Name>);
 
 impl SavingProgress {
-    /// Returns the progress after an entry that has put a saved key back.
+    /// Returns the progress after an entry that has restored a saved key or page.
     pub fn after(entry: &Entry) -> Self {
         let written =
             entry.elements.iter().filter(|element| element.value.as_ref().is_some_and(|value| !value.is_tombstone()));

@@ -8,7 +8,8 @@ use crate::types::record::Score;
 use crate::types::view::ScoreChange;
 use crate::types::write::ElementEdit;
 
-/// An increment from or to a greater score writes the whole score, because its part could overflow.
+/// The largest magnitude of a score that an increment stores as a counter shard. An increment from or to a larger score writes the
+/// whole score instead, because the shard could overflow.
 const MAX_ADDED: f64 = 1e300;
 
 impl Keyspace<'_> {
@@ -21,7 +22,7 @@ impl Keyspace<'_> {
         self.write_element(key, SortedSet, member, NewElement::written(Some(&score.to_bytes()), None))
     }
 
-    /// Adds to a member's score as much as makes it `sum`. A missing member has the score 0.
+    /// Increments a member's score by the amount that makes it equal to `sum`. A missing member has the score 0.
     pub fn raise_score(&mut self, key: &str, member: &[u8], sum: Score) -> Result<()> {
         let slot = self.find_element(key, SortedSet, member)?;
         let old = slot.value.as_deref().and_then(Score::from_bytes);

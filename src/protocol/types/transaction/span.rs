@@ -1,6 +1,7 @@
 //! Reading lists and sorted sets in order: by value, by rank, and from their ends.
 //!
-//! No record has the rank of its element, because any peer may insert before it. [`ranks`](super::ranks) finds it by local counts.
+//! No record stores the rank of its element, because any peer may insert before it. [`ranks`](super::ranks) computes the rank from
+//! local block counts.
 
 use std::iter;
 use std::ops::{Bound, Range};
@@ -99,11 +100,12 @@ impl Span {
     }
 }
 
-/// Returns the addresses of a member with a long name and of its ties.
+/// Returns the address range of a member with a long name and of its [ties](super::ties): the members with the same score whose
+/// long names have the same prefix.
 fn ties_of(member: &Element) -> NameRange {
     let all = Span::all(SortedSet);
     let (mut range, _) = all.ending_with(End::First, member).ending_with(End::Last, member).addresses();
-    // Exclude the member whose whole name is the common prefix of the ties. That name fits into its address, so it is no tie.
+    // Exclude the member whose whole name is the common prefix of the ties. That name fits into its address, so it is not a tie.
     if let Bound::Included(beginning) = range.start {
         range.start = Bound::Excluded(beginning);
     }
@@ -217,7 +219,7 @@ impl Keyspace<'_> {
         Ok(Some(count))
     }
 
-    /// Iterates from the element with a rank, away from one end.
+    /// Iterates from the element with this rank, moving away from the end `from`.
     fn walk_from_rank(&self, key: &str, kind: CollectionType, rank: u64, from: End) -> Result<Elements<'_>> {
         let Some(element) = self.element_at(key, kind, rank)? else { return Ok(Elements::new(iter::empty())) };
         let whole = NameRange::in_order(kind).read_from(from);

@@ -17,7 +17,7 @@ impl Keyspace<'_> {
         if item.as_ref().is_none_or(Item::is_string) { Ok(item) } else { Err(KeyspaceError::WrongType) }
     }
 
-    /// Like [`string`](Self::string), but reads no long string yet.
+    /// Like [`string`](Self::string), but returns a reader, which loads a long string only on demand.
     pub fn string_reader<'a>(&'a self, key: &'a str) -> Result<Option<StringReader<'a>>> {
         if matches!(self.edit_of(key), Edit::Nothing)
             && let Some(only) = self.stored(key)?.only_string().filter(|only| !only.value.is_loaded())
@@ -70,7 +70,7 @@ impl Keyspace<'_> {
         Ok(self.item_of(key, &stored)?.is_some_and(|item| item.value == *string))
     }
 
-    /// Writes a string that does not depend on the present one.
+    /// Writes a string that does not depend on the key's current value, as `SET` does.
     pub fn set(&mut self, key: &str, bytes: &[u8], expiry: ExpiryChange) -> Result<()> {
         self.check(Limit::ValueBytes, bytes.len())?;
         let value = ShownValue::String(bytes.into());
@@ -93,7 +93,8 @@ impl Keyspace<'_> {
         self.update_by(if is_from_stored { Edit::Update(self.cause) } else { Edit::Write }, key, old, bytes)
     }
 
-    /// Like [`update`](Self::update), for a HyperLogLog that has all elements of `old`. Subscribers are told if it `has_changed`.
+    /// Like [`update`](Self::update), for a HyperLogLog that has all elements of `old`. The write causes a keyspace event only if
+    /// `has_changed`.
     pub fn update_hyperloglog(
         &mut self,
         key: &str,
@@ -133,7 +134,7 @@ pub struct StringReader<'a> {
     length: usize,
     /// The stored sibling that has the string. `None` if `chunk` is all of it.
     dot: Option<Dot>,
-    /// What was read last.
+    /// The chunk that was read last.
     chunk: StringChunk,
 }
 

@@ -1,4 +1,4 @@
-//! *Ties*: members of a sorted set whose addresses don't tell their order.
+//! *Ties*: members of a sorted set whose addresses don't determine their order, because their long names have the same prefix.
 
 use std::collections::VecDeque;
 use std::iter::Peekable;
@@ -18,7 +18,7 @@ pub(super) struct TieOrder {
     pub(super) is_reverse: bool,
 }
 
-/// Puts long names that share their beginning into the order of their bytes.
+/// An iterator adapter that sorts consecutive long names with a common prefix by their bytes.
 pub(super) struct TieSorter<I: Iterator> {
     elements: Peekable<I>,
     order: TieOrder,

@@ -1,5 +1,5 @@
-//! Walks over elements, as commands get them. Where the store has a [cursor](RecordCursor), a command can [visit](Elements::visit)
-//! the elements in their place, without an allocation for each.
+//! The iterators through which commands read elements. Where the store has a [cursor](RecordCursor), a command can
+//! [visit](Elements::visit) the elements in place, without an allocation for each.
 
 use std::iter;
 use std::ops::Bound;
@@ -86,7 +86,7 @@ impl<'a> Elements<'a> {
         self
     }
 
-    /// Passes elements to `take` for as long as that returns `true`. A later call goes on with the next element.
+    /// Passes elements to `take` for as long as that returns `true`. A later call continues with the next element.
     pub fn visit<E: From<KeyspaceError>>(
         &mut self,
         mut take: impl FnMut(ElementRef<'_>) -> Result<bool, E>,
@@ -179,7 +179,7 @@ impl Keyspace<'_> {
         Ok(Elements { source: ElementSource::InPlace(cursor), left: usize::MAX })
     }
 
-    /// Prepares `lookups` lookups in a collection; `name` is one of the wanted names. If the lookups are many for the
+    /// Prepares for `lookups` lookups in a collection; `name` is one of the wanted names. If the lookups are many for the
     /// collection's size, the store reads ahead from `name`, so that repeated commands bring the collection into its cache.
     pub fn expect_lookups(&self, key: &str, item: Option<&Item>, lookups: usize, name: &[u8]) -> Result<()> {
         const MIN_LOOKUPS: usize = 16;
@@ -202,8 +202,8 @@ impl Keyspace<'_> {
         Ok(())
     }
 
-    /// Prepares a series of trims, each of which takes few elements from this end, as for a capped list. The store reads ahead,
-    /// so that the trims share one seek.
+    /// Prepares for a series of trims, each of which deletes few elements from this end, as for a capped list. The store reads
+    /// ahead, so that the trims share one seek.
     pub fn expect_trims(&self, key: &str, kind: CollectionType, end: End) -> Result<()> {
         const RECORDS: usize = 16;
         if let Some(stored) = self.continued(key, self.collection(key, kind)?.as_ref()) {

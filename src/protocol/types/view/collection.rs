@@ -1,6 +1,6 @@
-//! Collections: hashes, sets, sorted sets, lists and streams. Each element has a record of its own, with siblings like a key's. So a
-//! command costs what it touches, a removal takes the elements that it had seen, and an element that another node added
-//! meanwhile stays. Elements of an earlier [life](super::life) are hidden.
+//! Collections: hashes, sets, sorted sets, lists and streams. Each element has a record of its own, with siblings like a key's. So
+//! the cost of a command depends only on the elements that it touches. A delete removes the elements that its node had seen, and an
+//! element that another node added concurrently stays. Elements of an earlier [life](super::life) are hidden.
 
 use std::cmp::Reverse;
 
@@ -26,7 +26,7 @@ pub struct Collection {
     pub(crate) notes: u64,
     /// How many records of this type the key has, hidden ones and tombstones included.
     pub(crate) records: u64,
-    /// The highest [ordinal](crate::types::Meta::ordinal) that a field has got.
+    /// The highest [ordinal](crate::types::Meta::ordinal) that any field has received.
     pub(crate) last_ordinal: u64,
     pub(crate) legacy: LegacyLayer,
 }
@@ -34,11 +34,11 @@ pub struct Collection {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Element {
     pub address: Name,
-    /// In a list, the position.
+    /// The field or the member; in a list, the element's position.
     pub name: CompactBytes,
     /// Empty for a member of a set. In a sorted set, the bytes of the [score](Self::score).
     pub value: CompactBytes,
-    /// Of a field, its [number in the order of insertion](crate::types::Meta::ordinal).
+    /// For a field of a hash, its [number in the order of insertion](crate::types::Meta::ordinal).
     pub ordinal: u64,
 }
 
@@ -105,7 +105,7 @@ impl Collection {
         }
     }
 
-    /// Returns the collection of a life, unless the tally shows that it has no element.
+    /// Returns the collection of a life, unless the element counts show that it is empty.
     pub(super) fn stored(
         kind: CollectionType,
         since: WallMs,
@@ -126,7 +126,7 @@ impl Collection {
         })
     }
 
-    /// Returns the collection with the last ordinal of its heads.
+    /// Returns the collection with `last_ordinal` set to the highest ordinal in these heads.
     pub(super) fn numbered_by(self, heads: &[&Sibling]) -> Self {
         Self { last_ordinal: heads.iter().map(|head| head.meta().ordinal).max().unwrap_or(0), ..self }
     }
@@ -139,7 +139,7 @@ impl Collection {
         }
     }
 
-    /// Whether the collection has no element. The record of its key can't always tell.
+    /// Whether the collection has no element. With legacy forms, this may have to read elements.
     pub fn is_empty(&self, key: &str, records: &dyn KeyStates) -> Result<bool, Unreadable> {
         match self.count {
             Some(count) => Ok(count == 0),
@@ -176,7 +176,7 @@ impl Collection {
         let is_string = |sibling: &&Sibling| self.shows(sibling) && matches!(sibling.value, Value::String(_));
         let mut strings = Vec::from_iter(record.iter().filter(is_string).cloned());
         strings.sort_by_key(|sibling| Reverse(sibling.age()));
-        // Increments count on top of the newest string, so that one has not lost.
+        // Increments are added to the newest string, so that string has not lost.
         let is_base = |index| index == 0 && record.shards().next().is_some();
         let has_lost = |(index, sibling): &(usize, Sibling)| {
             !is_base(*index) && matches!(&sibling.value, Value::String(string) if string.as_bytes() != &*field.value)
@@ -224,7 +224,7 @@ impl Collection {
         records: &'a dyn KeyStates,
         range: &NameRange,
     ) -> Option<Box<dyn RecordCursor + 'a>> {
-        // A cursor knows no legacy layer, and can't skip runs of hidden elements. A collection with either needs `walk`.
+        // A cursor does not apply the legacy layer, and can't skip runs of hidden elements. A collection with either needs `walk`.
         if self.legacy.is_absent() && !self.has_earlier_life && self.records > 0 {
             records.cursor(key, range)
         } else {
@@ -266,7 +266,7 @@ impl Collection {
 
     /// Returns the element of a record, if it is shown. `name` is set if the legacy layer has the element.
     fn element(&self, address: &Name, record: &Siblings, name: Option<CompactBytes>) -> Option<Element> {
-        // A tombstone lacks its long name, and must not be taken for the field with the empty name.
+        // A tombstone lacks its long name, and must not be mistaken for the field with the empty name.
         if name.is_none() && !record.has_value() {
             return None;
         }
@@ -338,7 +338,7 @@ impl Collection {
         !sibling.value.is_tombstone() && is_of_life(sibling.meta().since, self.since) && !self.legacy.hides(sibling)
     }
 
-    /// Returns the ordinal of a field. If nodes have added it concurrently, the lowest holds.
+    /// Returns the ordinal of a field. If nodes have added it concurrently, the lowest ordinal wins.
     pub(crate) fn ordinal(&self, record: &Siblings) -> u64 {
         record.iter().filter(|sibling| self.shows(sibling)).map(|sibling| sibling.meta().ordinal).min().unwrap_or(0)
     }
@@ -374,8 +374,8 @@ impl Collection {
     }
 }
 
-/// Whether a value whose own life began at `since` belongs to the life that began at `beginning`. This is the one rule for
-/// hiding the elements of earlier lives: walks, cursors and block counts all ask here.
+/// Whether a value whose own life began at `since` belongs to the life that began at `beginning`. This is the one rule for hiding
+/// the elements of earlier lives: walks, cursors and block counts all call it.
 #[inline]
 pub(super) fn is_of_life(since: WallMs, beginning: WallMs) -> bool {
     since >= beginning

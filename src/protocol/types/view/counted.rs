@@ -1,5 +1,5 @@
-//! Which records a store may skip for a reader, and which its [`BlockCounts`] count. It counts the elements of all lives, until a reader
-//! needs those of the last.
+//! Decides which records a store may skip for a reader, and which records its [`BlockCounts`] count. A store counts the elements of
+//! all [lives](super::life) of a key, until a reader needs counts for only the last life.
 
 use super::collection::{Collection, is_of_life};
 use super::{heads, scores};
@@ -18,7 +18,7 @@ fn is_element(address: &Name, record: &Siblings, since: WallMs) -> bool {
 }
 
 impl NameRange {
-    /// Whether the reader has a [life](Self::life) in which this record is no element.
+    /// Whether the range is limited to one [life](Self::life) of the key, and this record is not an element in that life.
     pub fn hides(&self, address: &Name, record: &Siblings) -> bool {
         self.life.is_some_and(|since| !is_element(address, record, since))
     }
@@ -47,12 +47,13 @@ impl CountedAs {
 }
 
 impl BlockCounts {
-    /// Returns the type whose counts a record belongs to.
+    /// Returns the collection type whose block counts include this address. A sorted set counts only the addresses in its score
+    /// index.
     pub fn kind_of(address: &Name) -> Option<CollectionType> {
         address.element_type().filter(|kind| address.is_by_score() || *kind != CollectionType::SortedSet)
     }
 
-    /// Notes the change of any record of the key.
+    /// Updates the counts after a record of the key has changed. Ignores the records that these counts don't cover.
     pub fn change(&mut self, address: &Name, before: &Siblings, after: &Siblings) {
         if Self::kind_of(address) != Some(self.kind()) {
             return;
@@ -70,7 +71,8 @@ impl BlockCounts {
         }
     }
 
-    /// Notes a record that a walk has met in a block. Returns whether it counts.
+    /// Handles a record that a walk has read while it counts a block, and returns whether the record counts as an element. If the
+    /// block's count is unknown, also tracks the record if it is a mixed member.
     pub fn record_walked(&mut self, block: usize, address: &Name, record: &Siblings) -> bool {
         let counted = CountedAs::of(address, record, self.since);
         if self.count(block).is_none() {
@@ -93,14 +95,15 @@ impl BlockCounts {
         }
     }
 
-    /// Returns the beginning of the life that a store must count, if these counts are of no use to the readers of their key.
+    /// If readers of the key can't use these counts, returns the start of the life whose elements the store must count instead.
     pub fn needed_life(&self, key: &Siblings) -> Option<WallMs> {
         let value = heads::collection(key, self.kind())?;
         let collection = value.collection()?;
         (collection.count.is_some() && !self.hold_for(collection, &key.element_counts)).then_some(collection.since)
     }
 
-    /// Whether these counts of a store are those of the elements that a collection shows. `element_counts` is that of its key.
+    /// Whether these stored block counts count exactly the elements that `collection` shows. `element_counts` must come from the
+    /// collection's key.
     pub(crate) fn hold_for(&self, collection: &Collection, element_counts: &ElementCounts) -> bool {
         self.since <= collection.since
             && collection.count == Some(element_counts.values_since(collection.kind, self.since))

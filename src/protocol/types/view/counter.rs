@@ -1,7 +1,8 @@
-//! Counters: which siblings of a key form one, and its life. [`number`] adds them up.
+//! Counters: which siblings of a key form a counter, and what its [life](super::life) is. [`number`] adds the siblings up.
 //!
-//! If `INCR` has continued a number that was set, HTTP shows the result as one value. A part that the causal context of an
-//! HTTP write did not cover stays a sibling beside the written value, and the Redis port does not add it to that value either.
+//! An increment *continues* a string if it adds to the number in that string. HTTP then shows the result as one value. A counter
+//! shard that the causal context of an HTTP write did not cover stays a sibling beside the written value, and the Redis port does
+//! not add it to that value either.
 
 use super::legacy;
 use super::life::Life;
@@ -10,18 +11,19 @@ use super::shown::{KeyValue, Port, ShownValue};
 use crate::causality::Dot;
 use crate::types::record::{DataType, Number, Precision, Sibling, Siblings, Value};
 
-/// Iterates over the parts that continue a string.
+/// Iterates over the counter shards that were written with `string` as their base.
 fn continuing<'a>(key: &'a Siblings, string: &Sibling) -> impl Iterator<Item = &'a Sibling> {
     key.iter()
         .filter(|sibling| matches!(&sibling.value, Value::CounterShard(shard) if shard.continues == Some(string.dot)))
 }
 
-/// Whether a sibling is a string on top of which an add has counted.
+/// Whether a sibling is a string that an increment has used as its base.
 pub(super) fn is_continued(key: &Siblings, sibling: &Sibling) -> bool {
     sibling.value.string().is_some() && continuing(key, sibling).next().is_some()
 }
 
-/// Returns the string that is the base of a key's parts. On HTTP, a string that no add knew is a value of its own.
+/// Returns the string to which a key's counter shards are added. On HTTP, a string that no increment had seen is not a base, but a
+/// separate value.
 fn base_of(key: &Siblings, port: Port, precision: Precision) -> Option<&Sibling> {
     key.iter().find_map(|sibling| sibling.value.shard())?;
     let numbers = key.iter().filter(|sibling| sibling.value.base(precision).is_some());
@@ -30,7 +32,8 @@ fn base_of(key: &Siblings, port: Port, precision: Precision) -> Option<&Sibling>
     numbers.filter(counts).max_by_key(|number| number.age())
 }
 
-/// A wrong clock can misplace a string, which must stay in the life of the parts that continue it.
+/// Returns the life of a string that increments have used as their base. The string takes the start time of their counter shards,
+/// because a wrong clock could otherwise put it into another life.
 fn life_of_continued(key: &Siblings, string: &Sibling) -> Life {
     let own = Life::of_plain(string);
     match continuing(key, string).map(Life::of_head).max_by_key(|shard| (shard.since, shard.written)) {
@@ -39,7 +42,8 @@ fn life_of_continued(key: &Siblings, string: &Sibling) -> Life {
     }
 }
 
-/// Returns what a sibling says as a head of the counter that has this continued string.
+/// Returns the life that a sibling describes as a head of the counter; `None` if the sibling does not belong to the counter.
+/// `continued` is the dot of the string that the counter's increments use as their base.
 fn life_of_member(key: &Siblings, sibling: &Sibling, continued: Option<Dot>) -> Option<Life> {
     match sibling.value {
         Value::CounterShard(_) | Value::Renewal(DataType::Counter) => Some(Life::of_head(sibling)),
@@ -48,7 +52,8 @@ fn life_of_member(key: &Siblings, sibling: &Sibling, continued: Option<Dot>) -> 
     }
 }
 
-/// Parts of earlier lives don't count: they are garbage, whose removal must not change which string is the base.
+/// Returns the precision of the counter shards of the last life. Shards of earlier lives don't count: they are garbage, and reaping
+/// them must not change which string is the base.
 fn precision_of_last_life(key: &Siblings, continued: Option<Dot>) -> Precision {
     match Life::last(key.iter().filter_map(|sibling| life_of_member(key, sibling, continued))) {
         Some(last) => precision_of(key.shards().filter(|shard| Life::of_head(shard).since >= last.since)),
@@ -72,7 +77,8 @@ pub(super) fn counters(key: &Siblings, port: Port) -> [Option<KeyValue<'_>>; 2] 
     legacy::with_old_shards(key, counter(key, life_of, unknown_base), base, life_of)
 }
 
-/// `life_of` returns what a sibling says as a head of this counter. `unknown_base` is a base that no add knew.
+/// Builds a counter from the siblings of its last life. `life_of` returns the life that a sibling describes, or `None` if the
+/// sibling does not belong to this counter. `unknown_base` is a base that no increment had seen.
 pub(super) fn counter<'a>(
     key: &'a Siblings,
     life_of: impl Fn(&Sibling) -> Option<Life>,
@@ -95,10 +101,10 @@ pub(super) fn counter<'a>(
     KeyValue::new(Some(shown), members, joined.unwrap_or(own))
 }
 
-/// A base that no add knew joins the last life of the parts as a whole, or not at all. So both ports agree on which parts are
-/// hidden.
+/// Returns the combined life of the counter shards and of a base that no increment had seen; `None` if they don't form one life.
+/// The base joins the whole last life of the shards, or none of it. So HTTP and the Redis port agree on which shards are hidden.
 fn life_with_base(shards: Life, base: &Sibling) -> Option<Life> {
-    // A touch of both keeps them in one life, whatever the clocks say.
+    // If one op has set the expiry of both the base and the shards, they stay in one life, even if clocks are skewed.
     let is_touched = base.expiry.is_set() && base.expiry == shards.expiry;
     let plain = if is_touched { shards } else { Life::of_plain(base) };
     let both = Life::last([shards, plain].into_iter())?;

@@ -13,7 +13,7 @@ const ALL: u16 = (1 << 10) - 1;
 pub struct EventFlags(pub u16);
 
 impl EventFlags {
-    /// The letters that [`parse`](Self::parse) takes, as Redis names them in its error.
+    /// The letters that [`parse`](Self::parse) accepts, as Redis lists them in its error.
     pub const VALID_LETTERS: &str = "Ag$lshzxeKEtmdn";
 
     pub fn parse(letters: &[u8]) -> Option<Self> {
@@ -28,7 +28,7 @@ impl EventFlags {
         self.0 & other.0 == other.0
     }
 
-    /// Whether one of the two kinds of channels is on. Otherwise no event is sent.
+    /// Whether keyspace channels (`K`) or keyevent channels (`E`) are enabled. Otherwise no event is sent.
     pub fn has_channels(self) -> bool {
         self.has(b'K') || self.has(b'E')
     }

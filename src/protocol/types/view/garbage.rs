@@ -1,10 +1,10 @@
-//! Garbage: the siblings and elements that no reader sees any more, and when a node may remove them.
+//! Garbage: the siblings and elements that no reader sees any more, and when a node may reap them.
 //!
-//! A removal must change nothing that readers see. So the newest value of a key stays for as long as an older one, which the
-//! Redis port would show in its place. The heads of a collection never go before its elements, nor the notes of a stream
-//! before its entries.
+//! Reaping must change nothing that readers see. So the newest value of a key stays for as long as an older value does, because the
+//! Redis port would otherwise show the older one. The heads of a collection are never reaped before its elements, nor the notes of
+//! a stream before its entries.
 //!
-//! A [session](Siblings::is_session) goes only as a whole, because its removal is a delete, and ends its births.
+//! A [session](Siblings::is_session) is reaped only as a whole, because reaping it is a delete, which ends its creation dots.
 
 use super::legacy::{self, Clearing};
 use super::number::precision_of;
@@ -22,11 +22,11 @@ enum Garbage {
     Sibling(Dot),
     /// The elements and heads of the lives that began before a time.
     Lives { kind: CollectionType, before: WallMs },
-    /// The records of elements that have this class of tombstones.
+    /// The element records of this type and class, which hold only tombstones.
     Tombstones(CollectionType, RecordClass),
-    /// What a clearing hides, and then the clearing.
+    /// The heads and elements that a legacy clearing hides, and after them the clearing itself.
     Cleared(Clearing),
-    /// All values of a session, and its births.
+    /// All values of a session, and its creation dots.
     Session,
 }
 
@@ -64,7 +64,8 @@ impl Garbage {
     }
 }
 
-/// Returns the first removal that a key needs.
+/// Returns the key's entry for the reap index: the earliest time at which any of its data may be reaped. Returns `None` if that
+/// time never comes.
 pub(super) fn first_reap_time(key: &Siblings) -> Option<ReapTime> {
     let unless_session = |kind| if key.creation_dots.is_empty() { kind } else { ReapKind::Sessions };
     let first = if let Some(only) = key.only_value() {
@@ -90,7 +91,7 @@ pub(super) fn first_reap_time(key: &Siblings) -> Option<ReapTime> {
     (first.at < WallMs::NEVER).then_some(first)
 }
 
-/// What may be removed from one key.
+/// The garbage of one key that may be reaped at a given [`ReapHorizon`].
 pub struct DueGarbage(Vec<Garbage>);
 
 impl DueGarbage {
@@ -111,13 +112,13 @@ impl DueGarbage {
         self.0.contains(&Garbage::Session)
     }
 
-    /// Whether all values of the elements of a type are among it, and nothing else hides these.
+    /// Whether the garbage includes all element values of this type, and no legacy clearing is due as well.
     pub(crate) fn takes_all(&self, kind: CollectionType) -> bool {
         let is_cleared = self.0.iter().any(|garbage| matches!(garbage, Garbage::Cleared(_)));
         self.0.contains(&Garbage::Lives { kind, before: WallMs::NEVER }) && !is_cleared
     }
 
-    /// Whether it has entries of a stream that this tally counts.
+    /// Whether the garbage includes any of the stream entries that `element_counts` counts.
     pub(crate) fn takes_entries_of(&self, element_counts: &ElementCounts) -> bool {
         self.0.iter().any(|garbage| {
             let Garbage::Lives { kind: kind @ CollectionType::Stream, before } = *garbage else { return false };
@@ -127,13 +128,14 @@ impl DueGarbage {
         })
     }
 
-    /// Whether the garbage may include elements that the removal must name. The removal of a session looks for its elements itself.
+    /// Whether the garbage may include elements, which the caller must then find and list. Returns `false` for a session: the
+    /// delete that reaps a session finds its elements itself.
     pub fn concerns_elements(&self) -> bool {
         !self.takes_session() && self.0.iter().any(|garbage| !matches!(garbage, Garbage::Sibling(_)))
     }
 
-    /// Whether the record of an element has siblings that may be removed. Records must be removed in the order of their
-    /// addresses, because a legacy record hides those before it.
+    /// Whether the record of an element has siblings that may be reaped. Records must be reaped in the order of their addresses,
+    /// because a legacy clearing hides records that sort before it.
     pub fn has(&self, name: &Name, record: &Siblings) -> bool {
         record.iter().any(|sibling| self.takes_element(name, record, sibling))
     }
@@ -142,13 +144,13 @@ impl DueGarbage {
         self.0.iter().any(|garbage| garbage.takes_element(name, record, sibling))
     }
 
-    /// Whether a sibling of the key may be removed by an entry that leaves the elements of `element_counts`.
+    /// Whether an entry may reap this sibling of the key. `element_counts` counts the element records that remain after that entry.
     pub(crate) fn takes_from_key(&self, key: &Siblings, sibling: &Sibling, element_counts: &ElementCounts) -> bool {
         self.0.iter().any(|garbage| garbage.takes_from_key(key, sibling, element_counts))
     }
 }
 
-/// All that may ever be removed from a key, each with the time from which it may.
+/// All data of a key that will ever be garbage, each item with the time from which it may be reaped.
 struct GarbageSchedule<'a> {
     key: &'a Siblings,
     items: Vec<(WallMs, Garbage)>,
@@ -189,11 +191,12 @@ impl<'a> GarbageSchedule<'a> {
         }
     }
 
-    /// Adds a session, with the time at which its last value is due. A session without a value is ended, or has lost its last fields
-    /// to concurrent removals.
+    /// Schedules a whole session for the time at which its last value is due. A session can be without a value: either it is ended,
+    /// or concurrent deletes have removed its last fields.
     fn add_session(&mut self, values: &[KeyValue<'_>]) {
         let written = self.key.iter().map(|sibling| sibling.meta().written.max(sibling.hlc.wall())).max();
-        // An ended key settles within two grace periods. Until then, it should not stand before due keys in the index.
+        // The wait for an ended key (see `DueGarbage::of`) is over within two grace periods. Until then, the key should not sort
+        // before due keys in the reap index.
         let without_value = written.unwrap_or_default().plus(2 * MIN_GRACE_MS);
         self.add(values.iter().map(|value| self.due(value)).max().unwrap_or(without_value), Garbage::Session);
     }
@@ -203,7 +206,7 @@ impl<'a> GarbageSchedule<'a> {
         let is_newest = values.iter().all(|other| other.newest.age() <= value.newest.age() || other.may_be_empty());
         let mut at = self.due(value);
         for older in values.iter().filter(|other| other.newest.age() < value.newest.age()) {
-            // Without the newest plain number, an older one would become the base of the counter.
+            // If the newest string that is a number were reaped first, an older one would become the base of the counter.
             if is_newest || (self.has_plain_number(value) && self.has_plain_number(older)) {
                 at = at.max(self.due(older));
             }
@@ -212,7 +215,7 @@ impl<'a> GarbageSchedule<'a> {
             return self.add(at, Garbage::Lives { kind: collection.kind, before: WallMs::NEVER });
         }
         if value.is_counter() || value.is_hyperloglog() {
-            // Without the value, a string that it continued or one of an earlier life would be shown.
+            // If the value were reaped first, readers would see a string that it continued, or a string of an earlier life.
             at = at.max(leftovers_due);
         }
         for member in &value.members {
@@ -220,7 +223,8 @@ impl<'a> GarbageSchedule<'a> {
         }
     }
 
-    /// Returns when a value may be removed. HTTP may show a counter's base and its parts separately, each with its own end.
+    /// Returns when a value may be reaped. HTTP may show a counter's base and its shards as separate values, each with its own
+    /// expiry; then the latest one counts.
     fn due(&self, value: &KeyValue<'_>) -> WallMs {
         if value.collection().is_some() {
             return value.life.expiry.at.plus(MIN_GRACE_MS);
@@ -245,8 +249,8 @@ impl<'a> GarbageSchedule<'a> {
         sibling.is_plain_string() && !counter::is_continued(self.key, sibling)
     }
 
-    /// Adds the siblings of the earlier lives of a counter or a HyperLogLog. They go together, or some could join the last.
-    /// Returns when they do.
+    /// Schedules the siblings of the earlier lives of a counter or a HyperLogLog, and returns when they are due. They are all
+    /// reaped at once, because otherwise the remaining ones could become part of the last life.
     fn add_leftovers(&mut self, values: &[KeyValue<'_>]) -> WallMs {
         let leftovers = self.key.values().filter(|sibling| {
             sibling.value.collection_type().is_none() && !values.iter().any(|value| value.has(sibling))
@@ -265,7 +269,7 @@ impl<'a> GarbageSchedule<'a> {
         at
     }
 
-    /// Adds the heads and elements of a type that are not part of its value.
+    /// Schedules the heads and elements of a type that don't belong to the key's shown collection of that type.
     fn add_hidden_lives(&mut self, kind: CollectionType, values: &[KeyValue<'_>]) {
         let key = self.key;
         if let Some(value) = values.iter().find(|value| value.newest.value.collection_type() == Some(kind)) {
@@ -279,7 +283,8 @@ impl<'a> GarbageSchedule<'a> {
         }
     }
 
-    /// Adds the tombstones of the elements. Those of the key stay until it has no records of elements.
+    /// Schedules the tombstones of the elements. The key's own tombstones are scheduled only when the key has no element records
+    /// left.
     fn add_tombstones(&mut self) {
         let key = self.key;
         for &RecordGroup { kind, class, .. } in key.element_counts.groups() {

@@ -1,4 +1,4 @@
-//! Heads: the siblings that stand for a collection in the record of its key. Every write to the collection replaces them.
+//! Heads: the siblings that represent a collection in the record of its key. Every write to the collection replaces them.
 
 use super::collection::Collection;
 use super::legacy::{self, LegacyLayer};
@@ -7,7 +7,8 @@ use super::shown::{KeyValue, ShownValue};
 use crate::causality::WallMs;
 use crate::types::record::{CollectionType, Sibling, Siblings, Value};
 
-/// Returns what a head says, unless it does not count.
+/// Returns the life that a head describes. Returns `None` if the head does not count: a legacy clearing hides it, or it is a legacy
+/// map without fields.
 pub(super) fn life(key: &Siblings, head: &Sibling) -> Option<Life> {
     legacy::corrected_life(key, head, Life::of_head(head))
 }
@@ -16,7 +17,7 @@ fn last_life(key: &Siblings, kind: CollectionType) -> Option<Life> {
     Life::last(key.heads(kind).filter_map(|head| life(key, head)))
 }
 
-/// Returns when a collection of this type was last written or deleted, as far as the key tells.
+/// Returns when a collection of this type was last written or deleted, according to the key's record.
 pub(super) fn last_write(key: &Siblings, kind: CollectionType) -> WallMs {
     last_life(key, kind)
         .map(|life| life.written)
@@ -28,13 +29,13 @@ fn belongs_to(key: &Siblings, head: &Sibling, last: Life) -> bool {
     life(key, head).is_some_and(|own| own.since >= last.since) || legacy::has_marks_of(head, last)
 }
 
-/// Returns the collection of a type that a key holds. A head without elements is none.
+/// Returns the key's collection of this type. Returns `None` if the key has no head of that type, or no elements in its last life.
 pub(super) fn collection(key: &Siblings, kind: CollectionType) -> Option<KeyValue<'_>> {
     let life = last_life(key, kind)?;
     let heads: Vec<_> = key.heads(kind).filter(|head| belongs_to(key, head, life)).collect();
     let mut collection =
         Collection::stored(kind, life.since, &key.element_counts, LegacyLayer::new(&key.element_counts, kind, &heads))?;
-    // The tally does not count the hidden values of an element that is shown.
+    // The element counts miss the hidden values in the record of a shown element. So a head of an earlier life also sets the flag.
     collection.has_earlier_life |= key.heads(kind).count() > heads.len();
     KeyValue::new(Some(ShownValue::Collection(collection.numbered_by(&heads))), heads, life)
 }

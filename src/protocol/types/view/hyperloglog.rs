@@ -1,7 +1,9 @@
-//! Concurrent HyperLogLogs. Each is a string with all that its node had, and counts as a head of the key's [life](super::life).
-//! The Redis port shows the union of the last life. HTTP shows its strings as siblings, with the same end.
+//! Concurrent HyperLogLogs. Each is a string with all elements that its writer's node had, and counts as a head of the key's
+//! [life](super::life). The Redis port shows the union of the strings of the last life. HTTP shows these strings as siblings, all
+//! with the same expiry.
 //!
-//! Their [metas](crate::types::Meta::is_hyperloglog) tell them from other strings, because a store may not load their bytes.
+//! A flag in their [metadata](crate::types::Meta::is_hyperloglog) distinguishes them from other strings, because a store does not
+//! always load their bytes.
 
 use super::life::Life;
 use super::shown::{KeyValue, Port};
@@ -22,7 +24,8 @@ pub(super) fn values(key: &Siblings, port: Port) -> Vec<KeyValue<'_>> {
     values
 }
 
-/// Returns `None` unless there are several strings, of which none is [blank](Siblings::blanked).
+/// Returns the union of the HyperLogLogs among `members`. Returns `None` if there are fewer than two, or if one is
+/// [blank](Siblings::blanked).
 pub(super) fn union(members: &[&Sibling]) -> Option<ByteString> {
     let strings = members.iter().filter(|member| member.value.is_string());
     if strings.clone().count() < 2 {

@@ -18,7 +18,8 @@ pub struct KeySummary {
     pub reap_time: Option<ReapTime>,
     /// Whether a value is [large](crate::types::Value::large_bytes), or was not loaded.
     pub has_large_value: bool,
-    /// Whether a write must know more than the dots that it replaces.
+    /// Whether the key holds forms that are newer than release 0.2.0. A write to such a key needs the key's record, and not only
+    /// the dots that it replaces.
     pub has_new_forms: bool,
     /// See [`Siblings::shown_until`].
     pub shown_until: Option<WallMs>,
@@ -36,7 +37,7 @@ pub struct KeyCount {
 
 pub type KeyCounts = [KeyCount; DATABASES.len()];
 
-/// A time during which the Redis port shows a key.
+/// A time span during which the Redis port shows a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShownSpan {
     pub from: WallMs,
@@ -90,7 +91,7 @@ impl Siblings {
         Ok(digests.iter().any(|digest| digest.is_none() || *digest != digests[0]))
     }
 
-    /// Returns the siblings that form the value which the Redis port shows.
+    /// Returns the dots of the siblings that form the value which the Redis port shows.
     pub fn dots_on_redis(&self, now: WallMs, key: &str, records: &dyn KeyStates) -> Result<Vec<Dot>, Unreadable> {
         let shown = values::on_redis(self, now, key, records)?;
         Ok(shown.iter().flat_map(|value| &value.members).map(|member| member.dot).collect())
@@ -130,7 +131,7 @@ impl Siblings {
         }
     }
 
-    /// Returns what may be removed from the key.
+    /// Returns the data of the key that may be reaped at this horizon.
     pub fn garbage(&self, horizon: ReapHorizon) -> DueGarbage {
         DueGarbage::of(self, horizon)
     }
@@ -144,7 +145,8 @@ impl Siblings {
         }
     }
 
-    /// Calls `note` for each span during which the Redis port shows the key. With legacy forms, a key may return after it expired.
+    /// Calls `record` for each time span during which the Redis port shows the key. With legacy forms, a key may return after it
+    /// expired.
     pub fn each_shown_span(
         &self,
         key: &str,
@@ -169,7 +171,7 @@ impl Siblings {
         Ok(())
     }
 
-    /// Returns the end after which the Redis port never shows the key; 0 if it has no value.
+    /// Returns the time from which the Redis port never shows the key; 0 if it has no value.
     pub fn last_end(&self, key: &str, records: &dyn KeyStates) -> Result<WallMs, Unreadable> {
         let mut end = WallMs(0);
         self.each_shown_span(key, records, |span| end = span.until.unwrap_or(WallMs::NEVER))?;

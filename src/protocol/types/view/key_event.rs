@@ -1,5 +1,5 @@
-//! The names of keyspace notifications. An op holds effects and no commands, so an event names what an entry changed in the
-//! value that the Redis port shows. Where that does not tell the command, the entry has a [cause](KeyCause).
+//! The names of keyspace notifications. An op holds effects and no commands, so an event names what an entry changed in the value
+//! that the Redis port shows. Where the change does not identify the command, the entry has a [cause](KeyCause).
 
 use std::cmp::Ordering;
 
@@ -139,7 +139,7 @@ pub struct KeyTransition<'a> {
     pub dot: Dot,
     pub hlc: Hlc,
     pub entry: &'a Entry,
-    /// The end of the previous value; `None` if there was none.
+    /// When the previous value was due to expire; `None` if the key had no value.
     pub old_end: Option<WallMs>,
     pub after: Option<ShownKey>,
     /// Whether the key is [ended](Siblings::is_ended) afterwards.
@@ -149,7 +149,7 @@ pub struct KeyTransition<'a> {
 }
 
 impl KeyTransition<'_> {
-    /// Returns the events in the order of Redis. `before` reads the previous value, which most entries don't need.
+    /// Returns the events in the order in which Redis sends them. `before` reads the previous value, which most entries don't need.
     pub fn events(
         &self,
         before: impl FnOnce(WallMs) -> Result<Option<ShownKey>, Unreadable>,
@@ -158,7 +158,7 @@ impl KeyTransition<'_> {
         let mut events = Vec::from_iter(self.old_end.is_none().then_some(KeyEvent::NEW));
         // The entry's value is not shown if a concurrent write has won.
         let is_shown = after.members.contains(&self.dot);
-        // The stamp tells a new expiry from a kept one, whose stamp is older than the op.
+        // The stamp distinguishes a new expiry from a kept one, whose stamp is older than the op.
         let is_renewed = after.expiry == self.entry.expiry && after.expiry.stamp >= self.hlc;
         let cause = self.entry.cause.filter(|_| is_shown);
         if let Some(event) = cause.and_then(KeyEvent::of_replacement) {
@@ -208,7 +208,7 @@ impl KeyTransition<'_> {
     ) -> Result<Vec<KeyEvent>, Unreadable> {
         let Some(old_end) = self.old_end else { return Ok(Vec::new()) };
         let mut events = match self.entry.cause {
-            // The cause of a stale write names a change that no reader sees.
+            // The entry continues a deleted session. No reader sees its change, so its cause gives no event.
             _ if self.is_ended && !self.entry.is_delete() => Vec::new(),
             Some(KeyCause::Flush) => return Ok(Vec::new()),
             Some(KeyCause::Evict) => return Ok(vec![KeyEvent { class: b'e', name: "evicted" }]),
@@ -258,7 +258,8 @@ impl KeyTransition<'_> {
         events
     }
 
-    /// `is_shown` tells whether the entry wrote a head of `new`. If not, it only removes, or is a write that has lost.
+    /// Derives the events of a collection by comparing its `old` and `new` states. `is_shown` says whether the entry wrote a head
+    /// of `new`. If not, the entry only deletes, or is a write that has lost to a concurrent one.
     fn element_events(&self, is_shown: bool, old: Option<&Collection>, new: &Collection) -> Vec<KeyEvent> {
         let growth = match old {
             None => Some(Ordering::Greater),

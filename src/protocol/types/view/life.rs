@@ -1,10 +1,10 @@
-//! A *life* is the time from the first write of a counter, a collection or a HyperLogLog to its end. This module makes
-//! concurrent writes agree on one end.
+//! A *life* is the time from the first write of a counter, a collection or a HyperLogLog until it expires. This module derives one
+//! expiry from concurrent writes.
 //!
-//! Each write leaves a *head* in the key's record, which says when the key's life began, when it was written, and which
-//! expiry its node knew. (The parts of a counter and renewals count as heads.) Heads with the same beginning are one life.
-//! A later life joins it if it began before that one's end. Only the last life is shown. The result does not depend on the
-//! time of the reader.
+//! Each write leaves a *head* in the key's record. The head says when the key's life began, when the head was written, and which
+//! expiry the writer's node knew. (Counter shards and renewals count as heads, too.) Heads with the same start time belong to one
+//! life. A later life joins an earlier one if it began before the earlier one expired. Only the last life is shown. The result does
+//! not depend on the time of the read.
 //!
 //! ```text
 //! one head              a concurrent head     the last life
@@ -15,7 +15,7 @@
 use crate::causality::WallMs;
 use crate::types::record::{Expiry, Sibling};
 
-/// What one head says, or all heads of a life together.
+/// The start, the last write and the expiry of a life: according to one head, or to all heads of the life together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Life {
     pub(crate) since: WallMs,
@@ -29,8 +29,9 @@ impl Life {
         Self { since: head.meta().since, written: head.meta().written, expiry: head.expiry }
     }
 
-    /// For a sibling that names no times. Its node's wall clock tells when it began, which no touch changes; unless that
-    /// clock was so far ahead that the sibling would begin after its end. Its expiry tells when that was set.
+    /// Returns the life of a sibling that has no times in its metadata, such as a plain string. The life begins at the wall clock
+    /// time of the write, which no touch changes. If the writer's clock was so far ahead that this is not before the expiry, the
+    /// life begins when the expiry was set. That time is the expiry minus the time to live.
     pub(crate) fn of_plain(sibling: &Sibling) -> Self {
         let expiry = sibling.expiry;
         let wall = sibling.hlc.wall();
@@ -39,7 +40,7 @@ impl Life {
         Self { since, written: since.max(set), expiry }
     }
 
-    /// Returns the last life of the heads.
+    /// Groups the heads into lives, and returns the last life.
     pub(crate) fn last(heads: impl Iterator<Item = Self> + Clone) -> Option<Self> {
         let beginnings = heads.clone().map(|head| head.since);
         let mut since = beginnings.clone().min()?;
@@ -54,13 +55,14 @@ impl Life {
         }
     }
 
-    /// Whether a life that began at `next` joins this one. A write that has seen a head keeps it in its life, whatever the
-    /// clocks say.
+    /// Whether a life that began at `next` joins this one: it began before this life expired, or not after this life's last write.
+    /// The second condition keeps a write in the same life as the heads that it had seen, even if clocks are skewed.
     fn is_joined_at(self, next: WallMs) -> bool {
         next < self.expiry.at || next <= self.written
     }
 
-    /// The newest expiry holds, unless it had ended before the last write: an end does not hide a later write.
+    /// Combines the heads of one life. The newest expiry wins, unless it had already passed at the last write: an expiry must not
+    /// hide a later write.
     fn combine(since: WallMs, heads: impl Iterator<Item = Self> + Clone) -> Option<Self> {
         let written = heads.clone().map(|head| head.written).max()?;
         let candidates = heads.filter(|head| head.expiry.at > written || head.written == written);

@@ -4,11 +4,11 @@
 //! |---|---|---|
 //! | string | a sibling for each concurrent write | each sibling |
 //! | [`hyperloglog`] | a string for each concurrent write | their union |
-//! | [`counter`] | a *part* for each origin that added | the [sum](number), less the resets |
+//! | [`counter`] | a *counter shard* for each origin that added | the [sum](number), less the resets |
 //! | [`collection`] | a [*head*](heads) for each concurrent write, and a record for each element | the elements |
 //!
-//! [`values`] sorts the siblings of a key into values, [`life`] gives each one end, and [`garbage`] says when it may be
-//! removed. [`key`] has the questions that other modules ask of a key.
+//! [`values`] groups the siblings of a key into values, [`life`] gives each value one expiry, and [`garbage`] says when a value may
+//! be reaped. [`key`] has the queries that other modules run on a key.
 
 mod collection;
 mod counted;

@@ -1,13 +1,13 @@
-//! The sum of a counter or a field: its parts, less what resets undid, on top of a *base*. The base is the newest number
-//! that was written as a string.
+//! The value of a counter or a field: a *base*, plus its counter shards, minus what resets have undone. The base is the newest
+//! number that was written as a string.
 //!
-//! The parts decide which strings are numbers:
+//! The precision of the shards decides which strings count as numbers:
 //!
 //! ```text
 //! siblings, the newest last                         shown
-//! a1: "10", b1: whole part 1                        11
-//! a1: "10.5", b1: whole part 1                      1, as beside any other text
-//! a1: "10.5", b1: whole part 1, c1: decimal 0.25    11.75
+//! a1: "10", b1: whole shard 1                       11
+//! a1: "10.5", b1: whole shard 1                     1, as beside any other text
+//! a1: "10.5", b1: whole shard 1, c1: decimal 0.25   11.75
 //! ```
 
 use super::legacy;
@@ -26,14 +26,14 @@ pub(super) fn newer(one: Option<WrittenNumber>, other: Option<WrittenNumber>) ->
     one.into_iter().chain(other).max_by_key(|written| (written.hlc, written.dot))
 }
 
-/// Returns the greatest precision of the parts among some siblings.
+/// Returns the greatest precision of the counter shards among some siblings.
 pub(crate) fn precision_of<'a>(siblings: impl Iterator<Item = &'a Sibling>) -> Precision {
     let shards = siblings.filter_map(|sibling| sibling.value.shard());
     shards.map(|shard| shard.total.precision()).fold(Precision::Whole, Precision::max)
 }
 
-/// The resets of a record, sorted by origin for binary search. A record has a part for each process that has added, so a scan of
-/// the record for each part would take quadratic time.
+/// The resets of a record, sorted by origin for binary search. A record has a counter shard for each process that has added, so a
+/// scan of the record for each shard would take quadratic time.
 pub(super) struct RecordResets<'a>(Vec<&'a Reset>);
 
 impl<'a> RecordResets<'a> {
@@ -43,14 +43,15 @@ impl<'a> RecordResets<'a> {
         Self(resets)
     }
 
-    /// Returns the total of a part's run that resets have undone, if any has. Of several resets, the one for the newest part counts.
+    /// Returns the amount that resets have undone of a counter shard's run; `None` if no reset applies. If several apply, the reset
+    /// for the newest shard counts.
     pub(super) fn undone(&self, dot: Dot, shard: &CounterShard) -> Option<Number> {
         let first = self.0.partition_point(|reset| reset.shard.origin < dot.origin);
         let of_origin = self.0[first..].iter().take_while(|reset| reset.shard.origin == dot.origin);
         Some(of_origin.filter(|reset| reset.concerns(dot, shard)).max_by_key(|reset| reset.shard.counter)?.total)
     }
 
-    /// Returns the base that a part [carries](CounterShard::base), unless a reset has undone it.
+    /// Returns the base that a counter shard [carries](CounterShard::base), unless a reset has undone it.
     pub(super) fn carried_base(&self, sibling: &Sibling) -> Option<WrittenNumber> {
         let shard = sibling.value.shard()?;
         let (hlc, number) = shard.base?;
@@ -59,7 +60,7 @@ impl<'a> RecordResets<'a> {
     }
 }
 
-/// Returns the sum of the parts among `members`, on top of the newest base among them and `base`.
+/// Returns the sum of the counter shards among `members`, on top of the newest base among them and `base`.
 pub(super) fn sum<'a>(
     record: &Siblings,
     members: impl Iterator<Item = &'a Sibling> + Clone,
@@ -81,8 +82,8 @@ pub(super) fn sum<'a>(
     sum + base.map_or(Number::ZERO, |base| base.number)
 }
 
-/// Returns the value of an element that is not in a sorted set, from its shown siblings: the newest, with all increments if
-/// it is a number. `base` is an older number that is not in the record.
+/// Computes the value of an element from its shown siblings; not for sorted sets. The newest sibling wins. If it is a number, the
+/// result includes all increments. `base` is an older number that is not in the record.
 pub(super) fn element_value<'a>(
     record: &Siblings,
     shown: impl Iterator<Item = &'a Sibling> + Clone,

@@ -1,4 +1,5 @@
-//! Decides which parts of a record go into an [archive](crate::types::PackedShards). Readers must see no difference.
+//! Decides which counter shards of a record are [packed](crate::types::PackedShards) into one sibling. Readers must see no
+//! difference.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,8 @@ use super::scores::ScoreChange;
 use crate::types::record::{CollectionType, CounterShard, Meta, Name, Number, PackedShards, Sibling, Siblings, Value};
 
 impl Siblings {
-    /// Packs the old parts of a key, or of the `element` with this address. A new archive gets at least `least` parts.
+    /// Packs the old counter shards of a key, or of the `element` with this address. It takes at least `least` shards to create a
+    /// new packed sibling; an existing one accepts any number.
     pub fn pack(&mut self, element: Option<&Name>, least: usize) {
         if self.len() <= least && !self.is_packed() {
             return;
@@ -32,8 +34,8 @@ impl Siblings {
         }
     }
 
-    /// Returns the parts that may be packed, and all other siblings. Each node's last part stays unpacked: the node may add to
-    /// it again.
+    /// Returns the counter shards that may be packed, and all other siblings. Each node's last shard stays unpacked: the node may
+    /// add to it again.
     fn split_off_old_shards(&self) -> (Vec<&Sibling>, Vec<Sibling>) {
         let loose = self.shards().filter(|shard| shard.packed_shards().is_none());
         let last_of_node = BTreeMap::from_iter(loose.map(|shard| (shard.dot.origin.node, shard.dot)));
@@ -48,7 +50,7 @@ impl Siblings {
     }
 }
 
-/// Returns the sibling that stands for parts that are alike; `None` if no part can hold their sum.
+/// Packs counter shards that are alike into one sibling. Returns `None` if a single shard can't hold their exact sum.
 fn packed(alike: &[&Sibling], is_score: bool) -> Option<Sibling> {
     let totals = alike.iter().filter_map(|sibling| Some(sibling.value.shard()?.total));
     let total = if is_score { ScoreChange::exact_sum(totals)? } else { totals.fold(Number::ZERO, |sum, it| sum + it) };
@@ -75,7 +77,7 @@ mod tests {
     use crate::causality::{Hlc, Incarnation, NodeId, Origin};
     use crate::types::record::Score;
 
-    /// Returns a part for each change of a score. Each is of another start of one of three nodes.
+    /// Returns a counter shard for each change of a score. Each is from a different start of one of three nodes.
     fn record_of(changes: &[(u64, ScoreChange)]) -> Siblings {
         let shard = |(number, (incarnation, change)): (u64, &(u64, ScoreChange))| {
             let dot = Origin::new(NodeId(number as u32 % 3), Incarnation(*incarnation)).dot(number + 1);

@@ -1,13 +1,14 @@
-//! Scores. The record of a member holds its score as the record of a field holds a number: the newest written score,
-//! plus a [part](crate::types::CounterShard) for each origin that added.
+//! Scores. The record of a member holds its score as the record of a field holds a number: the newest written score, plus a
+//! [counter shard](crate::types::CounterShard) for each origin that added.
 //!
-//! Rounding must not depend on the order of additions, and one node must get the scores of Redis. So a part holds by how much
-//! its origin has changed the score, as two `f64` whose sum is exact, and readers round only once.
+//! Rounding must not depend on the order of additions, and a single node must compute the same scores as Redis. So a counter shard
+//! holds by how much its origin has changed the score, as two `f64` whose sum is exact, and readers round only once.
 //!
-//! The *score index* orders the members. It is local, like the [tally](crate::types::ElementCounts): whoever stores the record of a
-//! member also stores its [`score_index_changes`]. Which siblings count depends on the key's life, which a member's record
-//! can't tell. So the index lists a member once for each life in its record, and readers skip the scores that are not shown.
-//! Most members have one life. The index then holds only their [sum](summed), so a range costs the same after any number of restarts.
+//! The *score index* orders the members. It is local, like the [element counts](crate::types::ElementCounts): code that stores the
+//! record of a member also stores its [`score_index_changes`]. Which siblings count depends on the key's life, which a member's
+//! record can't tell. So the index lists a member once for each life in its record, and readers skip the scores that are not shown.
+//! Most members have one life. The index then holds only their [sum](summed), so a range costs the same after any number of
+//! restarts.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +16,8 @@ use super::number::{RecordResets, WrittenNumber, newer};
 use crate::types::record::CollectionType::SortedSet;
 use crate::types::record::{CounterShard, Meta, Name, Number, RecordChange, Score, Sibling, Siblings, Value};
 
-/// A sum of `f64` without rounding: an expansion, as in Shewchuk, "Adaptive Precision Floating-Point Arithmetic", 1997. Its
-/// terms don't overlap, and the least comes first.
+/// A sum of `f64` without rounding: an expansion, as in Shewchuk, "Adaptive Precision Floating-Point Arithmetic", 1997. Its terms
+/// don't overlap, and the smallest comes first.
 #[derive(Default)]
 struct ExactSum(Vec<f64>);
 
@@ -75,7 +76,7 @@ impl ScoreChange {
         Self { high, low: sum.rounded() }
     }
 
-    /// Returns the sum of the totals of parts as one total, unless that would round it.
+    /// Returns the sum of the totals of counter shards as one total, unless that would round it.
     pub(super) fn exact_sum(totals: impl Iterator<Item = Number>) -> Option<Number> {
         let mut sum = ExactSum::default();
         totals.for_each(|total| Self::of_total(total).add_to(&mut sum));
@@ -96,7 +97,8 @@ impl ScoreChange {
         sum.add(self.low);
     }
 
-    /// Reads the total of a part or of a reset. Their format has no tag for scores: only the address of the record tells.
+    /// Reads the total of a counter shard or of a reset. Their format has no tag for scores: only the record's address shows that
+    /// the total is a score change.
     pub(crate) fn of_total(total: Number) -> Self {
         let bits = total.truncated();
         Self { high: f64::from_bits((bits >> 64) as u64), low: f64::from_bits(bits as u64) }
@@ -106,7 +108,7 @@ impl ScoreChange {
         Number::Whole((u128::from(self.high.to_bits()) << 64 | u128::from(self.low.to_bits())).cast_signed())
     }
 
-    /// Returns a score as the base of a part.
+    /// Encodes a score for the `base` field of a counter shard.
     pub(crate) fn base(score: Score) -> Number {
         score.get().to_bits().cast_signed().into()
     }
@@ -117,7 +119,7 @@ pub(super) fn score(record: &Siblings, counts: impl Fn(&Sibling) -> bool) -> Opt
     if let [only @ Sibling { value: Value::Score(score), .. }] = record.as_slice() {
         return counts(only).then_some(*score);
     }
-    // A fast path: most members of a leaderboard have only the part of one origin.
+    // A fast path: most members of a leaderboard have only the counter shard of one origin.
     if let [only @ Sibling { value: Value::CounterShard(shard), .. }] = record.as_slice()
         && let CounterShard { total, base: None, packed_shards: None, .. } = **shard
         && only.meta().resets.is_empty()
@@ -127,8 +129,8 @@ pub(super) fn score(record: &Siblings, counts: impl Fn(&Sibling) -> bool) -> Opt
         return Score::new(high + low).filter(|_| counts(only));
     }
     let (score, is_exact) = rounded_score(record, &counts)?;
-    // The last bit of a rounded sum can depend on the order of its terms, and nodes pack their parts differently. So an inexact
-    // sum is computed again from the unpacked parts.
+    // The last bit of a rounded sum can depend on the order of its terms, and nodes pack their counter shards differently. So an
+    // inexact sum is computed again from the unpacked shards.
     if is_exact || !record.is_packed() { Some(score) } else { Some(rounded_score(&record.unpacked(), &counts)?.0) }
 }
 
@@ -169,7 +171,7 @@ fn listings(member: &Name, record: &Siblings) -> impl Iterator<Item = Name> {
     distinct.filter_map(|(_, life)| Some(member.by_score(score(record, |sibling| sibling.meta().since >= life)?)))
 }
 
-/// Returns a record without a long name, which the score index leaves out.
+/// Returns a member's record as the score index stores it: without the long name.
 pub(super) fn for_index(member: &Name, record: &Siblings) -> Siblings {
     if member.short().is_some() {
         return record.clone();
@@ -181,8 +183,8 @@ pub(super) fn for_index(member: &Name, record: &Siblings) -> Siblings {
     record.with(siblings)
 }
 
-/// Reduces a record with one life to a single sibling: its newest value, with the whole score. A bulk removal that takes all
-/// values of the member takes this sibling, too. A removal that takes only some writes the member's index records again.
+/// Reduces a record with one life to a single sibling: its newest value, with the whole score. A bulk delete that covers all values
+/// of the member covers this sibling, too. A delete that covers only some of them writes the member's index records again.
 fn summed(record: Siblings) -> Siblings {
     if record.len() <= 1 {
         return record;
@@ -197,7 +199,8 @@ fn summed(record: Siblings) -> Siblings {
     Sibling { value: Value::Score(score), meta, ..*newest }.into()
 }
 
-/// Returns the records of the score index that change with the record of an element, in order. An empty record is removed.
+/// Returns the records of the score index that change with the record of an element, in order. An empty record means that the store
+/// must delete it.
 pub fn score_index_changes(name: &Name, before: &Siblings, after: &Siblings) -> BTreeMap<Name, Siblings> {
     score_index_diff(name, before, after).into_iter().map(|change| (change.name, change.after)).collect()
 }

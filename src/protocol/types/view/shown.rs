@@ -19,7 +19,7 @@ pub enum ShownValue {
 }
 
 impl ShownValue {
-    /// Returns what readers see of a string. Other values mean nothing without their siblings.
+    /// Returns the shown form of a string. Returns `None` for other values, which have a meaning only together with their siblings.
     pub(crate) fn of_string(value: &Value) -> Option<Self> {
         assert!(value.is_loaded(), "readers load all values");
         value.string().cloned().map(Self::String)
@@ -65,7 +65,7 @@ impl ShownValue {
 }
 
 impl Sibling<ShownValue> {
-    /// Whether the Redis port unites this string with concurrent HyperLogLogs.
+    /// Whether the Redis port merges this string with concurrent HyperLogLogs.
     pub fn is_hyperloglog(&self) -> bool {
         self.meta().is_hyperloglog
     }
@@ -87,7 +87,8 @@ impl From<Number> for ShownValue {
     }
 }
 
-/// The two ports differ in which strings are the base of a counter, and in whether they unite HyperLogLogs.
+/// The API through which a client reads. The two differ in which strings are the base of a counter, and in whether they merge
+/// HyperLogLogs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Port {
     Http,
@@ -112,7 +113,7 @@ impl<'a> KeyValue<'a> {
     }
 
     pub(crate) fn has(&self, sibling: &Sibling) -> bool {
-        // An unpacked counter can have hundreds of parts, and callers ask for each.
+        // An unpacked counter can have hundreds of shards, and callers look up each of them, so try a binary search first.
         let place = |sibling: &Sibling| (sibling.arrival, sibling.dot);
         self.members.binary_search_by_key(&place(sibling), |member| place(member)).is_ok()
             || self.members.iter().any(|member| member.dot == sibling.dot)
@@ -122,7 +123,7 @@ impl<'a> KeyValue<'a> {
         self.life.expiry.is_live(now)
     }
 
-    /// Returns the value of a counter, or of a string that can be the base of parts with this precision.
+    /// Returns the value of a counter, or of a string that can be the base of counter shards with this precision.
     pub(crate) fn number(&self, precision: Precision) -> Option<Number> {
         match &self.combined {
             Some(ShownValue::Counter(sum)) => Some(Number::Whole(*sum)),
@@ -162,7 +163,7 @@ impl<'a> KeyValue<'a> {
         self.combined.or_else(|| ShownValue::of_string(&self.newest.value))
     }
 
-    /// Returns one sibling that stands for all members: with the dot of the newest, and the latest arrival.
+    /// Returns one sibling that represents all members. It has the dot of the newest member, and the latest arrival.
     pub(super) fn into_sibling(self) -> Option<Sibling<ShownValue>> {
         let written = self.members.iter().filter(|member| !member.value.is_renewal());
         let arrival = written.map(|member| member.arrival).max().unwrap_or(0);

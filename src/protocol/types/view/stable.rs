@@ -1,24 +1,25 @@
-//! When a reset is *spent*, so that its tombstone may go before its week is over.
+//! Decides when a reset is *spent*: no longer needed, so that its tombstone may be reaped before the usual week is over.
 //!
-//! A reset is needed only for an increment that continues its part without knowing of the delete. Only the process that made the
-//! part can continue it. So a reset is spent once that process has stated that it has the tombstone, this node has all ops of
-//! that statement, and the record holds no part from the reset's run.
+//! A reset is needed only for an increment that continues the reset's counter shard without knowing of the delete. Only the process
+//! that wrote the shard can continue it. So a reset is spent once three things hold: that process has sent a peer state that
+//! includes the tombstone, this node has all ops in that peer state, and the record holds no shard from the reset's run.
 //!
-//! The statement of a later process of the same node is not enough. Its disk may be new or an older copy, while a third node or a
-//! backup has the last increments. Likewise, no primary speaks for an earlier term. So the resets for parts of earlier processes
-//! and terms stay for the full week.
+//! A peer state from a later process of the same node is not enough. That process may have a new disk or an older copy of the disk,
+//! while a third node or a backup has the last increments. Likewise, a primary can't vouch for an earlier term. So the resets for
+//! shards of earlier processes and terms stay for the full week.
 
 use std::sync::Arc;
 
 use crate::causality::{Ancestry, Dot, Origin, VersionVector};
 use crate::types::record::{Reset, Sibling, Siblings};
 
-/// An op is *stable* at a node once each peer has stated that it has the op, and the node has all that these statements include.
+/// Tells which ops are *stable* at this node. An op is stable once each peer has sent a peer state that includes the op, and this
+/// node has all ops in these peer states.
 #[derive(Clone, Debug)]
 pub struct StableOps {
-    /// For each peer, the version vector of a statement whose ops have all arrived at this node.
+    /// For each peer, the version vector of a peer state whose ops have all arrived at this node.
     pub(crate) peers: Vec<VersionVector>,
-    /// The origins of the processes that made these statements, and that of this process.
+    /// The origins of the processes that sent these peer states, and the origin of this process.
     pub(crate) writers: Vec<Origin>,
     pub(crate) ancestry: Arc<Ancestry>,
 }

@@ -87,7 +87,7 @@ impl Entry {
         if ids.is_empty() && !write.replaces.is_empty() { vec![group.last_id] } else { ids }
     }
 
-    /// Returns how many of the ids that the entry adds to a stream are not after the last id of a concurrent write.
+    /// Counts the ids that the entry adds to a stream out of order: they are not greater than the last id of a concurrent write.
     /// `before` has the records of the entry's elements.
     pub(crate) fn late_ids(&self, before: &[Siblings]) -> u64 {
         if self.collection_type() != Some(CollectionType::Stream) {

@@ -1,4 +1,4 @@
-//! Sorts the siblings of a key into values. A key may hold values of several types.
+//! Groups the siblings of a key into values. A key may hold values of several types.
 
 use super::life::Life;
 use super::shown::{KeyValue, Port, ShownValue};
@@ -32,7 +32,7 @@ fn only_collection(siblings: &Siblings) -> Option<KeyValue<'_>> {
     Some(KeyValue { combined, members: vec![head], newest: head, life: Life::of_head(head) })
 }
 
-/// Returns the values that have a life of their own: all but plain strings.
+/// Returns the values whose expiry comes from a [life](super::life): counters, HyperLogLogs and collections, but not plain strings.
 fn with_heads(siblings: &Siblings, port: Port) -> Vec<KeyValue<'_>> {
     let mut values = Vec::with_capacity(1);
     values.extend(counter::counters(siblings, port).into_iter().flatten());

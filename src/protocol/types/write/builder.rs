@@ -18,28 +18,29 @@ use crate::types::record::{
 };
 use crate::types::view::{KeyValue, Port, values};
 
-/// What only the writer knows of an entry's bulk removals.
+/// Facts about an entry's bulk deletes that only the writing node knows. They are not part of the op.
 #[derive(Default)]
 pub(crate) struct DeleteNotes {
-    /// How many stored elements a trim spares, at least and at most.
+    /// The lower and the upper bound for the number of stored elements that a trim keeps.
     pub(crate) spared: Option<RangeInclusive<u64>>,
-    /// Whether more elements needed resets than the op could name.
+    /// Whether more elements needed resets than the op could list.
     pub(crate) lacks_resets: bool,
 }
 
 /// An entry of an op that is not staged yet.
 pub(crate) struct PreparedEntry {
     pub(crate) entry: Entry,
-    /// The present record of each element that the entry names.
+    /// The current record of each element that the entry lists.
     pub(crate) elements: Vec<Siblings>,
     pub(crate) notes: DeleteNotes,
-    /// The sum after an add, without a fraction. Only HTTP answers with it, and refuses adds to floats.
+    /// The counter's value after an increment, without its fraction. Only HTTP responses use it, and HTTP rejects increments of
+    /// floats.
     pub(crate) sum: Option<i128>,
 }
 
 impl PreparedEntry {
-    /// Gives the entry's expiry to those of the siblings that it keeps. Otherwise their old expiry would hold again if a
-    /// concurrent write came after the new one.
+    /// Gives the entry's expiry to each of `siblings` that the entry does not replace. Otherwise their old expiry would apply again
+    /// if a concurrent write came after the new one.
     pub(super) fn touch<'a>(&mut self, siblings: impl IntoIterator<Item = &'a Sibling>) {
         for sibling in siblings {
             if !self.entry.replaces.contains(&sibling.dot) {
@@ -62,10 +63,10 @@ pub(super) struct EntryBuilder<'a> {
     pub(super) budgets: &'a mut DeleteBudgets,
     pub(super) session: SessionWrite,
     pub(super) key: Key,
-    /// The present record of the key.
+    /// The current record of the key.
     pub(super) siblings: &'a Siblings,
     pub(super) elements: Vec<ElementEntry>,
-    /// The present record of each of `elements`.
+    /// The current record of each of `elements`.
     pub(super) before: Vec<Siblings>,
     pub(super) bulk_deletes: Vec<BulkDelete>,
     pub(super) notes: DeleteNotes,
@@ -91,7 +92,8 @@ impl<'a> EntryBuilder<'a> {
         self.next.replace(&record.unpacked(), |sibling| self.has_seen(sibling))
     }
 
-    /// Returns the expiry of a head that gives a value another time to live, or else keeps its end.
+    /// Returns the expiry for a new head of `value`: one with the time to live `ttl`, or the value's current expiry if `ttl` is
+    /// `None`.
     pub(super) fn expiry_after(&self, value: &KeyValue<'_>, ttl: Option<Ttl>) -> Expiry {
         match ttl {
             Some(ttl) => self.next.expiry(ttl, newest_expiry(self.siblings.iter())),
@@ -99,7 +101,7 @@ impl<'a> EntryBuilder<'a> {
         }
     }
 
-    /// Returns the times of a sibling that continues the life of a value.
+    /// Returns metadata with the times `since` and `written` for a new sibling in the same life as `value`.
     pub(super) fn times_after(&self, value: &KeyValue<'_>) -> Meta {
         Meta { since: value.life.since, written: self.next.now.max(value.life.written), ..Meta::default() }
     }
@@ -122,8 +124,8 @@ impl<'a> EntryBuilder<'a> {
         element
     }
 
-    /// Returns the tally after an entry that only removes elements. It still counts what a bulk removal takes, unless
-    /// that is [total](BulkDelete::is_total).
+    /// Returns the key's element counts after this entry, which must only delete elements. The result still includes the elements
+    /// that a bulk delete removes, unless that delete is [total](BulkDelete::is_total).
     pub(super) fn element_counts_after(&self) -> ElementCounts {
         let mut element_counts = self.siblings.element_counts.clone();
         for (element, before) in self.elements.iter().zip(&self.before) {

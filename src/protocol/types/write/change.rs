@@ -19,12 +19,12 @@ pub enum Change {
     /// Gives the live values another expiry.
     Touch(Ttl),
     Add(Add),
-    /// Begins the key anew, as a counter.
+    /// Replaces the key's value with a new counter.
     Restart(Restart, ExpiryChange),
     /// Changes a collection. The expiry is `None` if no element is left. Valid only for the state that the transaction read.
     Elements(Box<ElementChanges>, Option<ExpiryChange>),
-    /// Deletes what is [garbage](Siblings::garbage) at the node's horizon: among the key's siblings, and among
-    /// these elements. Only the node itself asks for this.
+    /// Reaps the [garbage](Siblings::garbage) that is due at the node's reap horizon, among the key's siblings and among these
+    /// elements. Only the node itself requests this change.
     RemoveExpired(Vec<Name>),
     /// Like `RemoveExpired`, for the tombstones that are [spent](crate::types::StableOps).
     RemoveSpent(Vec<Name>),
@@ -32,16 +32,17 @@ pub enum Change {
     Caused(KeyCause, Box<Change>),
     /// Wraps a change, which may be a `Caused`, and marks its entry as an invalidation.
     Invalidating(Invalidation, Box<Change>),
-    /// A write to a session, with what it does with the births. The inner write may be an `Invalidating` or a `Caused`.
+    /// Wraps a write to a session, and says how the write changes the key's creation dots. The inner change may be an
+    /// `Invalidating` or a `Caused`.
     OfSession(SessionMarks, Box<Change>),
 }
 
-/// What only a transaction knows of a write to a session.
+/// Facts about a write to a session that only its transaction knows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SessionMarks {
-    /// Whether an earlier command has deleted the key, so that the write also ends its births.
+    /// Whether an earlier command has deleted the key, so that the write also ends the key's creation dots.
     pub(crate) follows_delete: bool,
-    /// Whether the write makes a birth if the key has none.
+    /// Whether the write begins a session, with a new creation dot, if the key has no creation dots.
     pub(crate) may_begin: bool,
 }
 
@@ -145,7 +146,8 @@ impl From<Option<Value>> for Change {
 pub struct HyperLogLogWrite {
     pub(crate) string: ByteString,
     pub(crate) expiry: ExpiryChange,
-    /// Whether the write adds to the value that the Redis port shows, if there is one. If not, the write begins the key anew.
+    /// Whether the write adds to the value that the Redis port shows, if there is one. If not, the write replaces the value and
+    /// begins a new life of the key.
     pub(crate) is_continued: bool,
 }
 
@@ -176,7 +178,8 @@ pub struct Restart {
 }
 
 impl Restart {
-    /// Returns the restart that adds to `old`, which must be nothing or a base for `amount`.
+    /// Returns the restart that adds `amount` to `old`. `old` must be `None`, or a number that is a valid base for the precision of
+    /// `amount`.
     pub(crate) fn on(old: Option<&[u8]>, amount: Number) -> Self {
         Self { base: old.and_then(|old| amount.precision().parse_base(old)), amount }
     }
@@ -194,12 +197,14 @@ impl Restart {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ElementChanges {
     pub(crate) kind: CollectionType,
-    /// The collection that the transaction continues. `None`: it began the key anew.
+    /// The stored collection that the transaction changes; `None` if the transaction has created the collection or replaced it
+    /// whole.
     pub(crate) continued: Option<Collection>,
     /// The changes are boxed, because a `BTreeMap` allocates eleven slots at once, and an op may change one element each of
     /// many keys.
     pub(crate) elements: BTreeMap<Name, Box<ElementChange>>,
-    /// Set if a trim has removed more elements from the continued list or stream than the op may name.
+    /// Set if a trim has deleted more elements from the stored list or stream than the op may list. The trim then becomes a bulk
+    /// delete.
     pub(crate) trim: Option<ListTrim>,
     /// About the size of `elements` in an op.
     pub(crate) bytes: usize,
@@ -235,7 +240,7 @@ pub(crate) struct ElementChange {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ElementEdit {
-    /// A write or a removal.
+    /// A write or a delete.
     Write,
     Add(Number),
     Restart(Restart),
@@ -250,7 +255,7 @@ pub(crate) enum ElementEdit {
 
 /// Why a change can't become an entry.
 pub(crate) enum ChangeError {
-    /// An add met a live value of another type under this key.
+    /// The increment found a live value of another type under this key.
     NotACounter(Key),
     Unreadable(Unreadable),
 }

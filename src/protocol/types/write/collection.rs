@@ -13,7 +13,7 @@ use crate::types::record::{
 };
 use crate::types::view::{Collection, KeyValue, ScoreChange};
 
-/// Writes a collection that has elements afterwards.
+/// Writes the changes to a collection that still has elements after them.
 pub(super) fn write(
     mut entry: EntryBuilder<'_>,
     changes: ElementChanges,
@@ -47,7 +47,7 @@ pub(super) fn empty(mut entry: EntryBuilder<'_>, changes: ElementChanges) -> Res
     Ok(entry.finish_delete(replacement))
 }
 
-/// Writes the changed elements in place of all stored ones. Returns the times of the new life.
+/// Writes the changed elements in place of all stored ones. Returns the metadata with the times of the key's new life.
 fn begin_life(entry: &mut EntryBuilder<'_>, mut changes: ElementChanges) -> Result<Arc<Meta>, Unreadable> {
     changes.continued = None;
     remove_collections(entry, Some(&changes))?;
@@ -57,10 +57,10 @@ fn begin_life(entry: &mut EntryBuilder<'_>, mut changes: ElementChanges) -> Resu
     Ok(times)
 }
 
-/// Whether a sibling of the key stays beside a head that continues `value`.
+/// Whether a sibling of the key survives a write to the collection `value`, instead of being replaced by the new head.
 fn outlasts_write(sibling: &Sibling, kind: CollectionType, value: &KeyValue<'_>) -> bool {
     let is_head = sibling.value.collection_type() == Some(kind);
-    // The head of an earlier life stays for as long as its elements.
+    // The head of an earlier life stays for as long as the elements of that life do.
     is_head && legacy::outlasts_write(sibling, value).unwrap_or_else(|| !value.has(sibling))
 }
 
@@ -100,7 +100,8 @@ fn element_entry(
         (ElementEdit::AddScore(amount), Some(collection)) => {
             increment(next, collection, &change.stored, |shard| amount.added_to(shard))
         }
-        // A note replaces only the shown values, which it has merged. A late renewal can show the hidden ones again.
+        // A write to a stream's note replaces only the shown values, which it has merged. The hidden values stay, because a late
+        // renewal can show them again.
         (_, Some(stream)) if address.is_note() && change.value.is_some() => {
             (written_value(next, stream.kind, change), next.replace(&change.stored, |sibling| stream.shows(sibling)))
         }
@@ -119,7 +120,7 @@ fn element_entry(
     ElementEntry { name: address, value, replaces: dots, meta, cause: change.cause }
 }
 
-/// Returns the new part of an increment, and the siblings that it replaces: this origin's part, and the hidden values.
+/// Returns the new counter shard of an increment, and the siblings that it replaces: this origin's shard, and the hidden values.
 fn increment(
     next: NextOp,
     collection: &Collection,
@@ -134,7 +135,7 @@ fn increment(
     (Some(shard), next.replace(stored, |sibling| next.is_own_shard(sibling) || is_hidden(sibling)))
 }
 
-/// Returns the value that replaces all siblings of an element; `None` for a removal.
+/// Returns the value that replaces all siblings of an element; `None` for a delete.
 fn written_value(next: NextOp, kind: CollectionType, change: &ElementChange) -> Option<Value> {
     let bytes = change.value.as_deref()?;
     Some(match (change.edit, kind) {

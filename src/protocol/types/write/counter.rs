@@ -7,7 +7,7 @@ use super::next_op::Replacement;
 use crate::types::record::{CounterShard, Expiry, Meta, Unreadable, Value};
 use crate::types::view::KeyValue;
 
-/// Returns the number that an add continues; `None` if it begins the key anew.
+/// Returns the value to which an increment adds; `None` if the increment creates a new counter.
 fn continued<'a>(entry: &EntryBuilder<'a>, add: Add) -> Result<Option<KeyValue<'a>>, ChangeError> {
     if add.replaces_others {
         return Ok(entry.value_on_redis()?.filter(|value| value.number(add.amount.precision()).is_some()));
@@ -19,7 +19,7 @@ fn continued<'a>(entry: &EntryBuilder<'a>, add: Add) -> Result<Option<KeyValue<'
     Ok(values.pop())
 }
 
-/// An add keeps the base and the other origins' parts. It replaces all other siblings.
+/// Increments a counter. The entry keeps the base and the counter shards of other origins, and replaces all other siblings.
 pub(super) fn add(mut entry: EntryBuilder<'_>, add: Add) -> Result<PreparedEntry, ChangeError> {
     let Add { amount, ttl, .. } = add;
     let next = entry.next;
@@ -51,7 +51,8 @@ pub(super) fn add(mut entry: EntryBuilder<'_>, add: Add) -> Result<PreparedEntry
     Ok(prepared)
 }
 
-/// Begins the key anew, as a counter. An add takes no causal context: it replaces all that the node holds.
+/// Replaces the key's value with a new counter. An increment ignores the causal context: it replaces all siblings that the node
+/// holds.
 pub(super) fn restart(
     mut entry: EntryBuilder<'_>,
     restart: Restart,

@@ -1,4 +1,4 @@
-//! Removes whole collections. An entry names the elements of a small one, and has a [`BulkDelete`] for a large one.
+//! Deletes whole collections. The entry lists the elements of a small collection by name, and has a [`BulkDelete`] for a large one.
 
 use std::collections::BTreeSet;
 
@@ -7,15 +7,15 @@ use super::change::{ElementChanges, ListTrim};
 use crate::types::record::{BulkDelete, CollectionType, ElementEntry, Name, NameRange, ResetNeed, Unreadable};
 use crate::types::view::Collection;
 
-/// Reading this many bytes of a value in order to remove it costs about as much as one byte in the op.
+/// Reading this many bytes of a value in order to delete it costs about as much as one byte in the op.
 pub const READ_BYTES_PER_BYTE: usize = 8;
 
-/// The most elements of one collection that an entry removes by name. Naming more would delay other writes for longer than a bulk
-/// removal does. An entry that writes the collection anew may name as many elements as it writes.
+/// The maximum number of elements of one collection that an entry deletes by name. Listing more would delay other writes for longer
+/// than a bulk delete does. An entry that replaces the collection may list as many elements as it writes.
 const MAX_NAMED_ELEMENTS: usize = 1_024;
-/// Once a key has this many masks, `MAX_NAMED_ELEMENTS` no longer applies, and only the budget limits removal by name. Each bulk
-/// removal adds a mask, and each mask slows the store's sweeps of the key. Without this rule, the sweeps would never catch up
-/// with a client that fills and deletes the key in a loop.
+/// Once a key has this many delete masks, `MAX_NAMED_ELEMENTS` no longer applies, and only the budget limits deletes by name. Each
+/// bulk delete adds a mask, and each mask slows the store's GC passes over the key. Without this rule, the GC passes would never
+/// catch up with a client that fills and deletes the key in a loop.
 const MANY_MASKS: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
@@ -25,8 +25,8 @@ pub struct NamingBudget {
 }
 
 impl NamingBudget {
-    /// Charges the budget for the removal of a record whose values have `read_bytes`. Returns `false` if the budget was
-    /// already spent.
+    /// Charges the budget for the delete of a record whose values have `read_bytes`. Returns `false` if the budget was already
+    /// spent.
     fn takes(&mut self, delete: &ElementEntry, read_bytes: usize) -> bool {
         if self.elements == 0 || self.bytes == 0 {
             return false;
@@ -37,13 +37,15 @@ impl NamingBudget {
     }
 }
 
-/// How many elements one op names in order to remove whole collections. Other writes wait while it reads them.
+/// Limits how many elements one op lists by name in order to delete whole collections. Other writes wait while the node reads these
+/// elements.
 #[derive(Clone, Copy, Debug)]
 pub struct DeleteBudgets {
-    /// For collections of which the op names all elements. Others get a bulk removal; clients see no difference.
+    /// The budget for collections whose elements are all listed. Collections beyond it get a bulk delete; clients see no
+    /// difference.
     pub small: NamingBudget,
-    /// For the elements that a bulk removal names because they need resets. An element beyond this budget gets no reset, so a
-    /// concurrent increment can bring back the earlier increments of its origin.
+    /// The budget for the elements that a bulk delete lists because they need resets. An element beyond this budget gets no reset,
+    /// so a concurrent increment can bring back the earlier increments of its origin.
     pub resets: NamingBudget,
 }
 
@@ -98,7 +100,7 @@ fn write_trim(entry: &mut EntryBuilder<'_>, stored: &Collection, ListTrim { spar
 enum Remover {
     /// A client's delete, which writes resets to undo the increments that it removes.
     Client,
-    /// The node's removal of garbage, which keeps existing resets but writes no new ones.
+    /// The node's reaping of expired data, which keeps existing resets but writes no new ones.
     Node,
 }
 
@@ -107,7 +109,8 @@ struct CollectionDelete {
     remover: Remover,
     /// The stored elements that the entry names already.
     named: BTreeSet<Name>,
-    /// The most elements, besides `named`, to remove by name. More take a bulk removal, unless the key has [`MANY_MASKS`].
+    /// The maximum number of elements, besides `named`, to delete by name. More elements need a bulk delete, unless the key has
+    /// [`MANY_MASKS`].
     max_rest: u64,
 }
 
@@ -129,7 +132,7 @@ impl CollectionDelete {
         if is_small && self.name_all(entry)? { Ok(()) } else { self.write_in_bulk(entry) }
     }
 
-    /// Removes the remaining elements by name. Returns whether the budget had room for all of them.
+    /// Removes the remaining elements by name. Returns whether the budget was enough for all of them.
     fn name_all(&mut self, entry: &mut EntryBuilder<'_>) -> Result<bool, Unreadable> {
         for record in entry.records.elements(&entry.key, &NameRange::of(self.kind)) {
             let (name, record) = record?;
@@ -160,7 +163,8 @@ impl CollectionDelete {
         Ok(())
     }
 
-    /// Names the elements that have this need. Returns whether the budget had room for all.
+    /// Deletes by name the elements to which `need` applies, so that they get tombstones with resets. Returns whether the budget
+    /// was enough for all of them.
     fn name_with(&mut self, need: ResetNeed, entry: &mut EntryBuilder<'_>) -> Result<bool, Unreadable> {
         if !self.kind.has_increments() {
             return Ok(true);

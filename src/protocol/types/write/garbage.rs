@@ -1,4 +1,4 @@
-//! Removes the [garbage](crate::types::DueGarbage) of a key.
+//! Reaps the [garbage](crate::types::DueGarbage) of a key.
 
 use super::builder::{EntryBuilder, PreparedEntry};
 use super::next_op::Replacement;
@@ -10,8 +10,8 @@ use crate::types::record::{
 use crate::types::view::legacy::needs_tombstones;
 use crate::types::view::{DueGarbage, StableOps};
 
-/// Removes the garbage among these elements, and among the key's siblings. Returns `None` if there is none.
-/// An expired collection that has more elements than `names` is removed whole, by a bulk removal.
+/// Reaps the garbage among the elements `names`, and among the key's siblings. Returns `None` if there is none. An expired
+/// collection that has more elements than `names` is reaped whole, by a bulk delete.
 pub(super) fn remove(
     mut entry: EntryBuilder<'_>,
     mut names: Vec<Name>,
@@ -32,8 +32,8 @@ pub(super) fn remove(
     for name in names {
         remove_element(&mut entry, &garbage, name)?;
     }
-    // The notes of a stream go last. An entry may have arrived since the names were found. If a late renewal shows that entry
-    // again, consumer groups need the notes to find it.
+    // The notes of a stream are reaped last. An entry may have arrived since the names were found. If a late renewal shows that
+    // entry again, consumer groups need the notes to find it.
     if !notes.is_empty() && !garbage.takes_entries_of(&entry.element_counts_after()) {
         for name in notes {
             remove_element(&mut entry, &garbage, name)?;
@@ -41,7 +41,8 @@ pub(super) fn remove(
     }
     let element_counts = entry.element_counts_after();
     let takes_elements = !entry.elements.is_empty() || !entry.bulk_deletes.is_empty();
-    // A tombstone without resets only keeps the key's record for the records of its elements, so it is removed with the last of them.
+    // A tombstone without resets only keeps the key's record for the records of its elements, so it is reaped with the last of
+    // them.
     let takes_last_element = element_counts.is_empty() && takes_elements;
     let is_spent =
         |sibling: &Sibling| takes_last_element && sibling.value.is_tombstone() && sibling.meta().resets.is_empty();
@@ -51,7 +52,7 @@ pub(super) fn remove(
     let waits = |sibling: &Sibling| may_have_scores && sibling.value == Value::Head(CollectionType::SortedSet);
     let is_garbage = |sibling: &Sibling| garbage.takes_from_key(key, sibling, &element_counts) && !waits(sibling);
     let mut replacement = entry.next.discard(key, |sibling| is_spent(sibling) || is_garbage(sibling));
-    // Resets expire by the horizon, as their tombstone did, and not by cluster time.
+    // Compare the resets with the reap horizon and not with cluster time, as for the tombstone that carried them.
     replacement.resets.retain(|reset| reset.kept_until() > horizon.at || key.has_shard_of(reset));
     if replacement.dots.is_empty() && !takes_elements {
         return Ok(None);
@@ -59,8 +60,8 @@ pub(super) fn remove(
     Ok(Some(finish(entry, replacement)))
 }
 
-/// Removes the spent tombstones among these elements, and those of the key if no record of an element is left. Returns `None` if
-/// there are none.
+/// Reaps the spent tombstones of the elements `names`. Also reaps the key's own spent tombstones if no element record is left.
+/// Returns `None` if there is nothing to reap.
 pub(super) fn remove_spent(
     mut entry: EntryBuilder<'_>,
     names: Vec<Name>,

@@ -21,7 +21,7 @@ pub(super) fn set(
     Ok(entry.finish(value, expiry, dots, meta.shared()))
 }
 
-/// The string has all that its node shows, so it replaces all siblings.
+/// Writes a HyperLogLog. The new string already includes every element that this node shows, so it replaces all siblings.
 pub(super) fn set_hyperloglog(
     mut entry: EntryBuilder<'_>,
     write: HyperLogLogWrite,
@@ -37,7 +37,7 @@ pub(super) fn set_hyperloglog(
     Ok(entry.finish(Value::String(write.string), expiry, dots, meta.shared()))
 }
 
-/// A delete ends the session that its node holds, whatever the client has seen of it.
+/// Deletes a key. For a session, the delete ignores the client's causal context, and ends the whole session that this node holds.
 pub(super) fn delete(mut entry: EntryBuilder<'_>) -> Result<PreparedEntry, Unreadable> {
     entry.seen.context.take_if(|_| entry.siblings.is_session());
     remove_collections(&mut entry, None)?;
@@ -45,15 +45,17 @@ pub(super) fn delete(mut entry: EntryBuilder<'_>) -> Result<PreparedEntry, Unrea
     Ok(entry.finish_delete(replacement))
 }
 
-/// A touch names its siblings by dot, so it can't bring back a deleted value. For a counter, a collection or a HyperLogLog it
-/// also writes a renewal, which holds if another node replaces these siblings meanwhile.
+/// Gives the key's live values a new expiry. The entry lists their siblings by dot, so it can't bring back a deleted value. For a
+/// counter, a collection or a HyperLogLog, the entry also writes a renewal, which keeps the new expiry in force if another node
+/// concurrently replaces these siblings.
 pub(super) fn touch(entry: EntryBuilder<'_>, ttl: Ttl) -> Result<PreparedEntry, Unreadable> {
     let siblings = entry.siblings;
     let values = entry.values_on_http()?;
     let live = siblings.iter().filter(|sibling| values.iter().any(|value| value.has(sibling)));
-    // A key with only strings, old parts and old maps has no heads, and needs no renewal.
+    // A key with only strings, legacy counter shards and legacy maps has no heads, and needs no renewal.
     let has_heads = siblings.has_new_forms();
-    // The Redis port may count an expired sibling as a head of what it shows.
+    // The new expiry must also win against those of expired siblings, because the Redis port may count them as heads of the value
+    // that it shows.
     let rival = if has_heads { newest_expiry(siblings.iter()) } else { newest_expiry(live.clone()) };
     let expiry = entry.next.expiry(ttl, rival);
     let with_heads = values.iter().filter(|value| value.combined.is_some() || value.is_hyperloglog());

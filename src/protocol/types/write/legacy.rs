@@ -1,4 +1,4 @@
-//! Continues the values that have the [forms of earlier releases](crate::types::LegacyValue). No node writes these forms.
+//! Rules for writes to keys that still have the [forms of earlier releases](crate::types::LegacyValue). No node writes these forms.
 
 use super::builder::EntryBuilder;
 use super::change::{ElementChange, ElementEdit};
@@ -9,7 +9,8 @@ use crate::types::view::legacy::clearing::{cleared_through, is_cleared};
 use crate::types::view::legacy::forms::old_map;
 use crate::types::view::{Collection, KeyValue};
 
-/// Returns when a collection can begin anew: now, but after its clearings.
+/// Returns the start time for a new life of a collection: the current time, or just after the collection's latest clearing if that
+/// is later.
 pub(super) fn next_beginning(entry: &EntryBuilder<'_>, kind: CollectionType) -> WallMs {
     match cleared_through(&entry.siblings.element_counts, kind) {
         Some(cleared) => entry.next.now.max(cleared.plus(1)),
@@ -17,7 +18,7 @@ pub(super) fn next_beginning(entry: &EntryBuilder<'_>, kind: CollectionType) -> 
     }
 }
 
-/// Whether a clearing hides a sibling of an element. A clearing was a client's delete, so the removal of such a sibling must
+/// Whether a clearing hides a sibling of an element. A clearing was a client's delete, so the op that reaps such a sibling must
 /// undo its increments.
 pub(super) fn has_deleted(entry: &EntryBuilder<'_>, kind: CollectionType, sibling: &Sibling) -> bool {
     is_cleared(&entry.siblings.element_counts, kind, sibling)
@@ -30,15 +31,15 @@ pub(super) fn stamp_over(next: NextOp, continued: Option<&Collection>, change: &
     collection.legacy.stamp_over(&change.name, &change.stored, overwritten)
 }
 
-/// Whether an old map stays beside a head that continues `value`. It does if it is a part of the value, because it has elements
-/// in itself. Returns `None` for any other head.
+/// Whether a legacy map survives a write to the collection `value`. It does if it belongs to that collection, because the map
+/// itself holds fields. Returns `None` for any other head.
 pub(super) fn outlasts_write(head: &Sibling, value: &KeyValue<'_>) -> Option<bool> {
     old_map(&head.value).map(|_| value.has(head))
 }
 
-/// Returns the expiry of the first head that is written over old forms. It must win against their expiries, so that the key
-/// ends when readers were told.
-/// Returns `None` if the key has new forms already.
+/// Returns the expiry for the first head that is written to a key with only legacy forms. That expiry must win against those of the
+/// legacy siblings, so that the key still expires at the time that readers have seen. Returns `None` if the key already has new
+/// forms.
 pub(super) fn kept_expiry(key: &Siblings, value: &KeyValue<'_>) -> Option<Expiry> {
     if key.has_new_forms() {
         return None;

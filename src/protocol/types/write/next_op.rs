@@ -1,4 +1,4 @@
-//! The op that a write is about to become, and what its siblings get from it: expiries, parts and resets.
+//! The op that a write is about to become, and what its siblings get from it: expiries, counter shards and resets.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -24,18 +24,19 @@ pub(crate) struct NextOp {
     pub(crate) hlc: Hlc,
     /// Cluster time.
     pub(crate) now: WallMs,
-    /// The op drops the resets whose week ended before this time. It is earlier than `now` while increments may be on their way.
+    /// The op drops the resets whose retention time (one week) ended before this time. This time is earlier than `now` while
+    /// increments from peers may be in flight.
     pub(crate) resets_end: WallMs,
 }
 
 impl NextOp {
-    /// Returns an expiry that wins against `replaced`, even if the clock of that one's writer was ahead.
+    /// Returns an expiry that wins against `replaced`, even if the writer of `replaced` had a clock that was ahead.
     pub(crate) fn expiry(self, ttl: Ttl, replaced: Expiry) -> Expiry {
         let stamp = self.hlc.max(Hlc(replaced.stamp.0.saturating_add(1)));
         Expiry::new(stamp, self.now, ttl)
     }
 
-    /// Returns the expiry of a value that begins a key anew.
+    /// Returns the expiry for a value that replaces the key's value, and so need not win against an earlier expiry.
     pub(crate) fn expiry_of(self, expiry: ExpiryChange) -> Expiry {
         match expiry {
             ExpiryChange::Set(Ttl::Unlimited) => Expiry::UNSET,
@@ -53,14 +54,15 @@ impl NextOp {
         Entry { expiry: self.expiry_of(expiry), ..Entry::new(key, Some(value), Vec::new()) }
     }
 
-    /// Returns the record, unpacked if this origin's part may be in an archive. An origin has at most one part in a record.
+    /// Returns the record, unpacked if this origin's counter shard may be among the packed ones. An origin has at most one shard in
+    /// a record.
     pub(super) fn with_own_shard(self, record: &Siblings) -> Cow<'_, Siblings> {
         let is_loose = record.iter().any(|sibling| self.is_own_shard(sibling) && sibling.packed_shards().is_none());
         if is_loose { Cow::Borrowed(record) } else { record.unpacked() }
     }
 
-    /// Returns the part to which this origin adds: its own among the shown siblings, or else a new one. The part gets the
-    /// precision of the others, so that their base stays a number if a concurrent removal takes them.
+    /// Returns the counter shard to which this origin adds: its own among the shown siblings, or else a new one. The shard gets the
+    /// precision of the others, so that their base stays a number if a concurrent delete removes them.
     pub(crate) fn own_shard<'a>(self, shown: impl Iterator<Item = &'a Sibling> + Clone) -> CounterShard {
         let own = shown.clone().filter(|sibling| self.is_own(sibling.dot)).find_map(|own| own.value.shard());
         own.cloned().unwrap_or(CounterShard::empty(self.counter)).widened(precision_of(shown))
@@ -71,13 +73,13 @@ impl NextOp {
         Value::CounterShard(CounterShard { base, ..CounterShard::empty(self.counter) }.plus(amount).into())
     }
 
-    /// Whether the sibling is a part of this very origin. An incarnation never takes over the part of an earlier one: a copy
-    /// of the disk could do the same, and the part would count twice.
+    /// Whether the sibling is a counter shard of exactly this origin. An incarnation never takes over the shard of an earlier one:
+    /// a copy of the disk could do the same, and the shard would count twice.
     pub(crate) fn is_own_shard(self, sibling: &Sibling) -> bool {
         self.is_own(sibling.dot) && sibling.value.shard().is_some()
     }
 
-    /// Replaces siblings for a client, and undoes the parts among them.
+    /// Replaces siblings for a client's write, and adds resets that undo the counter shards among them.
     pub(super) fn replace(self, record: &Siblings, is_replaced: impl Fn(&Sibling) -> bool) -> Replacement {
         self.replace_undoing(record, &is_replaced, &is_replaced)
     }
@@ -86,14 +88,15 @@ impl NextOp {
         self.replace(record, |_| true)
     }
 
-    /// Like [`replace`](Self::replace), but undoes no part. A part returns whole if its origin continues it.
+    /// Like [`replace`](Self::replace), but adds no resets for counter shards. If a shard's origin concurrently adds to it, the
+    /// shard returns with its whole total.
     pub(super) fn discard(self, record: &Siblings, is_garbage: impl Fn(&Sibling) -> bool) -> Replacement {
         self.replace_undoing(record, is_garbage, |_| false)
     }
 
-    /// Replaces the siblings that `is_replaced` accepts, and adds resets for the parts among them that `is_undone` accepts.
-    /// The result also carries on the resets of the replaced siblings, and keeps the newest for each origin. Each condition
-    /// must hold for all parts of an archive, or for none.
+    /// Replaces the siblings that `is_replaced` accepts, and adds resets for the counter shards among them that `is_undone`
+    /// accepts. The result also carries over the resets of the replaced siblings, and keeps the newest for each origin. Each
+    /// condition must hold for all shards that are packed into one sibling, or for none of them.
     pub(super) fn replace_undoing(
         self,
         record: &Siblings,
@@ -102,7 +105,7 @@ impl NextOp {
     ) -> Replacement {
         let Replacement { mut dots, mut resets } = Replacement::default();
         for replaced in record.iter().filter(|sibling| is_replaced(sibling)) {
-            // Most records have one sibling, and a large write has such a vector for each element.
+            // Reserve exactly: most records have one sibling, and a large write has one such vector for each element.
             dots.reserve_exact(record.unpacked_len() - dots.len());
             for reset in &replaced.meta().resets {
                 if self.resets_end < reset.kept_until() || record.has_shard_of(reset) {
@@ -111,13 +114,13 @@ impl NextOp {
             }
             for sibling in &*replaced.unpacked() {
                 dots.push(sibling.dot);
-                // This origin's own part needs no reset, because no later one can exist.
+                // This origin's own counter shard needs no reset, because no later one can exist.
                 let Some(shard) = sibling.value.shard().filter(|_| !self.is_own(sibling.dot)) else { continue };
                 if is_undone(replaced) {
                     resets.push(Reset { shard: sibling.dot, run: shard.run, total: shard.total, at: self.now });
                 } else {
-                    // The part may return until its origin has this op. So this op copies the part's resets: the older
-                    // tombstones that hold them may be stable already, and be removed.
+                    // The counter shard may return until its origin has this op. So this op copies the shard's resets: the older
+                    // tombstones that hold them may be stable already, and be reaped.
                     resets.extend(record.resets().filter(|reset| reset.concerns(sibling.dot, shard)));
                 }
             }

@@ -15,8 +15,8 @@ impl ClientKnowledge<'_> {
         self.context.is_none_or(|context| context.seen.covers(dot, self.ancestry))
     }
 
-    /// Returns the seen ops for a bulk removal. A made-up context may name ops that the node lacks. They are left out: peers
-    /// could get them before or after the removal, and would differ.
+    /// Returns the ops that the client has seen, for a bulk delete. A fabricated context may name ops that this node lacks. These
+    /// are left out: some peers could receive them before the delete and others after it, and the peers would diverge.
     pub(super) fn seen_ops(self) -> SeenOps {
         let Some(CausalContext { wait, seen }) = self.context else {
             return SeenOps { vector: self.held.clone(), dots: Vec::new() };

@@ -1,19 +1,19 @@
-//! What an entry does with the [births](crate::types::CreationDots) of its key.
+//! Decides how an entry changes the [creation dots](crate::types::CreationDots) of its key.
 
 use super::change::SessionMarks;
 use crate::types::record::{CreationDotChange, CreationDots, Siblings, Value};
 
 #[derive(Clone, Copy)]
 pub(crate) struct SessionWrite {
-    /// Whether this node's settings name the key's database as a session database. If not, a write names no births. A delete
-    /// still ends those that are left.
+    /// Whether this node's settings list the key's database as a session database. If not, a write stores no creation dots in its
+    /// sibling. A delete still ends the creation dots that the key has.
     pub(crate) is_listed: bool,
     pub(crate) marks: SessionMarks,
 }
 
 impl SessionWrite {
-    /// Returns the change of an entry that writes `value`. A write to an expired or ended key keeps its births: otherwise two busy
-    /// nodes would hide each other's writes for ever.
+    /// Returns how an entry that writes `value` changes the creation dots. A write to an expired or ended key keeps the key's
+    /// creation dots: otherwise two busy nodes would hide each other's writes forever.
     pub(super) fn of_value(self, key: &Siblings, value: &Value) -> Option<Box<CreationDotChange>> {
         let SessionMarks { follows_delete, may_begin } = self.marks;
         if key.creation_dots.is_empty() && !may_begin {

@@ -10,7 +10,7 @@ use super::{collection, counter, garbage, key};
 use crate::types::record::{Key, KeyStates, ReapHorizon, Siblings};
 use crate::types::view::StableOps;
 
-/// What a node knows of the ops that its peers have. Only removals of garbage need this knowledge.
+/// What a node knows of the ops that its peers have. Only reaping needs this knowledge.
 pub(crate) trait PeerKnowledge {
     fn reap_horizon(&self) -> Option<ReapHorizon>;
 
@@ -27,7 +27,7 @@ pub(crate) struct EntryWriter<'a> {
 }
 
 impl EntryWriter<'_> {
-    /// Returns the entry of a change; `None` for a removal of garbage that finds none.
+    /// Returns the entry of a change; `None` if the change reaps garbage and finds none.
     pub(crate) fn entry(
         &mut self,
         key: Key,
@@ -37,7 +37,8 @@ impl EntryWriter<'_> {
         peers: &impl PeerKnowledge,
     ) -> Result<Option<PreparedEntry>, ChangeError> {
         let Self { next, records, mut seen, ref mut budgets } = *self;
-        // No client can have seen all of an ended key, and a write must leave nothing stale.
+        // Ignore the causal context for an ended key (a deleted session): no client can have seen all its siblings, and the write
+        // must leave no stale sibling behind.
         seen.context.take_if(|_| siblings.is_ended());
         let siblings = &*match change {
             Change::Add(_) if seen.context.is_none() => next.with_own_shard(siblings),

@@ -1,4 +1,4 @@
-//! Old maps: a whole hash in one sibling.
+//! Legacy maps, or *old maps*: a whole hash in one sibling, as release 0.2.0 stored it.
 //!
 //! Concurrent writes leave siblings, which readers merge field by field: the newer stamp wins, then the greater bytes. A
 //! deleted field leaves a *mark*, so that it wins against older copies in other siblings.
@@ -11,10 +11,10 @@ use crate::types::record::address::{Name, NameRange};
 use crate::types::record::data_type::CollectionType;
 use crate::types::record::string::write_msgpack;
 
-/// What a field takes besides its name and value: in a record, and how much more in memory.
+/// The overhead of a field besides its name and value: its bytes in a record, and the additional bytes in memory.
 const FIELD_BYTES: usize = 16;
 const FIELD_MEMORY_BYTES: usize = 96;
-/// The memory of the first node of a tree.
+/// The memory that the root node of the `BTreeMap` takes.
 const ROOT_MEMORY_BYTES: usize = 512;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,17 +28,17 @@ pub struct Map {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Field {
     pub(crate) stamp: Hlc,
-    /// `None` for a mark.
+    /// `None` for a *mark*, the tombstone of a deleted field.
     pub(crate) value: Option<Arc<[u8]>>,
 }
 
 impl Map {
-    /// Returns the number of fields, without marks.
+    /// Returns the number of fields, not counting the marks of deleted fields.
     pub(crate) fn len(&self) -> usize {
         self.fields.len() - self.marks
     }
 
-    /// Whether the map has only marks. Clients then see no value.
+    /// Whether all fields of the map are deleted. Clients then see no value.
     pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -77,8 +77,8 @@ impl Map {
         ROOT_MEMORY_BYTES + self.bytes + self.fields.len() * FIELD_MEMORY_BYTES
     }
 
-    /// Writes a field, or marks it as deleted. The write wins against the present version, even if the clock of that
-    /// one's writer was ahead.
+    /// Writes a field, or marks it as deleted. The write wins against the current version, even if that version's writer had a
+    /// clock that was ahead.
     pub fn set(&mut self, name: &[u8], value: Option<&[u8]>, clock: Hlc) {
         let stamp = self.fields.get(name).map_or(clock, |old| clock.max(Hlc(old.stamp.0.saturating_add(1))));
         self.insert(name.into(), Field { stamp, value: value.map(Into::into) });

@@ -21,12 +21,13 @@ pub enum LegacyValue {
     CounterShard(Box<i128>),
     /// Release 0.2.0: a whole hash.
     Map(Arc<Map>),
-    /// Release 0.3.0: hides the elements of a type that were written until its own time, so that later ops can remove them.
+    /// Release 0.3.0: hides the elements of a type that were written until its own time, so that later ops can reap them.
     Clearing,
 }
 
 impl LegacyValue {
-    /// Returns the address of a clearing's record. Each clearing has its own record, so that the removal of one can't end another.
+    /// Returns the address of a clearing's record. Each clearing has its own record, so that reaping one clearing can't end
+    /// another.
     pub fn clearing_address(kind: CollectionType, through: WallMs, op: Hlc) -> Name {
         Name::legacy(kind, [through.0, op.0].map(u64::to_be_bytes).as_flattened())
     }

@@ -1,4 +1,4 @@
-//! The ids of entries. Each node has a range of sequence numbers, so no two nodes choose the same id.
+//! The ids of stream entries. Each node has a range of sequence numbers, so no two nodes choose the same id.
 
 use std::fmt;
 
@@ -6,7 +6,8 @@ use minicbor::{Decode, Encode};
 
 use crate::causality::{NodeId, WallMs};
 
-/// With the 32 bits of a node id above them, a sequence number is below 2^53, and so exact in JavaScript and Lua.
+/// The number of low bits of a sequence number that a node counts in. The 32 bits above them hold the node id. So a sequence number
+/// is below 2^53, and is exact in JavaScript and Lua.
 const COUNTER_BITS: u32 = 21;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
@@ -37,12 +38,12 @@ impl StreamId {
         self.number().checked_sub(1).map(Self::of_number)
     }
 
-    /// Returns bytes that have the order of the ids.
+    /// Returns an order-preserving encoding: the bytes of two ids compare as the ids do.
     pub fn to_bytes(self) -> [u8; 16] {
         self.number().to_be_bytes()
     }
 
-    /// Returns the id with which the name of an entry or of a pending entry ends.
+    /// Reads the id from the last 16 bytes of the name of a stream entry or a pending entry.
     pub fn of_name(name: &[u8]) -> Self {
         name.last_chunk().map_or(Self::ZERO, |bytes| Self::of_number(u128::from_be_bytes(*bytes)))
     }
@@ -54,14 +55,14 @@ impl StreamId {
         name
     }
 
-    /// Returns the node's first id in a millisecond that is greater than this one.
+    /// Returns the smallest id after `self` that has the time `ms` and a sequence number in the range of `node`, if there is one.
     pub(crate) fn next_in(self, ms: u64, node: NodeId) -> Option<Self> {
         let range = u64::from(node.0);
         let next = self.successor()?.max(Self { ms, sequence: range << COUNTER_BITS });
         (next.ms == ms && next.sequence >> COUNTER_BITS == range).then_some(next)
     }
 
-    /// Returns the node's first id that is greater than this one, and not before `now`.
+    /// Returns the smallest id after `self` that is not before `now` and has a sequence number in the range of `node`.
     pub(crate) fn next_at(self, now: WallMs, node: NodeId) -> Option<Self> {
         let ms = now.0.max(self.ms);
         self.next_in(ms, node).or_else(|| self.next_in(ms.checked_add(1)?, node))

@@ -6,8 +6,9 @@
 //! group     a through 5             b has arrived late: 2 and 4 are next
 //! ```
 //!
-//! Each restart begins a lane. So that writes don't grow with these, a note has only the last lane of each node. The others move to
-//! an *archive*, which is a note that seldom changes. A lane may be in both; the further one counts.
+//! Each restart of a node begins a new lane. So that writes don't grow with the number of restarts, the note of a stream's state or
+//! of a group has only the last lane of each node. The others move to the *old lanes*, a separate note that seldom changes. A lane
+//! may be in both notes; then the copy that is further ahead counts.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use minicbor::{Decode, Encode};
 
 use super::id::StreamId;
 
-/// The entries of a lane that a stream has got, or that a group has passed.
+/// The progress of one lane: the entries that a stream has received from it, or that a consumer group has moved past.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Lane {
     #[n(0)]
@@ -26,14 +27,14 @@ pub(crate) struct Lane {
     pub(crate) first: StreamId,
     #[n(3)]
     pub(crate) last: StreamId,
-    /// Removed entries count, too.
+    /// The number of the lane's entries up to `last`, including deleted ones.
     #[n(4)]
     pub(crate) count: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Lanes {
-    /// In the order of their ids.
+    /// Sorted by lane id.
     #[n(0)]
     list: Vec<Lane>,
     #[n(1)]
@@ -49,7 +50,7 @@ impl Lanes {
         self.list.binary_search_by_key(&id, |lane| lane.id).ok().map(|index| self.list[index])
     }
 
-    /// Adds a lane, or takes it at least as far as `lane` is.
+    /// Inserts `lane`. If a lane with its id exists, advances that lane at least as far as `lane`.
     pub(crate) fn raise(&mut self, lane: Lane) {
         match self.list.binary_search_by_key(&lane.id, |lane| lane.id) {
             Ok(index) => {
@@ -69,7 +70,7 @@ impl Lanes {
         self
     }
 
-    /// Removes and returns the lanes that belong into the archive, if there are any.
+    /// Removes and returns the old lanes, if there are any: all but the last lane of each node.
     pub(crate) fn take_old(&mut self) -> Option<Self> {
         if self.list.len() < 2 {
             return None;

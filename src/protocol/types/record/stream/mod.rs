@@ -1,6 +1,6 @@
-//! Streams. To the layers that store and remove elements, a stream is a list whose positions are chosen: first its entries by
-//! id, then its [*notes*](notes), which hold its state and its consumer groups. A stream without entries still has a note, and
-//! so exists. `docs/internals/records.md` shows worked records.
+//! Streams. The layers that store and delete elements treat a stream as a list with explicit positions: first its entries by id,
+//! then its [*notes*](notes), which hold its state and its consumer groups. A stream without entries still has a note, and so still
+//! exists. `docs/internals/records.md` shows worked records.
 
 mod id;
 mod lanes;
@@ -17,7 +17,7 @@ pub(crate) use notes::{NoteKind, decode_note, encode_note, merged_note, name_has
 pub struct EntryContent<'a>(pub &'a [u8]);
 
 impl<'a> EntryContent<'a> {
-    /// Encodes the last entry of a lane.
+    /// Encodes a new entry. `lane` must already count it as its last entry. `words` are the fields and values.
     pub(crate) fn encode<'w>(lane: &Lane, words: impl Iterator<Item = &'w [u8]>) -> Vec<u8> {
         const INFALLIBLE: &str = "writing to memory can't fail";
         let mut to = Encoder::new(Vec::with_capacity(256));

@@ -1,5 +1,5 @@
-//! The notes of a stream: their names, their values, and how concurrent values merge. Nodes store and send these bytes, so
-//! their meaning must stay the same in later releases.
+//! The *notes* of a stream: the elements that hold its metadata. This file defines their names, their values, and how concurrent
+//! values merge. Nodes store and send these bytes, so their meaning must stay the same in later releases.
 
 use std::cmp::Ordering;
 use std::ops::RangeInclusive;
@@ -19,7 +19,8 @@ use crate::types::record::Name;
 pub(crate) enum NoteKind {
     /// The [`StreamState`].
     State = 1,
-    /// The old [`Lanes`] of the stream's state or, keyed by #group and epoch, those of a group.
+    /// The old [`Lanes`] that were moved out of the stream's state. Keyed by #group and epoch, the note holds the old lanes of a
+    /// group instead.
     OldLanes = 2,
     /// The id of a process's lane, keyed by the process. No other process writes this note. So a delete of the stream ends the
     /// lane, even if a concurrent write keeps the state.
@@ -31,8 +32,8 @@ pub(crate) enum NoteKind {
     /// A [`PendingEntry`], keyed by #group and the entry's id.
     Pending = 6,
     /// An empty note, keyed by #group, #consumer and id: an index of the pending entries of each consumer. Keyed by #group alone,
-    /// the note holds the group's [creation](ConsumerGroup::creation). The creation has this kind so that release 0.4.0 also
-    /// removes it with its group, and only then.
+    /// the note holds the group's [creation](ConsumerGroup::creation). The creation uses this kind so that release 0.4.0 also
+    /// deletes it together with its group, and at no other time.
     Assignment = 7,
 }
 
@@ -75,7 +76,7 @@ pub struct StreamState {
     pub max_deleted_id: StreamId,
     #[n(2)]
     pub(crate) lanes: Lanes,
-    /// How often a client has set the number of added entries.
+    /// How many times a client has set the number of added entries, with `XSETID`.
     #[n(3)]
     pub(crate) epoch: u64,
     /// The number of added entries that clients see, minus the entries that all lanes have counted.
@@ -93,7 +94,7 @@ pub struct ConsumerGroup {
     pub(crate) floor: StreamId,
     #[n(2)]
     pub(crate) positions: Lanes,
-    /// The upper half is the [creation](Self::creation), and the lower half counts the [moves](Self::moves).
+    /// The upper 32 bits are the [creation](Self::creation), and the lower 32 bits count the [moves](Self::moves).
     #[n(3)]
     pub(crate) epoch: u64,
     /// The number of entries that the group has read, as Redis counts its `entries-read`.
@@ -111,7 +112,8 @@ pub struct PendingEntry {
     pub delivered_ms: u64,
     #[n(2)]
     pub deliveries: u64,
-    /// The consumers of older concurrent deliveries. They have assignments, too. Only a merge fills this in.
+    /// The other consumers to which nodes delivered the entry concurrently, and which lost to the newest delivery. They have
+    /// assignment notes, too. Only a merge fills this field.
     #[n(3)]
     pub(crate) rivals: Vec<ByteVec>,
 }
@@ -134,19 +136,19 @@ impl ConsumerGroup {
         u64::from(creation) << u32::BITS
     }
 
-    /// Returns a random number that tells the group from others with its name, or 0 if it has none.
+    /// Returns a random number that distinguishes the group from other groups of the same name, or 0 if it has none.
     pub(crate) fn creation(&self) -> u32 {
         (self.epoch >> u32::BITS) as u32
     }
 
-    /// Returns how often a client has set the group's id. A merge keeps the value with more moves, so `XGROUP SETID` wins against
-    /// concurrent reads.
+    /// Returns how many times a client has set the group's id. A merge keeps the value with more moves, so `XGROUP SETID` wins
+    /// against concurrent reads.
     fn moves(&self) -> u32 {
         self.epoch as u32
     }
 
-    /// Whether this value of a group has passed an entry that the concurrent value `other` has delivered. The id does not tell
-    /// the entry's lane, so this value must have passed it in each lane that may have it.
+    /// Whether this version of a group has also moved past the entry `id`, which the concurrent version `other` has delivered. An
+    /// id does not identify its lane, so this version must be past `id` in every lane that may contain it.
     pub(crate) fn has_passed(&self, id: StreamId, other: &Self) -> bool {
         let mut possible = other.positions.iter().filter(|lane| (lane.first..=lane.last).contains(&id));
         self.moves() == other.moves()

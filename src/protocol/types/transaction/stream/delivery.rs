@@ -2,7 +2,7 @@
 //! that has such entries, and skips the delivered ones of other lanes.
 //!
 //! So a read takes longer if one node adds entries only seldom: it walks once over all entries that the other nodes have added
-//! meanwhile. Outside `MULTI` and scripts, the walk is [split up](DeliveryLimits), so that other writes go on.
+//! meanwhile. Outside `MULTI` and scripts, the walk is [split up](DeliveryLimits), so that other writes can run in between.
 
 use super::groups::GroupName;
 use crate::types::record::{ConsumerGroup, End, EntryContent, Lane, StreamId, StreamState};
@@ -10,7 +10,7 @@ use crate::types::transaction::keyspace::Keyspace;
 use crate::types::transaction::limits::Result;
 use crate::types::view::Element;
 
-/// A delivery ends when it has reached one of these.
+/// The limits of one delivery to a consumer group. The delivery ends as soon as it reaches any of them.
 #[derive(Clone, Copy)]
 pub struct DeliveryLimits {
     pub entries: usize,
@@ -21,33 +21,33 @@ pub struct DeliveryLimits {
 #[derive(Default)]
 pub struct GroupDelivery {
     pub entries: Vec<Element>,
-    /// Whether a limit has ended it.
+    /// Whether the delivery stopped at one of its [`DeliveryLimits`], so that more entries may be undelivered.
     pub may_have_more: bool,
 }
 
-/// A lane that a group has not passed. Its remaining entries may have been removed.
+/// A lane that a consumer group has not read to its end. The remaining entries may have been deleted.
 pub(super) struct OpenLane {
     pub(super) lane: Lane,
-    /// No undelivered entry has a smaller id.
+    /// A lower bound for the ids of the lane's undelivered entries.
     pub(super) next: StreamId,
-    /// At least so many entries come before `next`.
+    /// A lower bound for the number of the lane's entries before `next`.
     passed: u64,
 }
 
 impl OpenLane {
-    /// Returns at most how many entries remain.
+    /// Returns an upper bound for the number of the lane's undelivered entries.
     pub(super) fn rest(&self) -> u64 {
         self.lane.count.saturating_sub(self.passed)
     }
 
-    /// Returns the group's position after a walk up to an id. The lane may go on at another node, so the position never passes the
-    /// last entry that has arrived.
+    /// Returns the group's position in this lane after a walk up to the id `reached`. The position never passes the last entry that
+    /// has arrived here, because another node may have added more entries to the lane.
     fn position_at(&self, reached: StreamId) -> Lane {
         if self.lane.last <= reached { self.lane } else { Lane { last: reached, count: self.passed, ..self.lane } }
     }
 }
 
-/// Returns whether an entry is undelivered, and counts it if so.
+/// Returns whether an entry is undelivered. If so, also updates `passed` of the entry's lane.
 fn take(open: &mut [OpenLane], entry: &Element) -> bool {
     let Some((lane, number)) = EntryContent(&entry.value).lane_and_number() else { return false };
     match open.binary_search_by_key(&lane, |open| open.lane.id) {
@@ -60,7 +60,7 @@ fn take(open: &mut [OpenLane], entry: &Element) -> bool {
 }
 
 impl Keyspace<'_> {
-    /// Returns the lanes that the group has not passed, in the order of their ids.
+    /// Returns the lanes that the group has not read to their end, in the order of their ids.
     pub(super) fn open_lanes(
         &self,
         at: GroupName<'_>,
@@ -78,7 +78,8 @@ impl Keyspace<'_> {
         Ok(open)
     }
 
-    /// Returns at most how many entries a group can deliver. After a delivery without more, that is 0.
+    /// Returns an upper bound for the number of entries that a group can deliver. It is 0 after a delivery that did not stop at a
+    /// limit.
     pub fn most_undelivered(&self, at: GroupName<'_>, group: &ConsumerGroup) -> Result<u64> {
         Ok(self.open_lanes(at, group, &self.stream_state(at.key)?)?.iter().map(OpenLane::rest).sum())
     }

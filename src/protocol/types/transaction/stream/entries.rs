@@ -32,7 +32,7 @@ impl Keyspace<'_> {
         Ok(self.len(key, Stream)?.saturating_sub(notes))
     }
 
-    /// A missing stream has the default state.
+    /// Returns the state of a stream, or the default state if the stream does not exist.
     pub fn stream_state(&self, key: &str) -> Result<StreamState> {
         Ok(self.note(key, STATE)?.unwrap_or_default())
     }
@@ -80,7 +80,8 @@ impl Keyspace<'_> {
         self.count(key, &Span::before(Stream, &id.entry_name()))
     }
 
-    /// Adds an entry with these fields and values. Returns `None` and does nothing unless its id is greater than the last.
+    /// Adds an entry with these fields and values. Returns its id. Returns `None` and does nothing if `wanted` allows no id after
+    /// the stream's last id.
     pub fn add_entry<'w>(
         &mut self,
         key: &str,
@@ -111,12 +112,13 @@ impl Keyspace<'_> {
         }
     }
 
-    /// Returns the lane that this process continues with the id `next`, or begins one.
+    /// Returns this process's lane for a new entry with the id `next`. Begins a new lane if the process has none that ends before
+    /// `next`.
     fn own_lane(&mut self, key: &str, state: &StreamState, next: StreamId) -> Result<Lane> {
         let writer = NoteKind::Writer.name(&[&self.op.process.to_be_bytes()]);
         if let Some(id) = self.note(key, &writer)? {
             let lane = match state.lanes.get(id) {
-                // The lane has moved to the archive, because another lane of this node has greater ids.
+                // The lane has moved to the old lanes, because another lane of this node has greater ids.
                 None => self.all_lanes(key, state)?.get(id),
                 recent => recent,
             };
@@ -130,7 +132,7 @@ impl Keyspace<'_> {
         Ok(Lane { id, node: self.op.node.0, first: next, last: next, count: 0 })
     }
 
-    /// Returns whether the entry existed.
+    /// Deletes an entry, and returns whether it existed.
     pub fn delete_entry(&mut self, key: &str, id: StreamId) -> Result<bool> {
         if self.entry(key, id)?.is_none() {
             return Ok(false);
@@ -156,7 +158,7 @@ impl Keyspace<'_> {
         Ok(())
     }
 
-    /// `XSETID`. No entry may have an id after `last_id`.
+    /// Implements `XSETID`. No entry may have an id after `last_id`.
     pub fn set_stream_ids(
         &mut self,
         key: &str,

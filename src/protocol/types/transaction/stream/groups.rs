@@ -12,7 +12,7 @@
 //! a3   XGROUP CREATE s g 0    a1, a2         a3: 4      b1; a3: creation 4, no positions
 //! ```
 //!
-//! Only the entries of the concurrent read can be pending in the new group.
+//! Of the old group's pending entries, only those that the concurrent read delivered can be pending in the new group.
 
 use super::decoded;
 use crate::types::record::CollectionType::Stream;
@@ -47,7 +47,7 @@ impl GroupName<'_> {
     }
 }
 
-/// The entries that a group delivers.
+/// Where a consumer group starts to deliver entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupStart {
     /// The entries that this node does not have yet, whatever their ids are.
@@ -65,8 +65,8 @@ impl Keyspace<'_> {
         } else if creations.is_empty() {
             values.retain(ConsumerGroup::predates_creations);
         }
-        // Concurrently created groups merge into one, which lasts while any of their creations exists. The merged group keeps
-        // only one epoch, and each epoch has its own archive. So read the archived positions before the merge.
+        // Concurrently created groups merge into one, which lasts while any of their creations exists. The merged group keeps only
+        // one epoch, and each epoch has its own note of old lanes. So read the positions in the old lanes before the merge.
         if values.windows(2).any(|pair| pair[0].epoch != pair[1].epoch) {
             for value in &mut values {
                 value.positions = self.all_positions(at, value)?;
@@ -75,7 +75,7 @@ impl Keyspace<'_> {
         Ok(values.into_iter().reduce(ConsumerGroup::merged))
     }
 
-    /// Writes the creation of a group, and returns its first epoch.
+    /// Writes the note that marks the creation of a group, and returns the group's first epoch.
     fn put_creation(&mut self, at: GroupName<'_>) -> Result<u64> {
         let creation = (self.op.id as u32).max(1);
         self.put_note(at.key, &at.creation(), &creation)?;
@@ -153,7 +153,7 @@ impl Keyspace<'_> {
         Ok(())
     }
 
-    /// Lets a group skip all entries up to an id, unless it has come that far.
+    /// Makes a group skip all entries up to `id`. Does nothing if the group's last id is already at least `id`.
     pub fn advance_group(&mut self, at: GroupName<'_>, id: StreamId) -> Result<()> {
         match self.group(at)? {
             Some(group) if group.last_id < id => self.put_group(at, ConsumerGroup { last_id: id, floor: id, ..group }),
@@ -187,7 +187,7 @@ impl Keyspace<'_> {
         Ok(true)
     }
 
-    /// Removes up to `most` of a group's notes of one kind, but not its creation, and returns their number. The removals cause no
+    /// Removes up to `most` of a group's notes of one kind, but not its creation, and returns their number. These deletes cause no
     /// keyspace notifications.
     fn remove_notes(&mut self, at: GroupName<'_>, kind: NoteKind, most: usize) -> Result<usize> {
         let creation = at.creation();
@@ -203,8 +203,8 @@ impl Keyspace<'_> {
         Ok(self.element(at.key, Stream, &at.note(NoteKind::Consumer, consumer))?.is_some())
     }
 
-    /// Notes that a consumer was seen now, and creates it if it is missing. Each op that gives the consumer a pending entry must
-    /// call this, so that the consumer survives a concurrent removal, as the pending entry does.
+    /// Records that a consumer was seen now, and creates it if it is missing. Each op that gives the consumer a pending entry must
+    /// call this, so that the consumer survives a concurrent delete, as the pending entry does.
     pub fn see_consumer(&mut self, at: GroupName<'_>, consumer: &[u8]) -> Result<()> {
         self.put_note(at.key, &at.note(NoteKind::Consumer, consumer), &self.now().0)
     }

@@ -1,5 +1,6 @@
-//! How far a group is behind. Redis derives that from the group's last id, and gives up if entries after it were deleted. If several
-//! nodes add entries, one id does not tell which are delivered, so the lanes count them.
+//! The lag of a consumer group. Redis derives it from the group's last id, and reports it as unknown if entries after that id were
+//! deleted. If several nodes add entries, one id does not determine which entries are delivered, so the lag is computed from the
+//! counts of the lanes.
 //!
 //! As in Valkey 9, the entries that a group has read include the removed ones that it has passed.
 
@@ -26,12 +27,13 @@ pub struct GroupLag {
 }
 
 impl StreamSummary {
-    /// Whether a client has deleted an entry with at least this id, and after the first entry.
+    /// Whether a client has deleted an entry whose id is at least `id` and lies after the stream's first entry.
     fn has_hole_from(&self, id: StreamId) -> bool {
         self.first_id.is_some_and(|first| first.max(id) <= self.state.max_deleted_id)
     }
 
-    /// Returns how many entries were added up to an id, if the ends of the stream tell.
+    /// Returns how many entries were added up to and including `id`. Returns `None` unless that follows from the stream's first and
+    /// last ids.
     fn added_through(&self, id: StreamId) -> Option<i64> {
         if self.entries_added == 0 || id == self.state.last_id {
             return Some(self.entries_added);
@@ -74,7 +76,7 @@ impl Keyspace<'_> {
         }
         let counted = group.entries_read.filter(|_| added != 0 && !stream.has_hole_from(group.last_id));
         let by_ends = stream.added_through(group.last_id);
-        // Entries that were trimmed before their delivery are no lag.
+        // Entries that were trimmed before their delivery don't count as lag.
         let is_behind_all = stream.first_id.is_none_or(|first| group.last_id < first);
         let read = if is_behind_all { by_ends.or(counted) } else { counted.or(by_ends) };
         Ok(GroupLag { entries_read: group.entries_read, lag: read.map(|read| added.wrapping_sub(read)) })

@@ -49,13 +49,14 @@ impl Keyspace<'_> {
         self.write_element(key, Stream, name, NewElement::written(Some(&encode_note(note)), None)).map(drop)
     }
 
-    /// Returns the lanes of a note together with those of its archive.
+    /// Returns the `recent` lanes of a stream or a group, merged with its old lanes from the note `old_lanes_name`.
     fn with_old_lanes(&self, key: &str, old_lanes_name: &[u8], recent: &Lanes) -> Result<Lanes> {
         let old: Option<Lanes> = if recent.has_old_lanes { self.note(key, old_lanes_name)? } else { None };
         Ok(old.unwrap_or_default().merged(recent))
     }
 
-    /// Moves the old lanes of a note to its archive. The caller writes the note.
+    /// Moves all but each node's last lane from `lanes` to the note `old_lanes_name`. The caller must write the note that holds
+    /// `lanes`.
     fn retire_lanes(&mut self, key: &str, old_lanes_name: &[u8], lanes: &mut Lanes) -> Result<()> {
         let Some(old) = lanes.take_old() else { return Ok(()) };
         let before: Lanes = self.note(key, old_lanes_name)?.unwrap_or_default();

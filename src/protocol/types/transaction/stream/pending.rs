@@ -50,7 +50,7 @@ impl Keyspace<'_> {
             let id = StreamId::of_name(&note.name);
             let pending = match consumer {
                 None => Some(decoded(&note.value)?),
-                // An assignment is no proof: another node may have delivered the entry to another consumer, which keeps it.
+                // The assignment may be outdated: another node may have delivered the entry to another consumer, which now owns it.
                 Some(consumer) => self.pending_entry(at, id)?.filter(|pending| **pending.consumer == *consumer),
             };
             Ok(pending.map(|pending| (id, pending)))
@@ -145,7 +145,7 @@ impl Keyspace<'_> {
         self.put_note(at.key, &at.assignment(&pending.consumer, id), &())
     }
 
-    /// Returns whether the entry was pending.
+    /// Acknowledges an entry, as `XACK` does. Returns whether the entry was pending.
     pub fn acknowledge(&mut self, at: GroupName<'_>, id: StreamId) -> Result<bool> {
         self.replace_pending(at, id, None)
     }

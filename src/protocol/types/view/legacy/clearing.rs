@@ -1,5 +1,5 @@
-//! Clearings: how release 0.3.0 deletes a collection that is too large for one op. A clearing hides the heads and elements
-//! that were written until its time, seen or not. Later ops remove these, and then the clearing.
+//! Clearings: how release 0.3.0 deletes a collection that is too large for one op. A clearing hides the heads and elements that
+//! were written until its time, whether or not its writer had seen them. Later ops reap these, and then the clearing.
 
 use crate::causality::WallMs;
 use crate::types::record::{CollectionType, ElementCounts, Name, RecordClass, RecordGroup, Sibling, Value};
@@ -19,7 +19,7 @@ impl Clearing {
         element_counts.groups().iter().filter_map(Self::of)
     }
 
-    /// Returns the clearing that hides most of a type.
+    /// Returns the latest clearing of a collection type. It hides everything that the earlier ones hide.
     pub(super) fn latest(element_counts: &ElementCounts, kind: CollectionType) -> Option<Self> {
         Self::of(element_counts.groups_of(kind).last()?)
     }
@@ -38,7 +38,8 @@ impl Clearing {
         }
     }
 
-    /// Whether a sibling of the key is garbage. Hidden heads go together with the clearing, which `element_counts` then lacks.
+    /// Whether a sibling of the key is a hidden head that may be reaped. Hidden heads are reaped together with the clearing, so
+    /// `element_counts`, the counts after the entry, must no longer include the clearing.
     pub(crate) fn takes_head(self, sibling: &Sibling, element_counts: &ElementCounts) -> bool {
         let has_gone = Self::latest(element_counts, self.kind).is_none_or(|latest| latest.through < self.through);
         sibling.value.collection_type() == Some(self.kind) && self.hides(sibling) && has_gone

@@ -1,4 +1,5 @@
-//! The elements of a collection that lie over an old map, or under a clearing.
+//! Reads the elements of a collection that also has a legacy map, whose fields the elements override, or a clearing, which hides
+//! elements.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,12 +30,12 @@ impl LegacyLayer {
         Self { clearing: Clearing::latest(element_counts, kind), map: merged_map(heads.iter().copied()) }
     }
 
-    /// Returns the number of elements that the layer has in itself. Records may replace them.
+    /// Returns the number of fields in the old map. Element records may override them.
     pub(crate) fn len(&self) -> u64 {
         self.map.as_ref().map_or(0, |map| map.len() as u64)
     }
 
-    /// Whether earlier releases left nothing.
+    /// Whether the collection has neither an old map nor a clearing.
     pub(crate) fn is_absent(&self) -> bool {
         self.clearing.is_none() && self.map.is_none()
     }
@@ -53,7 +54,7 @@ impl LegacyLayer {
         self.clearing.is_some_and(|clearing| clearing.through >= since)
     }
 
-    /// Whether the layer makes the tally inexact for the life that began at `since`.
+    /// Whether the layer makes the key's element counts inexact for the life that began at `since`.
     pub(crate) fn obscures_count(&self, since: WallMs) -> bool {
         self.lies_beneath() || self.hides_some_of(since)
     }
@@ -81,8 +82,8 @@ impl LegacyLayer {
     }
 
     /// Counts the elements of a collection with `records` records, to find out whether it is empty. Returns `None` if it is not
-    /// empty and a count could take long: its old map outlasts the records, or it has only a clearing, which may hide any number
-    /// of them.
+    /// empty and a count could take long: its old map has more fields than there are records, or it has only a clearing, which may
+    /// hide any number of them.
     pub(crate) fn count<'a>(&self, records: u64, walk: impl FnOnce() -> Walk<'a>) -> Result<Option<u64>, Unreadable> {
         if self.map.is_none() || self.outlasts(records) {
             return Ok(self.shows_nothing(records, walk)?.then_some(0));
@@ -109,7 +110,7 @@ impl LegacyLayer {
         let unreplaced = self.field(name).filter(|field| record.is_empty() || replaced_through(record) < field.stamp);
         let Some(Field { stamp, value }) = unreplaced else { return number::element_value(record, shown, None) };
         let Some(value) = value else {
-            // A field without a value is the old map's mark of a delete. It hides older values, but no parts.
+            // A field without a value is the old map's mark of a delete. It hides older values, but no counter shards.
             let unmarked = shown.filter(|sibling| sibling.value.is_shard() || sibling.hlc >= *stamp);
             return number::element_value(record, unmarked, None);
         };
@@ -124,8 +125,8 @@ impl LegacyLayer {
         }
     }
 
-    /// Returns the [stamp](crate::types::Meta::over) for the next sibling of a field. `overwritten` is the clock reading of a
-    /// write or a removal; an increment has none.
+    /// Returns the [stamp](crate::types::Meta::over) for the next sibling of a field. `overwritten` is the clock reading of a write
+    /// or a delete; an increment has none.
     pub(crate) fn stamp_over(&self, name: &[u8], record: &Siblings, overwritten: Option<Hlc>) -> Hlc {
         match overwritten {
             _ if self.map.is_none() => Hlc(0),

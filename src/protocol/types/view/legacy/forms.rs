@@ -1,4 +1,4 @@
-//! Old parts and maps in the record of a key that also has new forms.
+//! Legacy counter shards and maps, in the record of a key that also has new forms.
 
 use std::sync::Arc;
 
@@ -26,13 +26,15 @@ pub(super) fn has_fields(value: &Value) -> bool {
     old_map(value).is_some_and(|map| !map.is_empty())
 }
 
-/// Returns what an old part or map says as a head. The expiry of a map without fields is only that of its marks.
+/// Returns the life that a legacy counter shard or map describes as a head. Returns `None` for a map without fields: its expiry
+/// applies only to its marks of deleted fields.
 pub(super) fn life(sibling: &Sibling) -> Option<Life> {
     let is_head = old_shard(&sibling.value).is_some() || has_fields(&sibling.value);
     is_head.then(|| Life { since: SINCE, ..Life::of_plain(sibling) })
 }
 
-/// Returns what a head of a collection says, which is `own` unless the head is an old map, or a clearing hides it.
+/// Returns the life that a head of a collection describes. That is `own`, with two exceptions: a legacy map has its own rule, and a
+/// head that a clearing hides gives `None`.
 pub(crate) fn corrected_life(key: &Siblings, head: &Sibling, own: Life) -> Option<Life> {
     if old_map(&head.value).is_some() {
         return life(head);
@@ -40,7 +42,7 @@ pub(crate) fn corrected_life(key: &Siblings, head: &Sibling, own: Life) -> Optio
     (!is_cleared(&key.element_counts, head.value.collection_type()?, head)).then_some(own)
 }
 
-/// Whether a head is an old map whose marks belong to this life. They do so even if the map has no field.
+/// Whether a head is a legacy map whose marks of deleted fields apply to this life. They apply even if the map has no field left.
 pub(crate) fn has_marks_of(head: &Sibling, life: Life) -> bool {
     old_map(&head.value).is_some() && life.since == SINCE
 }
@@ -50,8 +52,8 @@ pub(crate) fn is_whole_collection(value: &Value) -> bool {
     matches!(value, Value::Legacy(LegacyValue::Map(_) | LegacyValue::Clearing))
 }
 
-/// Returns the counters of a key, given the one that its other siblings form. Old parts join that one, unless it has a base:
-/// they are never added to a base, and form a second counter then.
+/// Returns the counters of a key, including its legacy counter shards. `current` is the counter that the other siblings form. The
+/// legacy shards join that counter, unless it has a base. They are never added to a base, so they then form a second counter.
 pub(crate) fn with_old_shards<'a>(
     key: &'a Siblings,
     current: Option<KeyValue<'a>>,
@@ -84,8 +86,9 @@ pub(crate) fn needs_tombstones(key: &Siblings) -> bool {
     key.iter().any(|sibling| old_map(&sibling.value).is_some())
 }
 
-/// Whether an old map goes with the lives that began `before`. It goes ahead of their elements if a newer head keeps its end,
-/// or the removal of an element would uncover its field. Returns `None` for any other head.
+/// Whether a legacy map may be reaped with the lives that began before `before`. If a newer head keeps the map's expiry, the map is
+/// reaped ahead of the elements, because reaping an element first would uncover its field in the map. Returns `None` for any other
+/// head.
 pub(crate) fn is_garbage(key: &Siblings, map: &Sibling, before: WallMs, has_elements: bool) -> Option<bool> {
     old_map(&map.value)?;
     let keeps_end = |head: &Sibling| {

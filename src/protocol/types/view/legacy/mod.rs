@@ -1,8 +1,8 @@
 //! What readers see of the [forms of earlier releases](crate::types::LegacyValue).
 //!
-//! A key that has only the forms of release 0.2.0 reads as it did there ([`old_keys`]). Beside new forms, they count as heads
-//! of the key's first life ([`forms`]). An old map lies beneath the elements of a hash, and a [`clearing`] of release 0.3.0
-//! hides elements by time ([`elements`]).
+//! A key that has only the forms of release 0.2.0 reads as it did there ([`old_keys`]). Beside new forms, they count as heads of
+//! the key's first life ([`forms`]). The element records of a hash override the fields of an old map, and a [`clearing`] of release
+//! 0.3.0 hides elements by time ([`elements`]).
 //!
 //! The current rules use only the names that this file exports. Most return `None` or `false` unless they meet an old form.
 

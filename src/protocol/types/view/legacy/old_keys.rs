@@ -1,6 +1,6 @@
-//! Keys without new forms: strings, old parts and old maps. Each sibling expires by itself.
+//! Keys that have only the forms of release 0.2.0: strings, legacy counter shards and legacy maps. Each sibling expires by itself.
 //!
-//! The functions that stand in for a current rule return `None` for any other key.
+//! The functions that replace a current rule for such keys return `None` for any other key.
 
 use super::elements::LegacyLayer;
 use super::forms::{self, SINCE, has_fields, old_map, old_shard};
@@ -11,14 +11,15 @@ use crate::types::view::collection::Collection;
 use crate::types::view::life::Life;
 use crate::types::view::shown::{KeyValue, ShownValue};
 
-/// Returns the expiry that holds for a sibling.
+/// Returns the effective expiry of a sibling, which it may inherit from other siblings.
 pub(crate) fn expiry_of(key: &Siblings, sibling: &Sibling) -> Expiry {
     let inherited = match &sibling.value {
-        // One node may count while another sets the expiry.
+        // One node may increment while another sets the expiry. So a shard without an expiry inherits that of the other shards.
         Value::Legacy(LegacyValue::CounterShard(_)) if !sibling.expiry.is_set() => {
             key.shards().map(|shard| shard.expiry).max()
         }
-        // Marks last as long as the other maps, or deleted fields would come back.
+        // A map that has only marks of deleted fields lasts as long as the other maps. Otherwise the deleted fields would come
+        // back.
         Value::Legacy(LegacyValue::Map(map)) if map.is_empty() => {
             key.iter().filter(|other| has_fields(&other.value)).map(|other| other.expiry).reduce(Expiry::last_to_end)
         }
@@ -53,14 +54,15 @@ fn hash(key: &Siblings, now: WallMs) -> Option<KeyValue<'_>> {
     value_of(key, maps, ShownValue::Collection(hash))
 }
 
-/// The value has the latest end of its members.
+/// Builds the value that the siblings `members` form. It expires when the last of them does.
 fn value_of<'a>(key: &Siblings, members: Vec<&'a Sibling>, shown: ShownValue) -> Option<KeyValue<'a>> {
     let expiry = members.iter().map(|member| expiry_of(key, member)).reduce(Expiry::last_to_end)?;
     let written = members.iter().copied().filter_map(forms::life).map(|life| life.written).max()?;
     KeyValue::new(Some(shown), members, Life { since: SINCE, written, expiry })
 }
 
-/// Counts as the stored totals of release 0.2.0 do: all parts are one value, and so are all maps.
+/// Counts the values of a key in the same way as the totals that release 0.2.0 stored: all counter shards are one value, and so are
+/// all maps.
 pub(crate) fn value_count(key: &Siblings) -> Option<usize> {
     if key.has_new_forms() {
         return None;
@@ -70,8 +72,7 @@ pub(crate) fn value_count(key: &Siblings) -> Option<usize> {
     Some(key.len() - shards - maps + shards.min(1) + maps.min(1))
 }
 
-/// Iterates over the siblings, each with the time from which it may be removed. The newest string stays for as long as the
-/// others.
+/// Iterates over the siblings, each with the time from which it may be reaped. The newest string stays for as long as the others.
 pub(crate) fn removable(key: &Siblings) -> Option<impl Iterator<Item = (&Sibling, WallMs)>> {
     if key.has_new_forms() {
         return None;

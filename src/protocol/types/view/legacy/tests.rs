@@ -1,4 +1,4 @@
-//! Old maps and old parts, alone and as siblings.
+//! Old maps and old counter shards, alone and as siblings.
 
 #![allow(clippy::unwrap_used)]
 
