@@ -73,12 +73,12 @@ impl GarbageSearch {
                 names.push(name.clone());
                 if elements >= MAX_ELEMENTS || bytes >= MAX_BYTES || read_bytes >= MAX_READ_BYTES {
                     self.begun = Some((garbage, rest.after(name)));
-                    changes.push((key, Change::RemoveExpired(names)));
+                    changes.push((key, Change::ReapExpired(names)));
                     return Ok(changes);
                 }
             }
             bytes += key.len();
-            changes.push((key, Change::RemoveExpired(names)));
+            changes.push((key, Change::ReapExpired(names)));
             self.keys.pop_front();
         }
         Ok(changes)
@@ -91,7 +91,7 @@ pub(super) struct ExpiryWorker {
 }
 
 impl Worker for ExpiryWorker {
-    const NAME: &str = "the removal of expired values";
+    const NAME: &str = "the reaping of expired values";
 
     async fn work(&mut self) -> WorkerState {
         let node = &self.node;

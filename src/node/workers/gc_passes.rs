@@ -31,7 +31,7 @@ impl GcPassWorker {
 }
 
 impl Worker for GcPassWorker {
-    const NAME: &str = "the sweep of removed elements";
+    const NAME: &str = "the garbage collection of elements";
 
     async fn work(&mut self) -> WorkerState {
         let node = self.node.clone();

@@ -26,7 +26,7 @@ pub(super) struct TombstoneWorker {
 }
 
 impl Worker for TombstoneWorker {
-    const NAME: &str = "the removal of tombstones";
+    const NAME: &str = "the reaping of tombstones";
 
     async fn work(&mut self) -> WorkerState {
         let node = &self.node;
@@ -112,7 +112,7 @@ async fn remove_spent(node: &NodeHandle, mut addresses: Vec<Address>) -> Result<
     addresses.dedup();
     let of_key = |addresses: &[Address]| {
         let names: Vec<Name> = addresses.iter().filter_map(|address| address.element.clone()).collect();
-        (addresses[0].key.clone(), Change::RemoveSpent(names))
+        (addresses[0].key.clone(), Change::ReapSpent(names))
     };
     let changes = addresses.chunk_by(|one, other| one.key == other.key).map(of_key);
     let ordered = node.ordering().removed_by_primary();

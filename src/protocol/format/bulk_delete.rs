@@ -13,7 +13,7 @@ use super::{FormatError, dto};
 use crate::causality::{Dot, MAX_SEEN_DOTS, SeenOps};
 use crate::types::{BulkDelete, Name};
 
-const WHAT: &str = "sweep";
+const WHAT: &str = "GC pass";
 const VERSION: u8 = 1;
 
 /// The type of the collection, the seen vector, the further seen dots, and the fields `spared` and `is_total` of [`BulkDelete`].

@@ -207,7 +207,7 @@ pub(super) fn read_keys(
         return Err(FormatError::malformed(what, "its keys are not in order"));
     }
     let read = |KeyDto { key, siblings, element }| match siblings::decode(siblings)? {
-        record if record.is_packed() => Err(FormatError::malformed(what, "a record has an archive of parts")),
+        record if record.is_packed() => Err(FormatError::malformed(what, "a record has packed counter shards")),
         record => Ok((Address { key: key.into(), element }, record)),
     };
     keys.into_iter().map(read).collect()

@@ -299,7 +299,7 @@ pub enum WriteError {
         "the write would give too many members of '{key}' another score: read the key again, and write with that context"
     )]
     ContextTooOld { key: Key, limit: usize },
-    /// The result of [`Change::RemoveExpired`] or [`Change::RemoveSpent`] if the keys no longer have anything to reap.
+    /// The result of [`Change::ReapExpired`] or [`Change::ReapSpent`] if the keys no longer have anything to reap.
     #[error("no value is due for removal")]
     NothingExpired,
     #[error("the idempotency key was used before, for the write {dot}, which has other keys or values")]

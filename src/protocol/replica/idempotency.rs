@@ -223,8 +223,8 @@ fn change_hash(key: &str, change: &Change) -> u128 {
         | Change::Restart(..)
         | Change::HyperLogLog(_)
         | Change::Elements(..)
-        | Change::RemoveExpired(_)
-        | Change::RemoveSpent(_)
+        | Change::ReapExpired(_)
+        | Change::ReapSpent(_)
         | Change::Caused(..)
         | Change::Invalidating(..)
         | Change::OfSession(..) => (0, 0, None),

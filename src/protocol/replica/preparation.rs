@@ -125,11 +125,11 @@ impl Preparation<'_> {
             let session = SessionWrite { is_listed: self.replica.options.sessions.has_key(&key), marks };
             let (change, invalidation) = change.without_invalidation();
             let (change, cause) = change.without_cause();
-            let is_delete = matches!(change, Change::RemoveExpired(_));
+            let is_reaping = matches!(change, Change::ReapExpired(_));
             let Some((entry, before)) = self.entry(&mut writer, key, known, change, session, &mut prepared)? else {
                 continue;
             };
-            prepared.reaped_keys += u64::from(is_delete && before.summary.values > 0 && !entry.replaces.is_empty());
+            prepared.reaped_keys += u64::from(is_reaping && before.summary.values > 0 && !entry.replaces.is_empty());
             prepared.entries.push(Entry { cause: cause.or(entry.cause), invalidation, ..entry });
             prepared.before.keys.push(before);
         }

@@ -11,7 +11,7 @@
 //! that week.
 //!
 //! The node that wrote a value reaps it. The other members follow in the order of their ids, a minute apart. The shell finds the
-//! keys with [`View::due_reap_times`], and submits [`Change::RemoveExpired`](crate::types::Change). In an ordered database, only
+//! keys with [`View::due_reap_times`], and submits [`Change::ReapExpired`](crate::types::Change). In an ordered database, only
 //! the primary reaps, because another node's delete could overtake a committed renewal. Forced reaping does not wait for other
 //! members, and needs no primary.
 

@@ -72,7 +72,7 @@ fn range_with_a_long_end_has_all_hashes_of_its_beginning() {
 fn grace_period_is_the_time_to_live_within_a_minute_and_a_week() {
     const DAY_MS: u64 = 86_400_000;
     for (ttl_ms, grace_ms) in [(1, 60_000), (3 * DAY_MS, 3 * DAY_MS), (30 * DAY_MS, 7 * DAY_MS)] {
-        assert_eq!(Expiry::new(Hlc(1), WallMs(0), Ttl::Millis(ttl_ms)).removable_at(), WallMs(ttl_ms + grace_ms));
+        assert_eq!(Expiry::new(Hlc(1), WallMs(0), Ttl::Millis(ttl_ms)).reapable_at(), WallMs(ttl_ms + grace_ms));
     }
 }
 

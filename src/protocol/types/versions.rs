@@ -37,7 +37,7 @@ impl Change {
             Self::HyperLogLog(_) => V5,
             Self::Elements(changes, _) if changes.kind != CollectionType::Hash => changes.kind.min_protocol(),
             Self::Touch(_) | Self::Add(_) | Self::Restart(..) | Self::Elements(..) => V3,
-            Self::Delete | Self::RemoveExpired(_) | Self::RemoveSpent(_) => V1,
+            Self::Delete | Self::ReapExpired(_) | Self::ReapSpent(_) => V1,
             Self::Caused(_, change) | Self::OfSession(_, change) => change.min_protocol(),
             Self::Invalidating(..) => V7,
         }

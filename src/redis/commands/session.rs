@@ -97,7 +97,7 @@ fn authenticate(call: &mut Call, password: &[u8]) -> Result<()> {
         return Ok(());
     };
     // A password that was read from a file may have a byte order mark and a line break.
-    let grant = tokens.find(password.trim_start_matches('\u{feff}').trim());
+    let grant = tokens.find(password.trim_start_matches(causeway_util::text::BOM).trim());
     call.session.grant = Some(grant.ok_or(WRONG_PASSWORD)?);
     call.session.is_authenticated = true;
     call.session.is_monitor = call.session.is_monitor && call.session.may_monitor();

@@ -80,7 +80,7 @@ impl MasterNames {
         names.extend(of_nearest.iter().map(|alias| name(alias, MasterKind::Nearest)));
         names.extend(of_primary.iter().map(|alias| name(alias, MasterKind::Primary)));
         names.extend(of_local.iter().map(|alias| name(alias, MasterKind::Local)));
-        // Settings that were written for release 0.5.0 may have `local` as an alias. The alias then wins.
+        // The settings may name `local` as an alias. The alias then wins.
         if names.iter().all(|name| name.text != "local") {
             names.push(name("local", MasterKind::Local));
         }

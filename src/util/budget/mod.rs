@@ -166,7 +166,7 @@ impl Reservation {
 
     /// Adds `bytes` to the reservation, without a check of the limit. Returns the new total of the budget's user.
     pub fn grow(&mut self, bytes: usize) -> usize {
-        debug_assert!(!self.is_overdraft(), "a buffer that waits takes its room");
+        debug_assert!(!self.is_overdraft(), "a buffer with the overdraft grows by `take`");
         self.counted += bytes;
         self.budget.own.used.fetch_add(bytes, SeqCst) + bytes
     }

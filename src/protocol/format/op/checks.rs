@@ -76,15 +76,15 @@ fn entries_problem(op: &Op) -> Option<&'static str> {
 fn creation_dots_problem(entry: &Entry) -> Option<&'static str> {
     let mut metas = entry.elements.iter().map(|element| &element.meta).chain([&entry.meta]).flatten();
     if metas.any(|meta| !meta.creation_dots.is_empty()) {
-        return Some("its metadata names births");
+        return Some("its metadata names creation dots");
     }
     let CreationDotChange { ended, named, is_creation } = entry.creation_dots.as_deref()?;
     if ended.iter().chain(named.iter()).any(|creation_dot| !dto::is_counter(creation_dot.counter)) {
         return Some("a counter is out of range");
     }
     if *is_creation && !named.is_empty() {
-        return Some("a birth names other births");
+        return Some("a creation names other creation dots");
     }
     let is_session = entry.value.as_ref().is_some_and(Value::names_creation_dots);
-    (!is_session && (*is_creation || !named.is_empty())).then_some("it names births without a string or a hash")
+    (!is_session && (*is_creation || !named.is_empty())).then_some("it names creation dots without a string or a hash")
 }

@@ -95,7 +95,7 @@ impl Expiry {
     }
 
     /// Returns when the grace period ends, which may be [never](WallMs::NEVER).
-    pub(crate) fn removable_at(self) -> WallMs {
+    pub(crate) fn reapable_at(self) -> WallMs {
         self.at.plus(self.ttl_ms.clamp(MIN_GRACE_MS, MAX_GRACE_MS))
     }
 }

@@ -47,7 +47,7 @@ impl PackedShards {
         let mut to = Encoder::new(Vec::new());
         let mut previous = Moments::default();
         for sibling in shards {
-            let shard = sibling.value.shard().expect("only parts are packed");
+            let shard = sibling.value.shard().expect("only counter shards are packed");
             let Dot { origin, counter } = sibling.dot;
             to.u32(origin.node.0).and_then(|to| to.u64(origin.incarnation.0)).expect(INFALLIBLE);
             to.u64(counter).and_then(|to| to.u64(shard.run)).expect(INFALLIBLE);

@@ -69,11 +69,7 @@ impl Garbage {
 pub(super) fn first_reap_time(key: &Siblings) -> Option<ReapTime> {
     let unless_session = |kind| if key.creation_dots.is_empty() { kind } else { ReapKind::Sessions };
     let first = if let Some(only) = key.only_value() {
-        ReapTime {
-            kind: unless_session(ReapKind::Values),
-            writer: only.dot.origin.node,
-            at: only.expiry.removable_at(),
-        }
+        ReapTime { kind: unless_session(ReapKind::Values), writer: only.dot.origin.node, at: only.expiry.reapable_at() }
     } else if let Some(head) = heads::only_head(key) {
         ReapTime {
             kind: unless_session(ReapKind::Collections),
@@ -229,11 +225,11 @@ impl<'a> GarbageSchedule<'a> {
         if value.collection().is_some() {
             return value.life.expiry.at.plus(MIN_GRACE_MS);
         }
-        let mut due = value.life.expiry.removable_at();
+        let mut due = value.life.expiry.reapable_at();
         if value.is_counter() && value.members.iter().any(|member| self.is_string_of_its_own(member)) {
             for on_http in values::all(self.key, Port::Http, WallMs(0)) {
                 if value.has(on_http.newest) {
-                    due = due.max(on_http.life.expiry.removable_at());
+                    due = due.max(on_http.life.expiry.reapable_at());
                 }
             }
         }
@@ -258,7 +254,7 @@ impl<'a> GarbageSchedule<'a> {
         let mut at = WallMs(0);
         for leftover in leftovers.clone() {
             at = at.max(match leftover.expiry.end() {
-                Some(_) => leftover.expiry.removable_at(),
+                Some(_) => leftover.expiry.reapable_at(),
                 None => leftover.meta().written.max(leftover.hlc.wall()).plus(MIN_GRACE_MS),
             });
         }

@@ -99,7 +99,7 @@ mod tests {
                 let new = old + digits * 10_f64.powi(power);
                 let [old, new] = [old, new].map(|score| Score::new(score).expect("it is finite"));
                 changes.push((incarnation, ScoreChange::between(old, new)));
-                shown = score(&record_of(&changes), |_| true).expect("it has parts").get();
+                shown = score(&record_of(&changes), |_| true).expect("it has counter shards").get();
             }
             let record = record_of(&changes);
             let mut packed = record.clone();

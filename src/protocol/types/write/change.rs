@@ -25,9 +25,9 @@ pub enum Change {
     Elements(Box<ElementChanges>, Option<ExpiryChange>),
     /// Reaps the [garbage](Siblings::garbage) that is due at the node's reap horizon, among the key's siblings and among these
     /// elements. Only the node itself requests this change.
-    RemoveExpired(Vec<Name>),
-    /// Like `RemoveExpired`, for the tombstones that are [spent](crate::types::StableOps).
-    RemoveSpent(Vec<Name>),
+    ReapExpired(Vec<Name>),
+    /// Like `ReapExpired`, for the tombstones that are [spent](crate::types::StableOps).
+    ReapSpent(Vec<Name>),
     /// Wraps a change, and gives its entry this cause.
     Caused(KeyCause, Box<Change>),
     /// Wraps a change, which may be a `Caused`, and marks its entry as an invalidation.
@@ -78,7 +78,7 @@ impl Change {
     /// consumers need them to read and empty the stream.
     pub fn only_removes(&self) -> bool {
         match self {
-            Self::Delete | Self::RemoveExpired(_) | Self::RemoveSpent(_) => true,
+            Self::Delete | Self::ReapExpired(_) | Self::ReapSpent(_) => true,
             Self::Caused(_, change) | Self::Invalidating(_, change) | Self::OfSession(_, change) => {
                 change.only_removes()
             }
@@ -126,9 +126,7 @@ impl Change {
             Self::HyperLogLog(write) => write.string.as_bytes().len(),
             Self::Elements(changes, _) => changes.bytes,
             Self::Caused(_, change) | Self::Invalidating(_, change) | Self::OfSession(_, change) => change.size(),
-            Self::RemoveExpired(names) | Self::RemoveSpent(names) => {
-                names.iter().map(|name| name.as_bytes().len()).sum()
-            }
+            Self::ReapExpired(names) | Self::ReapSpent(names) => names.iter().map(|name| name.as_bytes().len()).sum(),
             Self::Delete | Self::Touch(_) | Self::Add(_) | Self::Restart(..) => 0,
         }
     }

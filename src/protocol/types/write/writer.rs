@@ -69,11 +69,11 @@ impl EntryWriter<'_> {
             Change::Caused(..) | Change::Invalidating(..) | Change::OfSession(..) => {
                 unreachable!("the caller has taken the marks")
             }
-            Change::RemoveExpired(names) => {
+            Change::ReapExpired(names) => {
                 let Some(horizon) = peers.reap_horizon() else { return Ok(None) };
                 return Ok(garbage::remove(entry, names, horizon)?);
             }
-            Change::RemoveSpent(names) => {
+            Change::ReapSpent(names) => {
                 let Some(stable) = peers.stable_ops() else { return Ok(None) };
                 return Ok(garbage::remove_spent(entry, names, &stable)?);
             }

@@ -108,7 +108,7 @@ impl GcPassRound {
 
     /// Reads the next records of the pass, and collects those that must be rewritten. Writes may run concurrently.
     pub(crate) fn search(&mut self, engine: &Engine) -> Result<(), StorageError> {
-        let range = self.gc_pass.ranges.last().expect("a sweep has a range");
+        let range = self.gc_pass.ranges.last().expect("a GC pass has a range");
         let mut bytes = 0;
         for (count, record) in engine.range(&self.version, &*range.start..&*range.end).enumerate() {
             let (key, value) = record?;
@@ -152,10 +152,10 @@ impl GcPassRound {
 
     fn store_progress(self, engine: &Engine, write: &EngineWrite) -> Result<(), StorageError> {
         let Self { id, mut gc_pass, next, .. } = self;
-        let range = gc_pass.ranges.pop().expect("a sweep has a range");
+        let range = gc_pass.ranges.pop().expect("a GC pass has a range");
         gc_pass.ranges.extend(next.map(|next| next..range.end));
         let mut gc_passes = engine.gc_passes.lock();
-        let place = gc_passes.iter().rposition(|(other, _)| *other == id).expect("only its last round ends a sweep");
+        let place = gc_passes.iter().rposition(|(other, _)| *other == id).expect("only its last round ends a GC pass");
         if !gc_pass.ranges.is_empty() {
             write.put(&RecordKey::GcPass(id).encode(), Some(&gc_pass.encode()));
             gc_passes[place].1 = gc_pass;

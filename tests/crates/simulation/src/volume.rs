@@ -140,7 +140,7 @@ impl Volume {
     }
 
     /// Returns a change for each key that `node` is due to reap. The change names the elements that are garbage.
-    pub fn due_reap_times(&self, view: &View, node: NodeId) -> Vec<(Key, Change)> {
+    pub fn due_reaps(&self, view: &View, node: NodeId) -> Vec<(Key, Change)> {
         let Some(horizon) = view.reap_horizon else { return Vec::new() };
         let due = view.due_reap_times(node);
         let is_due =
@@ -149,7 +149,7 @@ impl Volume {
             let garbage = siblings.garbage(horizon);
             let elements = self.elements(key, &NameRange::all()).flatten();
             let names = elements.filter(|(name, record)| garbage.has(name, record)).map(|(name, _)| name);
-            (key.clone(), Change::RemoveExpired(names.collect()))
+            (key.clone(), Change::ReapExpired(names.collect()))
         };
         self.states().filter(|(_, siblings)| siblings.summary().reap_time.is_some_and(is_due)).map(reaping).collect()
     }
@@ -161,7 +161,7 @@ impl Volume {
         let has_spent = |record: &Siblings| record.iter().any(|sibling| stable.is_spent(record, sibling));
         let reaping = |(key, siblings): (&Key, &Siblings)| {
             let (names, records): (Vec<_>, Vec<_>) = self.elements(key, &NameRange::all()).flatten().unzip();
-            (has_spent(siblings) || records.iter().any(has_spent)).then(|| (key.clone(), Change::RemoveSpent(names)))
+            (has_spent(siblings) || records.iter().any(has_spent)).then(|| (key.clone(), Change::ReapSpent(names)))
         };
         self.states().filter_map(reaping).collect()
     }

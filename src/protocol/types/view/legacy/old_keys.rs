@@ -77,7 +77,7 @@ pub(crate) fn removable(key: &Siblings) -> Option<impl Iterator<Item = (&Sibling
     if key.has_new_forms() {
         return None;
     }
-    let own_time = |sibling| expiry_of(key, sibling).removable_at();
+    let own_time = |sibling| expiry_of(key, sibling).reapable_at();
     let last = key.iter().map(own_time).max().unwrap_or_default();
     let newest = key.newest().map(|newest| newest.dot);
     Some(key.iter().map(move |sibling| {

@@ -208,7 +208,7 @@ fn reaping_of_an_expired_float_changes_nothing() {
     cluster.run(2, &[Whole(1)]);
     assert_eq!(cluster.converge(), "1");
     cluster.pass(1_000_000_000);
-    cluster.nodes[0].write(Write::new(vec![(KEY.into(), Change::RemoveExpired(Vec::new()))]));
+    cluster.nodes[0].write(Write::new(vec![(KEY.into(), Change::ReapExpired(Vec::new()))]));
     assert_eq!(cluster.converge(), "1");
 }
 

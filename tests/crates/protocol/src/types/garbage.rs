@@ -28,7 +28,7 @@ fn reaping_at(time: WallMs, node: &TestNode, found: Vec<Name>) -> Option<Entry> 
     copy.feed(Input::Tick);
     let horizon = ReapHorizon { at: time, settled_position: u64::MAX, is_forced: false };
     assert_eq!(copy.replica.view().reap_horizon, Some(horizon));
-    let write = Write::new(vec![(KEY.into(), Change::RemoveExpired(found))]);
+    let write = Write::new(vec![(KEY.into(), Change::ReapExpired(found))]);
     copy.feed(Input::Write { request: RequestId(0), write });
     Some(copy.staged.first()?.op.entries[0].clone())
 }

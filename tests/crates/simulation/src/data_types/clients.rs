@@ -123,7 +123,7 @@ impl SmallCluster {
         let now = self.nodes[node].with_staged(self.time, |_, now| now.0);
         let SimulatedMember { held: past, release, .. } = self.nodes[node];
         let is_reaping =
-            entries.iter().any(|(_, change)| matches!(change, Change::RemoveExpired(_) | Change::RemoveSpent(_)));
+            entries.iter().any(|(_, change)| matches!(change, Change::ReapExpired(_) | Change::ReapSpent(_)));
         let is_old = release != Release::Current && !is_reaping;
         let old_write = is_old.then(|| OldWrite::begin(&self.nodes[node], &entries, &replaces, now));
         let release = if self.layout.forms.is_secret() { Release::Current } else { release };

@@ -184,11 +184,11 @@ impl SmallCluster {
         let member = &mut self.nodes[node];
         member.replica.set_time(member.now(self.time));
         member.replica.set_disk_shortage(shortage);
-        let mut entries = member.volume.due_reap_times(&member.replica.view(), NodeId(node as u32));
+        let mut entries = member.volume.due_reaps(&member.replica.view(), NodeId(node as u32));
         entries.retain(|(key, _)| !self.spared_keys.contains(&&**key));
         // The garbage of a large collection takes several ops.
         for (_, change) in &mut entries {
-            if let Change::RemoveExpired(names) = change {
+            if let Change::ReapExpired(names) = change {
                 names.truncate(self.layout.size_limit);
             }
         }

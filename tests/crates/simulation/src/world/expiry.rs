@@ -68,21 +68,17 @@ impl World {
     pub(super) fn find_expired(&mut self, machine: usize) {
         self.wake_after(REAP_INTERVAL, machine, ProcessEvent::FindExpired);
         let Machine { process, volume, node, rng, .. } = &mut self.machines[machine];
-        let keys = volume.due_reap_times(&process.as_ref().expect("it runs").replica.view(), *node);
+        let keys = volume.due_reaps(&process.as_ref().expect("it runs").replica.view(), *node);
         if !keys.is_empty() {
             let takes = rng.u64(0..SEARCH);
-            self.wake_after(takes, machine, ProcessEvent::RemoveExpired(keys));
+            self.wake_after(takes, machine, ProcessEvent::ReapExpired(keys));
         }
     }
 
     pub(super) fn remove_expired(&mut self, machine: usize, entries: Vec<(Key, Change)>) {
         let process = self.machines[machine].process.as_mut().expect("it runs");
         if process.installation.is_some() {
-            process.held_back.push_back(WorldEvent::Process(
-                machine,
-                process.boot,
-                ProcessEvent::RemoveExpired(entries),
-            ));
+            process.held_back.push_back(WorldEvent::Process(machine, process.boot, ProcessEvent::ReapExpired(entries)));
             return;
         }
         let write = Write::new(entries);

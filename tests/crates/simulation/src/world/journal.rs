@@ -25,7 +25,7 @@ impl World {
         for effect in effects {
             match effect {
                 Effect::Append(append) => {
-                    if write.entries.iter().any(|(_, change)| matches!(change, Change::RemoveExpired(_))) {
+                    if write.entries.iter().any(|(_, change)| matches!(change, Change::ReapExpired(_))) {
                         // A node may hide values by its own wrong clock, but it must never reap them by it.
                         clock.max_ahead = clock.max_ahead.or(self.minority_error_ms());
                         self.count_reaping(machine, &append.op);
@@ -114,10 +114,10 @@ fn accepted(write: &Write, op: &Op) -> journal::Write {
             | Change::Caused(..)
             | Change::OfSession(..)
             | Change::Invalidating(..)
-            | Change::RemoveSpent(_) => {
+            | Change::ReapSpent(_) => {
                 unreachable!("extended schedules have only strings, and counters that get only adds")
             }
-            Change::RemoveExpired(_) => {
+            Change::ReapExpired(_) => {
                 let entries = op.entries.iter().filter(|entry| entry.key == *key);
                 journal::Change::Remove(entries.flat_map(|Entry { replaces, .. }| replaces).copied().map(dot).collect())
             }

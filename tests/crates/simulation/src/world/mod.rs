@@ -62,7 +62,7 @@ pub enum ProcessEvent {
     /// The node looks for values that are due for reaping.
     FindExpired,
     /// The keys that it found reach the replica.
-    RemoveExpired(Vec<(Key, Change)>),
+    ReapExpired(Vec<(Key, Change)>),
 }
 
 #[derive(Clone, Debug)]
@@ -253,7 +253,7 @@ impl World {
             ProcessEvent::Switched => self.switched(machine),
             ProcessEvent::Installed(outcome) => self.installed(machine, outcome),
             ProcessEvent::FindExpired => self.find_expired(machine),
-            ProcessEvent::RemoveExpired(keys) => self.remove_expired(machine, keys),
+            ProcessEvent::ReapExpired(keys) => self.remove_expired(machine, keys),
         }
     }
 
