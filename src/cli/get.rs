@@ -61,8 +61,9 @@ pub(super) async fn run(get: &GetArgs) -> Result<(), CliError> {
         return Err(CliError::Negative(format!("key not found: '{}'", output::shown(&get.key))));
     }
     let wants_lines = get.elements || output::is_terminal();
-    let is_listed = wants_lines && is_collection(&answer) && elements(get, &client.only(&answer.node)).await?;
-    if !is_listed {
+    if wants_lines && is_collection(&answer) {
+        elements(get, &client.only(&answer.node)).await?;
+    } else {
         get.session.accept(&answer)?;
         if get.all {
             return table(parse(&answer)?);
@@ -86,22 +87,19 @@ fn is_collection(answer: &RawResponse) -> bool {
         || answer.problem().is_some_and(|problem| problem.problem_type == "/problems/collection-too-large")
 }
 
-/// Prints one line for each element, page by page. Returns `false` if the node is too old to list elements.
-async fn elements(get: &GetArgs, client: &NodeClient) -> Result<bool, CliError> {
+/// Prints one line for each element, page by page.
+async fn elements(get: &GetArgs, client: &NodeClient) -> Result<(), CliError> {
     let request = get.session.apply(RawRequest::get("/elements").query("key", &*get.key).query("limit", PAGE))?;
     let mut after: Option<String> = None;
     loop {
         let answer = client.send(&request.clone().query("after", after.as_deref())).await?;
-        if after.is_none() && answer.status() == 404 {
-            return Ok(false);
-        }
         get.session.accept(&answer)?;
         let page: ElementsAnswer = parse(&answer)?;
         let has_names = page.kind.as_deref() != Some("list");
         output::bytes(page.elements.iter().map(|it| line_of(it, has_names)).collect::<String>().as_bytes())?;
         after = page.next;
         if after.is_none() {
-            return Ok(true);
+            return Ok(());
         }
     }
 }
