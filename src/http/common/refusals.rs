@@ -163,7 +163,7 @@ pub(crate) const fn members(kind: Kind) -> &'static [&'static str] {
 fn member_schema(name: &str) -> Value {
     match name {
         "limit" => json!({"type": "number"}),
-        "line" | "column" | "siblings" | "peer" | "free" => json!({"type": "integer"}),
+        "line" | "column" | "siblings" | "peer" | "free" | "slot" => json!({"type": "integer"}),
         "node" => json!({"type": ["integer", "null"]}),
         "fields" | "not_asked" => json!({"type": "array", "items": {"type": "string"}}),
         "lacking" => json!({"type": "array", "items": {

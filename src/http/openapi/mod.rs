@@ -158,8 +158,9 @@ fn complete(operation: &mut Value) {
     if let Some(body) = operation.get_mut("requestBody") {
         body["required"] = true.into();
     }
-    let reads =
-        ["read", "read_many", "keys", "elements", "conflicts"].iter().any(|read| operation["operationId"] == *read);
+    let reads = ["read", "read_many", "keys", "elements", "groups", "conflicts"]
+        .iter()
+        .any(|read| operation["operationId"] == *read);
     for answer in operation["responses"].as_object_mut().into_iter().flat_map(Map::values_mut) {
         if answer["headers"].get("Causal-Context").is_some() {
             if reads {

@@ -142,3 +142,14 @@ fn each_problem_has_a_schema() {
         assert!(types.contains(kind.fields().1), "{kind:?}");
     }
 }
+
+#[test]
+fn slot_of_a_wrong_shard_is_an_integer() {
+    assert_eq!(document()["components"]["schemas"]["WrongShardProblem"]["properties"]["slot"]["type"], "integer");
+}
+
+#[test]
+fn groups_may_say_that_the_node_catches_up() {
+    let document = document();
+    assert!(document["paths"]["/groups"]["get"]["responses"]["200"]["headers"]["Causeway-Catching-Up"].is_object());
+}
