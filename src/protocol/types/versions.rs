@@ -14,7 +14,7 @@ pub enum MinProtocol {
     /// Text that never expires.
     #[default]
     V1 = 1,
-    /// Other bytes, expiries, and the [old forms](super::LegacyValue) of counters and hashes.
+    /// Strings that are not UTF-8, expiries, and the [old forms](super::LegacyValue) of counters and hashes.
     V3 = 3,
     /// Counters with resets, and collections.
     V4 = 4,

@@ -130,11 +130,11 @@ impl ClientRegistry {
         client.task.wake();
     }
 
-    /// Closes connections so that Sentinel clients ask for their node again, and returns how many it closes. A connection
-    /// stays open if it only listens to this node as a Sentinel.
+    /// Closes connections so that Sentinel clients ask again which node to use, and returns how many it closes. A connection stays
+    /// open if its client only listens to this node's Sentinel notifications.
     ///
-    /// The node can't tell by which name a client has found it, so it closes the connections of all names. A connection first
-    /// finishes a pipeline that has already written something.
+    /// The node can't tell which master name a client has looked up to find it, so it closes the connections for all names. A
+    /// connection first finishes a pipeline that has already written something.
     pub(crate) fn dismiss(&self) -> usize {
         let mut clients = self.all();
         clients.retain(|client| {
@@ -209,8 +209,8 @@ impl ClientEntry {
 impl Drop for Registration<'_> {
     fn drop(&mut self) {
         self.registry.kill(&self.entry);
-        // The entry may outlive the connection, as the target of a redirect. It must not keep notices or another entry
-        // alive.
+        // The registry entry may outlive the connection, if another client redirects its tracking invalidations here. So drop the
+        // queued notices, and also the session, which could keep another connection's entry alive.
         self.entry.notices.take();
         self.entry.activity().session = SharedSession::default();
     }

@@ -55,7 +55,8 @@ pub(crate) fn encode(notices: Vec<Notice>, session: &ClientSession) -> Vec<u8> {
             }
             Notice::Command(_) | Notice::BrokenRedirect(_) => continue,
             Notice::Invalidation(names, grant) if grant == session.grant => Reply::array(names),
-            // A null invalidates all keys. So a receiver with another token learns no names, and keeps no stale copy.
+            // A null tells the client to invalidate all keys. If its token is not the one that may read these keys, the client thus
+            // learns no key names, and still keeps no stale copy.
             Notice::Invalidation(..) | Notice::InvalidationOfAll => Reply::Null,
         };
         // As in Redis, a client that could not tell the notice from a reply gets none.

@@ -76,7 +76,8 @@ pub(crate) struct ClientSession {
     pub(crate) has_no_touch: bool,
     /// Set by `CLIENT NO-EVICT`, but only reported. The node still closes a slow reader, because other clients wait for its memory.
     pub(crate) has_no_evict: bool,
-    /// Whether the connection ends without another reply: its client has killed it, or a write is in doubt.
+    /// Whether the connection must close without another reply: its own client has killed it, the outcome of a write is unknown, or
+    /// a batch was abandoned.
     pub(crate) is_killed: bool,
 }
 
@@ -91,7 +92,8 @@ pub(crate) enum ReplyMode {
     SkipOne,
 }
 
-/// The state of a command that has no reply yet. Its batch ends with it, and the next batch calls it again.
+/// The state of a command that has no reply yet. Such a command is the last one of its batch, and the next batch calls the command
+/// again.
 #[derive(Clone)]
 pub(crate) enum UnfinishedCommand {
     /// A flush that takes several ops. Holds the last key that it has visited.

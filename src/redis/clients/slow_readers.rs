@@ -77,8 +77,8 @@ impl SlowReaders {
     }
 }
 
-/// Returns the index of the largest entry of `held`, if that entry exceeds one share of `capacity`, and `wanted` does
-/// not.
+/// Chooses the connection to disconnect, as an index into `held`, the bytes that each connection holds. That is the one with the
+/// most bytes, but only if it holds more than an equal share of `capacity`, and `wanted` is at most such a share.
 fn greediest(held: &[usize], waiters: usize, wanted: usize, capacity: usize) -> Option<usize> {
     let share = capacity.checked_div(waiters + held.iter().filter(|bytes| **bytes > 0).count())?;
     (0..held.len()).max_by_key(|index| held[*index]).filter(|index| wanted <= share && held[*index] > share)

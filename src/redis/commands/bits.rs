@@ -10,7 +10,8 @@ use crate::error::{CommandError, NOT_AN_INTEGER, Result, SYNTAX, error};
 use crate::wire::numbers::integer;
 use crate::wire::reply::Reply;
 
-/// The number of bits in Redis' largest string. The node's own size limit gives a different error.
+/// The number of bits in Redis' largest string. An offset that is within this range but exceeds the node's own size limit fails
+/// with a different error.
 const MAX_BITS: usize = 1 << 32;
 const BAD_OFFSET: CommandError = error("bit offset is not an integer or out of range");
 
@@ -129,7 +130,7 @@ pub(super) fn bitpos(call: &mut Call) -> Result<Reply> {
     let end = args.next();
     let unit = unit(args.next())?;
     let Some(offsets) = offsets(&string, start, index(end, -1)?, unit) else { return Ok(Reply::Integer(-1)) };
-    // Without an end, the string counts as padded with zeros.
+    // If the client searches for a 0 and gives no end of the range, the string counts as padded with zeros, as in Redis.
     let padding = (!wants_one && end.is_none()).then_some(string.length() * 8);
     Ok(find(&mut string, &offsets, wants_one)?.or(padding).map_or(Reply::Integer(-1), Reply::from))
 }

@@ -57,8 +57,9 @@ impl BlockedPop {
         Ok(Self { waiter, deadline: Instant::now() + timeout, last_ids: Vec::new(), _reservation: reservation })
     }
 
-    /// Returns the wait of an `XREAD`, already woken. The command has read a snapshot, so it must read again to see the
-    /// entries that arrived before it entered the queues.
+    /// Returns the blocked state for an `XREAD`, with a waiter that is already woken, so that the command runs again at once. The
+    /// command has read only a snapshot, and would otherwise miss the entries that arrived before its waiter entered the keys'
+    /// queues.
     pub(super) fn of_reader(
         server: &ServerState,
         keys: &[impl AsRef<str>],
@@ -92,7 +93,8 @@ pub(super) fn timeout_in_millis(text: &[u8]) -> Result<Duration> {
     }
 }
 
-/// Marks the command as blocked. A command that has waited `earlier` keeps its place in the queues.
+/// Marks the command as blocked. `earlier` is set if the command has already waited; it then keeps its place in the keys' queues of
+/// waiters.
 pub(super) fn wait(
     call: &mut Call,
     earlier: Option<Arc<BlockedPop>>,
@@ -109,7 +111,8 @@ pub(super) fn wait(
     Ok(())
 }
 
-/// Calls `take` with the first key that has elements. If none has, it waits if there is a timeout, and returns `None`.
+/// Calls `take` with the first key that has elements. If there is no such key, returns `None`, and with a `timeout` also marks the
+/// command as blocked.
 pub(super) fn take_first(
     call: &mut Call,
     keys: &[Cow<'_, str>],

@@ -51,7 +51,7 @@ fn switch(call: &mut Call) -> Result<bool> {
 fn set_reply_mode(call: &mut Call) -> Result<Reply> {
     call.session.reply_mode = match call.option().as_deref() {
         Some("on") => ReplyMode::On,
-        // The reply of `EXEC` would lack items.
+        // If replies were suppressed inside a transaction, the array that `EXEC` returns would lack items.
         Some("off" | "skip") if call.transaction.is_some() => {
             return Err(error("CLIENT REPLY is not allowed in a transaction"));
         }

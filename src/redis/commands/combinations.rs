@@ -122,7 +122,7 @@ fn sum(one: f64, other: f64) -> f64 {
 }
 
 impl<'a> Combination<'a> {
-    /// Combines plain sets. Their union is walked in the order of the keys.
+    /// Prepares a union, an intersection or a difference of plain sets. A union reads the sets in the order of `keys`.
     pub(super) fn of_sets(call: &Call, operation: SetOperation, keys: Vec<Cow<'a, str>>, limit: u64) -> Result<Self> {
         let mut operands = keys.into_iter().map(|key| Operand::new(call, key, Set)).collect::<Result<Vec<_>>>()?;
         if operation == SetOperation::Intersection {
@@ -165,8 +165,8 @@ impl<'a> Combination<'a> {
         Ok(all)
     }
 
-    /// Passes the members of the result to `take`, which can end an intersection with `false`. A member of a union comes once for
-    /// each operand that has it.
+    /// Passes each member of the result to `take`, with its score. For an intersection, `take` can return `false` to stop the walk.
+    /// For a union, `take` gets a member once for each operand that contains it.
     pub(super) fn walk(&self, call: &Call, mut take: impl FnMut(&[u8], f64) -> Result<bool>) -> Result<()> {
         let (walked, others) =
             self.operands.split_at(if self.operation == SetOperation::Union { self.operands.len() } else { 1 });

@@ -30,8 +30,8 @@ pub(super) fn config(call: &mut Call) -> Result<Reply> {
     }
 }
 
-/// Returns `maxmemory` and its policy. Both describe only the client's database, because job queue libraries warn if
-/// eviction is on.
+/// Returns `maxmemory` and `maxmemory-policy` for the client's current database. Job queue libraries warn if eviction is on, so a
+/// cache in another database must not show up here.
 pub(super) fn eviction(call: &Call) -> (u64, &'static str) {
     let caches = call.server.node.caches();
     if caches.configured().has(call.session.database) { (caches.max_bytes(), "allkeys-lru") } else { (0, "noeviction") }
@@ -78,8 +78,8 @@ fn set(call: &mut Call) -> Result<Reply> {
     }
     let flags = values.remove(EVENTS).map(parse_events).transpose()?;
     let threshold = values.remove(SLOW_THRESHOLD).map(parse_threshold).transpose()?;
-    // A transaction that is refused later could not undo the change. Outside a transaction, the command is a batch of
-    // its own.
+    // The node may still refuse a transaction after this command has run, and could not undo the new setting then. Outside a
+    // transaction, the command runs as a batch of its own.
     if call.transaction.is_some() {
         return Err(error("CONFIG SET is not allowed in a transaction"));
     }

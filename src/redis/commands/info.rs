@@ -218,7 +218,7 @@ fn errors(Call { server, .. }: &Call, text: &mut InfoText) {
     }
 }
 
-/// Without the scope `status`, a client sees the databases in which it may call `DBSIZE`.
+/// Adds the section `Keyspace`. A client without the scope `status` sees only the databases in which it may call `DBSIZE`.
 fn keyspace(call: &Call, text: &mut InfoText) {
     let may_count = |database: usize| call.session.has(Scope::Read) && call.covers(DATABASES[database]);
     for (database, count) in call.server.node.key_counter().recent().into_iter().flatten().enumerate() {

@@ -15,7 +15,7 @@ pub(super) enum KeyPositions {
     AllKeys,
     AllButFirst,
     AllButLast,
-    /// The first argument. Patterns may lead to more keys.
+    /// The first argument. The `BY` and `GET` patterns of `SORT_RO` may read further keys.
     KeyAndPatterns,
     /// Like `KeyAndPatterns`, and the argument after the last `STORE`.
     KeyAndStore,
@@ -113,7 +113,7 @@ impl KeyPositions {
     }
 }
 
-/// Returns the indexes of the keys whose number is the argument `index`.
+/// Returns the indexes of a counted list of keys: the argument at `index` says how many keys follow it.
 fn counted(mut args: Words, index: usize) -> Option<Range<usize>> {
     let count = usize::try_from(integer(args.nth(index)?)?).ok()?;
     (1..=args.len()).contains(&count).then(|| index + 1..index + 1 + count)

@@ -88,8 +88,8 @@ fn numbers(call: &mut Call, topic: Topic) -> Result<Reply> {
     Ok(Reply::Array(items))
 }
 
-/// Returns the longest prefix of a name that is valid UTF-8. The prefixes of tokens are text, so the rest does not
-/// matter to them.
+/// Returns the longest prefix of a name that is valid UTF-8. That is enough to check a client's rights, because the prefixes that a
+/// token allows are UTF-8, too.
 fn text_of(name: &[u8]) -> &str {
     name.utf8_chunks().next().map_or("", |chunk| chunk.valid())
 }

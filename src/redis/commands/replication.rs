@@ -25,8 +25,8 @@ fn offset(node: &NodeHandle) -> i64 {
     node.view().position.cast_signed()
 }
 
-/// Whether the node reports itself as a master. A read-only node that Sentinel clients are sent to is a master, too,
-/// because their libraries check the role. A stalled node stays a master unless a peer serves, because shared storage
+/// Whether the node reports itself as a master. A read-only node does so if Sentinel clients are sent to it, because their
+/// libraries check the role. A node with a stalled disk stays a master unless a peer can serve the clients, because shared storage
 /// can stall all nodes at once.
 fn is_master(call: &Call, state: ServiceState) -> bool {
     let node = &call.server.node;

@@ -225,8 +225,8 @@ pub(super) fn dbsize(call: &mut Call) -> Result<Reply> {
     call.check_covered(DATABASES[database], "all keys with the prefix")?;
     let counted =
         call.reader.counted.clone().map_or_else(|| call.server.node.disk().count_keys(now).map(Arc::new), Ok)?;
-    // In a transaction, the counted snapshot may already include some staged writes. So correct the count by comparing each
-    // changed key with that snapshot, not with the transaction's own.
+    // The stored keys were counted in a snapshot of their own, which in a transaction may already include some staged writes. So
+    // correct the count by comparing each changed key with that snapshot, not with the transaction's snapshot.
     let before = Keyspace::new(counted.snapshot.records(), call.keys.limits(), now);
     let mut count = counted.databases[database].keys.cast_signed();
     for key in changed_keys(call, Bound::Unbounded).filter(|key| database_of(key) == database) {
@@ -239,7 +239,7 @@ pub(super) fn randomkey(call: &mut Call) -> Result<Reply> {
     let database = call.session.database;
     let start = descend_at_random(call, DATABASES[database])?;
     let mut choices = BTreeSet::new();
-    // The second walk begins at the first key, if the first one has reached the end.
+    // Wrap around: if the walk from `start` reaches the last key, a second walk begins at the first key.
     for after in [start.as_deref(), None] {
         let mut walk = KeyWalk::new(call, Some(database), Glob::ALL, after)?;
         while choices.len() < RANDOM_CHOICES && walk.next_live(call)?.is_some_and(|key| choices.insert(key)) {}
@@ -247,8 +247,8 @@ pub(super) fn randomkey(call: &mut Call) -> Result<Reply> {
     Ok(fastrand::choice(choices).as_deref().map(name_of).as_deref().into())
 }
 
-/// Follows random branches of the stored keys with a prefix, and returns the key at their end. The choice is biased
-/// towards keys that share their prefix with few others.
+/// Returns a random stored key that begins with `prefix`. Treats the keys as a trie, and follows a random branch at each character.
+/// So the choice is biased towards keys that share their prefix with few others.
 fn descend_at_random(call: &Call, prefix: &str) -> Result<Option<Key>> {
     let first_after = |prefix: &str, after: Option<&str>| -> Result<Option<Key>> {
         call.keys.count_read(0)?;
@@ -256,7 +256,7 @@ fn descend_at_random(call: &Call, prefix: &str) -> Result<Option<Key>> {
     };
     let Some(mut key) = first_after(prefix, None)? else { return Ok(None) };
     let mut length = prefix.len();
-    // `key` is the first key that begins with its first `length` bytes.
+    // Invariant: `key` is the smallest stored key that begins with `key[..length]`.
     while first_after(&key[..length], Some(&key))?.is_some() {
         let shared = key.clone();
         let mut branch = Some(key.clone());

@@ -18,7 +18,8 @@ const NO_SUCH_NAME: CommandError = error(
     "No such master with that name: a node has 'local', 'nearest' and 'primary', and those of CAUSEWAY_SENTINEL_NAMES",
 );
 const NO_ADDRESS: CommandError = error("No such master with that name: 'primary' needs CAUSEWAY_REDIS_ADVERTISE");
-/// Only some libraries ask their next Sentinel after this code. Lettuce, Jedis and rueidis don't.
+/// After the error code `IDONTKNOW`, only some client libraries try the next Sentinel on their list. Lettuce, Jedis and rueidis
+/// don't.
 const UNKNOWN: CommandError = coded("IDONTKNOW", "this node knows no serving node for that name");
 /// A serving node will soon know a primary, so it must not answer [`UNKNOWN`]: Predis forgets each Sentinel that does.
 const NO_PRIMARY_YET: CommandError = error("there is no primary yet: ask again in a second");
@@ -81,14 +82,16 @@ fn other_sentinels(call: &Call, directory: &Directory) -> Vec<Reply> {
     directory.peers.iter().filter_map(describe).collect()
 }
 
-/// Returns the node for a name. If none is available, returns the last known one and marks it as down, as Redis Sentinel does.
+/// Returns the node to which a master name of this kind leads. If no node is available, returns the last known one and marks it as
+/// down, as Redis Sentinel does.
 fn look_up(call: &Call, kind: MasterKind) -> Result<(Master, Directory)> {
     let node = &call.server.node;
     let mut directory = node.roles().directory(kind.demand());
     if directory.own.is_none() {
         let client = call.server.clients.find(call.session.id).filter(|_| kind != MasterKind::Primary);
         let local = client.ok_or(NO_ADDRESS)?.endpoints.local;
-        // A node that advertises no address does not ask its peers, so it can't name one that might serve the client.
+        // A node that advertises no address does not ask its peers, so it can't send the client to a peer. It can only offer
+        // itself.
         let names_itself = if kind == MasterKind::Local { directory.serves_locally } else { directory.is_available };
         if !names_itself && !node.view().links.is_empty() {
             return Err(UNKNOWN);

@@ -16,18 +16,19 @@ pub struct Meta {
     pub resets: Vec<Reset>,
     /// The name of an element, if it is too long for its address.
     pub name: Option<Arc<[u8]>>,
-    /// Whether a string was written with a causal context that did not cover one of the key's counter shards. Readers don't add
-    /// that shard to the string.
+    /// Set on a string whose client had not seen one of the key's counter shards, according to the write's causal context. Readers
+    /// don't add that shard to the string.
     pub ignores_shards: bool,
-    /// The sibling overrides the versions of its field in [legacy maps](super::legacy) whose stamps are at most this one.
+    /// Applies to a field that is also in a [legacy map](super::legacy), which stores a clock reading (a *stamp*) with each field.
+    /// This sibling overrides the map's version of the field if that version's stamp is at most `over`.
     pub over: Hlc,
     /// A field's number in the order of insertion into its hash; in a head, the highest such number so far. Fields that
     /// release 0.3.0 added have 0.
     pub ordinal: u64,
     /// Whether the sibling is a valid [HyperLogLog](super::HyperLogLog) that the Redis port wrote, or the renewal of one.
     pub is_hyperloglog: bool,
-    /// The creation dots of the session to which the sibling belongs. An op carries them in its [entry](super::CreationDotChange)
-    /// instead. The siblings of elements have none.
+    /// The creation dots of the session to which the sibling belongs. An op leaves this field empty, and carries the dots in its
+    /// entry's [`CreationDotChange`](super::CreationDotChange). The siblings of elements have no creation dots.
     pub creation_dots: CreationDots,
 }
 

@@ -19,11 +19,11 @@ pub struct Decimal {
 
 impl Decimal {
     pub const ZERO: Self = Self { units: 0 };
-    /// The largest magnitude of a base. 10¹⁹ covers every `i64`, and leaves enough headroom for 80 nodes that concurrently
-    /// increment across that whole range.
+    /// The largest magnitude of a [base](Self::parse_base). 10¹⁹ covers every `i64`, and leaves enough headroom for 80 nodes that
+    /// concurrently increment across that whole range.
     const MAX_BASE_UNITS: u128 = 10_u128.pow(19) * ONE.unsigned_abs();
-    /// The longest string that can be a base. Longer strings are excluded because stores don't [load](super::Value::NotLoaded) them
-    /// for every reader.
+    /// The longest string that can be a [base](Self::parse_base). A longer string never counts as a number, because a store
+    /// sometimes returns it [without its bytes](super::Value::NotLoaded).
     const MAX_BASE_BYTES: usize = 64;
 
     /// Parses a float, and drops the places after the 17th.

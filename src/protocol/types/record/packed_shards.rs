@@ -85,7 +85,7 @@ impl PackedShards {
 }
 
 /// Encodes the total of a shard. A decimal begins with a flag that says whether a float increment wrote it. A large number is
-/// written without its trailing zero bytes, of which the total of a score has many.
+/// written without its trailing zero bytes, because the total of a score has many such bytes.
 fn write_total(to: &mut Encoder<Vec<u8>>, shard: &CounterShard) {
     let bits = match shard.total {
         Number::Whole(whole) => whole,
@@ -160,8 +160,8 @@ impl Siblings {
         self.iter().map(|sibling| sibling.packed_shards().map_or(1, |packed_shards| packed_shards.count)).sum()
     }
 
-    /// Unpacks the record if an entry may affect a packed counter shard. `names` has the dots that the entry replaces or touches,
-    /// and `meta` has the entry's resets.
+    /// Unpacks the record if an entry may affect a packed counter shard. `names` yields the dots of the siblings that the entry
+    /// replaces or gives a new expiry, and `meta` holds the entry's resets.
     pub(super) fn unpack_for<'a>(&mut self, mut names: impl Iterator<Item = &'a Dot>, meta: Option<&Meta>) {
         if !self.is_packed() {
             return;

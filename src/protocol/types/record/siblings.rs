@@ -264,8 +264,8 @@ impl Siblings {
         self.with(all)
     }
 
-    /// Returns the name of an element that is too long for its address. If nodes have concurrently written two names with the
-    /// same hash, the record belongs to the newer one.
+    /// Returns the element's full name, if that name is too long to fit into the record's address. If nodes have concurrently
+    /// written two names with the same hash, the record belongs to the newer name.
     pub(crate) fn long_name(&self) -> Option<&Arc<[u8]>> {
         // Either all values of a record carry a long name or none does, so the first value decides whether to search.
         self.values().next()?.meta().name.as_ref()?;
@@ -276,7 +276,7 @@ impl Siblings {
         self.len() > 1 && self.without_other_names().len() < self.len()
     }
 
-    /// Returns the record without the values that don't have its [name](Self::long_name).
+    /// Returns the record without the values of other elements whose [long names](Self::long_name) hash to the same address.
     pub(crate) fn without_other_names(&self) -> Self {
         let name = self.long_name();
         let belongs = |sibling: &&Sibling| sibling.value.is_tombstone() || sibling.meta().name.as_ref() == name;
@@ -350,7 +350,7 @@ pub struct RecordChange {
     pub after: Siblings,
 }
 
-/// A change whose earlier record does not exist.
+/// Builds the change that creates a record: `before` is empty.
 impl From<(Name, Siblings)> for RecordChange {
     fn from((name, after): (Name, Siblings)) -> Self {
         Self { name, before: Siblings::default(), after }

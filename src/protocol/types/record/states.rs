@@ -44,9 +44,10 @@ pub trait RecordCursor {
 /// Why a bulk delete must list an element in its entry, and leave a tombstone with resets in the element's record.
 #[derive(Clone, Copy, Debug)]
 pub enum ResetNeed {
-    /// The record has resets or tombstones beside a value.
+    /// The record holds a value, and also resets or tombstones from an earlier delete. The new tombstone must carry those resets
+    /// on.
     Carried,
-    /// The record has a counter shard of another origin.
+    /// The record holds a counter shard of an origin other than `own`, the deleting origin. That shard needs a new reset.
     New { own: Option<Origin> },
 }
 
@@ -82,11 +83,12 @@ impl StringChunk {
 /// Only `preload` has a default implementation, so that no store lacks an optimization by accident. A store without any
 /// optimizations implements [`PlainKeyStates`] instead.
 pub trait KeyStates {
-    /// Returns the siblings of a key. For the replica, a store may leave out [values](super::Value::NotLoaded). If the replica
-    /// writes such a sibling back, the store keeps the value that it has.
+    /// Returns the siblings of a key. If the caller is the replica, a store may return [`NotLoaded`](super::Value::NotLoaded) in
+    /// place of a long string. If the replica writes such a sibling back, the store keeps the stored string.
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable>;
 
-    /// Like [`siblings`](Self::siblings), but may leave out long values for every caller.
+    /// Like [`siblings`](Self::siblings), but may return `NotLoaded` in place of a long string for any caller, not only for the
+    /// replica.
     fn siblings_in_line(&self, key: &str) -> Result<Siblings, Unreadable>;
 
     /// Returns the digest of a value that was left out, if the store has one.
@@ -97,7 +99,7 @@ pub trait KeyStates {
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable>;
 
-    /// Like [`element`](Self::element), but a record that has only tombstones may be missing.
+    /// Like [`element`](Self::element), but the store may return an empty record in place of one that holds only tombstones.
     fn element_with_value(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable>;
 
     fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_>;
@@ -109,7 +111,8 @@ pub trait KeyStates {
     /// Lets a store cache the first records of a range, because later commands are likely to need them.
     fn read_ahead(&self, key: &str, range: &NameRange, records: usize);
 
-    /// Lets a store whose reads are slow cache these records, several at once. It may leave out all but the first ones.
+    /// Tells the store that these records will be read soon. A store whose reads are slow can then load several at once into its
+    /// cache. It may load only the first few.
     fn preload(&self, _records: &mut dyn Iterator<Item = Address>) {}
 
     /// Returns the number of a key's delete masks: the bulk deletes that the store still has to apply to each record that it reads.

@@ -28,8 +28,8 @@ pub enum Value {
     /// records.
     Tombstone,
     Legacy(LegacyValue),
-    /// A string that the store has not read, because a write that keeps the sibling does not need it. No op has this
-    /// value, and no reader gets it.
+    /// A placeholder for a string that the store has not read from the disk. A write that leaves the sibling in place does not need
+    /// its bytes. The placeholder never appears in an op, and no client sees it.
     NotLoaded,
 }
 
@@ -104,7 +104,7 @@ impl Value {
         if let Some(DataType::Collection(kind)) = self.data_type() { Some(kind) } else { None }
     }
 
-    /// Returns the bytes that hash functions get for this value. Ops store such hashes, so these bytes must never change.
+    /// Returns the bytes from which a hash of this value is computed. Ops store such hashes, so these bytes must never change.
     pub fn bytes(&self) -> Cow<'_, [u8]> {
         let text = match self {
             Self::String(string) => return Cow::Borrowed(string.as_bytes()),

@@ -16,11 +16,14 @@ use crate::types::write::{Change, SessionMarks};
 pub(super) struct DraftSource {
     /// How many other keys the transaction had changed before it first changed this key.
     order: usize,
-    /// The cause that all commands which changed the key share; `None` if their causes differ. There are two exceptions: a
-    /// [replacement](KeyCause::is_replacement) keeps its cause if it follows a delete, and the replacement of a collection keeps
-    /// it if a renewal follows. Peers need this cause to notice that two concurrent replacements have mixed their elements.
+    /// The common cause of all commands that have changed the key; `None` if their causes differ.
+    ///
+    /// In two cases, the cause of a [replacement](KeyCause::is_replacement), such as `SUNIONSTORE`, stays although the causes
+    /// differ: if a delete came before the replacement, and if a new expiry follows the replacement of a collection. Peers need
+    /// this cause to notice that two concurrent replacements have mixed their elements.
     cause: Option<KeyCause>,
-    /// The mark of a delete in a cache. It stays if later commands write the key.
+    /// Set if a command has deleted the key in a cache database, so that other nodes also delete their concurrent values. It stays
+    /// set if later commands write the key.
     invalidation: Option<Invalidation>,
 }
 
@@ -40,15 +43,15 @@ impl Keyspace<'_> {
         Ok(had_value)
     }
 
-    /// Marks the end of a flush, which has deleted all keys of the database. The mark is on the key with the empty name.
-    /// Returns whether a mark was set, which happens only in a cache.
+    /// Marks the end of a flush, which has deleted all keys of the database. The mark is an [`Invalidation::Database`] on the key
+    /// with the empty name. Returns whether the mark was set, which happens only in a cache.
     ///
-    /// If the flush took several ops, no write may follow in its last op. Such a write could continue a value that arrived
-    /// after the flush had passed its key, and the nodes would not see that this value is stale.
+    /// If the flush took several ops, no write may follow in its last op. Such a write could build on a value that arrived after
+    /// the flush had passed its key, and the nodes would not see that this value is stale.
     pub fn invalidate_database(&mut self, database: usize) -> Result<bool> {
         let is_cache = self.op.invalidated.has(database);
         if is_cache {
-            // The client did not ask to change the key with the mark, so that key must not push the op over its limit.
+            // The key with the empty name is not one of the client's keys, so it must not count against the op's limit on keys.
             self.limits.op_keys = self.limits.op_keys.saturating_add(1);
             self.mark(&stored_key(database, b""), Invalidation::Database)?;
         }
@@ -64,7 +67,7 @@ impl Keyspace<'_> {
         Ok(())
     }
 
-    /// Returns the source of a key's draft after a change by the current command.
+    /// Returns the [`DraftSource`] that the key's draft must have after the current command has changed the key.
     pub(super) fn source_of(&self, key: &str) -> DraftSource {
         match self.drafts.get(key) {
             None => DraftSource { order: self.drafts.len(), cause: self.cause, invalidation: None },
@@ -83,7 +86,8 @@ impl Keyspace<'_> {
     }
 
     pub(super) fn change_with_cause(&self, key: &str, draft: Draft) -> Result<Change> {
-        // An update keeps its own cause even if other commands of the op have changed the key: peers need it to notice a lost update.
+        // A read-modify-write of a string keeps its own cause even if other commands of the op have changed the key. Peers need
+        // that cause to detect a lost update.
         let of_commands = if let Edit::Update(cause) = draft.edit { cause } else { draft.source.cause };
         let is_set = matches!(draft.edit, Edit::Set);
         let of_hyperloglog = match draft.edit {

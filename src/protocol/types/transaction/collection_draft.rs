@@ -205,7 +205,8 @@ impl CollectionDraft {
 
     /// Records that `element` was popped from this end, so that later walks start after it.
     pub(super) fn record_pop(&mut self, end: End, element: &Element) {
-        // The store does not keep long names in the order of pops, so a walk can't skip to such an element.
+        // The store orders long names by their hashes, which is not the order in which they are popped. So the address of such an
+        // element can't tell later walks where to start.
         if element.address.short().is_none() {
             return;
         }

@@ -69,7 +69,7 @@ pub(super) enum Edit {
     Nothing,
     Add(Number),
     Restart(Restart),
-    /// A `SET` of a string. If it repeats the stored string with a time to live, it becomes a renewal.
+    /// A `SET` of a string. If it writes the already stored string again, with a time to live, the op only changes the expiry.
     Set,
     /// The last write was a `PFADD` or a `PFMERGE`.
     HyperLogLog {

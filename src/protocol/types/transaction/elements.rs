@@ -12,7 +12,8 @@ use crate::types::write::{ElementChange, ElementEdit, ExpiryChange};
 pub(super) struct ElementSlot<'a> {
     key: &'a str,
     item: Option<Item>,
-    /// The stored collection, if the transaction still shows its elements.
+    /// The stored collection on top of which the transaction makes its changes; `None` if there is none, or if the transaction has
+    /// deleted or replaced it.
     continued: Option<Collection>,
     name: &'a [u8],
     address: Name,
@@ -219,7 +220,8 @@ impl Keyspace<'_> {
         Ok(slot)
     }
 
-    /// Returns the stored collection whose elements `item` shows; `None` if the key had no value at some point of the transaction.
+    /// Returns the stored collection on top of which the transaction makes its changes. `item` is the key's current value. Returns
+    /// `None` if the key had no value at some point of the transaction, because the stored elements then no longer count.
     pub(super) fn continued(&self, key: &str, item: Option<&Item>) -> Option<Collection> {
         let shown = item?.collection()?;
         match self.edit_of(key) {
@@ -243,8 +245,8 @@ impl Keyspace<'_> {
         if slot.is_taken {
             return Err(KeyspaceError::NameCollision);
         }
-        // Drop the long strings of the replaced record, to save memory. An increment and a write to a stream's note need them: they
-        // leave some siblings in place, and the record is written whole.
+        // Drop the long strings of the replaced record, to save memory. Keep them for an increment and for a write to a stream's
+        // note: such a change leaves some siblings in place, and the store then writes these siblings again with the whole record.
         if !matches!(edit, ElementEdit::Add(_) | ElementEdit::AddScore(_)) && !address.is_note() {
             stored = stored.outlined(|_| true);
         }

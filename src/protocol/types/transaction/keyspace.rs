@@ -22,7 +22,8 @@ use crate::types::write::{Add, Change, ExpiryChange};
 const FULL_KEYS: usize = 1_024;
 /// A keyspace is also full when it has deleted collections with this many records.
 const FULL_RECORDS: u64 = 4_096;
-/// The limits of a [light](Keyspace::is_light) keyspace: the weight of its op, and the records of the collections that it deletes.
+/// A keyspace is [light](Keyspace::is_light) only within two limits: `LIGHT_BYTES` for the weight of its op, and `LIGHT_RECORDS`
+/// for the element records of the collections that it deletes.
 const LIGHT_BYTES: usize = 16 << 10;
 const LIGHT_RECORDS: u64 = 64;
 
@@ -52,7 +53,7 @@ pub struct Keyspace<'a> {
     known_siblings: Vec<(Key, Siblings)>,
     /// The size of the op that the drafts and the messages will become.
     size: OpSize,
-    /// How many records of elements the deleted keys have.
+    /// The total number of element records in the collections that the transaction has deleted.
     deleted_records: u64,
     lookups: Cell<Lookups>,
 }
@@ -261,7 +262,7 @@ impl<'a> Keyspace<'a> {
         Ok(had_value)
     }
 
-    /// Deletes a key that is known to be stored.
+    /// Like [`delete`](Self::delete), but skips the lookup. The caller must already know that the key exists.
     pub fn delete_stored(&mut self, key: &str) -> Result<()> {
         self.draft(key, None, Edit::Write)
     }

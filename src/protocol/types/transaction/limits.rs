@@ -64,8 +64,8 @@ impl KeyspaceLimits {
 /// What a transaction knows of the op that its changes will become.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OpSettings {
-    /// A unique id of the op. It makes the positions of new list elements unique. The op's dot can't serve for that, because an op
-    /// that opens an incarnation has no dot yet.
+    /// A unique id of the op. It makes the positions of new list elements unique. The op's dot can't serve for that, because the
+    /// dot of the first op of an incarnation is not known yet while the transaction runs.
     pub id: u64,
     pub node: NodeId,
     /// A unique id of this process. It changes when the node restarts.

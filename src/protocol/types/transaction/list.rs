@@ -20,9 +20,9 @@ const MAX_POSITION_BYTES: usize = Name::SHORT_BYTES / PathLevel::BYTES * PathLev
 
 /// The distance in ticks between the first pushes of two consecutive milliseconds.
 const TICKS_PER_MS: u64 = 1 << 16;
-/// The tick of the time 0.
+/// The tick for cluster time 0. Pushes at the last end count up from here, and pushes at the first end count down.
 const MIDDLE: u64 = 1 << 63;
-/// The index of the first position that an op takes.
+/// The `index` of the first position that an op allocates. Later ones count up at the last end, and down at the first end.
 const FIRST_INDEX: u32 = 1 << 31;
 /// The distance in ticks between an inserted element and its neighbour, if no element bounds the other side.
 const STRIDE: u64 = 1 << 32;
@@ -40,7 +40,8 @@ struct PathLevel {
 impl PathLevel {
     const BYTES: usize = 20;
 
-    /// Returns a position that has only this level. Moves the tick as far as needed to lie beyond the outermost element at `end`.
+    /// Returns the position for a push at `end`: a path with only this level. If needed, moves the tick outwards, so that the
+    /// position lies beyond `outermost`, the element that is now at that end.
     fn beyond(self, outermost: Option<&Element>, end: End) -> Vec<u8> {
         let Some(other) = outermost.and_then(|element| Self::of(&element.name, 0)) else {
             return self.append_to(Vec::new());
@@ -165,7 +166,8 @@ impl Keyspace<'_> {
         Ok(self.ranked(key, kind, rank..rank + 1)?.1.next().transpose()?.map(|element| element.address))
     }
 
-    /// Returns the address of the first stored record from one end, hidden or not, after the element with the rank `removed`.
+    /// Walks inwards from the end `from`, and returns the address of the first stored record, even if that record is hidden. If
+    /// `removed` is set, the walk begins after the element with that rank.
     fn stored_within(&self, key: &str, kind: CollectionType, from: End, removed: Option<u64>) -> Result<Option<Name>> {
         let mut range = NameRange::of(kind).read_from(from);
         if let Some(rank) = removed
@@ -176,8 +178,8 @@ impl Keyspace<'_> {
         Ok(self.records.elements(key, &range).next().transpose()?.map(|(address, _)| address))
     }
 
-    /// Returns a level for a new position towards one end, at the current time. No other position has the same op and index, even
-    /// in another list, because `COPY` and `RENAME` bring the positions of different lists together.
+    /// Returns a level for a new position towards one end, at the current time. Its pair of `op_id` and `index` is unique across
+    /// all lists. It must be, because `COPY` and `RENAME` can bring positions from different lists into one list.
     fn next_level(&mut self, end: End) -> PathLevel {
         let elapsed = self.now().0.saturating_mul(TICKS_PER_MS).min(MIDDLE / 2);
         let earlier = self.positions;

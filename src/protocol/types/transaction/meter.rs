@@ -34,8 +34,8 @@ impl OpSize {
     pub const KEY_WEIGHT: usize = 320;
     const ELEMENT_WEIGHT: usize = 128;
 
-    /// Estimates the size that a transaction has counted for these entries. The resets and counter shards that the node has added
-    /// don't count.
+    /// Estimates, from finished entries, the size that their transaction had counted for them. Like that count, the estimate leaves
+    /// out the resets and counter shards that the node added when it built the entries.
     pub fn of_entries(entries: &[Entry]) -> Self {
         let string_bytes =
             |value: &Option<Value>| value.as_ref().and_then(Value::string).map_or(0, |it| it.as_bytes().len());

@@ -79,8 +79,8 @@ impl Keyspace<'_> {
         bound: &Name,
         end: &Bound<Name>,
     ) -> Result<Option<u64>> {
-        // Only a sorted set has records that are all small. For other types, the work of a record depends on its size, which a
-        // cursor's count does not report.
+        // A read counts as more work the larger its record is, but a cursor's `count` reports no sizes. So this path serves only
+        // sorted sets, the one type whose records are all small.
         if kind != CollectionType::SortedSet || matches!(self.edit_of(key), Edit::Elements(_)) {
             return Ok(None);
         }
@@ -114,8 +114,8 @@ impl Keyspace<'_> {
         })
     }
 
-    /// Walks into a block from each of `ends` alternately, until `check` returns `Some` for an element and its rank. Adds fences
-    /// along the way, so that later searches are shorter.
+    /// Searches a block until `check` returns `Some` for an element and its rank. With two `ends`, reads one element from each end
+    /// in turn. Splits the block along the way, by adding fences, so that later searches are shorter.
     fn search_block<T>(
         &self,
         key: &str,

@@ -16,8 +16,8 @@ use crate::types::record::{
 use crate::types::view::{Element, ShownValue};
 use crate::types::write::ExpiryChange;
 
-/// The weight of a key and of an element, besides their bytes. It limits the number of short keys and elements in one op, and so
-/// the time for which other writes wait.
+/// The fixed weight that each key and each element adds to its bytes. These weights limit the number of short keys and elements in
+/// one op, and so the time for which other writes wait.
 const KEY_WEIGHT: usize = 512;
 const ELEMENT_WEIGHT: usize = 128;
 
@@ -57,7 +57,7 @@ pub enum KeyPresence {
 pub struct SavingProgress(Option<Name>);
 
 impl SavingProgress {
-    /// Returns the progress after an entry that has restored a saved key or page.
+    /// Returns how far a collection is copied once `entry`, which restores a saved key or one of its pages, is applied.
     pub fn after(entry: &Entry) -> Self {
         let written =
             entry.elements.iter().filter(|element| element.value.as_ref().is_some_and(|value| !value.is_tombstone()));

@@ -84,7 +84,8 @@ impl Span {
         }
     }
 
-    /// Returns a range with all addresses of the span, and whether it is exact. With a long bound, it may also have other elements.
+    /// Returns a range that includes all addresses of the span, and whether it includes nothing else. If a bound is a name that is
+    /// too long for an address, the range may also include elements outside the span.
     fn addresses(&self) -> (NameRange, bool) {
         let whole = if self.is_by_score { NameRange::in_order(self.kind) } else { NameRange::of(self.kind) };
         whole.between(&self.start, self.end.as_deref())
@@ -121,8 +122,8 @@ fn skip(mut elements: Elements<'_>, count: u64) -> Result<Elements<'_>> {
 }
 
 impl Keyspace<'_> {
-    /// Iterates over a range in the order that clients see. The range must not begin in the middle of ties, unless they are too
-    /// many to be sorted. In that case, `unsorted` is one of them.
+    /// Iterates over a range in the order that clients see. The range must not begin in the middle of a run of [ties](super::ties),
+    /// unless that run is too large to be sorted. In that case, `unsorted` must be an element of the run.
     fn in_order(
         &self,
         key: &str,
@@ -199,7 +200,8 @@ impl Keyspace<'_> {
         Ok(rank(start)?.zip(end).map(|(start, end)| start..end.max(start)))
     }
 
-    /// Returns the number of elements before a sort key, unless that lies among unsorted ties.
+    /// Returns the number of elements before `sort_key`. Returns `None` if `sort_key` lies within a run of [ties](super::ties) that
+    /// is too large to be sorted.
     fn count_before(&self, key: &str, kind: CollectionType, sort_key: Vec<u8>) -> Result<Option<u64>> {
         let place = Span { start: sort_key.clone(), end: Some(sort_key), ..Span::all(kind) };
         let (neighbours, is_exact) = place.addresses();

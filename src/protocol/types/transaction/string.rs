@@ -63,7 +63,7 @@ impl Keyspace<'_> {
             if self.digest(key, &stored)?.is_some_and(|digest| digest != StringDigest::of(&string.bytes())) {
                 return Ok(false);
             }
-            // A value that can't be read is overwritten.
+            // If the stored value is unreadable, treat it as different, so that the caller overwrites it.
             let Ok(loaded) = self.records.siblings(key) else { return Ok(false) };
             stored = loaded;
         }
@@ -132,7 +132,7 @@ pub struct StringReader<'a> {
     keys: &'a Keyspace<'a>,
     key: &'a str,
     length: usize,
-    /// The stored sibling that has the string. `None` if `chunk` is all of it.
+    /// The dot of the stored sibling from which further chunks are read; `None` if `chunk` already holds the whole string.
     dot: Option<Dot>,
     /// The chunk that was read last.
     chunk: StringChunk,

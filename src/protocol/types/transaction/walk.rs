@@ -36,7 +36,8 @@ struct ElementCursor<'a> {
 }
 
 impl ElementCursor<'_> {
-    /// Passes elements to `take` for as long as that returns `true`. Stops at one whose record is not plain, and returns it.
+    /// Passes elements to `take` without copying them, for as long as `take` returns `true`. Stops at the first element that can't
+    /// be read in place, because its record is not `Plain`, and returns a copy of that element.
     #[inline]
     fn visit_plain<E: From<KeyspaceError>>(
         &mut self,
@@ -99,7 +100,8 @@ impl<'a> Elements<'a> {
         Ok(())
     }
 
-    /// Returns the next element that is not read in place. `take` gets those before it, and can end the search with `false`.
+    /// Returns the next element that has to be copied, because it can't be read in place. First passes the elements before it to
+    /// `take`, in place. If `take` returns `false`, stops and returns `None`.
     #[inline]
     fn next_copied<E: From<KeyspaceError>>(
         &mut self,

@@ -12,7 +12,8 @@ use crate::types::record::{
     Sibling, Siblings, Unreadable, Value, join, write_msgpack,
 };
 
-/// A collection as the record of its key describes it. Its methods read the elements from the same state.
+/// A collection as the record of its key describes it, without its elements. The methods that read elements must get the same state
+/// of the store from which that record came.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Collection {
     pub kind: CollectionType,
@@ -105,7 +106,8 @@ impl Collection {
         }
     }
 
-    /// Returns the collection of a life, unless the element counts show that it is empty.
+    /// Returns the collection with the elements of the [life](super::life) that began at `since`. Returns `None` if the element
+    /// counts show that it is empty.
     pub(super) fn stored(
         kind: CollectionType,
         since: WallMs,
@@ -176,7 +178,8 @@ impl Collection {
         let is_string = |sibling: &&Sibling| self.shows(sibling) && matches!(sibling.value, Value::String(_));
         let mut strings = Vec::from_iter(record.iter().filter(is_string).cloned());
         strings.sort_by_key(|sibling| Reverse(sibling.age()));
-        // Increments are added to the newest string, so that string has not lost.
+        // If the field has counter shards, the newest string is their base. It is then part of the shown sum, and not a losing
+        // value.
         let is_base = |index| index == 0 && record.shards().next().is_some();
         let has_lost = |(index, sibling): &(usize, Sibling)| {
             !is_base(*index) && matches!(&sibling.value, Value::String(string) if string.as_bytes() != &*field.value)
@@ -264,9 +267,10 @@ impl Collection {
         Ok(Some(Element { address, name, value: score.to_bytes().into(), ordinal: 0 }))
     }
 
-    /// Returns the element of a record, if it is shown. `name` is set if the legacy layer has the element.
+    /// Returns the element of a record, if it is shown. `name` is the field's name if a legacy map also holds this field.
     fn element(&self, address: &Name, record: &Siblings, name: Option<CompactBytes>) -> Option<Element> {
-        // A tombstone lacks its long name, and must not be mistaken for the field with the empty name.
+        // A tombstone does not store the long name of its element. Without this check, it would be mistaken for the field with the
+        // empty name.
         if name.is_none() && !record.has_value() {
             return None;
         }
@@ -347,7 +351,8 @@ impl Collection {
         scores::score(record, |sibling| self.shows(sibling))
     }
 
-    /// Returns the value of an element from the record at its address. Another long name may have the same address.
+    /// Returns the value of the element `name`, given the record at its address. Two long names can hash to the same address, so
+    /// this ignores values in the record that belong to another name.
     pub(crate) fn value(&self, name: &[u8], record: &Siblings) -> Option<CompactBytes> {
         if name.len() <= Name::SHORT_BYTES {
             return self.own_value(name, record);

@@ -28,7 +28,8 @@ impl NameRange {
 enum CountedAs {
     Nothing,
     Element,
-    /// One of the [`MixedMembers`], with the beginning of its first life.
+    /// A member of a sorted set whose record has values from several lives (see [`MixedMembers`]). Holds the start time of the
+    /// earliest of these lives that is counted.
     MixedMember(WallMs),
 }
 

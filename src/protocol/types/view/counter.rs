@@ -32,8 +32,8 @@ fn base_of(key: &Siblings, port: Port, precision: Precision) -> Option<&Sibling>
     numbers.filter(counts).max_by_key(|number| number.age())
 }
 
-/// Returns the life of a string that increments have used as their base. The string takes the start time of their counter shards,
-/// because a wrong clock could otherwise put it into another life.
+/// Returns the life of a string that increments have used as their base. That life gets the start time of the increments' counter
+/// shards, because a wrong clock could otherwise put the string and the shards into different lives.
 fn life_of_continued(key: &Siblings, string: &Sibling) -> Life {
     let own = Life::of_plain(string);
     match continuing(key, string).map(Life::of_head).max_by_key(|shard| (shard.since, shard.written)) {
@@ -42,8 +42,8 @@ fn life_of_continued(key: &Siblings, string: &Sibling) -> Life {
     }
 }
 
-/// Returns the life that a sibling describes as a head of the counter; `None` if the sibling does not belong to the counter.
-/// `continued` is the dot of the string that the counter's increments use as their base.
+/// Returns the life of the counter according to one sibling; `None` if the sibling does not belong to the counter. `continued` is
+/// the dot of the string that the counter's increments use as their base.
 fn life_of_member(key: &Siblings, sibling: &Sibling, continued: Option<Dot>) -> Option<Life> {
     match sibling.value {
         Value::CounterShard(_) | Value::Renewal(DataType::Counter) => Some(Life::of_head(sibling)),
@@ -61,7 +61,7 @@ fn precision_of_last_life(key: &Siblings, continued: Option<Dot>) -> Precision {
     }
 }
 
-/// Returns the counter of a key. Only [`legacy`] can add a second one.
+/// Returns the counter of a key, if it has one. A key has a second counter only if it holds [`legacy`] counter shards.
 pub(super) fn counters(key: &Siblings, port: Port) -> [Option<KeyValue<'_>>; 2] {
     if key.shards().next().is_none() {
         return [None, None];
@@ -102,7 +102,8 @@ pub(super) fn counter<'a>(
 }
 
 /// Returns the combined life of the counter shards and of a base that no increment had seen; `None` if they don't form one life.
-/// The base joins the whole last life of the shards, or none of it. So HTTP and the Redis port agree on which shards are hidden.
+/// `shards` is the last life of the shards, and the base never splits it: either all shards of that life join the base, or none
+/// does. So HTTP and the Redis port agree on which shards are hidden.
 fn life_with_base(shards: Life, base: &Sibling) -> Option<Life> {
     // If one op has set the expiry of both the base and the shards, they stay in one life, even if clocks are skewed.
     let is_touched = base.expiry.is_set() && base.expiry == shards.expiry;

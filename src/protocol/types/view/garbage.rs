@@ -93,8 +93,9 @@ pub struct DueGarbage(Vec<Garbage>);
 impl DueGarbage {
     pub(super) fn of(key: &Siblings, horizon: ReapHorizon) -> Self {
         let mut due = Vec::new();
-        // A member that has not seen the stale write may still use the session that it hides. So the wait for an ended key begins
-        // when this node has found it ended, however old its writes are.
+        // A key is *ended* if it has a stale write: one that continues a deleted session, and so hides the whole key. A member that
+        // has not received that write may still use the hidden session. So the grace period before reaping begins when this node
+        // found the key ended, however old the key's writes are.
         let is_settled = key.ended_at().is_none_or(|position| position <= horizon.settled_position);
         for (at, garbage) in GarbageSchedule::of(key).items {
             if at <= horizon.at && (is_settled || garbage != Garbage::Session) {
@@ -108,7 +109,7 @@ impl DueGarbage {
         self.0.contains(&Garbage::Session)
     }
 
-    /// Whether the garbage includes all element values of this type, and no legacy clearing is due as well.
+    /// Whether the values of all elements of this type may be reaped. Returns `false` if a legacy clearing may be reaped, too.
     pub(crate) fn takes_all(&self, kind: CollectionType) -> bool {
         let is_cleared = self.0.iter().any(|garbage| matches!(garbage, Garbage::Cleared(_)));
         self.0.contains(&Garbage::Lives { kind, before: WallMs::NEVER }) && !is_cleared
@@ -191,14 +192,15 @@ impl<'a> GarbageSchedule<'a> {
     /// or concurrent deletes have removed its last fields.
     fn add_session(&mut self, values: &[KeyValue<'_>]) {
         let written = self.key.iter().map(|sibling| sibling.meta().written.max(sibling.hlc.wall())).max();
-        // The wait for an ended key (see `DueGarbage::of`) is over within two grace periods. Until then, the key should not sort
-        // before due keys in the reap index.
+        // `DueGarbage::of` holds back an ended key (a deleted session) for up to two grace periods. Schedule the key after that
+        // time, so that the reap index does not list it ahead of keys that can already be reaped.
         let without_value = written.unwrap_or_default().plus(2 * MIN_GRACE_MS);
         self.add(values.iter().map(|value| self.due(value)).max().unwrap_or(without_value), Garbage::Session);
     }
 
     fn add_value(&mut self, value: &KeyValue<'_>, values: &[KeyValue<'_>], leftovers_due: WallMs) {
-        // A newer collection that turns out to be empty hides nothing.
+        // A newer collection may turn out to be empty, and the Redis port then shows this value. So such a collection does not
+        // count as newer.
         let is_newest = values.iter().all(|other| other.newest.age() <= value.newest.age() || other.may_be_empty());
         let mut at = self.due(value);
         for older in values.iter().filter(|other| other.newest.age() < value.newest.age()) {
@@ -211,7 +213,8 @@ impl<'a> GarbageSchedule<'a> {
             return self.add(at, Garbage::Lives { kind: collection.kind, before: WallMs::NEVER });
         }
         if value.is_counter() || value.is_hyperloglog() {
-            // If the value were reaped first, readers would see a string that it continued, or a string of an earlier life.
+            // Reap the value no earlier than its leftovers. Otherwise readers would see the string that was the counter's base, or
+            // a string of an earlier life.
             at = at.max(leftovers_due);
         }
         for member in &value.members {
@@ -220,7 +223,7 @@ impl<'a> GarbageSchedule<'a> {
     }
 
     /// Returns when a value may be reaped. HTTP may show a counter's base and its shards as separate values, each with its own
-    /// expiry; then the latest one counts.
+    /// expiry. The counter may then be reaped only after the latest of these expiries.
     fn due(&self, value: &KeyValue<'_>) -> WallMs {
         if value.collection().is_some() {
             return value.life.expiry.at.plus(MIN_GRACE_MS);

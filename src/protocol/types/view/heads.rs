@@ -35,7 +35,8 @@ pub(super) fn collection(key: &Siblings, kind: CollectionType) -> Option<KeyValu
     let heads: Vec<_> = key.heads(kind).filter(|head| belongs_to(key, head, life)).collect();
     let mut collection =
         Collection::stored(kind, life.since, &key.element_counts, LegacyLayer::new(&key.element_counts, kind, &heads))?;
-    // The element counts miss the hidden values in the record of a shown element. So a head of an earlier life also sets the flag.
+    // The record of a shown element may also hold hidden values of an earlier life, which the element counts don't reveal. So also
+    // set `has_earlier_life` if the key still has a head of an earlier life.
     collection.has_earlier_life |= key.heads(kind).count() > heads.len();
     KeyValue::new(Some(ShownValue::Collection(collection.numbered_by(&heads))), heads, life)
 }

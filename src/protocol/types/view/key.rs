@@ -47,7 +47,7 @@ pub struct ShownSpan {
 }
 
 impl ShownSpan {
-    /// Returns the span of a key that is [shown until](Siblings::shown_until) `end`.
+    /// Returns the time span from 0 to `end`, for a key whose [`shown_until`](Siblings::shown_until) is `end`.
     pub fn until(end: WallMs) -> Self {
         let until = (end < WallMs::NEVER).then_some(end);
         Self { from: WallMs(0), until, has_expiry: until.is_some() }
@@ -73,7 +73,8 @@ impl Siblings {
         if live.len() < 2 || live.iter().all(KeyValue::is_hyperloglog) {
             return Ok(false);
         }
-        // All counters of a key are one value, and so are all collections of a type. So only strings can be equal.
+        // A key's counter shards combine into one value, and so do its heads of each collection type. So only strings can equal
+        // another value of the key, and a counter or a collection beside another value is always a conflict.
         if live.iter().any(|value| value.combined.is_some()) {
             return Ok(true);
         }
@@ -136,8 +137,8 @@ impl Siblings {
         DueGarbage::of(self, horizon)
     }
 
-    /// Returns when a key that holds one value and nothing else expires; 0 if the key does not exist or is ended, and `None` for all
-    /// other keys.
+    /// Returns the expiry time of a key that holds one value and nothing else. Returns 0 if the key does not exist or is
+    /// [ended](Self::is_ended) (a deleted session), and `None` for all other keys.
     pub fn shown_until(&self) -> Option<WallMs> {
         match self.only() {
             Some(only) => Some(only.expiry.at),

@@ -43,7 +43,7 @@ impl KeyEvent {
         names.map(|name| Self { class, name })
     }
 
-    /// Returns the event of a command that replaces a key with its expiry.
+    /// Returns the event of a command that replaces both the value and the expiry of a key, such as `RENAME` or `SUNIONSTORE`.
     fn of_replacement(cause: KeyCause) -> Option<Self> {
         let (class, name) = match cause {
             KeyCause::SInterStore => (b's', "sinterstore"),
@@ -87,7 +87,7 @@ impl KeyEvent {
         if delete.kind == CollectionType::List { Self { name: "ltrim", ..removed } } else { removed }
     }
 
-    /// Returns the event for an element of a ranked type, or for a removed element of any type.
+    /// Returns the event for a changed element of a list, a sorted set or a stream, or for a removed element of any type.
     fn of_element(element: &ElementEntry) -> Option<Self> {
         let kind = element.name.kind();
         let [written, removed] = Self::of_elements(kind);
@@ -172,8 +172,8 @@ impl KeyTransition<'_> {
         if let Some(event) = cause.and_then(KeyEvent::of_edit) {
             events.push(event);
         } else if is_shown && self.repeats_hyperloglog() {
-            // This `PFADD` changed nothing at its own node. It is an event here only if a concurrent write had removed or hidden
-            // a value that it writes again.
+            // This `PFADD` changed nothing at the node that accepted it. It causes an event at this node only if it restores a
+            // value that a concurrent write had removed or hidden.
             let shown = self.old_end.map(before).transpose()?.flatten().map(|old| old.members).unwrap_or_default();
             events.extend(self.entry.replaces.iter().any(|dot| !shown.contains(dot)).then_some(KeyEvent::PFADD));
         } else if is_heartbeat || (is_shown && self.entry.value.as_ref().is_some_and(Value::is_string)) {
@@ -195,7 +195,8 @@ impl KeyTransition<'_> {
         Ok(events)
     }
 
-    /// Whether the entry is a `PFADD` that changed no register at its node. All other writes of a HyperLogLog have a cause.
+    /// Whether the entry is a `PFADD` that changed no register at the node that accepted it. Such an entry is the only write of a
+    /// HyperLogLog that has no [`KeyCause`].
     fn repeats_hyperloglog(&self) -> bool {
         let is_hyperloglog = self.entry.meta.as_ref().is_some_and(|meta| meta.is_hyperloglog);
         is_hyperloglog && self.entry.cause.is_none() && !self.entry.is_touch()
@@ -208,7 +209,7 @@ impl KeyTransition<'_> {
     ) -> Result<Vec<KeyEvent>, Unreadable> {
         let Some(old_end) = self.old_end else { return Ok(Vec::new()) };
         let mut events = match self.entry.cause {
-            // The entry continues a deleted session. No reader sees its change, so its cause gives no event.
+            // The entry writes to a session that was deleted. No reader sees this write, so its command causes no event.
             _ if self.is_ended && !self.entry.is_delete() => Vec::new(),
             Some(KeyCause::Flush) => return Ok(Vec::new()),
             Some(KeyCause::Evict) => return Ok(vec![KeyEvent { class: b'e', name: "evicted" }]),
@@ -243,7 +244,8 @@ impl KeyTransition<'_> {
         }
     }
 
-    /// Returns one event for each kind of change among the elements. Writes come first, as when a list is capped.
+    /// Returns one event for each kind of change among the elements. Events for writes come before those for removals, as when a
+    /// client pushes to a list and then trims it.
     fn events_by_element(&self, had_elements: bool, kind: CollectionType) -> Vec<KeyEvent> {
         let elements = self.entry.elements.iter().filter(|element| element.name.kind() == kind);
         let (removed, written): (Vec<_>, Vec<_>) = elements.partition(|element| element.is_delete());

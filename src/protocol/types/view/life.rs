@@ -30,8 +30,10 @@ impl Life {
     }
 
     /// Returns the life of a sibling that has no times in its metadata, such as a plain string. The life begins at the wall clock
-    /// time of the write, which no touch changes. If the writer's clock was so far ahead that this is not before the expiry, the
-    /// life begins when the expiry was set. That time is the expiry minus the time to live.
+    /// time of the write, which stays the same when the sibling gets a new expiry.
+    ///
+    /// If the writer's clock was far ahead, that time can be at or after the expiry. The life then begins when the expiry was set,
+    /// which is the expiry minus the time to live.
     pub(crate) fn of_plain(sibling: &Sibling) -> Self {
         let expiry = sibling.expiry;
         let wall = sibling.hlc.wall();

@@ -43,8 +43,8 @@ impl<'a> RecordResets<'a> {
         Self(resets)
     }
 
-    /// Returns the amount that resets have undone of a counter shard's run; `None` if no reset applies. If several apply, the reset
-    /// for the newest shard counts.
+    /// Returns how much of a counter shard's total was deleted, according to the resets; `None` if no reset applies to the shard's
+    /// [run](CounterShard::run). If several apply, uses the reset that recorded the newest version of the shard.
     pub(super) fn undone(&self, dot: Dot, shard: &CounterShard) -> Option<Number> {
         let first = self.0.partition_point(|reset| reset.shard.origin < dot.origin);
         let of_origin = self.0[first..].iter().take_while(|reset| reset.shard.origin == dot.origin);
@@ -60,7 +60,8 @@ impl<'a> RecordResets<'a> {
     }
 }
 
-/// Returns the sum of the counter shards among `members`, on top of the newest base among them and `base`.
+/// Returns the base plus the sum of the counter shards among the siblings `members`. The base is the newest written number: either
+/// `base`, or one that a sibling in `members` holds.
 pub(super) fn sum<'a>(
     record: &Siblings,
     members: impl Iterator<Item = &'a Sibling> + Clone,

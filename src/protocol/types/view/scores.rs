@@ -48,7 +48,7 @@ impl ExactSum {
     }
 }
 
-/// By how much an origin has changed a score: the exact sum of the two fields.
+/// The amount by which an origin has changed a score. The amount is `high + low`, added without rounding.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ScoreChange {
     high: f64,
@@ -183,8 +183,11 @@ pub(super) fn for_index(member: &Name, record: &Siblings) -> Siblings {
     record.with(siblings)
 }
 
-/// Reduces a record with one life to a single sibling: its newest value, with the whole score. A bulk delete that covers all values
-/// of the member covers this sibling, too. A delete that covers only some of them writes the member's index records again.
+/// If all values of a member's record belong to one life, reduces the record to a single sibling: a copy of the newest value that
+/// holds the total score.
+///
+/// A bulk delete that covers all values of the member covers this sibling, too. A delete that covers only some of the values
+/// rewrites the member's records in the score index.
 fn summed(record: Siblings) -> Siblings {
     if record.len() <= 1 {
         return record;

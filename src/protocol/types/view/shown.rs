@@ -97,11 +97,12 @@ pub(crate) enum Port {
 
 /// One value of a key, which may have expired.
 pub(crate) struct KeyValue<'a> {
-    /// The counter or the collection that the members form; `None` for a string or a union of HyperLogLogs, which may not be loaded.
+    /// The counter or the collection that the siblings in `members` form together. `None` for a string or a union of HyperLogLogs,
+    /// because the store might not have loaded their bytes.
     pub(crate) combined: Option<ShownValue>,
     /// The siblings that form the value, in order of arrival.
     pub(crate) members: Vec<&'a Sibling>,
-    /// The newest member that is not a renewal.
+    /// The newest sibling in `members`, not counting renewals (siblings that only set an expiry).
     pub(crate) newest: &'a Sibling,
     pub(crate) life: Life,
 }
@@ -163,7 +164,8 @@ impl<'a> KeyValue<'a> {
         self.combined.or_else(|| ShownValue::of_string(&self.newest.value))
     }
 
-    /// Returns one sibling that represents all members. It has the dot of the newest member, and the latest arrival.
+    /// Returns one sibling that represents the whole value. It has the dot of `newest`, and the latest arrival among the siblings
+    /// in `members` that are not renewals.
     pub(super) fn into_sibling(self) -> Option<Sibling<ShownValue>> {
         let written = self.members.iter().filter(|member| !member.value.is_renewal());
         let arrival = written.map(|member| member.arrival).max().unwrap_or(0);

@@ -19,7 +19,7 @@ use crate::types::record::{Reset, Sibling, Siblings};
 pub struct StableOps {
     /// For each peer, the version vector of a peer state whose ops have all arrived at this node.
     pub(crate) peers: Vec<VersionVector>,
-    /// The origins of the processes that sent these peer states, and the origin of this process.
+    /// The origins of the processes that sent the version vectors in `peers`, and the origin of this process.
     pub(crate) writers: Vec<Origin>,
     pub(crate) ancestry: Arc<Ancestry>,
 }

@@ -51,7 +51,7 @@ fn writes_group(element: &ElementEntry) -> bool {
 }
 
 impl Entry {
-    /// Whether the entry may be a read of a consumer group.
+    /// Whether this entry of an op may come from an `XREADGROUP`: it writes the note of a consumer group, and has no cause.
     pub(crate) fn advances_group(&self) -> bool {
         self.collection_type() == Some(CollectionType::Stream)
             && self.cause.is_none()
@@ -75,8 +75,9 @@ impl Entry {
         count
     }
 
-    /// Returns the ids that the entry makes pending in the group that `write` writes. A read with `NOACK` makes none pending, so
-    /// the result then has only the group's last id.
+    /// Returns the stream ids that this entry of an op has delivered to a consumer group. `write` is the entry's write to the
+    /// group's note. The ids are those that become pending. A read with `NOACK` makes none pending, so the result then has only the
+    /// group's last id.
     fn delivered_ids(&self, write: &ElementEntry, group: &ConsumerGroup) -> Vec<StreamId> {
         let long_name = write.meta.as_ref().and_then(|meta| meta.name.as_deref());
         let name = long_name.or(write.name.short()).and_then(|note| note.get(1..)).unwrap_or_default();
@@ -87,8 +88,8 @@ impl Entry {
         if ids.is_empty() && !write.replaces.is_empty() { vec![group.last_id] } else { ids }
     }
 
-    /// Counts the ids that the entry adds to a stream out of order: they are not greater than the last id of a concurrent write.
-    /// `before` has the records of the entry's elements.
+    /// Counts the stream ids that this entry of an op adds out of order: ids that are not greater than the last id of a concurrent
+    /// write. `before` has the earlier records of the entry's elements.
     pub(crate) fn late_ids(&self, before: &[Siblings]) -> u64 {
         if self.collection_type() != Some(CollectionType::Stream) {
             return 0;

@@ -6,7 +6,8 @@ use super::{counter, heads, hyperloglog, legacy};
 use crate::causality::WallMs;
 use crate::types::record::{CollectionType, KeyStates, Siblings, Unreadable};
 
-/// Returns the values of a key, expired ones included. An ended key has none. Only legacy forms depend on `now`.
+/// Returns the values of a key, expired ones included. An [ended](Siblings::is_ended) key (a deleted session) has no values. `now`
+/// matters only for legacy forms.
 pub(crate) fn all(siblings: &Siblings, port: Port, now: WallMs) -> Vec<KeyValue<'_>> {
     if let Some(only) = only_collection(siblings) {
         return vec![only];

@@ -40,7 +40,7 @@ pub(crate) struct PreparedEntry {
 
 impl PreparedEntry {
     /// Gives the entry's expiry to each of `siblings` that the entry does not replace. Otherwise their old expiry would apply again
-    /// if a concurrent write came after the new one.
+    /// if a concurrent write came after this entry's write.
     pub(super) fn touch<'a>(&mut self, siblings: impl IntoIterator<Item = &'a Sibling>) {
         for sibling in siblings {
             if !self.entry.replaces.contains(&sibling.dot) {
@@ -131,7 +131,8 @@ impl<'a> EntryBuilder<'a> {
         for (element, before) in self.elements.iter().zip(&self.before) {
             debug_assert!(element.is_delete());
             let mut after = before.except(&element.replaces);
-            // The dot does not matter for the class of a record.
+            // This sibling serves only to compute the record's class, which does not depend on dots. So borrow the dot of any
+            // sibling.
             if let (Some(value), Some(any)) = (&element.value, self.siblings.latest()) {
                 after.push(Sibling { value: value.clone(), meta: element.meta.clone(), ..*any });
             }

@@ -40,7 +40,8 @@ pub enum Change {
 /// Facts about a write to a session that only its transaction knows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SessionMarks {
-    /// Whether an earlier command has deleted the key, so that the write also ends the key's creation dots.
+    /// Whether an earlier command of the transaction has deleted the key. The write then also ends the old session, by removing its
+    /// creation dots.
     pub(crate) follows_delete: bool,
     /// Whether the write begins a session, with a new creation dot, if the key has no creation dots.
     pub(crate) may_begin: bool,
@@ -155,8 +156,8 @@ pub struct Add {
     pub amount: Number,
     /// `None` keeps the counter's expiry.
     pub ttl: Option<Ttl>,
-    /// Whether the add continues the value that the Redis port shows, and replaces other values. If not, the add fails when
-    /// the key has a live value of another type.
+    /// If `true`, the increment adds to the value that the Redis port shows, and replaces the key's other values. If `false`, the
+    /// increment fails when the key has a live value of another type.
     pub replaces_others: bool,
 }
 
@@ -167,17 +168,17 @@ impl Add {
     }
 }
 
-/// A write or a delete that is followed by adds in the same op.
+/// A write or a delete that is followed by increments in the same op, such as `SET k 5` and then `INCR k`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Restart {
-    /// The written number; `None` after a delete.
+    /// The number that was written before the increments; `None` if the key was deleted instead.
     pub base: Option<Number>,
     pub amount: Number,
 }
 
 impl Restart {
-    /// Returns the restart that adds `amount` to `old`. `old` must be `None`, or a number that is a valid base for the precision of
-    /// `amount`.
+    /// Returns the change that writes `old` and then adds `amount` to it. `old` must be `None`, or a number that is a valid base
+    /// for the precision of `amount`.
     pub(crate) fn on(old: Option<&[u8]>, amount: Number) -> Self {
         Self { base: old.and_then(|old| amount.precision().parse_base(old)), amount }
     }
@@ -227,12 +228,13 @@ pub(crate) struct ListTrim {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ElementChange {
     pub(crate) name: CompactBytes,
-    /// The value afterwards.
+    /// The element's value after the transaction; `None` if the transaction has removed the element.
     pub(crate) value: Option<CompactBytes>,
     pub(crate) edit: ElementEdit,
     pub(crate) cause: Option<Cause>,
     pub(crate) ordinal: u64,
-    /// The record before the transaction; [outlined](Siblings::outlined) except for an add or a note.
+    /// The element's record before the transaction. Its long strings are [dropped](Siblings::outlined) to save memory, unless the
+    /// change is an increment or the element is a stream's note.
     pub(crate) stored: Siblings,
 }
 

@@ -100,8 +100,8 @@ fn element_entry(
         (ElementEdit::AddScore(amount), Some(collection)) => {
             increment(next, collection, &change.stored, |shard| amount.added_to(shard))
         }
-        // A write to a stream's note replaces only the shown values, which it has merged. The hidden values stay, because a late
-        // renewal can show them again.
+        // A write to a stream's note replaces only the shown values, because the new value is merged from those. The hidden values
+        // of an earlier life stay: a new expiry that arrives late from a peer can make them visible again.
         (_, Some(stream)) if address.is_note() && change.value.is_some() => {
             (written_value(next, stream.kind, change), next.replace(&change.stored, |sibling| stream.shows(sibling)))
         }

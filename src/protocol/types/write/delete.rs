@@ -7,7 +7,7 @@ use super::change::{ElementChanges, ListTrim};
 use crate::types::record::{BulkDelete, CollectionType, ElementEntry, Name, NameRange, ResetNeed, Unreadable};
 use crate::types::view::Collection;
 
-/// Reading this many bytes of a value in order to delete it costs about as much as one byte in the op.
+/// To delete a record by name, the node must read its values. For the budget, this many read bytes count as one byte of the op.
 pub const READ_BYTES_PER_BYTE: usize = 8;
 
 /// The maximum number of elements of one collection that an entry deletes by name. Listing more would delay other writes for longer
@@ -25,8 +25,8 @@ pub struct NamingBudget {
 }
 
 impl NamingBudget {
-    /// Charges the budget for the delete of a record whose values have `read_bytes`. Returns `false` if the budget was already
-    /// spent.
+    /// Charges the budget for deleting one record by name. `read_bytes` is the size of the record's values. Returns `false` if the
+    /// budget was already used up.
     fn takes(&mut self, delete: &ElementEntry, read_bytes: usize) -> bool {
         if self.elements == 0 || self.bytes == 0 {
             return false;
@@ -107,7 +107,7 @@ enum Remover {
 struct CollectionDelete {
     kind: CollectionType,
     remover: Remover,
-    /// The stored elements that the entry names already.
+    /// The stored elements that the entry already lists by name.
     named: BTreeSet<Name>,
     /// The maximum number of elements, besides `named`, to delete by name. More elements need a bulk delete, unless the key has
     /// [`MANY_MASKS`].
@@ -121,7 +121,7 @@ impl CollectionDelete {
         Self { kind, remover, named, max_rest }
     }
 
-    /// Returns the number of elements that are not named yet.
+    /// Returns the number of stored elements that the entry does not list by name yet.
     fn rest(&self, entry: &EntryBuilder<'_>) -> u64 {
         entry.siblings.element_counts.values(self.kind).saturating_sub(self.named.len() as u64)
     }
@@ -163,8 +163,8 @@ impl CollectionDelete {
         Ok(())
     }
 
-    /// Deletes by name the elements to which `need` applies, so that they get tombstones with resets. Returns whether the budget
-    /// was enough for all of them.
+    /// Deletes by name each element whose record [needs](ResetNeed::applies_to) a tombstone with resets for the reason `need`.
+    /// Returns whether the budget was enough for all of these elements.
     fn name_with(&mut self, need: ResetNeed, entry: &mut EntryBuilder<'_>) -> Result<bool, Unreadable> {
         if !self.kind.has_increments() {
             return Ok(true);

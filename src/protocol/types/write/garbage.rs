@@ -41,18 +41,19 @@ pub(super) fn remove(
     }
     let element_counts = entry.element_counts_after();
     let takes_elements = !entry.elements.is_empty() || !entry.bulk_deletes.is_empty();
-    // A tombstone without resets only keeps the key's record for the records of its elements, so it is reaped with the last of
-    // them.
+    // A key's tombstone without resets has one purpose: it keeps the key's record in existence while the key has element records.
+    // So it is reaped together with the last element record.
     let takes_last_element = element_counts.is_empty() && takes_elements;
     let is_spent =
         |sibling: &Sibling| takes_last_element && sibling.value.is_tombstone() && sibling.meta().resets.is_empty();
-    // Shown members of a sorted set may still hold scores of an earlier life, and only that life's head reveals this. So the
-    // head stays until the search for garbage finds no more elements.
+    // The records of shown members of a sorted set may still hold scores of an earlier life, and only the head of that life tells
+    // readers so. So keep the head until the search for garbage finds no more elements.
     let may_have_scores = takes_elements && element_counts.values(CollectionType::SortedSet) > 0;
     let waits = |sibling: &Sibling| may_have_scores && sibling.value == Value::Head(CollectionType::SortedSet);
     let is_garbage = |sibling: &Sibling| garbage.takes_from_key(key, sibling, &element_counts) && !waits(sibling);
     let mut replacement = entry.next.discard(key, |sibling| is_spent(sibling) || is_garbage(sibling));
-    // Compare the resets with the reap horizon and not with cluster time, as for the tombstone that carried them.
+    // Use the reap horizon, and not cluster time, to decide which resets may be dropped. The same horizon has decided when to reap
+    // the tombstone that carried them.
     replacement.resets.retain(|reset| reset.kept_until() > horizon.at || key.has_shard_of(reset));
     if replacement.dots.is_empty() && !takes_elements {
         return Ok(None);

@@ -18,13 +18,14 @@ pub(super) fn next_beginning(entry: &EntryBuilder<'_>, kind: CollectionType) -> 
     }
 }
 
-/// Whether a clearing hides a sibling of an element. A clearing was a client's delete, so the op that reaps such a sibling must
-/// undo its increments.
+/// Whether a legacy clearing (a delete of a large collection by release 0.3.0) hides a sibling of an element. A client asked for
+/// that delete, so the op that reaps such a sibling must undo the sibling's increments.
 pub(super) fn has_deleted(entry: &EntryBuilder<'_>, kind: CollectionType, sibling: &Sibling) -> bool {
     is_cleared(&entry.siblings.element_counts, kind, sibling)
 }
 
-/// Returns the [stamp](crate::types::Meta::over) up to which a change replaces its field in old maps.
+/// Returns the value of [`Meta::over`](crate::types::Meta::over) for a changed field. It says which versions of the field in legacy
+/// maps the change overrides.
 pub(super) fn stamp_over(next: NextOp, continued: Option<&Collection>, change: &ElementChange) -> Hlc {
     let Some(collection) = continued else { return Hlc(0) };
     let overwritten = if let ElementEdit::Add(_) = change.edit { None } else { Some(next.hlc) };

@@ -17,9 +17,9 @@ pub(crate) struct Replacement {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NextOp {
-    /// `None` if the op opens an incarnation.
+    /// The origin of the op's dot; `None` if the op is the first of a new incarnation.
     pub(crate) origin: Option<Origin>,
-    /// The counter of its dot.
+    /// The counter of the op's dot.
     pub(crate) counter: u64,
     pub(crate) hlc: Hlc,
     /// Cluster time.
@@ -62,7 +62,8 @@ impl NextOp {
     }
 
     /// Returns the counter shard to which this origin adds: its own among the shown siblings, or else a new one. The shard gets the
-    /// precision of the others, so that their base stays a number if a concurrent delete removes them.
+    /// highest precision of the shown shards. So a base such as `10.5` still counts as a number if a concurrent delete removes the
+    /// other shards.
     pub(crate) fn own_shard<'a>(self, shown: impl Iterator<Item = &'a Sibling> + Clone) -> CounterShard {
         let own = shown.clone().filter(|sibling| self.is_own(sibling.dot)).find_map(|own| own.value.shard());
         own.cloned().unwrap_or(CounterShard::empty(self.counter)).widened(precision_of(shown))
@@ -74,7 +75,7 @@ impl NextOp {
     }
 
     /// Whether the sibling is a counter shard of exactly this origin. An incarnation never takes over the shard of an earlier one:
-    /// a copy of the disk could do the same, and the shard would count twice.
+    /// a process that runs on a copy of the disk could take it over, too, and its total would then count twice.
     pub(crate) fn is_own_shard(self, sibling: &Sibling) -> bool {
         self.is_own(sibling.dot) && sibling.value.shard().is_some()
     }
@@ -114,13 +115,15 @@ impl NextOp {
             }
             for sibling in &*replaced.unpacked() {
                 dots.push(sibling.dot);
-                // This origin's own counter shard needs no reset, because no later one can exist.
+                // This origin's own counter shard needs no reset: only this origin adds to it, so no concurrent increment can bring
+                // it back.
                 let Some(shard) = sibling.value.shard().filter(|_| !self.is_own(sibling.dot)) else { continue };
                 if is_undone(replaced) {
                     resets.push(Reset { shard: sibling.dot, run: shard.run, total: shard.total, at: self.now });
                 } else {
-                    // The counter shard may return until its origin has this op. So this op copies the shard's resets: the older
-                    // tombstones that hold them may be stable already, and be reaped.
+                    // Until the shard's origin has received this op, an increment there can bring the counter shard back. So this
+                    // op copies the shard's resets: all members may already have the older tombstones that hold these resets, and
+                    // may reap those tombstones.
                     resets.extend(record.resets().filter(|reset| reset.concerns(sibling.dot, shard)));
                 }
             }

@@ -152,7 +152,8 @@ impl<'a> GeoSearch<'a> {
         [self.with_distances, self.with_scores, self.with_points].into_iter().filter(|is_wanted| *is_wanted).count()
     }
 
-    /// Runs the search, and replies with its result or stores it. `storing` names the form that writes, for an error message.
+    /// Runs the search, and replies with its result or stores it. `storing` is how an error message refers to the command or option
+    /// that stores the result.
     fn run(mut self, call: &mut Call, storing: &str) -> Result<Reply> {
         if self.target.is_some() && self.details() > 0 {
             return Err(format!("{storing} is not compatible with WITHDIST, WITHHASH and WITHCOORD options").into());

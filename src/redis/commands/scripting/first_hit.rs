@@ -23,7 +23,8 @@ pub(super) struct ScriptCounters<'a> {
 }
 
 impl ScriptCounters<'_> {
-    /// Returns the key of a `SET` with these arguments, if it is the first hit of a counter.
+    /// Returns the key of a `SET` with these arguments, if that `SET` is a rate limiter's first hit: it writes 1 to a key that has
+    /// no value, and that the script's code also increments.
     pub(super) fn first_hit<'w>(&self, call: &Call, mut args: Words<'w>) -> Result<Option<Cow<'w, str>>> {
         let (Some(name), Some(b"1")) = (args.next(), args.next()) else { return Ok(None) };
         let mut keys = (0..u64::BITS).zip(self.keys.clone());
@@ -35,7 +36,7 @@ impl ScriptCounters<'_> {
     }
 }
 
-/// Turns the value that a first hit has written into an increment of 0. The key keeps its expiry.
+/// Replaces the string `1` that a first hit has written with a counter that was incremented from 0 to 1. The key keeps its expiry.
 pub(super) fn count_first_hit(call: &mut Call, key: &str) -> Result<()> {
     let Some(written) = call.keys.outline(key)? else { return Ok(()) };
     Ok(call.keys.add(key, Some(Item { value: ShownValue::Counter(0), expiry: written.expiry }), 1)?)

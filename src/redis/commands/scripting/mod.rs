@@ -81,7 +81,8 @@ fn require_keys(call: &Call) -> Result<()> {
     if call.session.has(Scope::Write) { Ok(()) } else { call.require(Scope::Read) }
 }
 
-/// `redis-cli --ldb` ignores the error of `SCRIPT DEBUG`, and its user expects that nothing is written.
+/// Refuses to run a script after `SCRIPT DEBUG`. `redis-cli --ldb` ignores the error of that command and sends its script anyway,
+/// while its user expects that nothing is written.
 fn check_no_debugger(call: &Call) -> Result<()> {
     if call.session.wants_debugger { Err(NO_DEBUGGER) } else { Ok(()) }
 }

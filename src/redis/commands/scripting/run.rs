@@ -102,7 +102,8 @@ struct ScriptRun<'c, 'a, 'k> {
     deadline: Instant,
     memory_bytes: usize,
     may_write: bool,
-    /// How the disk reserve counts the script's commands that add data. As in Redis, the shebang decides, or else the first write.
+    /// How the script's commands that add data count against the disk reserve. As in Redis, the script's shebang decides this.
+    /// Without a shebang, the script's first write decides; until then, the field is `None`.
     growth: Option<Growth>,
     counters: ScriptCounters<'a>,
     slots: ScriptSlots,
@@ -206,7 +207,8 @@ impl ScriptRun<'_, '_, '_> {
             self.growth.get_or_insert(Growth::AfterDelete);
         }
         if spec.has(Flag::CountsKeys) {
-            // Admission counts the keys before it grants a long permit.
+            // This command needs the number of keys. Admission counts them before it grants a long permit, so ask for such a
+            // permit.
             supervisor.require_long()?;
         }
         if session.resp != resp {

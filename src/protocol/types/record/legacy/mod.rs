@@ -21,7 +21,8 @@ pub enum LegacyValue {
     CounterShard(Box<i128>),
     /// Release 0.2.0: a whole hash.
     Map(Arc<Map>),
-    /// Release 0.3.0: hides the elements of a type that were written until its own time, so that later ops can reap them.
+    /// Release 0.3.0: deletes a large collection. It hides all elements of one type that were written up to the clearing's own
+    /// time, and later ops reap these elements.
     Clearing,
 }
 
@@ -67,7 +68,7 @@ pub(super) fn class(name: &Name, written: WallMs) -> Option<RecordClass> {
 }
 
 impl ConsumerGroup {
-    /// Whether release 0.4.0 has created the group. That release writes no note for the [creation](Self::creation).
+    /// Whether the group was created by release 0.4.0, which writes no note for the group's [creation](Self::creation).
     pub(crate) fn predates_creations(&self) -> bool {
         self.creation() == 0
     }

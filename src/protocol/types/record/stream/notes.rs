@@ -22,8 +22,8 @@ pub(crate) enum NoteKind {
     /// The old [`Lanes`] that were moved out of the stream's state. Keyed by #group and epoch, the note holds the old lanes of a
     /// group instead.
     OldLanes = 2,
-    /// The id of a process's lane, keyed by the process. No other process writes this note. So a delete of the stream ends the
-    /// lane, even if a concurrent write keeps the state.
+    /// The id of a process's lane, keyed by the process. No other process writes this note, so a delete of the stream ends the lane
+    /// even if the `State` note survives because another node wrote it concurrently.
     Writer = 3,
     /// A [`ConsumerGroup`], keyed by its name.
     Group = 4,
@@ -31,9 +31,10 @@ pub(crate) enum NoteKind {
     Consumer = 5,
     /// A [`PendingEntry`], keyed by #group and the entry's id.
     Pending = 6,
-    /// An empty note, keyed by #group, #consumer and id: an index of the pending entries of each consumer. Keyed by #group alone,
-    /// the note holds the group's [creation](ConsumerGroup::creation). The creation uses this kind so that release 0.4.0 also
-    /// deletes it together with its group, and at no other time.
+    /// An empty note, keyed by #group, #consumer and id. These notes index the pending entries of each consumer.
+    ///
+    /// A note of this kind that is keyed by #group alone holds the group's [creation](ConsumerGroup::creation) instead. It shares
+    /// this kind so that release 0.4.0 also deletes it together with its group, and at no other time.
     Assignment = 7,
 }
 
@@ -79,7 +80,8 @@ pub struct StreamState {
     /// How many times a client has set the number of added entries, with `XSETID`.
     #[n(3)]
     pub(crate) epoch: u64,
-    /// The number of added entries that clients see, minus the entries that all lanes have counted.
+    /// The correction that `XSETID` makes to `entries-added`: the number that clients see, minus the sum of the counts of all
+    /// lanes.
     #[n(4)]
     pub(crate) added_offset: i64,
 }
@@ -148,7 +150,8 @@ impl ConsumerGroup {
     }
 
     /// Whether this version of a group has also moved past the entry `id`, which the concurrent version `other` has delivered. An
-    /// id does not identify its lane, so this version must be past `id` in every lane that may contain it.
+    /// id does not say which lane its entry is in, so this returns `true` only if `self` is past `id` in every lane that may
+    /// contain the entry.
     pub(crate) fn has_passed(&self, id: StreamId, other: &Self) -> bool {
         let mut possible = other.positions.iter().filter(|lane| (lane.first..=lane.last).contains(&id));
         self.moves() == other.moves()

@@ -1,8 +1,9 @@
-//! Finds the entries that a group has not delivered. One walk by id serves all lanes. It begins at the lowest position of a lane
-//! that has such entries, and skips the delivered ones of other lanes.
+//! Finds the stream entries that a consumer group has not delivered. The group has a position in each [`Lane`] (the entries that
+//! one process has added). A single walk in the order of ids serves all lanes. It begins at the lowest position among the lanes
+//! with undelivered entries, and skips the entries of other lanes that were already delivered.
 //!
-//! So a read takes longer if one node adds entries only seldom: it walks once over all entries that the other nodes have added
-//! meanwhile. Outside `MULTI` and scripts, the walk is [split up](DeliveryLimits), so that other writes can run in between.
+//! So a read takes longer if one node adds entries only seldom: the read walks once over all entries that the other nodes have
+//! added meanwhile. Outside `MULTI` and scripts, the walk is [split up](DeliveryLimits), so that other writes can run in between.
 
 use super::groups::GroupName;
 use crate::types::record::{ConsumerGroup, End, EntryContent, Lane, StreamId, StreamState};

@@ -118,7 +118,8 @@ impl Keyspace<'_> {
         let writer = NoteKind::Writer.name(&[&self.op.process.to_be_bytes()]);
         if let Some(id) = self.note(key, &writer)? {
             let lane = match state.lanes.get(id) {
-                // The lane has moved to the old lanes, because another lane of this node has greater ids.
+                // The state keeps only the last lane of each node. Another lane of this node has greater ids, so this process's
+                // lane has moved to the note of old lanes.
                 None => self.all_lanes(key, state)?.get(id),
                 recent => recent,
             };

@@ -50,7 +50,7 @@ impl GroupName<'_> {
 /// Where a consumer group starts to deliver entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupStart {
-    /// The entries that this node does not have yet, whatever their ids are.
+    /// The group skips the entries that this node has now, and delivers all that arrive later, whatever their ids are.
     Unseen,
     After(StreamId),
 }
@@ -65,8 +65,9 @@ impl Keyspace<'_> {
         } else if creations.is_empty() {
             values.retain(ConsumerGroup::predates_creations);
         }
-        // Concurrently created groups merge into one, which lasts while any of their creations exists. The merged group keeps only
-        // one epoch, and each epoch has its own note of old lanes. So read the positions in the old lanes before the merge.
+        // Groups of one name that were created concurrently merge into one group, which exists while any of their creation notes
+        // does. Each epoch has its own note of old lanes, but the merged group keeps only one epoch. So load the positions from all
+        // these notes before the merge.
         if values.windows(2).any(|pair| pair[0].epoch != pair[1].epoch) {
             for value in &mut values {
                 value.positions = self.all_positions(at, value)?;
@@ -139,8 +140,8 @@ impl Keyspace<'_> {
         self.put_group(at, group)
     }
 
-    /// Copies the groups of the stream `from` to the stream `to`. Each copy gets a new creation, so that a concurrent read of a
-    /// group of the overwritten stream does not advance the copy.
+    /// Copies the groups of the stream `from` to the stream `to`. Each copy gets a new creation note. Otherwise, if another node
+    /// concurrently read from a group of the overwritten stream, that read could advance the copy.
     pub(in crate::types::transaction) fn copy_groups(&mut self, from: &str, to: &str) -> Result<()> {
         let groups = self.groups(from)?.collect::<Result<Vec<_>>>()?;
         for (name, mut group) in groups {
@@ -187,8 +188,8 @@ impl Keyspace<'_> {
         Ok(true)
     }
 
-    /// Removes up to `most` of a group's notes of one kind, but not its creation, and returns their number. These deletes cause no
-    /// keyspace notifications.
+    /// Removes up to `most` of a group's notes of one kind, and returns how many it has removed. Never removes the group's creation
+    /// note. These deletes cause no keyspace notifications.
     fn remove_notes(&mut self, at: GroupName<'_>, kind: NoteKind, most: usize) -> Result<usize> {
         let creation = at.creation();
         let is_taken = |note: &Result<Element>| !note.as_ref().is_ok_and(|note| *note.name == *creation);

@@ -63,7 +63,8 @@ impl Keyspace<'_> {
         let has_several_nodes = nodes.next().is_some_and(|first| nodes.any(|node| node != first));
         // Even with one node, entries can arrive behind the group's last id: those that the node added before it was wiped.
         if has_several_nodes || open.iter().any(|open| open.lane.last <= group.last_id) {
-            // The lanes count removed entries, too, and those that the group was told to skip.
+            // The counts of the lanes can overstate the lag: they include removed entries, and entries that the group was told to
+            // skip. So cap the lag at the number of entries that exist from the first undelivered id on.
             let present = match open.iter().map(|open| open.next).min() {
                 Some(next) => stream.length - self.entries_before(at.key, next)?,
                 None => 0,

@@ -26,7 +26,7 @@ fn decoded<T: for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Result<T> {
     decode_note(bytes).ok_or_else(|| KeyspaceError::Unreadable("a record of a stream is malformed".into()))
 }
 
-/// Returns the addresses of the elements with these ids.
+/// Returns the address range for a range of ids. `name` converts an id to the name of its element.
 fn addresses<N: AsRef<[u8]>>(ids: RangeInclusive<StreamId>, name: impl Fn(StreamId) -> N) -> NameRange {
     let address = |id: &StreamId| Name::new(Stream, name(*id).as_ref());
     NameRange::inclusive(address(ids.start()), address(ids.end()))

@@ -29,7 +29,8 @@ impl Clearing {
         sibling.meta().written <= self.through && !matches!(sibling.value, Value::Legacy(_))
     }
 
-    /// Whether a sibling in the record `name` is this clearing, or garbage because of it.
+    /// Whether a sibling in the record `name` is reaped with this clearing: it is the clearing itself, or a value that the clearing
+    /// hides.
     pub(crate) fn takes_element(self, name: &Name, sibling: &Sibling) -> bool {
         match name.element_type() {
             _ if name.kind() != self.kind => false,

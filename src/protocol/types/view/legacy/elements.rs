@@ -44,7 +44,7 @@ impl LegacyLayer {
         self.map.as_ref().map_or(0, |map| map.memory_bytes())
     }
 
-    /// Whether the layer has an old map, whose fields the records of elements can replace or remove.
+    /// Whether the layer has an old map. Element records lie on top of that map, and can replace or remove its fields.
     pub(crate) fn lies_beneath(&self) -> bool {
         self.map.is_some()
     }
@@ -91,7 +91,7 @@ impl LegacyLayer {
         walk().map(|record| Ok(u64::from(record?.1.is_some()))).sum::<Result<_, _>>().map(Some)
     }
 
-    /// Returns the addresses and names of the layer's own elements in a range, in its order.
+    /// Returns the addresses and names of the old map's fields in `range`, in the order in which `range` is read.
     pub(crate) fn names_in(&self, range: &NameRange) -> Vec<(Name, Arc<[u8]>)> {
         self.map.as_ref().map(|map| map.names_in(range)).unwrap_or_default()
     }
@@ -125,8 +125,9 @@ impl LegacyLayer {
         }
     }
 
-    /// Returns the [stamp](crate::types::Meta::over) for the next sibling of a field. `overwritten` is the clock reading of a write
-    /// or a delete; an increment has none.
+    /// Returns the value of [`Meta::over`](crate::types::Meta::over) for the next sibling of a field. It says which versions of the
+    /// field in old maps that sibling overrides. `overwritten` is the op's clock reading for a write or a delete, and `None` for an
+    /// increment.
     pub(crate) fn stamp_over(&self, name: &[u8], record: &Siblings, overwritten: Option<Hlc>) -> Hlc {
         match overwritten {
             _ if self.map.is_none() => Hlc(0),
@@ -136,7 +137,8 @@ impl LegacyLayer {
     }
 }
 
-/// Returns the stamp up to which a record has replaced its field in old maps.
+/// Returns the highest stamp that a field's record overrides. A version of the field in an old map no longer counts if its stamp is
+/// at most the result.
 fn replaced_through(record: &Siblings) -> Hlc {
     record.iter().map(|sibling| sibling.meta().over).max().unwrap_or_default()
 }

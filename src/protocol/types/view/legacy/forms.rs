@@ -26,8 +26,8 @@ pub(super) fn has_fields(value: &Value) -> bool {
     old_map(value).is_some_and(|map| !map.is_empty())
 }
 
-/// Returns the life that a legacy counter shard or map describes as a head. Returns `None` for a map without fields: its expiry
-/// applies only to its marks of deleted fields.
+/// Returns the key's life according to a legacy counter shard or map, which counts as a head. Returns `None` for a map without live
+/// fields: the expiry of such a map applies only to its markers for deleted fields.
 pub(super) fn life(sibling: &Sibling) -> Option<Life> {
     let is_head = old_shard(&sibling.value).is_some() || has_fields(&sibling.value);
     is_head.then(|| Life { since: SINCE, ..Life::of_plain(sibling) })
@@ -42,7 +42,8 @@ pub(crate) fn corrected_life(key: &Siblings, head: &Sibling, own: Life) -> Optio
     (!is_cleared(&key.element_counts, head.value.collection_type()?, head)).then_some(own)
 }
 
-/// Whether a head is a legacy map whose marks of deleted fields apply to this life. They apply even if the map has no field left.
+/// Whether `head` is a legacy map whose markers for deleted fields apply to `life`. The markers apply even if the map has no live
+/// field left.
 pub(crate) fn has_marks_of(head: &Sibling, life: Life) -> bool {
     old_map(&head.value).is_some() && life.since == SINCE
 }
@@ -86,9 +87,10 @@ pub(crate) fn needs_tombstones(key: &Siblings) -> bool {
     key.iter().any(|sibling| old_map(&sibling.value).is_some())
 }
 
-/// Whether a legacy map may be reaped with the lives that began before `before`. If a newer head keeps the map's expiry, the map is
-/// reaped ahead of the elements, because reaping an element first would uncover its field in the map. Returns `None` for any other
-/// head.
+/// Whether a legacy map may be reaped with the lives that began before `before`. Returns `None` if `map` is not a legacy map.
+///
+/// If a newer head preserves the map's expiry, the map is reaped before the element records. Reaping an element record first would
+/// uncover the older version of its field in the map.
 pub(crate) fn is_garbage(key: &Siblings, map: &Sibling, before: WallMs, has_elements: bool) -> Option<bool> {
     old_map(&map.value)?;
     let keeps_end = |head: &Sibling| {

@@ -72,7 +72,8 @@ pub(crate) fn value_count(key: &Siblings) -> Option<usize> {
     Some(key.len() - shards - maps + shards.min(1) + maps.min(1))
 }
 
-/// Iterates over the siblings, each with the time from which it may be reaped. The newest string stays for as long as the others.
+/// Iterates over the siblings, each with the time from which it may be reaped. If the newest sibling is a string, it is not reaped
+/// before any other sibling.
 pub(crate) fn removable(key: &Siblings) -> Option<impl Iterator<Item = (&Sibling, WallMs)>> {
     if key.has_new_forms() {
         return None;
