@@ -41,7 +41,7 @@ pub(crate) struct CommandError {
     pub(crate) limit: Option<Box<LimitRefusal>>,
 }
 
-/// How far an error reaches, and whether anything was written.
+/// What an error affects (one command, the batch or the connection), and whether anything may have been written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ErrorScope {
     /// The command changed nothing, and the other commands of its transaction run, as in Redis.
@@ -69,7 +69,8 @@ pub(crate) enum ErrorScope {
 pub(crate) struct LimitRefusal {
     pub(crate) setting: &'static str,
     pub(crate) command: Option<&'static str>,
-    /// The command's first key, and its database. Only the finding may name the key.
+    /// The command's first key, and its database. The key may appear in the finding, but never in the log, because it can be a
+    /// secret.
     pub(crate) key: Option<Vec<u8>>,
     pub(crate) database: Option<usize>,
 }

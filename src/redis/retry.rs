@@ -2,7 +2,7 @@
 
 use std::num::NonZeroUsize;
 
-/// Each error of a command has space for a reason, and the hot paths copy errors. So this type must stay small.
+/// Why a batch must run again. Every command error has space for this type, and the hot paths copy errors. So it must stay small.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RetryReason {
     /// The batch needs resources, which the next attempt waits for in [admission](crate::exec::admission).
@@ -11,7 +11,8 @@ pub(crate) enum RetryReason {
     ReadPool,
     /// The batch must end before the step with this index. With `None`, each step must run alone, in an op of its own.
     Split(Option<NonZeroUsize>),
-    /// The batch may write to an ordered database, or the primary has not accepted it yet.
+    /// The batch must be sent to the primary, because it may write to an ordered database, or because the primary has not accepted
+    /// it yet.
     Primary,
 }
 

@@ -143,7 +143,8 @@ impl<'a> Socket<'a> {
         .await
     }
 
-    /// Polls for [`until`](Self::until). Between polls, `capacity` keeps the future that waits for memory to read ahead.
+    /// One poll of [`until`](Self::until). If the socket needs memory to read more input, `capacity` stores the future that waits
+    /// for that memory, from one poll to the next.
     fn poll_until(
         &mut self,
         context: &mut Context<'_>,
@@ -151,7 +152,7 @@ impl<'a> Socket<'a> {
         capacity: &mut Option<BoxFuture<'a, ()>>,
     ) -> Poll<io::Result<()>> {
         if self.poll_write(context)?.is_ready() && self.send_notices()? {
-            // Further notices wake the task again.
+            // Write the notices that were just added. No loop is needed, because any further notice wakes the task again.
             let _ = self.poll_write(context)?;
         }
         while !condition(self) {

@@ -65,8 +65,8 @@ impl PeerCalls {
                 None => self.hello(wire, &keys).await?,
             };
             if tried.contains(&challenge) {
-                // The peer still has the rejected challenge, so the rejection came from another process. Do not retry: the peer
-                // may have accepted the request.
+                // The peer still uses the challenge that was just rejected as outdated, so that rejection must have come from
+                // another process. Do not retry, because the peer itself may have accepted the request.
                 return Err(PushFailure::NotAdmitted(explained(RejectReason::OtherChallenge).to_owned()));
             }
             match self.signed(wire, &keys, path, Some(challenge), body.clone(), digest).await? {
@@ -110,7 +110,7 @@ impl PeerCalls {
         let reply = reply?;
         match call.check(reply.proof.as_deref(), reply.status.as_u16(), &reply.content_type, &reply.body) {
             Ok(()) => Ok(Ok(reply)),
-            // A rejection changes nothing, so its reason is used even without a signature.
+            // A rejection changes no state, so it is safe to use its reason even without a valid signature.
             Err(_) if !reply.status.is_success() => Ok(Err(reply)),
             Err(not_proven) => Err(PushFailure::NotProven(not_proven)),
         }

@@ -58,7 +58,7 @@ pub const TRANSFER_CALL: &str = "/replication/v1/state";
 /// The path of the call that asks for a node report.
 pub const REPORT_CALL: &str = "/replication/v1/facts";
 
-/// The path of the call that asks for a role report.
+/// The path of the call that asks for a *role report*, from which the nodes decide which one is the primary for Sentinel clients.
 pub const ROLE_CALL: &str = "/replication/v1/role";
 
 /// The text that marks a connection for role reports or for the group. It is in the connection's first packet, so that the peer

@@ -140,8 +140,8 @@ async fn chunk(State(endpoint): State<Endpoint>, request: Request) -> Result<Res
     .await
 }
 
-/// Runs `work`. For a long body, the work continues even if the sender disconnects: the node still holds the content, so the
-/// content's memory must stay counted.
+/// Runs `work`. For a long body, the work runs in a task of its own, and so continues even if the sender disconnects. The node then
+/// still holds the decoded body, so its memory reservation must not be dropped early.
 async fn to_its_end(
     length: usize,
     work: impl Future<Output = Result<Response, CallRefusal>> + Send + 'static,
@@ -178,8 +178,8 @@ impl Endpoint {
         (reservation.try_take(length) || reservation.try_overdraw(length)).then_some(reservation)
     }
 
-    /// Reads a body, and then waits for the memory to decode it. In the other order, the sender would mistake the wait for a
-    /// network partition.
+    /// Reads a body, and only then waits for the memory to decode it. If it waited for that memory first, the upload would stall,
+    /// and the sender would assume a network partition.
     async fn receive(&self, request: Request, most_bytes: usize) -> Result<ReceivedCall, CallRefusal> {
         let length = check(request.headers(), most_bytes)?;
         let mut reservation = self.budget.new_reservation(COPIES * SHORT_BYTES);

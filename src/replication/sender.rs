@@ -111,8 +111,9 @@ impl Sender {
         Some(ended.unwrap_or_else(|error| Err(PushFailure::unreadable(error))))
     }
 
-    /// Reports the outcome of the oldest push. If it failed, all later orders fail with it: the peer could not deliver their ops,
-    /// and the replica retries only when all orders have ended.
+    /// Reports the outcome of the oldest push to the replica. If that push has failed, reports all later pushes and queued orders
+    /// as failed, too. The peer could not apply their ops without those of the failed push, and the replica retries only when all
+    /// its orders have ended.
     fn end_oldest(&mut self, outcome: Result<PushAnswer, PushFailure>, orders: &mut mpsc::Receiver<SendOrder>) {
         let Some(push) = self.under_way.pop_front() else { return };
         if !push.carried.is_empty() {
@@ -131,7 +132,7 @@ impl Sender {
                 // Drop the queued orders before reporting the failure, or the replica's next attempt could be among them.
                 let not_begun = std::iter::from_fn(|| orders.try_recv().ok()).count();
                 for push in std::iter::once(push).chain(std::mem::take(&mut self.under_way)) {
-                    // A failed attempt without ops is reported with the ops that wait for the peer.
+                    // If the push was empty, report the failure for the ops that the peer still lacks (`wanted`).
                     let about = if push.carried.is_empty() { push.wanted } else { push.carried };
                     self.record_attempt(push.expected, about, Err(&failure), push.span);
                     self.handle.send_failed(self.link, failure.rejection());
@@ -158,7 +159,8 @@ impl Sender {
             self.give_up("the transfer is not needed any more");
         }
         match order.push.to {
-            // The id is known whenever a state transfer is ordered: the peer reported it together with the ops that it has.
+            // The peer's id (`push.to`) is always known if the order is for a state transfer: the peer has reported its id together
+            // with its version vector.
             Some(peer) if order.state && self.under_way.is_empty() && self.wait_for_turn().await => {
                 self.chunk(peer, order).await
             }
@@ -170,7 +172,7 @@ impl Sender {
     fn is_over(&self, transfer: &TransferSender, order: &SendOrder) -> bool {
         let gets_ops = !order.probe && !order.ops.is_empty();
         let view = self.handle.view();
-        // A peer that asks for a state needs it, whichever ops it has or is offered.
+        // If the peer itself asks for a state transfer, it still needs one, whichever ops it has or this order sends.
         let link = view.links.get(self.link.0).filter(|link| !link.wants_state);
         link.is_some_and(|link| gets_ops || view.has(link, transfer.vector()))
     }
@@ -265,7 +267,8 @@ impl Sender {
         let has_moved = transfer.goes_on(chunk, outcome, next_turn);
         if let ChunkOutcome::Busy { with } = outcome {
             tracing::debug!(%peer, %with, "the peer is busy with another state transfer");
-            // If `with` is this node, the peer may still be working on this chunk, whose response was lost.
+            // `with` is the node whose transfer the peer is busy with. If that is this node, and this transfer has sent before, the
+            // peer may still be processing an earlier copy of this chunk, whose response was lost. So keep the transfer.
             if is_new || *with != self.handle.members().own {
                 self.end_transfer();
             } else {

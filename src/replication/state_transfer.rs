@@ -33,8 +33,8 @@ pub(super) const MAX_IDLE: Duration = Duration::from_secs(60);
 /// The maximum number of records in one chunk.
 const MAX_KEYS: usize = 1 << 16;
 
-/// The longest time that an order waits for the rate limit. It is also the time that one chunk takes at the configured rate. With
-/// longer waits, the last peer state from the receiver would become outdated.
+/// The longest time that the sender delays an order of the replica for the rate limit. Chunks are sized to take at most this long
+/// at the configured rate. Each response carries the receiver's peer state, which would become outdated during longer waits.
 pub(super) const MAX_WAIT: Duration = Duration::from_millis(250);
 
 pub(super) struct TransferSender {
@@ -49,7 +49,7 @@ pub(super) struct TransferSender {
     /// The time since which the transfer has made no progress, not counting waits for the rate limit.
     waits_since: Instant,
     pub(super) span: Span,
-    /// Keeps the ops after the snapshot in the log. `None` if the disk has run short of free space.
+    /// Keeps the log from trimming the ops that are newer than the snapshot. `None` if the disk has run short of free space.
     pub(super) pin: Option<LogPin>,
 }
 
@@ -137,7 +137,8 @@ impl TransferSender {
         Ok(chunk)
     }
 
-    /// Whether the peer asks for records again after the snapshot is gone. Only a new transfer can supply them.
+    /// Whether the peer asks for records again although the sender has already dropped its snapshot. Only a new transfer can supply
+    /// them.
     pub(super) fn is_spent(&self, outcome: &ChunkOutcome) -> bool {
         self.snapshot.is_none() && matches!(outcome, ChunkOutcome::UpTo(key) if *key != self.after)
     }

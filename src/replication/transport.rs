@@ -46,7 +46,8 @@ pub(super) struct Transport {
     /// `http://HOST:PORT`, or `https`.
     pub(super) url: Arc<str>,
     pub(super) options: SenderOptions,
-    /// A text for the first packet of each connection: as the user agent, or as a protocol that the TLS handshake offers.
+    /// A text by which the peer recognizes the kind of a connection from its first packet. It is sent as the user agent or, with
+    /// TLS, as a protocol that the handshake offers.
     mark: Option<&'static str>,
     calls: PeerCalls,
     compression: Mutex<CompressionChoice>,
@@ -142,8 +143,8 @@ impl Transport {
         reply.and_then(PeerReply::accepted).inspect_err(|_| self.forget_peer())
     }
 
-    /// Compresses a body if that is worthwhile on this link. The kind of call needs no check: only the responses to pushes and
-    /// chunks report a processing time, and other calls have transports of their own.
+    /// Compresses a body if that is worthwhile on this link. In effect, only pushes and chunks are compressed: the choice depends
+    /// on the processing times that only their responses report, and other calls use separate transports.
     async fn compressed(&self, body: CallBody) -> CallBody {
         if !self.options.compresses || !self.compression.lock().compresses(body.len()) {
             return body;

@@ -37,7 +37,7 @@ pub struct NodeStatus {
     pub view: Arc<View>,
     /// Writes and pushes waiting for the disk.
     pub waiting_requests: usize,
-    /// Bytes of their keys and values.
+    /// The bytes of the keys and values in the waiting requests.
     pub waiting_bytes: usize,
     /// How many writes may wait at the moment.
     pub may_wait: usize,
@@ -69,7 +69,7 @@ fn transfer_report(progress: TransferProgress) -> TransferReport {
 }
 
 impl Inspector {
-    /// Call this when the node has started. A node needs only one inspector, and its clones.
+    /// Call this once the node has started. Create only one inspector for a node, and clone it as needed.
     pub fn new(node: NodeHandle, recorder: Arc<Recorder>) -> Self {
         let state = InspectorState {
             reports: PeerReports::new(node.members().count - 1),
@@ -179,8 +179,8 @@ impl Inspector {
         let is_visible = view.is_visible(dot);
         let has = is_visible && (view.has_synced(dot) || self.node.disk().sync_log().is_ok());
         let waits_for = if has { Vec::new() } else { view.waiting_for.iter().copied().collect() };
-        // After a commit, the write timings have the write a moment before the view does. So the time is reported only together
-        // with `has`.
+        // After a commit, the timings know the write a moment before the view includes it. So report `visible_ms` only if `has` is
+        // true, too.
         Ok(WriteReceipt { dot, has, visible_ms: visible.filter(|_| has).map(|at| at.0), waits_for })
     }
 
@@ -218,7 +218,8 @@ impl Inspector {
         may_read.then(|| self.node.disk().op_bytes(ranges)).transpose()
     }
 
-    /// When the first op of these ranges was accepted, by the clock of the node that accepted it. A stalled disk is not read.
+    /// Returns when the first op of these ranges was accepted, by the clock of the node that accepted it. Returns `None` if the log
+    /// has no such op, or if the disk is stalled.
     pub fn oldest(&self, ranges: &[OpRange]) -> Result<Option<WallMs>, StorageError> {
         if ranges.is_empty() || self.node.health().disk_stall().is_some() {
             return Ok(None);

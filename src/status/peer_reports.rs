@@ -81,8 +81,8 @@ impl PeerReports {
 }
 
 impl PeerSlot {
-    /// Asks the peer. Returns `None` if the peer does not respond, or was asked within [`FRESH`]. A request about a write is always
-    /// sent.
+    /// Asks the peer for its report. Returns `None` if the peer does not respond, or was already asked within [`FRESH`]. A request
+    /// for the receipt of a write (`request.about`) is sent even then.
     async fn ask(&self, request: ReportRequest) -> Option<PeerReport> {
         if request.about.is_some() {
             return self.send(request).await;
@@ -114,8 +114,8 @@ impl Inspector {
         std::mem::take(&mut self.state.reports.receivers.lock())
     }
 
-    /// Like [`Self::report`] without a write, for frequent calls. The report may be a moment old, unless a peer has become
-    /// unreachable or reachable since then.
+    /// Like [`Self::report`] with `None`, but cached, for frequent calls. The cached report is reused for a moment, unless a peer
+    /// has become reachable or unreachable since it was made.
     pub fn recent_report(&self) -> Result<Arc<NodeReport>, StorageError> {
         let unreachable: Vec<bool> =
             self.node.view().links.iter().map(|link| link.unreachable_since.is_some()).collect();
@@ -133,7 +133,7 @@ impl Inspector {
     pub fn version_of(&self, link: LinkId) -> Option<String> {
         let node = self.node.view().links.get(link.0)?.node?;
         let report = self.state.reports.slots.get(link.0)?.report.lock().clone()?;
-        // Another node may have had this address when it reported.
+        // The last report may be from another node, which had this address earlier.
         (report.content.node == node.0).then(|| report.content.version.clone())
     }
 
@@ -143,8 +143,8 @@ impl Inspector {
         let view = self.node.view();
         let asked = view.links.iter().enumerate().map(|(index, link)| self.ask_peer(index, link, about, wait));
         let answers = join_all(asked).await;
-        // Falls back to the last report. A peer that did not respond to this call may have responded to another one, though not
-        // about the same write.
+        // For a peer that did not respond to this call, fall back to its last report. That report answered another call, so it says
+        // nothing on the write `about`.
         answers.into_iter().zip(self.last_reports()).map(|(answer, last)| answer.or(last)).collect()
     }
 

@@ -1,5 +1,5 @@
-//! Write timings, for status reports: when ops became visible, and how long its own writes took to reach each peer. The timings are
-//! kept in a bounded amount of memory, and are lost at a restart.
+//! Write timings, for status reports: when ops became visible at this node, and how long this node's writes took to reach each
+//! peer. The timings are kept in a bounded amount of memory, and are lost at a restart.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub(super) struct WriteTimings {
 }
 
 struct CommitTime {
-    /// The commit has the positions after this one, up to and including `through`.
+    /// The commit's ops have the log positions after this one, up to and including `through`.
     after: u64,
     through: u64,
     at: WallMs,
@@ -52,7 +52,7 @@ impl WriteTimings {
         }
     }
 
-    /// When the op at a position became visible, if that is remembered.
+    /// Returns when the op at this log position became visible; `None` if its commit is not among the remembered ones.
     pub(super) fn visible_at(&self, position: u64) -> Option<WallMs> {
         let visible = self.commits.lock();
         let index = visible.partition_point(|commit| commit.through < position);

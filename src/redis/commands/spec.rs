@@ -35,7 +35,8 @@ pub(crate) struct CommandSpec {
     /// Set if the command changes subscriptions. Its function then only checks the arguments.
     pub(crate) subscription: Option<Subscription>,
     pub(crate) script: Option<ScriptArgument>,
-    /// The read-only command that runs instead of this one if no option names a key to write. As a read, it does not delay writes.
+    /// The name of a read-only variant, such as `SORT_RO` for `SORT`. It runs instead of this command if no option such as `STORE`
+    /// names a key to write. Being a read, it does not delay writes.
     pub(super) without_store: Option<&'static str>,
     /// Selects the keyspace notification, if the event can't be derived from the change to the key.
     cause: Option<KeyCause>,
@@ -127,7 +128,7 @@ impl Access {
 /// How a command differs from an ordinary one with its [`Access`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flag {
-    /// Needs a batch of its own, which sees the writes before it and their dots.
+    /// Needs a batch of its own, so that the earlier writes have their dots when the command runs.
     Alone,
     /// A scan over keys. It needs a thread of its own, because the store may skip many deleted records at each advance.
     Walks,
@@ -145,7 +146,7 @@ pub(crate) enum Flag {
     Touches,
     /// Outside a transaction, the connection calls [`wait_for_peers`](super::wait_for_peers) before the command.
     WaitsForPeers,
-    /// Like `WaitsForPeers`, and its first argument says whether to wait for this node's disk, too.
+    /// Like `WaitsForPeers`, but the command's first argument also says whether to wait for this node's own disk.
     WaitsForDisks,
     /// Outside a transaction, the connection calls [`wait_for_primary`](super::wait_for_primary) before the command.
     WaitsForPrimary,
@@ -275,7 +276,8 @@ impl CommandSpec {
         }]
     }
 
-    /// Whether the command may change the server outside of its keys, so that a second attempt could have another reply.
+    /// Whether the command may change server state other than keys. If its batch ran again, such a command could give a different
+    /// reply.
     pub(crate) fn may_change_server(&self) -> bool {
         matches!(self.name, "client" | "config" | "slowlog")
     }

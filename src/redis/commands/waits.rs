@@ -1,4 +1,5 @@
-//! `WAIT` and `WAITAOF`. Outside a transaction, the connection first calls [`wait_for_peers`]. The commands then only count.
+//! `WAIT` and `WAITAOF`. Outside a transaction, the connection does the waiting first, in [`wait_for_peers`]. The commands'
+//! functions then only count the nodes that have the client's last write.
 
 use std::time::Duration;
 

@@ -36,8 +36,8 @@ use crate::server::ServerState;
 use crate::socket::{ClientStream, Socket};
 use crate::wire::reply::{Reply, ReplyBuffer};
 
-/// How long a closing connection keeps serving a pipeline that has already written something. The listener waits a
-/// little longer.
+/// How long a closing connection keeps serving a pipeline that has already run a write. The listener waits a little longer than
+/// this for its connections to end.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(2);
 
 const LOST_TOKEN: &str = "the token was removed or changed: connect again";
@@ -107,7 +107,7 @@ impl RedisConnection<'_> {
         }
         let has_lost_token = self.has_lost_token();
         if has_lost_token && self.writes != PipelineWrites::Ran {
-            // Libraries authenticate only when they connect.
+            // End the connection: client libraries authenticate only when they connect, so the client must connect again.
             return steps.push(self.pipeline.end(coded("NOAUTH", LOST_TOKEN)));
         }
         let is_authenticated = self.session.is_authenticated;
@@ -156,7 +156,8 @@ impl RedisConnection<'_> {
                 yield_now().await;
             }
         }
-        // Like Redis, the node neither answers nor runs the later commands. Libraries then connect again.
+        // If the loop has ended early, the node neither runs nor answers the remaining commands, like Redis. It closes the
+        // connection, and client libraries connect again.
         let has_ended = next < executor.steps.len() || self.session.is_killed;
         executor.clear();
         if has_ended {
@@ -172,7 +173,8 @@ impl RedisConnection<'_> {
         Ok(())
     }
 
-    /// Shows the steps of the next batch to the clients of `MONITOR`, and returns their number. Later steps may use another database.
+    /// Shows the steps of the next batch to the clients of `MONITOR`, and returns their number. It shows no later steps yet,
+    /// because this batch may select another database for them.
     fn show_to_monitors(&self, steps: &[Step]) -> usize {
         let steps = &steps[..batch::length(steps)];
         steps.iter().for_each(|step| monitor::show(self.server, self.client, self.session.database, step));
@@ -273,7 +275,8 @@ impl RedisConnection<'_> {
 
     fn refuse(&mut self, steps: &[Step], error: CommandError) -> usize {
         let error = match error.scope {
-            // After a lost connection, libraries would repeat the earlier writes of the pipeline.
+            // Reply with an error instead of closing. After a lost connection, client libraries would send the pipeline again,
+            // including the writes that have already run.
             ErrorScope::Abandoned if self.writes == PipelineWrites::Ran && !self.socket.has_ended => CLOSING,
             ErrorScope::Abandoned | ErrorScope::InDoubt => {
                 self.session.is_killed = true;
@@ -308,7 +311,8 @@ impl RedisConnection<'_> {
     }
 }
 
-/// Returns the command of a batch that changes subscriptions, if its arguments are valid.
+/// If the batch is a single command that changes subscriptions, such as `SUBSCRIBE`, and its arguments are valid, returns that
+/// command.
 fn subscribing<'s>(steps: &'s [Step], replies: &ReplyBuffer) -> Option<&'s Invocation> {
     let [Step::Command(command)] = steps else { return None };
     (command.spec.subscription.is_some() && replies.errors.is_empty()).then_some(command)

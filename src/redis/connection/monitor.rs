@@ -15,7 +15,8 @@ use crate::server::ServerState;
 const MAX_SHOWN_BYTES: usize = 16 << 10;
 const REDACTED: &[u8] = b"(redacted)";
 
-/// Shows a step of a client that has selected this database. The commands of a transaction come with its `EXEC`.
+/// Sends a step to all `MONITOR` clients. `database` is the database that `sender` has selected. The commands of a transaction are
+/// shown only when its `EXEC` arrives.
 pub(crate) fn show(server: &ServerState, sender: &ClientEntry, database: usize, step: &Step) {
     let exec = matches!(step, Step::Exec(_)).then(|| vec![&b"EXEC"[..]]);
     for words in step.commands().iter().filter_map(public_words).chain(exec) {

@@ -70,7 +70,7 @@ impl Pipeline {
         self.parser.memory_bytes() + self.transaction.as_ref().map_or(0, |open| open.memory_bytes)
     }
 
-    /// Returns the memory that the next call of [`parse`](Self::parse) adds for a large argument.
+    /// Returns how many bytes the next call of [`parse`](Self::parse) will allocate for a large argument whose length has arrived.
     pub(crate) fn announced_bytes(&self) -> usize {
         self.parser.announced_bytes()
     }

@@ -73,7 +73,8 @@ impl<'a> Subscriber<'a> {
         broker.until_dispatched().await;
     }
 
-    /// Sends the messages that are visible on the node. A reply may follow, because no message is half sent.
+    /// Sends the subscriber all its messages that have become visible at this node so far. The output then ends with a whole
+    /// message, so the caller may append a reply.
     pub(crate) async fn send_arrived(&self, socket: &mut Socket<'_>, session: &ClientSession) -> io::Result<()> {
         if self.server.broker.queue.used() > 0 {
             self.server.broker.until_dispatched().await;

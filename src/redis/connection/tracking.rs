@@ -40,7 +40,8 @@ impl<'a> Tracking<'a> {
             Arc::new(Tracker { client, options, grant: session.grant.clone(), budget, deferred: None.into() });
         server.tracking.insert(&tracker);
         if has_other_token {
-            // The client may have copies of keys for which its new token gets no invalidations.
+            // The client may have cached keys that its new token can't read. It would get no invalidations for them, so invalidate
+            // all keys now.
             tracker.send_for_all();
         }
         match current {
@@ -55,7 +56,8 @@ impl<'a> Tracking<'a> {
         *self.tracker.deferred.lock() = Some(DeferredInvalidations::default());
         let mut has_chosen = session.has_chosen_caching;
         for (index, step) in steps.iter().enumerate() {
-            // A transaction may contain `CLIENT CACHING`, so assume that any `CLIENT` is one. A needless invalidation does no harm.
+            // A transaction may contain `CLIENT CACHING`, so treat any `CLIENT` command as `CLIENT CACHING`. At worst, the client
+            // gets a needless invalidation, which does no harm.
             let may_choose = step.has(|spec| spec.has(Flag::ChoosesCaching));
             let is_tracked = match self.tracker.options.mode {
                 TrackingMode::Reads => true,
@@ -80,7 +82,8 @@ impl<'a> Tracking<'a> {
         let tracked_steps = std::mem::take(&mut self.tracked_steps);
         let mut guard = self.tracker.deferred.lock();
         let Some(deferred) = guard.as_mut() else { return };
-        // The replies may be newer or older than an invalidation of all keys, so the client gets it both before and after them.
+        // An invalidation of all keys was deferred during the batch. The replies may be older or newer than that invalidation, so
+        // the client gets the invalidation both before and after the replies.
         if deferred.is_for_all && !steps.iter().any(|step| step.has(CommandSpec::flushes)) {
             self.tracker.send_for_all();
         }
@@ -118,8 +121,8 @@ impl<'a> Tracking<'a> {
         self.forget_reads(&forgotten);
     }
 
-    /// Removes the client as a reader of these names, if it had [stayed a reader](Tracker::stays_reader) during the
-    /// batch. The caller must not hold the tracker's lock, because the table takes that lock under its own.
+    /// Removes the client from the tracking table's readers of these key names, if the table [kept it there](Tracker::stays_reader)
+    /// during the batch. The caller must not hold the tracker's lock, because the table takes that lock while it holds its own.
     fn forget_reads(&self, names: &[KeyName]) {
         if self.tracker.stays_reader() {
             names.iter().for_each(|name| self.server.tracking.forget_read(self.tracker.id(), name));

@@ -69,7 +69,7 @@ impl RedisConnection<'_> {
         self.server.options.metrics.shared.delayed_bodies.inc();
         let began = Instant::now();
         self.socket.drive_during(self.memory.wait_for(bytes)).await?;
-        // This wait is not the client's fault.
+        // Extend the client's deadline, because the wait for memory is not the client's fault.
         self.deadline = self.deadline.map(|deadline| deadline + began.elapsed());
         Ok(())
     }
@@ -89,7 +89,8 @@ impl RedisConnection<'_> {
         let client = self.client;
         if let Some(UnfinishedCommand::Pop(pop)) = self.session.unfinished.clone() {
             let wakeup = match Box::pin(client.blocked(self.wait_for_element(&pop))).await {
-                // After a lost connection, libraries would repeat the earlier writes of the pipeline.
+                // Reply with an error instead of closing. After a lost connection, client libraries would send the pipeline again,
+                // including the writes that have already run.
                 Ok(Ok(Wakeup::End)) if self.writes == PipelineWrites::Ran && !self.socket.has_ended => {
                     Wakeup::Failure(CLOSING)
                 }

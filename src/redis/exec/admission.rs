@@ -121,10 +121,11 @@ impl Executor<'_> {
         Ok(loaded.inspect_err(|_| self.plan.forget_loaded()).map_err(SubmitError::from)?)
     }
 
-    /// Takes the multi-op lock. Returns a shared guard, or keeps an exclusive one in the executor.
+    /// Takes the multi-op lock. In shared mode, returns the guard. In exclusive mode, stores the guard in the executor and returns
+    /// `None`.
     async fn lock_multi_op(&mut self, mode: MultiOpMode) -> Result<Option<OwnedRwLockReadGuard<()>>> {
-        // After a timeout, retry through the forwarder, which notices if the client disconnects. Split a local batch first,
-        // because the forwarder may be unable to take its first step.
+        // If the wait for the lock times out, the batch is retried through the forwarder, which notices if the client disconnects.
+        // A local batch of several steps is split first, because its first step might be one that can't be forwarded.
         let must_split = self.mode.is_none() && self.plan.range.len() > 1;
         let timed_out = if must_split { RetryReason::Split(None) } else { RetryReason::Primary };
         let lock = self.order().multi_op_lock(self.server);

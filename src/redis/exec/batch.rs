@@ -61,7 +61,8 @@ pub(crate) struct CommandBatch {
     pub(crate) is_light: bool,
     /// See [`BatchSupervisor::is_loading`].
     is_loading: bool,
-    /// The time of the last step. The slow log gets it later, because it includes the staging of the op.
+    /// The timing of the last step. It is passed to the slow log only at the end of the batch, because the time to stage the op is
+    /// added to it.
     last_step: Option<StepTime>,
 }
 
@@ -74,7 +75,8 @@ pub(crate) enum BatchOrder {
     /// The batch writes without a quorum, and so without Raft. It runs at the node that a partition without a primary
     /// has chosen for its ordered writes.
     WithoutQuorum,
-    /// The batch was meant for the primary, but the nodes don't agree on having one.
+    /// The batch writes to an ordered database, but no group can form yet, because a peer has no ordered databases in its settings.
+    /// So the batch writes as in an active-active database.
     Unordered,
 }
 
@@ -118,7 +120,7 @@ impl BatchResult {
         result
     }
 
-    /// Adds the result of the next steps, whose replies must need no memory of their own.
+    /// Appends the result of the steps that follow. Drops the memory reservation of `later`, so its replies must not need one.
     pub(crate) fn append(&mut self, later: Self) {
         self.finished += later.finished;
         self.replies.append(later.replies);
@@ -162,7 +164,7 @@ impl CommandBatch {
             None if self.permit.has_key_count => node.counted_reader()?,
             None => node.reader()?,
         };
-        // Nothing would store a write on a snapshot, so the client must not get an acknowledgement for one.
+        // A batch on a snapshot must not produce a write. Nothing would store that write, so fail instead of acknowledging it.
         reader.with_records(|records| self.run(&reader, records, limit))?.map_or(Ok(()), |_| Err(bug()))
     }
 
@@ -254,7 +256,7 @@ impl CommandBatch {
         }
     }
 
-    /// Whether a local batch may write to an ordered database of a node without peers.
+    /// Whether this node has no peers, and this local batch may write to one of its ordered databases.
     fn writes_standalone(&self, write: Option<&Write>) -> bool {
         let standalone = self.server.forwarding.standalone;
         let written = write.iter().flat_map(|write| &write.entries).map(|(key, _)| database_of(key));

@@ -72,7 +72,7 @@ pub(crate) struct Executor<'a> {
     /// The steps that were parsed together. A batch is a range of them.
     pub(crate) steps: Arc<Vec<Step>>,
     pub(crate) plan: Plan,
-    /// Set at the primary.
+    /// How the primary runs a forwarded batch. `None` in the executor of a client's connection.
     mode: Option<RunMode>,
     /// Makes all other ordered writes wait until this executor ends.
     multi_op_lock: Option<OwnedRwLockWriteGuard<()>>,
@@ -89,7 +89,7 @@ impl<'a> Executor<'a> {
     pub(crate) fn clear(&mut self) -> &mut Vec<Step> {
         self.plan.clear_hints();
         if Arc::strong_count(&self.steps) > 1 {
-            // Another thread has not dropped a failed attempt yet.
+            // Another thread still holds the batch of a failed attempt, which shares the steps. So begin a new vector.
             self.steps = Arc::default();
         }
         let steps = Arc::get_mut(&mut self.steps).expect("no batch has the steps");
@@ -109,7 +109,9 @@ impl<'a> Executor<'a> {
         &self.steps[self.plan.range.clone()]
     }
 
-    /// Returns the steps that get the last batch's refusal. The others run in the next batch, unless they may have run already.
+    /// Returns the steps that get `error` as their reply after the last batch was refused. Usually that is only the first step, and
+    /// the others run in the next batch. If the outcome of a local batch is unknown, all its steps get the error, because they may
+    /// have run.
     pub(crate) fn refused_steps(&self, error: &CommandError) -> &[Step] {
         let steps = self.planned();
         if error.scope == ErrorScope::OutcomeUnknown && !self.plan.is_forwarded { steps } else { &steps[..1] }
@@ -134,8 +136,8 @@ impl<'a> Executor<'a> {
         }
     }
 
-    /// Makes attempts until the batch is done and durable, or [refused](Self::refused_steps). If there is a `sticky_refusal`,
-    /// each write gets that error instead of running.
+    /// Makes attempts until the batch is done and durable, or [refused](Self::refused_steps). `sticky_refusal` is the error that an
+    /// earlier write of the same pipeline got. If it is set, each write gets that error instead of running.
     pub(crate) async fn finish<R: Requester>(
         &mut self,
         session: &SharedSession,
@@ -171,7 +173,8 @@ impl<'a> Executor<'a> {
     fn plan_retry(&mut self, reason: RetryReason, is_first: bool) {
         self.plan.retry(reason);
         if reason == RetryReason::Resources(BatchDemand::LONG) && self.has(CommandSpec::is_about_scripts) {
-            // A quick script runs out of time if its thread loses the CPU. Try it once more before it queues behind slow scripts.
+            // Even a quick script exceeds the short time limit if its thread loses the CPU. So try it once more with a short
+            // permit, before it has to queue behind slow scripts.
             if is_first && self.server.permits.runs_long_script() {
                 self.plan.demand.is_long = false;
             } else {
@@ -223,8 +226,8 @@ impl<'a> Executor<'a> {
         self.plan.demand.is_long || self.has(|spec| spec.has(Flag::Walks))
     }
 
-    /// Whether the batch has both a read and a command that should not run twice. If the read missed in memory, the whole batch
-    /// would run again.
+    /// Whether the batch has both a read and a command that should not run twice, such as `CLIENT`. While reads of files are slow,
+    /// such a batch must not run inline: if the read did not find its record in memory, the whole batch would run again.
     fn must_not_miss(&self) -> bool {
         self.has(CommandSpec::may_change_server) && self.has(|spec| spec.access == Access::Read)
     }
@@ -236,7 +239,7 @@ impl<'a> Executor<'a> {
     /// Makes one attempt at this node. Returns the batch when all that it has read or written is durable.
     async fn admit_and_run(&mut self, mut batch: Box<CommandBatch>, is_first: bool) -> Result<Box<CommandBatch>> {
         let mut place = self.place(&batch.result.session);
-        // A node that takes no writes still runs scripts, on a snapshot, because a script may only read.
+        // If the node rejects writes, it still runs scripts, on a snapshot, because a script might turn out to only read.
         if place == Place::Writer
             && !self.has_plain_write()
             && let Err(refusal) = self.server.node.health().check_writable()

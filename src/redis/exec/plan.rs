@@ -51,8 +51,8 @@ impl Plan {
         self.hints = RetryHints::default();
     }
 
-    /// Returns the planned steps whose records the read pool should load next, and counts them as loaded. A batch may finish only
-    /// a few of its steps, and the next one must not load the rest again.
+    /// Returns the planned steps whose records the read pool should load next, and marks them as loaded. A batch may finish only a
+    /// few of its steps; the mark keeps the next batch from loading the records of the remaining steps again.
     pub(crate) fn take_unloaded(&mut self, steps: &[Step], database: usize) -> Range<usize> {
         let loaded = self.hints.loaded.filter(|(_, of_database)| *of_database == database);
         if loaded.is_some_and(|(end, _)| end > self.range.start) {
@@ -102,8 +102,8 @@ impl Plan {
     }
 }
 
-/// Returns the first steps of a batch, and whether they run at the primary. Reads and `PUBLISH` between two writes go to the
-/// primary with them, so that a pipeline takes one round trip.
+/// Returns the leading steps of `batch` that run in the same place, and whether that place is the primary. Reads and `PUBLISH`
+/// between two writes go to the primary with these writes, so that a pipeline takes one round trip.
 pub(crate) fn split(
     server: &ServerState,
     steps: &[Step],

@@ -33,9 +33,9 @@ use crate::retry::RetryReason;
 /// How often a batch checks whether it must release its large permit.
 const LARGE_PERMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The large permit of a batch that waits for its entry. Other work needs that permit, and the wait can last as long as a partition.
-/// So the batch releases the permit if it does not run soon. After its run, the permit covers the memory of the entry, and the
-/// batch releases it early only if the primary stops taking batches.
+/// Holds a batch's large permit while the batch waits for its Raft entry. Other work needs that permit, and the wait can last as
+/// long as a partition. So a batch that does not get to run soon releases the permit. Once the batch has run, the permit covers the
+/// memory of the entry. The batch then releases it early only if the primary stops accepting batches.
 struct ParkedPermit {
     large: LargePermit,
     has_run: bool,
@@ -55,7 +55,8 @@ pub(crate) async fn write_to_entry(
         batch.permit.large = take(&mut shared.lock().large);
         match run(entry, &mut batch, &plan) {
             Ok(outcome) => {
-                // The other permits end here, because active-active databases must not wait for the commit.
+                // Keep only the large permit. Release the others now, so that writes to active-active databases don't wait for
+                // Raft's commit.
                 *shared.lock() = ParkedPermit { large: take(&mut batch.permit).large, has_run: true };
                 let needs_entry = outcome.is_some() || batch.result.dot.is_some();
                 let commit = parent.filter(|_| needs_entry).map(|parent| CommitSpan::begin(parent, batch.result.dot));
@@ -90,7 +91,8 @@ fn run(entry: &mut TentativeEntry<'_>, first: &mut CommandBatch, plan: &Plan) ->
     while let Some(mut next) = next_batch(first, plan, began) {
         match write(entry, &mut next, plan).map_err(|error| Attempt::failed(error, 1)) {
             Ok(()) => first.result.append(next.end()),
-            // Answer a transaction that has timed out now. The next batch would run it again, up to the same time limit.
+            // A transaction has exceeded its time limit. Stay in the loop, so that it gets its error now. If the client's node sent
+            // it again, it would run up to the same limit a second time.
             Err(Attempt::Retry(RetryReason::Split(Some(end)))) if first.steps[end.get() - 1].has_timed_out() => {}
             Err(_) => break,
         }
@@ -111,8 +113,8 @@ fn write(entry: &mut TentativeEntry<'_>, batch: &mut CommandBatch, plan: &Plan) 
 /// Returns a batch of the steps after those that `first` has finished, if they can join the same tentative entry.
 fn next_batch(first: &CommandBatch, plan: &Plan, began: Instant) -> Option<CommandBatch> {
     let total = &first.result;
-    // Continue past the time slice until a transaction that has timed out has its error: the next batch would not know
-    // of the timeout.
+    // Ignore the time slice while a timed-out transaction still lacks its error reply. If the client's node sent that transaction
+    // again, the primary would no longer know that it has timed out.
     let is_late = began.elapsed() >= TIME_SLICE && !first.steps[total.finished..].iter().any(Step::has_timed_out);
     if total.finished == first.steps.len() || total.session.unfinished.is_some() || is_late {
         return None;

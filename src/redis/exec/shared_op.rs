@@ -65,7 +65,7 @@ struct OpenOp {
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) struct JoiningKey(u64);
 
-/// Returns the key of a batch that may join this thread's shared op.
+/// If the batch may join this thread's shared op, returns the hash of its only key. Otherwise returns `None`.
 pub(crate) fn joining_key(server: &ServerState, steps: &[Step]) -> Option<JoiningKey> {
     let [Step::Command(command)] = steps else { return None };
     if command.raw.size() > MAX_COMMAND_BYTES || server.node.health().is_draining() {

@@ -27,7 +27,7 @@ impl<'a> BatchStats<'a> {
     }
 
     pub(crate) fn begin(&mut self, spec: &CommandSpec, keys: &Keyspace<'_>) {
-        // `EXEC` may have looked up watched keys.
+        // Discard earlier lookups, which are not this command's: `EXEC` may have looked up watched keys.
         keys.take_lookups();
         if self.running.is_none_or(|(index, _)| index != spec.index()) {
             self.add_time();
@@ -35,7 +35,7 @@ impl<'a> BatchStats<'a> {
         }
     }
 
-    /// Takes the lookups of the command that has just run.
+    /// Adds the hits and misses of the command that has just run to the batch's counts, and records when it ended.
     pub(crate) fn end(&mut self, spec: &CommandSpec, keys: &Keyspace<'_>) {
         let Lookups { hits, misses } = keys.take_lookups();
         let most = spec.counted_lookups();

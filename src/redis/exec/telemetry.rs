@@ -132,7 +132,8 @@ impl Drop for CommitSpan {
     }
 }
 
-/// Returns the index and the name of a batch's label; `None` if the batch uses no keys.
+/// Returns the label of a batch in the metrics, as an index and a name. If only one step uses keys, they are those of its command
+/// in the table; if several do, the name is `pipeline`. Returns `None` if the batch uses no keys.
 fn label_of(steps: &[Step]) -> Option<(usize, &'static str)> {
     let mut with_keys = steps.iter().filter_map(|step| match step {
         Step::Command(command) if !matches!(command.spec.access, Access::Open | Access::Keyless) => Some(command.spec),

@@ -14,8 +14,8 @@ use crate::error::{CommandError, Result};
 use crate::exec::batch::{BatchResult, bug};
 use crate::server::ServerState;
 
-/// Returns whether this node has an element for a waiter that was woken. If so, the next waiter in the queue may look
-/// for one, too.
+/// Returns whether a woken blocking command should try again at the primary, because this node now has an element for it. If so,
+/// marks its waiter as *fetching*, which lets the next waiter in the queue look for an element, too.
 pub(super) async fn may_fetch(server: &ServerState, pop: &Arc<BlockedPop>) -> bool {
     let limits = server.options.limits.of_keyspace();
     let asked = pop.clone();
@@ -60,8 +60,8 @@ fn has_more_than(keys: &Keyspace, key: &str, awaited: &WaitTarget, count: usize)
     }
 }
 
-/// Blocks the session if the primary found nothing for the next step. A command that has waited before keeps its place
-/// and its deadline.
+/// Blocks the session if the primary found no element for the next step. A command that has waited before keeps its place in the
+/// queue of waiters, and its deadline.
 pub(super) fn after_attempt(server: &ServerState, result: &mut BatchResult, awaited: Option<AwaitedKeys>) {
     let mut earlier = result.session.take_blocked();
     if let Some(served) = earlier.take_if(|_| result.finished > 0) {
@@ -70,8 +70,8 @@ pub(super) fn after_attempt(server: &ServerState, result: &mut BatchResult, awai
     let Some(awaited) = awaited else { return };
     match earlier.map_or_else(|| block(server, awaited), Ok) {
         Ok(pop) => {
-            // This also wakes the waiter if it is first in its queue, because an element may have arrived since the
-            // attempt.
+            // Mark the waiter as waiting. If it is first in its queue, this also wakes it, because an element may have arrived
+            // since the attempt.
             pop.waiter.set_fetching(false);
             result.session.unfinished = Some(UnfinishedCommand::Pop(pop));
         }

@@ -52,18 +52,20 @@ impl WriteCancellation {
         self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()))
     }
 
-    /// Waits for a primary. If the write is cancelled first, the inner error has the result of its attempt.
+    /// Waits for the future `primary`. If the write is cancelled first, returns `Ok(Err(attempt))`, where `attempt` is the result
+    /// that the caller should report.
     pub(super) async fn wait_for<T>(
         &self,
         primary: impl Future<Output = T>,
         socket: &mut Socket<'_>,
     ) -> io::Result<Result<T, Attempt>> {
-        // The timeout applies only after an attempt has found nothing. Before that, a null would falsely report an empty queue.
+        // A blocking command may time out only after an attempt has found no element. Before that, a null reply would falsely tell
+        // the client that the queue is empty.
         let deadline = self.deadline.filter(|_| matches!(self.session.unfinished, Some(UnfinishedCommand::Pop(_))));
         tokio::select! {
             biased;
             gone = socket.until(|socket| socket.has_ended || socket.is_closing()) => gone.and(Ok(Err(Attempt::Refused(ABANDONED)))),
-            // No step is finished, so the connection sees the timeout and sends the reply.
+            // Return a result without finished steps. The connection then notices the timeout itself, and sends the reply.
             Some(()) = OptionFuture::from(deadline.map(sleep_until)) => Ok(Err(Attempt::Done(BatchResult::empty(self.session.clone())))),
             primary = primary => Ok(Ok(primary)),
         }

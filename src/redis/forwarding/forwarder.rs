@@ -41,7 +41,8 @@ impl<'c, 'a> ClientRequester<'c, 'a> {
     }
 
     async fn wait_for_capacity(&mut self, bytes: usize) -> io::Result<ReplyMemory> {
-        // Send the earlier replies first. Otherwise, the connection could head the queue for memory that it holds itself.
+        // Send the earlier replies first. Otherwise, the connection could be first in the queue for memory, and wait for the memory
+        // that its own unsent replies hold.
         self.socket.until_reply_capacity().await?;
         self.socket.drive_during(wait_for_reply_memory(self.server, bytes)).await
     }
@@ -113,7 +114,7 @@ impl Forwarder {
             reservation = wait_to_forward(server, steps) => reservation,
             () = cancellation.until_given_up(socket) => return Ok(Attempt::Refused(ABANDONED)),
         };
-        // Encoding may compile a script, which can take long. So encode before opening the ordered write.
+        // Encoding may compile a script, which can take long. So encode before `open` chooses the route to the primary.
         let mut batch = message::encode(server, steps, session, missing_scripts).await;
         if cancellation.has_given_up(socket) {
             return Ok(Attempt::Refused(ABANDONED));
@@ -165,7 +166,8 @@ impl Forwarder {
     }
 }
 
-/// Returns the refusal of a transaction that would change a connection at the primary.
+/// Returns an `EXECABORT` error if the transaction has a command that works on a connection, such as `CLIENT`. That command can't
+/// run at the primary, because the connection is at the client's node.
 fn changes_connection(step: &Step) -> Option<CommandError> {
     let command = step.commands().iter().find(|command| command.spec.needs_connection())?;
     let name = command.spec.name.to_ascii_uppercase();

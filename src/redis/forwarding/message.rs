@@ -33,7 +33,8 @@ fn script_of(command: &Invocation) -> Option<ScriptReference<'_>> {
     }
 }
 
-/// Encodes a batch, without a trace or memory for replies. `missing` names the scripts that the primary has asked for.
+/// Encodes a batch for the primary. The result has no trace context and no memory reserved for replies yet. `missing` lists the
+/// scripts whose sources the primary has asked for.
 pub(super) async fn encode(
     server: &ServerState,
     steps: &[Step],
@@ -45,8 +46,8 @@ pub(super) async fn encode(
     let may_use_scripts = session.has(Scope::Read) || session.has(Scope::Write);
     let brings_script = |command| !matches!(script_of(command), None | Some(ScriptReference::Sha(_)));
     for step in steps {
-        // End the batch here. If this node cached a later script now, a retry of the earlier `EVALSHA` could wrongly
-        // find it.
+        // An earlier `EVALSHA` names an unknown script, so end the batch before a step that carries a script's source. If this node
+        // cached that script now, a retry of the `EVALSHA` could find it, although the client sent it only later.
         if has_unknown_script && step.commands().iter().any(brings_script) {
             break;
         }
@@ -129,7 +130,8 @@ pub(super) fn decode(batch: ForwardedBatch) -> Option<(Vec<Step>, ClientSession)
         database: Some(batch.database.into()).filter(|database| *database < DATABASES.len())?,
         is_authenticated: true,
         grant: batch.rights.map(|rights| Grant::of_peer(rights.name, &rights.scopes, rights.prefixes).into()),
-        // Always set a watchlist, even an empty one: if it is gone afterwards, a step has ended the watch.
+        // Always set a watchlist, even an empty one. If it is `None` after the batch, the primary knows that a step has ended the
+        // `WATCH`.
         watched: Some(Arc::new(Watchlist { keys, absent: batch.absent.unwrap_or_default(), ..Watchlist::default() })),
         wants_debugger: batch.wants_debugger,
         ..ClientSession::default()
@@ -137,7 +139,8 @@ pub(super) fn decode(batch: ForwardedBatch) -> Option<(Vec<Step>, ClientSession)
     Some((steps, session))
 }
 
-/// A command that this release lacks gets the usual error.
+/// Returns `None` if the step is malformed. A command that this release does not know becomes a step that replies with the usual
+/// error.
 fn decode_step(step: ForwardedStep) -> Option<Step> {
     let decode = |bytes: ByteVec| {
         let raw = RawCommand::from_bytes(bytes.into())?;

@@ -85,13 +85,14 @@ async fn run_first_steps(
             Ok(Err(error)) if error.scope == ErrorScope::OutcomeUnknown => return BatchOutcome::InDoubt,
             Ok(Err(error)) if may_decline && is_for_next_primary(server, &error) => return BatchOutcome::Declined,
             Ok(Err(error)) => {
-                // Libraries would repeat the command after `READONLY`.
+                // Reply with `ERR` instead of `READONLY`, after which client libraries would send the command again.
                 let code = if error.scope == ErrorScope::Unwritable { "ERR" } else { error.code };
                 let error = CommandError { code, ..error };
                 total.append(BatchResult::refusal(executor.refused_steps(&error), &error, total.session.clone()));
             }
-            // Only `XREADGROUP` can need more memory when it is partly written. Its earlier ops have delivered nothing,
-            // so it may begin again.
+            // Return the finished steps, and let the client's node send the rest again. The step that needs more memory may be
+            // partly written only if it is an `XREADGROUP`. Its earlier ops have then delivered no entries, so it can safely start
+            // over.
             Err(BatchOutcome::NeedsReplyCapacity(_)) if total.finished > 0 => break,
             Err(outcome) => {
                 let has_run = !may_decline || total.finished > 0;

@@ -30,7 +30,7 @@ pub struct RedisLimits {
     pub request_bytes: usize,
     /// The maximum number of keys in a command, and in an op.
     pub entries: usize,
-    /// The maximum size of an op, and of a reply without its last value.
+    /// The maximum size of an op, and of a reply. A reply may exceed it by the size of its last value.
     pub result_bytes: usize,
     pub scripts: ScriptLimits,
 }

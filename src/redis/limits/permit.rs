@@ -41,8 +41,9 @@ const ORDINARY_SCRIPT_BYTES: usize = 12 << 20;
 
 /// How many long reads run at once. As many scans with short permits may run beside them.
 const READERS: usize = 4;
-/// If a script runs for longer than this, the next long script waits for the excess, so that other work can run. A peer's
-/// push needs the node's owner thread before and after its commit, and should wait for only one slow script.
+/// If a script runs for longer than this, the next long script is delayed by the excess time, so that other work can run. For
+/// example, a peer's push needs the node's owner thread twice, before and after its commit. The pause lets the push finish after
+/// waiting for only one slow script.
 const MAX_RUN_WITHOUT_PAUSE: Duration = Duration::from_millis(100);
 /// A script waits for its long permit for at most this multiple of the time limit.
 const WAIT_FACTOR: u32 = 10;
@@ -84,8 +85,8 @@ struct LongScriptPermit {
 }
 
 impl BatchPermit {
-    /// Records how long a script has run, which decides the pause before the next one. A wait for the disk or for a
-    /// quorum does not count. A freeze of the process counts only up to the time limit.
+    /// Records how long a script has run, which decides the pause before the next long script. The time excludes waits for the disk
+    /// or for a quorum. It is capped at the script's time limit, in case the process was frozen.
     pub(crate) fn record_run(&self, began: Instant) {
         if let Some(script) = &self.script {
             script.ran_for.set(began.elapsed().min(script.limit));
@@ -159,12 +160,12 @@ pub(crate) struct BatchSupervisor<'a> {
     /// The Raft group, if the batch runs at the primary. The op must then fit the memory of every member.
     pub(crate) group: Option<&'a ConsensusGroup>,
     largest_of_members: OnceCell<usize>,
-    /// Why the node takes no writes, if scripts run on a snapshot for that reason.
+    /// Set if the batch's scripts run on a snapshot because the node rejects writes: the error with which it rejects them.
     pub(crate) write_refusal: Option<&'a CommandError>,
     /// Once the keyspace has counted more units of work than this, the running read needs a long permit.
     pub(crate) max_work: Cell<Option<u64>>,
-    /// The units of work that the keyspace had counted when the running step began, if that step delays the node's
-    /// other writes.
+    /// Set if the running step is a single write command, which delays the node's other writes: the keyspace's count of work when
+    /// the step began. The work since then must stay within [`RedisLimits::write_work`].
     pub(crate) work_before_write: Cell<Option<u64>>,
     /// When the running script or transaction must end.
     pub(crate) deadline: Cell<Option<Instant>>,
@@ -172,7 +173,7 @@ pub(crate) struct BatchSupervisor<'a> {
     pub(crate) runs_script: Cell<bool>,
     /// How the commands that have run so far can make the data grow.
     pub(crate) growth: Cell<Growth>,
-    /// The databases that the running step may use only at the primary.
+    /// If the running step uses one of these ordered databases, it must run at the primary instead of in this batch.
     pub(crate) primary_only: Cell<OrderedSettings>,
     /// Whether blocking commands enter this node's queues of waiters. Forwarded commands wait at their client's node instead.
     pub(crate) queues_waiters: bool,

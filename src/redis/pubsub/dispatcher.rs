@@ -18,7 +18,7 @@ use super::{BrokerState, memory_bytes};
 const RUN_BYTES: usize = 64 << 10;
 
 pub(crate) enum Job {
-    /// Delivers messages. The reservation counts them in the broker's queue.
+    /// Delivers messages. The reservation counts their memory against the budget of the broker's queue.
     Deliver(Vec<Message>, Reservation),
     /// Disconnects the subscribers of messages that can't be delivered.
     Skip(Vec<Message>, Reservation),
@@ -42,7 +42,7 @@ pub(crate) struct SubscriptionChange {
 pub(crate) struct ChangeOutcome {
     /// Each name, with the connection's numbers of subscriptions after its change.
     pub(crate) confirmations: Vec<(Name, [usize; 3])>,
-    /// The number of the last run before the change.
+    /// The number of the last [`MessageRun`] that was delivered before the change.
     pub(crate) last_run: u64,
 }
 
@@ -93,7 +93,7 @@ impl Dispatcher {
             drop(registry);
             return messages.chunks(1).for_each(|message| self.deliver(message));
         }
-        // A mailbox's queue may have twice the capacity that it needs.
+        // Count each mailbox entry twice, because a mailbox's queue may allocate twice the capacity that it needs.
         let places = audiences.iter().map(|(_, audience)| 2 * audience.len() * size_of::<Delivery>());
         let mut _memory = self.unread.new_reservation(0);
         _memory.resize(messages.iter().map(memory_bytes).chain(places).sum());
@@ -169,7 +169,8 @@ impl Dispatcher {
     }
 }
 
-/// Joins the messages of consecutive jobs, so that runs are long under load. `ahead` keeps the job that has ended a run.
+/// Returns the next job. Merges consecutive `Deliver` jobs, so that each [`MessageRun`] has many messages under load. If it
+/// receives another kind of job meanwhile, it stores that job in `ahead` for the next call.
 fn next_job(jobs: &mpsc::Receiver<Job>, ahead: &mut Option<Job>) -> Option<Job> {
     let mut job = ahead.take().or_else(|| jobs.recv().ok())?;
     while let Job::Deliver(messages, reservation) = &mut job

@@ -69,7 +69,7 @@ impl Mailbox {
         self.changed.notify_one();
     }
 
-    /// Returns the numbers of the first and the last run, unless the mailbox is empty.
+    /// Returns the sequence numbers of the first and the last [`MessageRun`] in the mailbox; `None` if the mailbox is empty.
     pub(crate) fn numbers(&self) -> Result<Option<(u64, u64)>, MailboxClosed> {
         let content = self.content.lock();
         let ends = content.deliveries.front().zip(content.deliveries.back());
@@ -117,7 +117,8 @@ impl Mailbox {
 }
 
 impl Delivery {
-    /// Returns the bytes before each payload.
+    /// Returns the encoded bytes that precede each payload of the run: the push header, the kind of message, any pattern, and the
+    /// channel.
     fn head(&self, resp: Resp) -> Vec<u8> {
         let first = &self.run.messages[0];
         let mut head = ReplyBuffer::new();

@@ -45,10 +45,10 @@ impl Topic {
 pub(crate) struct Registry {
     /// Indexed by [`Topic`].
     audiences: [HashMap<Name, Audience>; 3],
-    /// By the id of the connection. Each has at least one subscription.
+    /// The subscriptions of each connection, by its id. A connection without subscriptions has no entry.
     subscribers: BTreeMap<u64, Subscriptions>,
     pub(super) bytes: usize,
-    /// How many names may match a keyspace notification.
+    /// How many of the subscribed channels and patterns could match a keyspace notification.
     pub(super) event_names: usize,
 }
 
@@ -67,7 +67,7 @@ impl Registry {
         self.audiences[topic as usize].get(name).map_or(0, Audience::len)
     }
 
-    /// Returns how often this node would deliver a message.
+    /// Returns how many subscriptions at this node match a message.
     pub(crate) fn deliveries_of(&self, message: &Message) -> usize {
         self.audiences_of(message).map(|(_, audience)| audience.len()).sum()
     }

@@ -102,7 +102,7 @@ impl Weighter<Sha, Arc<Script>> for ScriptWeigher {
 type BoundedScripts = Cache<Sha, Arc<Script>, ScriptWeigher>;
 
 fn bounded(bytes: u64) -> BoundedScripts {
-    // With one shard, the largest script fits.
+    // The cache divides its capacity among its internal shards. Use only one, so that even the largest script fits.
     let mut options = OptionsBuilder::new();
     options.shards(1).estimated_items_capacity(1_024).weight_capacity(bytes);
     let options = options.build().expect("the options are valid");
@@ -124,7 +124,8 @@ impl ScriptCache {
     /// Finds a script by the hexadecimal digits of its SHA-1, in any letter case.
     pub(crate) fn find(&self, sha: &[u8]) -> Option<Arc<Script>> {
         let sha = Sha::try_from(sha).ok()?.map(|digit| digit.to_ascii_lowercase());
-        // This order of lookups finds a script even while `pin` moves it on another thread.
+        // Look in `evaluated` first: `pin` moves scripts from there to `loaded`, so this order finds a script even while another
+        // thread moves it.
         self.evaluated.get(&sha).or_else(|| self.loaded.get(&sha))
     }
 

@@ -112,7 +112,8 @@ fn elements_to_lua(lua: &Lua, list: &ElementList, grouping: Grouping, resp: Resp
     if let Some(tag) = tag { tagged(lua, tag, table) } else { Ok(Value::Table(table)) }
 }
 
-/// Encodes the result of a script. A small table can stand for a huge reply, so the limits hold here, too.
+/// Encodes the result of a script as a reply. A small Lua table can expand to a huge reply, for example if it refers to one large
+/// string many times. So the encoder enforces the limits, too.
 pub(crate) struct ResultEncoder {
     buffer: ReplyBuffer,
     client: Resp,

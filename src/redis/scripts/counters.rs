@@ -1,4 +1,5 @@
-//! Finds the keys that a script increments, so that the first hit of a rate limiter can be stored as an increment.
+//! Finds the keys that a script increments. A rate limiter often creates its counter with `SET key 1`, and uses `INCR` afterwards.
+//! If the script increments the key, that first `SET` can be stored as an increment, too.
 
 use super::compiler::lexer::{Lexeme, LexemeKind, Lexer, with_plain_line_breaks};
 

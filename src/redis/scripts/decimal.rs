@@ -47,7 +47,7 @@ fn parse_hexadecimal(text: &[u8]) -> Option<(f64, usize)> {
         if mantissa < 1 << 60 {
             mantissa = mantissa * 16 + u64::from(digit);
         } else {
-            // Further digits only decide how a tie is rounded.
+            // The mantissa is full. A further nonzero digit only sets its lowest bit (a sticky bit), which breaks ties in rounding.
             mantissa |= u64::from(digit != 0);
             exponent += 4.0;
         }
@@ -105,7 +105,8 @@ pub(super) fn print(output: &mut Vec<u8>, number: f64, digits: usize) {
     else {
         return output.extend_from_slice(scientific.to_lowercase().as_bytes());
     };
-    // A double keeps 15 digits, so its shortest form has the rounded digits, without the zeros at their end.
+    // `%g` drops trailing zeros. To get that, parse the rounded number and print it again: a double preserves 15 digits, so Rust's
+    // shortest form has the same digits, without trailing zeros.
     let shortest = |rounded: &str| rounded.parse::<f64>().expect("Rust reads the numbers that it prints");
     let result = if (-4..digits as i32).contains(&exponent) {
         write!(output, "{}", shortest(&scientific))

@@ -12,7 +12,8 @@ use mlua::{Lua, Result, VmState, ffi};
 
 use super::limits::{check_time, collect_if_short};
 
-/// The time of an instruction is bounded, because the memory of a script is limited.
+/// The hook checks the time after this many instructions. A single instruction can't take very long, because the memory of a script
+/// is limited.
 const INSTRUCTIONS_PER_CHECK: u8 = 16;
 /// An interrupt checks all limits when the size of the heap has changed by this much.
 const HEAP_BYTES_PER_CHECK: usize = 4 << 10;
@@ -46,7 +47,8 @@ unsafe extern "C-unwind" fn interrupt(state: *mut ffi::lua_State, collector_phas
     if collector_phase >= 0 {
         return;
     }
-    // No instruction runs between the iterations of a pattern match.
+    // If no instruction has run since the last interrupt, the script is inside a pattern match. The hook on instructions does not
+    // check the time there, so this function must.
     let is_matching = INSTRUCTIONS_AT_INTERRUPT.replace(INSTRUCTIONS.get()) == INSTRUCTIONS.get();
     // SAFETY: Luau passes a valid state. -1 stands for all categories of memory.
     let heap_bytes = unsafe { ffi::lua_totalbytes(state, -1) };

@@ -29,8 +29,9 @@ pub(crate) fn begin(lua: &Lua, deadline: Instant, memory_bytes: usize) -> Result
     lua.set_memory_limit(used + memory_bytes).map(drop)
 }
 
-/// Collects all garbage when the script has used half of the memory that it had left. Luau's own collector falls behind
-/// large strings, and an allocation over the limit fails without a collection.
+/// Runs a full garbage collection once the script has used half of the memory that was free at its start, or after the last such
+/// collection. Luau's own collector can't keep up with large strings, and Luau fails an allocation over the limit without
+/// collecting first.
 pub(crate) fn collect_if_short(lua: &Lua) -> Result<()> {
     let (threshold, limit) = HEAP_BYTES.get();
     if lua.used_memory() > threshold {

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 const MAX_BYTES: usize = 8 << 20;
 const CURSOR_BYTES: usize = 48;
 
-/// Cursors are consecutive numbers in this range, and wrap around. Lua turns a number with more than 14 digits into
-/// text with an exponent.
+/// Cursors are consecutive numbers in this range, and wrap around. They have at most 14 digits, because a Lua script would print a
+/// longer number with an exponent.
 const NUMBERS: Range<u64> = 1 << 32..10_u64.pow(14);
 const NUMBER_COUNT: u64 = NUMBERS.end - NUMBERS.start;
 

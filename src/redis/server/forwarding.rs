@@ -8,8 +8,8 @@ use tokio::sync::Semaphore;
 
 use crate::limits::multi_op::MultiOpLock;
 
-/// This many forwarded batches at a time may have larger replies from their first attempt, which saves them a second
-/// round trip.
+/// How many forwarded batches at a time get extra memory for their replies in advance, on their first attempt. A batch whose
+/// replies don't fit its memory needs a second round trip.
 pub(crate) const PREPAID_BATCHES: usize = 128;
 
 pub(crate) struct Forwarding {
@@ -19,8 +19,8 @@ pub(crate) struct Forwarding {
     /// [multi-op lock](crate::limits::multi_op).
     pub(crate) standalone: OrderedSettings,
     pub(crate) prepaid_batches: Semaphore,
-    /// Limits the bytes of this node's batches that have no outcome yet. The primary holds a copy of each, so all nodes together
-    /// get an eighth of the memory pool.
+    /// Limits the bytes of the batches that this node has forwarded, and that have no outcome yet. The primary holds a copy of each
+    /// such batch, so the limit is this node's share of an eighth of the memory pool.
     pub(crate) in_flight: Arc<Budget>,
     pub(crate) multi_op: MultiOpLock,
     /// A separate lock for proposed batches. They wait while their primary is partitioned, and must not block writes

@@ -50,7 +50,8 @@ pub struct RedisOptions {
     pub pubsub_bytes: usize,
     /// The port that `INFO` names.
     pub port: u16,
-    /// Whether the port is only a Sentinel: it has no keys, and no messages but the node's own.
+    /// Whether the port acts only as a Sentinel. It then serves no keys, and delivers only the pub/sub messages that the node
+    /// itself publishes.
     pub only_sentinel: bool,
     /// `None` if the cluster is not a shard.
     pub sharding: Option<Arc<Sharding>>,

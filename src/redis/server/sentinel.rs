@@ -57,7 +57,7 @@ pub(crate) fn is_pattern(pattern: &[u8]) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MasterKind {
     Nearest,
-    /// Like `Nearest`, but a node also names itself while it refuses ordered writes.
+    /// Like `Nearest`, except that a node gives clients its own address even while it refuses ordered writes.
     Local,
     Primary,
 }
@@ -80,7 +80,7 @@ impl MasterNames {
         names.extend(of_nearest.iter().map(|alias| name(alias, MasterKind::Nearest)));
         names.extend(of_primary.iter().map(|alias| name(alias, MasterKind::Primary)));
         names.extend(of_local.iter().map(|alias| name(alias, MasterKind::Local)));
-        // The settings may name `local` as an alias. The alias then wins.
+        // The settings may use the name `local` as an alias of any kind. That alias then replaces the built-in name.
         if names.iter().all(|name| name.text != "local") {
             names.push(name("local", MasterKind::Local));
         }
@@ -96,7 +96,7 @@ impl MasterNames {
     }
 }
 
-/// The node that a name stands for.
+/// The node that a [`MasterName`] currently resolves to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Master {
     pub(crate) address: ClientAddress,
@@ -129,7 +129,7 @@ impl MasterKind {
     }
 }
 
-/// Watches the node's directory, and announces each change, until the node stops.
+/// Watches which node each Sentinel name resolves to, and announces each change, until the node stops.
 pub(crate) async fn keep_announcing(server: Arc<ServerState>) {
     let mut changes = server.node.roles().watch_directory();
     let mut before = server.node.roles().directory(SentinelDemand::None);
@@ -156,7 +156,7 @@ pub(crate) async fn keep_announcing(server: Arc<ServerState>) {
     }
 }
 
-/// Returns the messages that Redis Sentinel publishes for such a change.
+/// Returns the messages that Redis Sentinel publishes when the master `name` changes from `old` to `new`.
 fn events(name: &str, old: &Master, new: &Master) -> Vec<Message> {
     let [from, to] = [old, new].map(words);
     let mut events = Vec::new();

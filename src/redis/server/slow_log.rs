@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::ServerState;
 use crate::clients::session::ClientSession;
 
-/// These are the defaults of Redis.
+/// The length of the slow log, and the run time above which a command enters it. Both are the defaults of Redis.
 pub(crate) const MAX_ENTRIES: usize = 128;
 const THRESHOLD_MICROS: i64 = 10_000;
 

@@ -22,11 +22,12 @@ impl PrefixIndex {
         }
     }
 
-    /// Returns the connections that have a prefix of the name.
+    /// Returns the ids of the connections that track a prefix of this key name.
     pub(super) fn listeners(&self, name: &[u8]) -> Vec<u64> {
         let mut found = Vec::new();
         let mut end = Bound::Included(name);
-        // Walk backwards. Each remaining prefix of the name is also a prefix of the bytes that the name shares with the entry.
+        // Walk backwards through the sorted prefixes. If an earlier entry is a prefix of the name, it is also a prefix of the bytes
+        // that the name shares with the current entry. So the walk can skip to these shared bytes.
         while let Some((entry, ids)) = self.0.range::<[u8], _>((Bound::Unbounded, end)).next_back() {
             let shared = entry.iter().zip(name).take_while(|(one, other)| one == other).count();
             if shared == entry.len() {

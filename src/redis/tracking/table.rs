@@ -19,7 +19,8 @@ use crate::clients::tracking_options::{KeyName, TrackingMode};
 /// The memory overhead of a tracked key, and of each of its readers.
 const KEY_BYTES: usize = 128;
 const READER_BYTES: usize = 16;
-/// The memory overhead of a prefix, and the bytes of a client's prefixes that don't count against the budget.
+/// `PREFIX_BYTES` is the memory overhead of one prefix. A client's prefixes may use `PREFIX_ALLOWANCE_BYTES` without counting
+/// against the budget.
 const PREFIX_BYTES: usize = 192;
 const PREFIX_ALLOWANCE_BYTES: usize = 1 << 10;
 
@@ -69,7 +70,8 @@ impl TableContent {
         }
     }
 
-    /// Removes the readers of a name that `is_removed` selects, and returns them. A reader that no longer tracks has no tracker.
+    /// Removes those readers of the key `name` for which `is_removed` returns `true`, and returns their connection ids.
+    /// `is_removed` gets a reader's id and its tracker, which is `None` if the connection has stopped tracking.
     fn remove_readers(&mut self, name: &[u8], is_removed: impl Fn(u64, Option<&Tracker>) -> bool) -> Vec<u64> {
         let Some((index, _, readers)) = self.readers.get_full_mut(name) else { return Vec::new() };
         let removed =
@@ -85,7 +87,8 @@ impl TableContent {
         let mut by_tracker = BTreeMap::<u64, Vec<KeyName>>::new();
         for key in keys {
             let name = name_of(key);
-            // A token may cover this name only in another database. Its client then stays a reader.
+            // The table has key names without their database. If a client's token can't read the changed key, the client may have
+            // read the same name in another database. So it stays in the table.
             let mut recipients = self.remove_readers(&name, |_, tracker| tracker.is_none_or(|it| it.may_read(key)));
             recipients.retain(|id| self.trackers.get(id).is_some_and(|it| it.options.mode != TrackingMode::Broadcast));
             recipients.extend(self.prefixes.listeners(&name).into_iter().filter(|id| self.trackers[id].may_read(key)));

@@ -43,14 +43,15 @@ impl Tracker {
         self.grant.as_ref().is_none_or(|grant| grant.has(Scope::Read) && grant.is_for(key))
     }
 
-    /// Whether the client stays a reader of the keys that are written while its batch runs. With `NOLOOP`, the client gets no
-    /// invalidation for its own write, and the batch may read the key after that write.
+    /// Whether the tracking table keeps the client as a reader of keys that are written while the client's batch runs. Normally, a
+    /// write removes all readers of its key. But with `NOLOOP`, the client gets no invalidation for its own write, and may cache a
+    /// value that the batch has read after that write.
     pub(crate) fn stays_reader(&self) -> bool {
         self.options.skips_own_writes && self.options.mode != TrackingMode::Broadcast
     }
 
-    /// Sends an invalidation, or defers it during a batch. Returns the names of which the client
-    /// [stays a reader](Self::stays_reader).
+    /// Sends an invalidation for these key names, or defers it during a batch. Returns the names for which the table must [keep the
+    /// client as a reader](Self::stays_reader).
     pub(super) fn invalidate(&self, names: Vec<KeyName>, writer: Option<Dot>) -> Vec<KeyName> {
         let mut deferred = self.deferred.lock();
         let Some(deferred) = &mut *deferred else {
@@ -76,7 +77,7 @@ impl Tracker {
 
     pub(crate) fn send(&self, names: Vec<KeyName>) {
         let notice = |names| Notice::Invalidation(names, self.grant.clone());
-        // Redis names one key in each message, unless it broadcasts.
+        // Like Redis, send one message for each key. Only in `BCAST` mode does a message list several keys.
         let fits = match self.options.mode {
             TrackingMode::Broadcast => names.is_empty() || self.notify(notice(names)),
             _ => names.into_iter().all(|name| self.notify(notice(vec![name]))),

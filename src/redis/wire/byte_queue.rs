@@ -19,7 +19,8 @@ pub(crate) struct ByteQueue {
     /// The total length of the chunks, including the consumed part of the first one.
     pub(crate) bytes: usize,
     pub(crate) reservation: Reservation,
-    /// The reservation of a large reply. It covers that reply instead of `reservation`, until the queue is empty.
+    /// The reservation that came with a large reply. Until the queue is empty, the reply's bytes count against it, and not against
+    /// `reservation`.
     pub(crate) large_reply_reservation: Option<Reservation>,
     /// The reservation for queued notices, which have a budget of their own.
     notice_reservation: Option<Reservation>,
@@ -77,7 +78,8 @@ impl ByteQueue {
         self.push(chunk);
     }
 
-    /// Appends encoded notices. `reservation` comes from their queue, and keeps counting them until they are sent.
+    /// Appends encoded [notices](crate::clients::notices). `reservation` belongs to the budget for unread notices, and keeps
+    /// counting these bytes until they are sent.
     pub(crate) fn push_notices(&mut self, encoded: Vec<u8>, mut reservation: Reservation) {
         let earlier = self.notice_reservation.as_ref().map_or(0, Reservation::counted);
         reservation.resize(earlier + encoded.len());
@@ -93,7 +95,7 @@ impl ByteQueue {
             Some(last) if last.len() + chunk.len() <= MIN_CHUNK_BYTES => last.extend(chunk),
             // A short chunk at the front usually leaves at once, so compacting it is not worth a copy.
             None if chunk.capacity() <= 2 * ALLOWANCE_BYTES => self.chunks.push_back(chunk),
-            // The reservation already covers the spare capacity.
+            // Don't compact the chunk: the large reply's reservation already covers its spare capacity.
             _ if self.large_reply_reservation.is_some() => self.chunks.push_back(chunk),
             _ => self.chunks.push_back(compact(chunk)),
         }

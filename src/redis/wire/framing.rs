@@ -16,7 +16,7 @@ const MAX_SKIPPED_BYTES: usize = 1 << 30;
 /// can't make it allocate by sending only a length.
 const FIRST_BYTES: usize = ALLOWANCE_BYTES / 2;
 const LENGTH_BYTES: usize = size_of::<u32>();
-/// Most requests fit, so their buffer never grows.
+/// The initial capacity of a request's buffer. Most requests fit, so their buffer never grows.
 const USUAL_BYTES: usize = 128;
 /// How many words the parser keeps of a command that is too large. They include its first key.
 const BEGINNING_WORDS: usize = 8;
@@ -134,7 +134,7 @@ pub(crate) struct Parser {
     command: RawCommand,
     /// The beginning of a line whose end has not arrived.
     line: Vec<u8>,
-    /// The number of words of the array whose header has not arrived yet.
+    /// How many words of the current array have not begun yet: their `$length` lines have not arrived.
     missing_words: usize,
     /// Bytes of the current word that have not arrived, with the line break after it.
     missing_bytes: usize,
@@ -168,7 +168,8 @@ impl Parser {
         Ok(None)
     }
 
-    /// Returns the memory that the next call will allocate for a large word.
+    /// Returns how many bytes the next call of [`parse`](Self::parse) will allocate for a large word whose length has arrived, or
+    /// else 0.
     pub(crate) fn announced_bytes(&self) -> usize {
         let spare = self.command.bytes.capacity() - self.command.size();
         let must_grow = self.missing_bytes > ALLOWANCE_BYTES.max(spare) && self.command.size() >= FIRST_BYTES;

@@ -16,7 +16,7 @@ pub(crate) fn double_text(number: f64) -> String {
     else {
         return scientific.to_lowercase();
     };
-    // Negative if zeros follow the digits.
+    // The number of digits after the decimal point. It is negative for an integer with trailing zeros: -2 for 1200.
     let decimals = mantissa.bytes().filter(u8::is_ascii_digit).count() as i32 - 1 - exponent;
     let is_plain = (-7..7).contains(&decimals) || (decimals > 0 && exponent.abs() < 4);
     if is_plain { number.to_string() } else { format!("{mantissa}e{exponent:+}") }

@@ -32,7 +32,7 @@ const AGENT_TIMEOUT_MS: u64 = 60_000;
 pub(super) struct BackupTracker {
     max_age_ms: Option<u64>,
     started: Instant,
-    /// The youngest backup, and the instant at which it had that age.
+    /// The progress of the youngest known backup, and the instant at which its `age_ms` was valid.
     youngest: Mutex<Option<(BackupProgress, Instant)>>,
 }
 
@@ -63,7 +63,8 @@ fn aged(progress: BackupProgress, by: Duration) -> BackupProgress {
     BackupProgress { age_ms: progress.age_ms.saturating_add(by.as_millis() as u64), ..progress }
 }
 
-/// Whether `heard` replaces `known`. Of two horizons, the one with the smaller age wins. For the same horizon, the greater age wins.
+/// Whether the newly `heard` backup replaces the `known` one. If their horizons differ, the smaller age wins. If the horizons are
+/// equal, the greater age wins, so that a backup that has not advanced never becomes younger.
 fn replaces(heard: BackupProgress, known: BackupProgress) -> bool {
     if heard.horizon_ms == known.horizon_ms { heard.age_ms > known.age_ms } else { heard.age_ms < known.age_ms }
 }
@@ -87,8 +88,9 @@ impl Inspector {
         tracker.report()
     }
 
-    /// Returns the state of the backup for the whole cluster. Of the nodes that this node reaches, it takes the youngest backup, the
-    /// strictest limit on its age, and the longest uptime. So all of them give the same verdict, even if their settings differ.
+    /// Returns the state of the backup for the whole cluster. It merges the reports of this node and its reachable peers: the
+    /// youngest backup, the strictest limit on its age, and the longest uptime. So these nodes all give the same verdict, even if
+    /// their settings differ.
     pub fn backup(&self) -> BackupReport {
         let of_peers = self.current_reports();
         let mut merged = self.own_backup_report();

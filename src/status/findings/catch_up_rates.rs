@@ -14,7 +14,7 @@ use super::FindingKind;
 /// The rates are averages over at least this time.
 const WINDOW: Duration = Duration::from_secs(10);
 
-/// Has a measurement for each link whose peer is catching up.
+/// Measures, for each peer that is catching up, how fast the peer receives data and how fast clients write.
 #[derive(Default)]
 pub(crate) struct CatchUpRates {
     links: Mutex<BTreeMap<usize, RateMeasurement>>,
@@ -42,12 +42,13 @@ enum CatchUpPhase {
     State(u64),
     /// The peer gets ops, and still lacks this many bytes of ops.
     Ops(u64),
-    /// The peer gets the state of another node, or replays its own writes.
+    /// This node can't measure the peer's progress, for example because the peer gets a state transfer from another node, or
+    /// replays its own writes.
     Unknown,
 }
 
 impl CatchUpRates {
-    /// Sets the links whose peers are catching up.
+    /// Chooses the links to measure: those whose peers are catching up. Drops the measurements of all other links.
     pub(crate) fn follow(&self, links: impl Iterator<Item = usize>) {
         let mut known = self.links.lock();
         *known = links.map(|link| (link, known.remove(&link).unwrap_or_default())).collect();
@@ -106,7 +107,7 @@ impl RateMeasurement {
             (CatchUpPhase::Ops(before), CatchUpPhase::Ops(after)) => Some((before + written).saturating_sub(after)),
             _ => None,
         };
-        // A window that spans two phases has no rate of its own.
+        // If the phase has changed between the two samples, their byte counts can't be compared. The previous rates then stay.
         let rates =
             received.map(|received| [received, written].map(|bytes| bytes as f64 / (now.at - last.at).as_secs_f64()));
         (self.last, self.rates) = (Some(now), rates.or(self.rates));

@@ -18,7 +18,7 @@ use super::{Finding, FindingKind, add_key};
 /// The most keys that one walk reads.
 const MAX_VISITS: usize = 1_000;
 
-/// A walk over the keys with a prefix whose conflicts need a choice.
+/// Iterates over the keys that begin with `prefix`, and have a conflict that a person must resolve by choosing a value.
 pub struct ConflictWalk<'a> {
     snapshot: &'a dyn Snapshot,
     prefix: &'a str,
@@ -73,7 +73,7 @@ struct ConflictCount {
     keys: Vec<String>,
 }
 
-/// Counts the conflicts of each database, in laps over the index.
+/// Counts the conflicts of each database. A *lap* is one pass over the whole index of conflicts, and may take several walks.
 #[derive(Default)]
 pub(super) struct ConflictCounter {
     last_lap: BTreeMap<usize, ConflictCount>,
@@ -90,7 +90,8 @@ impl ConflictCounter {
             return Vec::new();
         }
         let is_new_lap = self.after.is_none();
-        // Damage ends the lap. Damage has its own finding, and an error here must not hide the other findings.
+        // If the walk meets damaged data, end the lap and ignore the error. Damage has its own finding, and an error here must not
+        // hide the other findings.
         self.after = self.walk(node).unwrap_or(None);
         if self.after.is_none() {
             self.last_lap = std::mem::take(&mut self.this_lap);

@@ -106,11 +106,11 @@ impl FindingHistory {
         let is_cut_known = self.open.iter().any(|open| is_cut(&open.latest))
             || self.past.findings.iter().any(|past| is_cut(&past.finding) && past.ended > since);
         match new.kind {
-            // At the end of a partition, the other side reports the same partition from its own view. That must not count as a
-            // second partition.
+            // When a partition ends, reports from the other side arrive, and describe the same partition with its old start time.
+            // Ignore that time, so that the partition is not recorded twice.
             FindingKind::Unreachable if is_cut_known => now,
-            // The finding's `since_ms` is the time of the oldest missing write. A peer that was wiped or partitioned has not lagged
-            // for that long.
+            // The finding's `since_ms` is the time of the oldest write that the peer lacks. If the peer was wiped or partitioned,
+            // that write is older than the lag.
             FindingKind::ReplicationLags => now,
             _ => since,
         }
@@ -125,8 +125,8 @@ fn push_bounded<T>(events: &mut VecDeque<T>, event: T) {
 }
 
 impl Finding {
-    /// Whether this earlier finding has ended, given the current `findings`. It has not ended while one of its nodes does not
-    /// report.
+    /// Whether this earlier finding has ended, given the current `findings`. While one of its nodes is unreachable or sends no
+    /// report, the finding counts as not ended.
     pub fn is_over(&self, findings: &[Self]) -> bool {
         let silent =
             findings.iter().filter(|finding| matches!(finding.kind, FindingKind::Unreachable | FindingKind::NoReport));

@@ -46,7 +46,7 @@ impl Incidents {
         let is_same = |incident: &Incident| incident.symptom.database == database && incident.symptom.text == text;
         let index = incidents.iter().position(is_same).unwrap_or(incidents.len());
         if index == incidents.len() {
-            // `recent` fills in the node.
+            // The node id 0 is a placeholder: `recent` fills in the real one.
             let symptom = Symptom { database, since_ms: Some(wall_now().0), ..kind.at(0, text) };
             incidents.push(Incident { symptom, last_event: now });
         }

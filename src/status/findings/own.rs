@@ -90,7 +90,7 @@ fn foreign_peers(node: &NodeHandle, view: &View) -> Vec<Symptom> {
         |id: Option<ClusterId>| id.map_or("a backup without a cluster id".to_owned(), |id| format!("the cluster {id}"));
     let symptom = |(link, address): (&LinkView, &String)| {
         let theirs = link.foreign?.id;
-        // If neither node has an id, only one of them was restored.
+        // If neither node has a cluster id, they reject each other because only one of them was restored from a backup.
         let text = match (view.cluster_id, theirs) {
             (None, None) => format!("the data shares no write with that of {}", peer_name(link, address)),
             (own, _) => format!(
@@ -105,7 +105,7 @@ fn foreign_peers(node: &NodeHandle, view: &View) -> Vec<Symptom> {
     view.links.iter().zip(node.members().addresses.iter()).filter_map(symptom).collect()
 }
 
-/// Returns a symptom if the node is loading. Returns none while the node is catching up, which is normal.
+/// Returns a symptom if the node is loading, unless it is catching up with its peers right now, which is normal.
 fn loading(node: &NodeHandle) -> Option<Symptom> {
     let Loading { awaited, .. } = node.health().check_loaded().err()?;
     let text = format!("the data directory is new, and the node waits for the data of {awaited}");

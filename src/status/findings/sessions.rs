@@ -20,7 +20,8 @@ pub(super) fn symptoms(node: &NodeHandle, view: &View) -> Vec<Symptom> {
     symptoms
 }
 
-/// Says why a peer has not named a session database. Returns `None` while the first push to the peer is in flight.
+/// Returns why a peer has not confirmed a session database, as text for the symptom. Returns `None` while the first push to the
+/// peer is in flight.
 fn obstacle(link: &LinkView) -> Option<&'static str> {
     match link.protocol {
         Some(_) => Some("lacks the database in CAUSEWAY_REDIS_SESSIONS"),

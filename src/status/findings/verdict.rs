@@ -42,13 +42,13 @@ fn is_consequence(symptom: &Symptom, current: &[&NodeReport], of_links: &[Findin
     let must_lag = |report: &&NodeReport| {
         report.incoming_transfer.is_some() || report.members.is_removed || waits_for_its_disk(report)
     };
-    // The writes of a node with a slow disk are old before it can send them, and so are its heartbeats.
+    // A slow disk explains any lag: the writes and heartbeats of its node are already old when the node can send them.
     let has_slow_disk = current.iter().any(|report| FindingKind::DiskSlow.is_in(report));
     match FindingKind::of(symptom) {
         Some(FindingKind::ReplicationLags | FindingKind::VoterLags) if has_slow_disk => true,
         Some(FindingKind::ReplicationLags) => report.is_some_and(must_lag),
         Some(FindingKind::VoterLags) => report.is_some_and(must_lag) || of_links.iter().any(is_unreachable),
-        // In a partition, a node is expected to write without a quorum.
+        // A finding about an unreachable node already explains why a node writes without a quorum.
         Some(FindingKind::WritingWithoutQuorum) => {
             of_links.iter().any(|finding| finding.kind == FindingKind::Unreachable)
         }
@@ -119,7 +119,8 @@ fn differing_settings(own: &NodeReport, current: &[&NodeReport]) -> Vec<Finding>
     for report in current {
         let mut add = |name, value| by_name.entry(name).or_default().push((report.node, value));
         add("CAUSEWAY_REDIS_CACHE", databases(report.cache.map_or(0, |cache| cache.configured)));
-        // Release 0.8.0 orders no database by default. Its upgrade is the remedy, which `Unordered` and `VersionsDiffer` name.
+        // Release 0.8.0 has no ordered databases by default. Don't report that as a difference of settings: the remedy is to
+        // upgrade that node, as the findings `Unordered` and `VersionsDiffer` say.
         let awaits_upgrade = is_unordered && report.ordered.is_none() && report.version != own.version;
         if !report.is_http_only && !awaits_upgrade {
             add("CAUSEWAY_REDIS_ORDERED", databases(report.ordered.map_or(0, |ordered| ordered.databases)));

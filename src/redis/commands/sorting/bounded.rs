@@ -27,16 +27,18 @@ pub(super) struct BoundedSort {
     rank: usize,
     /// The last element of the earlier passes.
     start: Option<SortBound>,
-    /// How many elements equal to `start` the earlier passes have kept, and how many this pass has met.
+    /// `kept_at_start` counts the elements equal to `start` that earlier passes have kept. `met_at_start` counts the elements equal
+    /// to `start` that this pass has seen so far.
     kept_at_start: usize,
     met_at_start: usize,
-    /// Set once this pass has dropped elements. It takes only those before this one.
+    /// Set once this pass has dropped elements: the last element that it has kept. From then on, the pass accepts only elements
+    /// that sort before this one.
     end: Option<SortBound>,
     is_done: bool,
 }
 
 impl BoundedSort {
-    /// Finds the elements with the `wanted` ranks. Holds about `max_bytes`, and one element more.
+    /// Returns a sort that finds the elements with the `wanted` ranks. It uses about `max_bytes` of memory, plus one element.
     pub(super) fn new(is_descending: bool, wanted: Range<usize>, max_bytes: usize) -> Self {
         Self {
             is_descending,
@@ -52,8 +54,8 @@ impl BoundedSort {
         }
     }
 
-    /// Whether the sort has found all wanted elements. If not, the caller must offer all elements, and then end the
-    /// pass.
+    /// Whether the sort has found all wanted elements. If not, the caller must run another pass: call [`offer`](Self::offer) for
+    /// every element, and then [`end_pass`](Self::end_pass).
     pub(super) fn is_done(&self) -> bool {
         self.is_done
     }
@@ -79,7 +81,8 @@ impl BoundedSort {
         Ok(())
     }
 
-    /// Keeps the first element, and others up to `needed` elements or half of the memory.
+    /// Sorts the collected elements, and keeps only the first ones: at most `needed`, and only as many as fit half of `max_bytes`.
+    /// Always keeps at least one.
     fn drop_last_elements(&mut self, needed: usize) {
         self.sort();
         let mut first = ElementList::new(Columns::NamesAndValues);

@@ -76,7 +76,8 @@ impl TrimOptions {
             _ if !self.is_approximate || (excess == length && length <= limit) => excess,
             _ if length <= BLOCK_ENTRIES => 0,
             TrimThreshold::MaxLength(_) => (excess - excess % BLOCK_ENTRIES).min(limit),
-            // Don't round to whole blocks: each later trim would have to count the entries that this trim leaves.
+            // For `MINID`, don't round down to whole blocks. That would leave entries below the id, and each later trim would have
+            // to count them again.
             TrimThreshold::MinId(_) => excess.min(limit),
         };
         call.keys.trim_entries(key, count)?;

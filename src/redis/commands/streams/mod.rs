@@ -90,7 +90,7 @@ fn group_of_stream(call: &Call, at: GroupName) -> Result<ConsumerGroup> {
     call.keys.group(at)?.ok_or_else(|| no_group(message()))
 }
 
-/// Returns a consumer group of a key that may not exist. `context` is appended to the error message.
+/// Returns a consumer group, or fails if the key or the group does not exist. `context` is appended to the error message.
 fn group_of_key(call: &Call, at: GroupName, context: &str) -> Result<ConsumerGroup> {
     let message =
         || format!("No such key '{}' or consumer group '{}'{context}", shown(&name_of(at.key)), shown(at.name));

@@ -169,7 +169,8 @@ pub(in crate::commands) fn xreadgroup(call: &mut Call) -> Result<Reply> {
             call.keys.see_consumer(at, read.consumer)?;
             found.push(call, key, entries)?;
         } else if read.timeout.is_none() {
-            // A blocking read creates no consumer here, because that write would make the stream survive a concurrent delete.
+            // Only a non-blocking read creates the consumer when it finds nothing. For a blocking read, that write would make the
+            // stream survive a concurrent delete.
             create_consumer(call, at, read.consumer)?;
         }
     }

@@ -44,7 +44,8 @@ pub(crate) fn expected_time(source: &[u8]) -> Duration {
 
 /// Returns the bytecode of a function that takes `KEYS` and `ARGV`.
 pub(crate) fn compile_script(source: &[u8]) -> Result<Vec<u8>> {
-    // In a function of its own, the script has all 200 locals, and an empty `...`.
+    // Wrap the script in a function of its own. Then `KEYS` and `ARGV` don't count towards its limit of 200 locals, and its `...`
+    // is empty.
     compile_luau(&[PREAMBLE, b"return (function(...) ", &translate(source)?, b" end)()"].concat())
 }
 

@@ -15,8 +15,8 @@ const MAX_DEPTH: usize = 200;
 /// The size limit of the translated code. Luau's compiler needs up to 50 times as much memory. Only a source that
 /// consists mostly of `..` or `#` grows to this size.
 const MAX_OUTPUT_BYTES: usize = 4 * MAX_SOURCE_BYTES;
-/// The length of the pieces into which a long [chain of operators](expressions) is split. Each link can take one of a
-/// function's 255 registers, of which 200 may be locals.
+/// How many links (operators or suffixes) each piece has when a long [chain of operators](expressions) is split. Each link can need
+/// one of a function's 255 registers, and local variables may already use 200 of them.
 const LINKS_PER_PIECE: usize = 16;
 
 pub(super) fn translate(source: &[u8]) -> Result<Vec<u8>> {
@@ -130,7 +130,7 @@ impl Translator<'_> {
         self.output.splice(position..position, code.bytes());
     }
 
-    /// Makes the output from `start` the arguments of a call.
+    /// Wraps the output since `start` in a call: inserts `opening`, such as `f(`, at `start`, and appends `)`.
     fn wrap(&mut self, start: usize, opening: &str) {
         self.insert(start, opening);
         self.append(")");
@@ -154,7 +154,8 @@ impl Translator<'_> {
         while !has_left && !self.is_at_end_of_block() {
             has_left = self.is_at("return") || self.is_at("break");
             self.statement()?;
-            // Otherwise a statement that begins with `(` could continue an inserted call.
+            // End every statement with `;`. Otherwise, if the statement ends with a call that the translator has inserted, a
+            // following `(` could be read as a further call on its result.
             if !self.accept(";")? {
                 self.append(";");
             }

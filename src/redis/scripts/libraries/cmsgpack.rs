@@ -56,7 +56,8 @@ impl LuaPacker<'_> {
     }
 
     fn number(&mut self, number: f64) {
-        // The cast turns 2^63 into `i64::MAX`, which no double equals.
+        // The cast saturates: it turns 2^63 into `i64::MAX`. No double is exactly `i64::MAX`, so that result means that the number
+        // is out of range.
         let whole = number as i64;
         if whole as f64 == number && whole != i64::MAX {
             let Ok(_) = encode::write_sint(&mut self.output, whole);
@@ -95,8 +96,8 @@ impl LuaPacker<'_> {
     }
 }
 
-/// Pushes up to `limit` values after the offset of the next one, which is -1 at the end. Without a limit and an offset, it
-/// pushes all values and nothing else.
+/// Decodes up to `limit` values, from `offset` in the input. The first result is the offset at which decoding can continue, or -1
+/// at the end of the input; the values follow. If `limit` and `offset` are both 0, the results are all values, without an offset.
 fn unpack(stack: &mut CallStack, limit: i64, offset: i64) -> Result<()> {
     let input = stack.string(1)?;
     let length = input.len();
@@ -126,7 +127,7 @@ fn unpack(stack: &mut CallStack, limit: i64, offset: i64) -> Result<()> {
     Ok(())
 }
 
-/// Pushes each value that it reads.
+/// Decodes MessagePack, and pushes each value onto Lua's stack.
 struct LuaUnpacker<'a, 's> {
     stack: &'a mut CallStack<'s>,
     meter: ScriptMeter,
@@ -138,7 +139,7 @@ impl<'a> LuaUnpacker<'a, '_> {
         self.rest.split_off(..length).ok_or_else(|| "Missing bytes in input.".into())
     }
 
-    /// Returns the next marker with the bits of its number or length.
+    /// Reads the next MessagePack marker (type byte), and the number or length that belongs to it, as raw bits.
     fn header(&mut self) -> Result<(Marker, u64)> {
         let marker = Marker::from_u8(self.take(1)?[0]);
         let size = match marker {

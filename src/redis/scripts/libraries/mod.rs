@@ -26,7 +26,8 @@ const STATE: &str = "library state";
 /// The key, in Lua's registry, of the table of helpers that the Lua libraries share.
 const SUPPORT: &str = "library support";
 
-/// Each file gets the table that `support.lua` fills, and the globals of scripts.
+/// The libraries that are written in Lua. Each file is called with two tables: the shared helpers, which `support.lua` fills, and
+/// the globals that scripts will see.
 const SOURCES: [&str; 6] = [
     include_str!("support.lua"),
     include_str!("standard.lua"),
@@ -105,8 +106,9 @@ pub fn reset(lua: &Lua) -> Result<()> {
     lua.named_registry_value::<Table>(STATE)?.clear()
 }
 
-/// Returns a compiler for code that uses the libraries. Optimized code calls some built-in functions without looking them
-/// up, so it would miss their replacements. It can still call those that are missing, such as `vector.create`.
+/// Returns a compiler for code that uses the libraries. Luau's optimizer calls some built-in functions directly, without looking up
+/// their globals. This compiler turns that off for built-in functions that the libraries replace. Optimized code can still call
+/// built-in functions that the globals lack, such as `vector.create`.
 pub fn compiler() -> Compiler {
     Compiler::new().set_disabled_builtins(["tostring", "unpack"])
 }

@@ -8,12 +8,14 @@ use crate::scripts::limits::{self, StopReason};
 
 /// How many values a function of Lua 5.1's library can have on its stack.
 pub(super) const MAX_VALUES: usize = 8_000;
-/// Bounds the recursion into tables. Redis needs about two values of its stack for a level.
+/// The deepest nesting of tables that the libraries follow. Redis is limited by its Lua stack, on which it needs about two values
+/// for each level.
 pub(super) const MAX_NESTING: usize = MAX_VALUES / 2;
 
 /// The meter checks the limits after this many bytes.
 const BYTES_PER_CHECK: usize = 16 << 10;
-/// Each operation that the meter counts adds at least this many bytes. One operation can take milliseconds, if a large table grows.
+/// The meter adds this many bytes for each operation, so that it checks the limits at least every 32 operations. Even an operation
+/// on few bytes can take milliseconds, if it makes a large table grow.
 const CALL_BYTES: usize = BYTES_PER_CHECK / 32;
 
 impl StackValue<'_> {
@@ -78,7 +80,7 @@ impl<'s> CallStack<'s> {
         }
     }
 
-    /// Returns the indices of a table, if all its keys are positive integers of 32 bits.
+    /// Returns the number of a table's keys and its highest key; `None` unless all keys are positive 32-bit integers.
     pub(super) fn indices(&self, table: StackTable) -> Option<TableIndices> {
         let mut indices = TableIndices { count: 0, highest: 0 };
         let walk = self.for_each_pair(table, |key, _| match key {
@@ -105,7 +107,8 @@ pub(super) struct ScriptMeter {
 }
 
 impl ScriptMeter {
-    /// Counts an operation that needs `bytes` of memory beside the buffer.
+    /// Counts an operation that needs `bytes` of memory in addition to `buffer`. At intervals, checks the script's time and memory,
+    /// and fails if either exceeds its limit.
     #[inline]
     pub(super) fn count(&mut self, stack: &CallStack, buffer: &[u8], bytes: usize) -> Result<()> {
         self.unchecked_bytes += CALL_BYTES + bytes;
@@ -116,7 +119,8 @@ impl ScriptMeter {
         check_limits(stack, buffer.len() + bytes)
     }
 
-    /// Counts a walk over the keys of a table, which can't be interrupted.
+    /// Counts an iteration over all keys of a table. The iteration can't be interrupted and may take long, so it brings the next
+    /// check of the limits much closer.
     pub(super) fn count_walk(&mut self) {
         self.unchecked_bytes += BYTES_PER_CHECK / 4;
     }

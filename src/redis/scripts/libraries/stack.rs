@@ -19,7 +19,7 @@ use std::{ptr, slice};
 
 use mlua::{Function, Lua, Table, ffi};
 
-/// An error is the text that the script gets, after the place of its call.
+/// The error is the message that the script gets. The script's position at the call is added in front of it.
 pub(super) type Result<T, E = String> = std::result::Result<T, E>;
 
 /// The name and the body of a function. Its results are the values that it pushes. The functions of a library share an `S`.
@@ -248,10 +248,10 @@ impl CallStack<'_> {
         unsafe { ffi::lua_insert(self.state, -self.pushed) }
     }
 
-    /// Gives up the last `count` pushed values, which the caller must pop. Returns the slot of the table before them.
+    /// Stops counting the last `count` pushed values, which the caller must then pop. Returns the slot of the table below them.
     fn table_before(&mut self, count: c_int) -> c_int {
         let slot = -count - 1;
-        // SAFETY: by the first condition, the slot exists.
+        // SAFETY: `self.pushed > count` is checked first, so the slot exists.
         assert!(self.pushed > count && unsafe { ffi::lua_type(self.state, slot) } == ffi::LUA_TTABLE);
         self.pushed -= count;
         slot

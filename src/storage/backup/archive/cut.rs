@@ -17,7 +17,7 @@ use crate::backup::BackupError;
 /// The widest [`BatchWindow`] while the backup agent keeps up. In a wider window, a writer's wrong clock can shift an
 /// op's date by a large amount.
 const USUAL_WINDOW_MS: u64 = 3_000;
-/// A node counts as partitioned if its horizon is this far behind its own time.
+/// A node counts as partitioned if its horizon (the time up to which it has its peers' ops) is more than this behind its own clock.
 pub const PARTITIONED_MS: u64 = 10_000;
 
 /// Why a restore may differ from the cluster at the moment that was asked for.
@@ -40,7 +40,7 @@ pub struct ChainCut {
     pub place: ArchivePlace,
     /// The first op that the restore leaves out, if the chain has one.
     pub next: Option<Dot>,
-    /// The moment that the restore reaches.
+    /// The moment that the restore reaches: the requested one, or an earlier one if the chain has all writes only up to then.
     pub(super) time: WallMs,
     pub doubts: Vec<RestoreDoubt>,
 }
@@ -61,7 +61,7 @@ struct CutSearch<'a> {
 }
 
 impl CutSearch<'_> {
-    /// Processes the next event of the walk. Returns `false` at the end of the chain.
+    /// Processes the next batch or op file of the archive. Returns `false` at the end of the chain.
     fn advance(&mut self) -> Result<bool, BackupError> {
         match self.walk.advance()? {
             Some(ArchiveEvent::Batch(batch)) => self.record(&batch).map(|()| true),
@@ -96,9 +96,10 @@ impl CutSearch<'_> {
         }
     }
 
-    /// Records an op that the restore includes, and whether its writer's clock may have been slow. A node whose clock is behind gives
-    /// its ops the time of the last op that it has seen. So an op with the same time as another origin's op, or with a time before
-    /// its window, may have been written at any later moment of that window.
+    /// Records an op that the restore includes, and whether its writer's clock may have been slow. A node whose clock is behind
+    /// gives its ops the time of the last op that it has seen. So the op's time is suspect if it equals that of another origin's
+    /// op, or lies before `window`, the period in which the op reached the archive. Such an op may really have been written as late
+    /// as the end of `window`.
     fn record_included(&mut self, origin: Origin, written: WallMs, window: BatchWindow) {
         let is_borrowed = self.newest.is_some_and(|(other, time)| other != origin && time == written);
         self.slow_op_before = (is_borrowed || written <= window.earliest).then_some(window.latest);
@@ -113,7 +114,8 @@ impl CutSearch<'_> {
 }
 
 impl Archive {
-    /// Returns the cut of chain `number` for a moment that is not before its `beginning`.
+    /// Returns the cut of chain `number` for a restore to `moment`. `moment` must not be before `beginning`, the time at which the
+    /// chain begins.
     pub(super) fn cut_at(
         &self,
         number: u64,

@@ -82,8 +82,8 @@ impl Archive {
         path.metadata().and_then(|metadata| metadata.modified()).map_err(BackupError::file(&path))
     }
 
-    /// Returns the place at which the chain of the newest intact backup begins, and the head of that backup. If the backup lacks
-    /// an op from before that place, the cluster has lost the op, for example in a restore of all nodes.
+    /// Returns the place at which the chain of the newest intact backup begins, and the head of that backup. If an op is in the
+    /// archive before that place, but not in that backup, the cluster has lost it, for example when all nodes were restored.
     pub fn newest_backup(&self) -> Option<(ArchivePlace, BackupHead)> {
         let head = |number: &u64| Some((ArchivePlace::start_of(*number), self.backup_head(*number).ok()?));
         self.backups.iter().rev().find_map(head)

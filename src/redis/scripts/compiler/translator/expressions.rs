@@ -4,7 +4,8 @@ use super::{ExpressionKind, LINKS_PER_PIECE, LexemeKind, Result, Translator};
 
 const UNARY_PRIORITY: u8 = 8;
 
-/// Operators or suffixes that apply from left to right, such as `a + b + c` or `a.b.c`. Its positions are in the output.
+/// A chain of operators or suffixes that apply from left to right, such as `a + b + c` or `a.b.c`. Each of them is one *link*.
+/// `start` and `closing_brace` are offsets in the translated output.
 struct OperatorChain {
     start: usize,
     links: usize,
@@ -64,7 +65,8 @@ impl Translator<'_> {
         Ok(())
     }
 
-    /// Splits off the earlier links of a chain, if they are many.
+    /// Counts the next link of a chain. After every [`LINKS_PER_PIECE`] links, wraps the links so far in a call of `_51_hold`, so
+    /// that Luau does not nest the chain too deeply.
     fn begin_link(&mut self, chain: &mut OperatorChain) {
         chain.links += 1;
         if !chain.links.is_multiple_of(LINKS_PER_PIECE) {

@@ -22,7 +22,8 @@ pub(super) fn decode(stack: &mut CallStack, settings: &JsonSettings, text: &[u8]
     if decoder.peek().is_none() { Ok(()) } else { decoder.unexpected("the end") }
 }
 
-/// Pushes each value that it reads. The parameter `expected` says what the grammar needs at that place, for the text of an error.
+/// Decodes JSON, and pushes each value onto Lua's stack. In its methods, the parameter `expected` describes the token that the
+/// grammar needs next, for error messages.
 struct JsonDecoder<'a, 's> {
     stack: &'a mut CallStack<'s>,
     meter: ScriptMeter,
@@ -178,7 +179,7 @@ fn punctuation_name(byte: Option<&u8>) -> &'static str {
     }
 }
 
-/// Returns whether the text begins like a number that `strtod` has, but JSON has not.
+/// Returns whether the text begins like a number that `strtod` accepts but JSON forbids, such as `+1`, `0x1f`, `01` or `nan`.
 fn is_extended_number(text: &[u8]) -> bool {
     let unsigned = text.strip_prefix(b"-").unwrap_or(text);
     text.starts_with(b"+")

@@ -5,7 +5,8 @@ use crate::scripts::decimal;
 use crate::scripts::libraries::native::{MAX_NESTING, ScriptMeter, TableIndices};
 use crate::scripts::libraries::stack::{CallStack, Result, StackTable, StackValue};
 
-/// Escapes can make a string six times as long, so the meter sees it in pieces of this size.
+/// The encoder escapes a string in pieces of this size, and counts each piece towards the script's limits. Escapes can make a
+/// string six times as long.
 const PIECE_BYTES: usize = 16 << 10;
 
 /// For each byte, the letter of its escape, or 0.
@@ -92,7 +93,7 @@ impl JsonEncoder<'_> {
         }
     }
 
-    /// Returns the length of the array that stands for a table, or 0 if an object does.
+    /// Returns the length of the JSON array that encodes a table; 0 if the table must be encoded as a JSON object.
     fn array_length(&mut self, table: StackTable) -> Result<usize> {
         self.meter.count_walk();
         let Some(TableIndices { count, highest }) = self.stack.indices(table) else { return Ok(0) };

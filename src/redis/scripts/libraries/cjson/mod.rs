@@ -144,7 +144,8 @@ fn configure(json: &Cell<JsonInstance>, change: impl FnOnce(&mut JsonSettings) -
     Ok(())
 }
 
-/// Like the other `set_` functions, changes the setting unless the argument is nil, and pushes the setting.
+/// Changes the setting to the argument at `position`, unless that argument is nil. Then pushes the setting's value as a result. The
+/// other `set_` functions work the same way.
 fn set_integer(
     stack: &mut CallStack,
     position: usize,
