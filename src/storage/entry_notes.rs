@@ -23,12 +23,12 @@ pub enum EntryFact {
     Revealed,
 }
 
-/// The [sum](KeyUpdate::sum) that this node showed after an entry.
+/// The [sum](KeyUpdate::sum) of a counter that this node showed after it had applied one entry of an op.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntrySum {
     pub sum: Number,
-    /// The two dots under which a client may hold the previous sum. Both name counter shards that this op did not write: the shard
-    /// that arrived last (which a watch reports), and the newest shard by the clock (which a read reports).
+    /// The two dots by which a client may know the counter's previous sum. Both name counter shards that this op did not write: the
+    /// shard that arrived last (whose dot a watch reports), and the newest shard by the clock (whose dot a read reports).
     pub previous: Option<[Dot; 2]>,
 }
 

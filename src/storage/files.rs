@@ -114,7 +114,8 @@ pub(super) fn check_exists(path: &Path) -> io::Result<()> {
     check_found(path, rustix::fs::access(path, Access::EXISTS).map(|()| true).map_err(Into::into))
 }
 
-/// Checks that the path still leads to the file `open`. No write would show the loss, because writes to a deleted file succeed.
+/// Checks that the path still leads to the file `open`. Writes would not reveal that the file was deleted or replaced, because writes
+/// to a deleted file succeed.
 pub(super) fn check_same_file(path: &Path, open: &File) -> io::Result<()> {
     check_found(path, fs::metadata(path).and_then(|found| Ok(found.ino() == open.metadata()?.ino())))
 }
@@ -231,7 +232,8 @@ pub(super) fn sync_path(directory: &Path) -> io::Result<()> {
     sync_dir(directory)?;
     let device = fs::metadata(directory).at(directory)?.dev();
     let path = directory.canonicalize().at(directory)?;
-    // This user can't have created anything on another file system, or in a directory without write permission.
+    // Stops at an ancestor that is on another file system, or is not writable: an earlier process of this user can't have created a
+    // directory in it.
     let may_have_changed = |parent: &&Path| {
         fs::metadata(parent).is_ok_and(|found| found.dev() == device) && check_writable(parent).is_ok()
     };

@@ -98,7 +98,7 @@ pub struct LogSection {
     pub last: u64,
     /// Bytes on disk.
     pub bytes: u64,
-    /// The highest clock reading of all ops up to its end.
+    /// The highest reading of the hybrid logical clock among all ops up to the end of this section.
     pub ended: Hlc,
     /// The version vector of all ops up to its end.
     pub vector: VersionVector,
@@ -138,7 +138,8 @@ pub trait Snapshot: Send + Sync {
     /// The position of the last op that the state includes.
     fn position(&self) -> u64;
 
-    /// Returns the version vector of the last synced commit. Returns `None` unless later commits have skipped their sync.
+    /// Returns the version vector of the last synced commit, if commits that skipped their sync have followed it. Returns `None` if
+    /// the whole snapshot is synced.
     fn last_synced(&self) -> Option<&VersionVector>;
 
     /// Returns a snapshot of the same state that may read at most `file_bytes` from files. With 0, it reads only from the write
@@ -171,8 +172,8 @@ pub trait Snapshot: Send + Sync {
     fn chunk(&self, after: Option<&Address>, limit: BatchLimit) -> Result<KeyChunk, StorageError>;
 
     /// Returns at most `limit` keys that `is_wanted` accepts and that are due for [reaping](causeway_protocol::types::KeySummary),
-    /// the earliest first. A key is due if its reap time has the same writer and kind as `through`, and is not later. Keys that are
-    /// not due don't slow the call down.
+    /// the earliest first. A key is due if its [`ReapTime`] has the same `writer` and `kind` as `through`, and a time up to
+    /// `through.at`. Keys that are not due don't slow the call down.
     fn keys_to_reap(
         &self,
         through: ReapTime,

@@ -18,7 +18,7 @@ use super::DiskWaits;
 pub(crate) const USUAL_LOOKUP: Duration = Duration::from_micros(50);
 /// The most that one read adds to the delay. A single long read proves little, because its thread may have been preempted.
 const MAX_ADDED_MICROS: u64 = 1_000;
-/// What a quick read subtracts from the delay: about the cost of moving a read to another thread.
+/// How much each quick read subtracts from the accumulated delay. This is about the cost of moving a read to another thread.
 const TAKEN_OFF_MICROS: u64 = 25;
 const MAX_DELAY_MICROS: u64 = 8 * MAX_ADDED_MICROS;
 const SLOW_FOR: Duration = Duration::from_secs(10);
@@ -32,7 +32,7 @@ pub(crate) const KEYS_READ_AT_ONCE: usize = 256;
 #[derive(Debug)]
 pub struct ReadSpeed {
     waits: Arc<DiskWaits>,
-    /// Concurrent updates may overwrite each other, which only makes the delay less exact.
+    /// The accumulated delay of slow reads. Concurrent updates may overwrite each other, which only makes the value less exact.
     delay_micros: AtomicU64,
     is_slow: AtomicBool,
     is_assumed_slow: AtomicBool,

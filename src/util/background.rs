@@ -68,7 +68,7 @@ pub async fn watched<T>(name: impl Into<String>, task: impl Future<Output = T>) 
     output
 }
 
-/// Reports a panic of the thread that holds it.
+/// Reports a [`failure`] if the thread or task that holds this guard panics.
 pub struct PanicGuard {
     name: String,
 }

@@ -85,7 +85,8 @@ pub enum BackupError {
 }
 
 impl BackupError {
-    /// Whether the error is about a file or directory that exists or is in use. Then nothing was changed.
+    /// Whether the operation was rejected because its target file or directory already exists or is in use. Nothing was changed in
+    /// that case.
     pub fn is_refusal(&self) -> bool {
         use OpenError::{Foreign, InUse, NotEmpty, RedisFile};
         matches!(

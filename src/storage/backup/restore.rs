@@ -20,7 +20,7 @@ pub struct RestoreTarget<'a> {
     pub cluster: RestoredCluster<'a>,
 }
 
-/// The cluster of a restored directory.
+/// Chooses the cluster that the restored directory belongs to.
 #[derive(Clone, Copy)]
 pub enum RestoredCluster<'a> {
     OfBackup,

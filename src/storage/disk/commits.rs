@@ -73,8 +73,9 @@ impl CommitState {
         }
         change(keys, batch, checkpoint, pointers)?;
         if checkpoint.suspects.postponed != before.suspects.postponed {
-            // The clean-up of a cache database is no longer postponed. Without this flush, the node would find the clean-up postponed
-            // again after a crash. The node would then repeat it, and so delete the values that it has written to the cache since.
+            // The checkpoint no longer lists the clean-up of some cache database as postponed, and a flush makes that durable.
+            // Otherwise the node would find the old checkpoint after a crash and repeat the clean-up. That would delete the values
+            // that the node has written to the cache since.
             flush_if_it_fits(engine, checkpoint)?;
         }
         if engine.is_full() {
@@ -86,9 +87,9 @@ impl CommitState {
         appender.publish(durable)
     }
 
-    /// If the clean-up of one of `caches` is newly postponed, flushes a checkpoint that says so. This must happen before the log gets
-    /// the ops that caused the postponement, because a replay can't derive the postponement from these ops. Skips the flush if the
-    /// disk is too full: the node is then emptying its caches anyway.
+    /// Marks the clean-up of stale values in the cache databases `caches` as postponed. If that is new for one of them, flushes a
+    /// checkpoint with this mark. Call before appending the ops that caused the postponement to the log, because a replay can't
+    /// derive the mark from these ops. Skips the flush if the disk is too full: the node is then emptying its caches anyway.
     fn store_postponed(&mut self, caches: DatabaseSet) -> Result<(), StorageError> {
         let stored = self.checkpoint.suspects.postponed;
         self.checkpoint.suspects.postponed = stored.union(caches);
@@ -164,7 +165,7 @@ fn flush_if_it_fits(engine: &Engine, checkpoint: &Checkpoint) -> Result<(), Stor
     if engine.seal_if_it_fits(checkpoint) { engine.compactor.wait_for_flush() } else { Ok(()) }
 }
 
-/// Returns the base for a log segment that begins after the state of `checkpoint`.
+/// Returns the [`Base`] for a new log segment: the segment's first record, which describes the state as of `checkpoint`.
 pub(super) fn base(keys: &KeyStore, checkpoint: &Checkpoint, log_start_vector: &VersionVector) -> Base {
     let Checkpoint { vector, hlc, .. } = checkpoint.clone();
     Base { generation: keys.generation.number, vector, log_start_vector: log_start_vector.clone(), hlc, leaped: false }

@@ -27,7 +27,7 @@ pub struct JournalFile {
     directory: Arc<LockedDirectory>,
     /// `None` until this process has replaced the file.
     open: Option<OpenJournal>,
-    /// Whether [`NO_MAJORITY_MARK`] must be written before the journal.
+    /// Whether the marker file [`NO_MAJORITY_MARK`] is missing, and must be created before the journal is next replaced.
     is_mark_due: bool,
 }
 
@@ -74,7 +74,8 @@ impl JournalFile {
         files::remove_file(&self.directory.path().join(DELETED_MARK))
     }
 
-    /// Whether the node may have required a quorum: it has or had a journal, and no marker file says that it did not require one.
+    /// Whether the node may have run with settings that require a quorum. That is so if it has or once had a journal, and the marker
+    /// file `group.no-majority` does not exist.
     pub fn may_have_needed_majority(&self) -> io::Result<bool> {
         Ok((self.has(JOURNAL)? || self.has(DELETED_MARK)?) && !self.has(NO_MAJORITY_MARK)?)
     }

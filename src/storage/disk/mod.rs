@@ -448,7 +448,8 @@ impl Storage for DiskStorage {
 
     fn disk_space(&self) -> Result<DiskSpace, StorageError> {
         let _wait = self.waits().begin();
-        // Blocks while a sync inside the engine hangs. The node calls `disk_space` regularly, so that sync then counts as a stall, too.
+        // This call blocks while the engine syncs its list of tables. The node calls `disk_space` regularly, so if that sync hangs,
+        // the wait registered above reports a stall.
         self.shared.published.load().engine().wait_for_list_of_tables();
         directory::space(&self.path).map_err(StorageError::File)
     }

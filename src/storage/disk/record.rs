@@ -21,7 +21,7 @@ pub(crate) enum RecordKey<'a> {
     Element(&'a str, &'a [u8]),
     /// Marks a client's key that has more than one value. The record's value is empty.
     Conflict(&'a str),
-    /// Holds the parents of an incarnation.
+    /// Holds the *parents* of an incarnation: the last ops of the same node's earlier incarnations that it had before its first op.
     Ancestry(Origin),
     /// Names the commit whose state the tables hold.
     Checkpoint,
@@ -134,7 +134,7 @@ impl Section {
     }
 }
 
-/// The record of an incarnation's parents.
+/// Returns the engine key and the value of the [`Ancestry`](RecordKey::Ancestry) record for an incarnation.
 pub(super) fn ancestry(origin: Origin, parents: &[Dot]) -> (Vec<u8>, Option<Vec<u8>>) {
     (RecordKey::Ancestry(origin).encode().into(), Some(format::ancestry::encode(parents)))
 }
@@ -155,7 +155,8 @@ pub(super) fn read_gc_pass_key(key: &[u8]) -> Result<u64, StorageError> {
     id.map(u64::from_be_bytes).ok_or_else(|| StorageError::damaged("a sweep", "its key is not a number"))
 }
 
-/// Returns the prefix of an [`Element`](RecordKey::Element) key that stands for the client's key.
+/// Returns the leading bytes of an [`Element`](RecordKey::Element) key that encode the client's key. All elements of that key share
+/// them.
 pub(super) fn element_prefix(key: &[u8]) -> Option<&[u8]> {
     let end = memchr::memchr(END_OF_KEY, key)?;
     let hash_bytes = if end == AFTER_CLIENTS.len() { blake3::OUT_LEN } else { 0 };
@@ -181,7 +182,8 @@ pub(super) fn gc_passes_range() -> RecordRange {
     GC_PASS_TAG.into()..RecordKey::GcPass(u64::MAX).encode().into()
 }
 
-/// Returns the range of the reap index with the same kind and writer as `through`, up to and including the time of `through`.
+/// Returns the range of the reap index whose entries have the same `kind` and `writer` as `through`, and a time up to and including
+/// `through.at`.
 pub(super) fn reap_range(through: ReapTime) -> RecordRange {
     let bound = |at: WallMs| [RecordKey::ReapTime(through, "").tag(), &pair(through.writer, at.0)].concat();
     bound(WallMs(0))..bound(WallMs(through.at.0.saturating_add(1)))
@@ -194,8 +196,8 @@ pub(super) fn prefix_range<'a>(
     prefix: &str,
     after: Option<&str>,
 ) -> Option<RecordRange> {
-    // Shortens long bounds, because the engine panics if a key is too long. No stored key is that long, so the same
-    // keys follow a shortened bound.
+    // Truncates long bounds, because the engine panics if a key is too long. No stored key is longer than the truncated bound, so
+    // truncation does not change which stored keys come after the bound.
     let cut = |key: &str| [kind("").tag(), &key.as_bytes()[..key.len().min(MAX_KEY_BYTES)]].concat();
     let first = match after {
         Some(after) if after >= prefix => [cut(after), vec![0]].concat(),

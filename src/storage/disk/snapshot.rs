@@ -136,7 +136,8 @@ impl DiskSnapshot {
         wanted: Option<RecordRange>,
     ) -> impl Iterator<Item = Result<(UserKey, UserValue), StorageError>> + use<> {
         let listing = |wanted| {
-            // The engine keeps what an iterator reads only while its read version is held.
+            // The closure owns a clone of the read version, because the engine could otherwise drop records that the iterator still
+            // needs.
             let keys = self.keys.clone();
             let version = self.version.clone();
             let read = move |range: Range<&[u8]>| keys.engine().range(&version, range);

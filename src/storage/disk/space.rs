@@ -25,8 +25,9 @@ impl DiskStorage {
         queued + published.engine().counts.unfinished()
     }
 
-    /// Continues to count unfinished block counts, and runs one round of a GC pass if maintenance is allowed now. Returns `false` if
-    /// it did neither. Commits don't wait while the round searches for records. Calls must not overlap.
+    /// Does one round of background work on collections: recounts some blocks whose counts are unfinished, and runs one round of a GC
+    /// pass if maintenance is allowed now. Returns `false` if it did neither. Commits don't wait while the round searches for
+    /// records. Calls must not overlap.
     pub fn run_gc_round(&self) -> Result<bool, StorageError> {
         let commits = self.lock_commits()?;
         let keys = commits.keys.clone();
@@ -43,7 +44,7 @@ impl DiskStorage {
         }
         round.search(engine)?;
         let commits = self.lock_commits()?;
-        // A peer's state may have replaced these keys meanwhile.
+        // A state transfer may have replaced these keys while the lock was released.
         if Arc::ptr_eq(&keys, &commits.keys) {
             round.finish(engine)?;
             if engine.is_full() {

@@ -8,7 +8,8 @@ use causeway_protocol::replica::OpRange;
 
 use crate::{LogSize, StorageError};
 
-/// The size of a block. Larger blocks make the index smaller, but lengthen the scan from an anchor to an op.
+/// The index divides each segment into blocks of this size, and has at most one [`Anchor`] for each origin in each block. Larger
+/// blocks make the index smaller, but lengthen the scan from an anchor to an op.
 const BLOCK_BYTES: u64 = 64 << 10;
 
 /// A location in the log's files. Locations sort in the same order as the positions of their ops.
@@ -49,14 +50,14 @@ pub(super) struct LogIndex {
 /// state, so an origin may have a gap here. The origin's ops before the gap are then useless, and count as dropped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct StateLeap {
-    /// The first segment after the installation.
+    /// The first segment after the state transfer, identified by the position of its first op.
     segment: u64,
     /// The version vector of the installed state.
     vector: VersionVector,
 }
 
 impl LogIndex {
-    /// Records that the segments from `segment` onwards come after an installed state.
+    /// Records that a state transfer has installed a state with the version vector `vector` just before the segment `segment`.
     pub(super) fn leap(&mut self, segment: u64, vector: VersionVector) {
         self.leap = Some(StateLeap { segment, vector });
     }
@@ -158,8 +159,8 @@ impl LogIndex {
     }
 }
 
-/// Returns `true` if an op continues its origin after an installed state, and `false` if it directly follows the origin's last op in
-/// the log. Fails if the op does neither.
+/// Checks that the op `dot` may come next for its origin. Returns `false` if it directly follows the origin's last op in the log.
+/// Returns `true` if a gap lies between the two ops, and the state transfer `leap` explains that gap. Fails in any other case.
 fn goes_on(leap: Option<&StateLeap>, known: &OriginIndex, dot: Dot, segment: u64) -> Result<bool, StorageError> {
     let last = known.last;
     if dot.counter == last + 1 {
@@ -172,7 +173,8 @@ fn goes_on(leap: Option<&StateLeap>, known: &OriginIndex, dot: Dot, segment: u64
     let is_between = |leap: &&StateLeap| {
         leap.segment <= segment && known.anchors.last().is_some_and(|anchor| anchor.place.segment < leap.segment)
     };
-    // The counter may be 0, because a version vector leaves out the origins that its other entries imply.
+    // The installed state must end just before this op. Its counter for the origin may also be 0, because a version vector leaves out
+    // the origins that its other entries imply.
     let goes_on = |leap: &StateLeap| [0, dot.counter - 1].contains(&leap.vector.get(dot.origin));
     if leap.filter(is_between).is_some_and(goes_on) { Ok(true) } else { Err(missing(dot.origin.dot(last + 1))) }
 }

@@ -4,11 +4,11 @@
 //! written, or an error. The log is also the store's write-ahead log: each start replays the ops that the stored keys lack
 //! ([`OpLog::replay`]). This module must not know what ops do to keys.
 //!
-//! The log is a directory of *segments* ([`segment`]). A segment begins with the state before it ([`Base`]), which also
-//! names the generation of the keys; the log can be trimmed up to there. Then come records ([`record`]): the ops of a
-//! commit, and one that ends it. A commit takes one `fdatasync`. Files are preallocated with zeros, so
-//! that a sync rarely has to store a new file length. A full segment gets a *summary* beside it, so that a start reads
-//! only the last segment.
+//! The log is a directory of files, the *segments* ([`segment`]). A segment begins with its *base* ([`Base`]), which describes the
+//! store's state before the segment and names the current generation (directory) of the keys. A trim can drop everything before a
+//! base. After the base come the records ([`record`]): for each commit, one record per op, and then one that ends the commit. A
+//! commit takes one `fdatasync`. Files are preallocated with zeros, so that a sync rarely has to store a new file length. Each full
+//! segment gets a *summary*, a file with its part of the index, so that a start reads only the last segment.
 //!
 //! After a power cut, any pieces of the unsynced data may be on the disk. That data is one commit, or all commits that have skipped
 //! their [sync](syncs). Each commit stores the offset up to which the segment was synced when the commit began. So if a later commit
@@ -238,7 +238,7 @@ impl OpLog {
     }
 }
 
-/// The clock reading of a segment's first commit.
+/// Returns the reading of the hybrid logical clock that is stored with the segment's first commit.
 fn first_reading(file: &CommittedSegment) -> Result<Option<Hlc>, StorageError> {
     let mut walk = file.segment.walk(file.segment.start, file.end);
     loop {
@@ -251,7 +251,8 @@ fn first_reading(file: &CommittedSegment) -> Result<Option<Hlc>, StorageError> {
 }
 
 impl Committed {
-    /// The position after which there is no gap.
+    /// Returns the position after which the log has every op. If the log spans a state transfer, that is the position of the last
+    /// such transfer, because the log never had the transferred ops.
     fn start(&self) -> u64 {
         let leaped = |file: &&CommittedSegment| file.segment.base.as_ref().is_some_and(|base| base.leaped);
         let leap = self.segments.values().rev().find(leaped);
@@ -354,9 +355,9 @@ impl Appender {
         Ok(())
     }
 
-    /// Begins a new segment after `position`. Its `base` describes either the end of the log or an installed state.
-    /// After an error, the new segment may exist: see [`may_have_rotated`](Self::may_have_rotated). If it does not
-    /// exist, the caller can append commits as before.
+    /// Begins a new segment after `position`. `base` describes the state before the new segment: either the state at the end of the
+    /// log, or one that a state transfer installs. After an error, the new segment may exist: see
+    /// [`may_have_rotated`](Self::may_have_rotated). If it does not exist, the caller can append commits as before.
     pub(super) fn rotate(&mut self, position: u64, base: Base) -> Result<(), StorageError> {
         let leap = base.leaped.then(|| base.vector.clone());
         self.begin_segment(position + 1, Some(base))?;
@@ -372,7 +373,7 @@ impl Appender {
         Ok(())
     }
 
-    /// Whether a segment after `position` may exist on disk.
+    /// Whether a failed [`rotate`](Self::rotate) at `position` may have left its new segment on the disk.
     pub(super) fn may_have_rotated(&self, position: u64) -> bool {
         !matches!(Segment::path(&self.directory, position + 1).try_exists(), Ok(false))
     }

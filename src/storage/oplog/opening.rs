@@ -88,8 +88,8 @@ fn open_segments(directory: &Path) -> Result<Vec<Arc<Segment>>, StorageError> {
     Ok(segments)
 }
 
-/// Checks that a segment begins at the position `expected`, or later if it follows an installed state. Records such a
-/// state in the index.
+/// Checks that a segment begins at the position `expected`. The first segment after a state transfer may begin later; this function
+/// records that transfer in the index.
 fn begin(segment: &Segment, expected: Option<u64>, index: &mut LogIndex) -> Result<(), StorageError> {
     let first = segment.first;
     let leaped = segment.base.as_ref().filter(|base| base.leaped);
@@ -158,7 +158,7 @@ fn scan(segment: &Arc<Segment>, until: u64) -> Result<SegmentScan, StorageError>
 fn scan_whole(segment: &Arc<Segment>) -> Result<SegmentSummary, StorageError> {
     let bytes = segment.file_bytes()?;
     let SegmentScan { end, next, index, .. } = scan(segment, bytes)?;
-    // The next segment has later commits, so the last one here must be complete.
+    // A later segment exists, so the last commit of this segment must be complete.
     if end == bytes { Ok(SegmentSummary { end, last: next - 1, index }) } else { Err(broken(segment, end)) }
 }
 

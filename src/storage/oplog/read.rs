@@ -170,8 +170,9 @@ impl OpLog {
         }
     }
 
-    /// Returns a walk that begins at the anchor before the first wanted op. Returns `None` if the log no longer has any wanted op, or
-    /// if a trim has dropped some of them and the batch would get a gap.
+    /// Returns a walk that begins at the last index entry (anchor) at or before the first wanted op. Returns `None` if the log no
+    /// longer has any wanted op. Also returns `None` if a trim has dropped some wanted ops and `batch` is not empty, because the
+    /// batch would then get a gap.
     fn walk_to_first(&self, wanted: &mut BTreeMap<Origin, OpRange>, batch: &OpBatch) -> Option<RecordWalk> {
         let committed = self.committed.read();
         let left = committed.left(wanted);
@@ -218,8 +219,8 @@ impl Committed {
     }
 }
 
-/// A way to count the bytes of an origin's ops before the op `to`. `before` has the bytes up to an anchor of the index, and
-/// `walk` leads from that anchor to the op. Without a walk, `before` is already the result.
+/// A plan for summing the sizes of an origin's ops before the op `to`. `before` is the sum up to the nearest anchor of the index, and
+/// `walk` reads the log from that anchor to the op. Without a walk, `before` is already the result.
 struct PathToOp {
     to: Dot,
     before: u64,

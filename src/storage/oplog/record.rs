@@ -20,9 +20,11 @@ const OP_WITH_NOTES: u8 = 4;
 /// begin.
 const COMMIT_AFTER_UNSYNCED: u8 = 5;
 
-/// An [`EntryNote`] as nine numbers: the entry, the low and the high half of a sum, and two dots or zeros.
+/// An encoded [`EntryNote`], as nine numbers of eight bytes: the index of the entry in its op, the low and the high half of a
+/// counter's sum, and two dots of three numbers each. A missing dot is all zeros.
 pub(super) type NoteBytes = [[u8; 8]; 9];
-/// Flags in the high half of a note's first number, which tell the kind of the note. The note for an integer sum has no flag.
+/// This flag and the next two give the kind of an [`EntryNote`]. They are stored in the upper 32 bits of the note's first number. A
+/// note with an integer sum has no flag.
 const DECIMAL_FLAG: u64 = 1 << 32;
 const ENDED_FLAG: u64 = 2 << 32;
 const REVEALED_FLAG: u64 = 4 << 32;
@@ -50,7 +52,7 @@ pub(crate) struct CommitRecord {
     pub(super) synced: u64,
     /// The position of the commit's last op.
     pub(crate) position: u64,
-    /// The highest clock reading after the commit.
+    /// The highest reading of the hybrid logical clock, as of the end of this commit.
     pub(crate) hlc: Hlc,
     /// The numbers of keys, conflicts and siblings after the commit.
     pub(crate) totals: Totals,
@@ -183,8 +185,8 @@ pub(super) fn has_commit_synced_beyond(offset: u64, bytes: &[u8], salt: u32) -> 
     })
 }
 
-/// Extends a checksum over a valid frame. A frame ends with its own CRC-32, so the CRC-32 over a whole frame is a constant. That
-/// saves reading a long frame.
+/// Continues the CRC-32 `checksum` over the bytes of `frame`, which must be valid. A long frame is not read: it ends with its own
+/// CRC-32, so the CRC-32 of the whole frame is a known constant, which can be combined with `checksum`.
 fn with_frame(checksum: u32, frame: &[u8]) -> u32 {
     const RESIDUE: u32 = 0x2144_df1c;
     const LONG_BYTES: usize = 16 << 10;

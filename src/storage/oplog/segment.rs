@@ -13,7 +13,7 @@ use super::large_records::{LARGE_RECORD_BYTES, LargeRecords};
 use super::record::{self, LogRecord};
 use crate::files::{self, FileResult};
 
-/// The first bytes of a segment that has a base.
+/// The first bytes of a segment that begins with a [`Base`], the description of the state before it.
 const MAGIC: &[u8; 16] = b"causeway oplog 2";
 /// The first bytes of a segment without a base. Data directories of format 3 have such segments.
 const BASELESS_MAGIC: &[u8; 16] = b"causeway oplog 1";

@@ -75,8 +75,9 @@ impl Budget {
         self.admits(self.used(), bytes)
     }
 
-    /// Whether a buffer of `bytes` fits, if this user's other buffers take `others` bytes. This is the rule for callers that can't
-    /// wait. A user's only buffer fits at any size, because it could otherwise never be served.
+    /// Whether a buffer of `bytes` fits into the budget, if the other buffers of the budget's user take `others` bytes. This is the
+    /// rule for callers that can't wait. If there are no other buffers, any size fits, because an oversized buffer could otherwise
+    /// never be served.
     fn admits(&self, others: usize, bytes: usize) -> bool {
         others == 0 || others + bytes <= self.capacity()
     }
@@ -121,17 +122,19 @@ pub struct Reservation {
     pub budget: Arc<Budget>,
     allowance: usize,
     counted: usize,
-    /// The right to exceed the budget. The reservation keeps this right until the buffer is within its allowance again.
+    /// The *overdraft*: the right to exceed the budget, which one reservation has at a time. The reservation keeps this right until
+    /// its buffer has shrunk to `allowance` bytes or fewer.
     overdraft: Option<OwnedMutexGuard<()>>,
 }
 
 impl Reservation {
-    /// The bytes beyond the allowance.
+    /// Returns the buffer's size minus its [allowance](Budget::new_reservation), the first bytes that don't count against the budget.
     pub fn counted(&self) -> usize {
         self.counted
     }
 
-    /// Returns the bytes that this reservation takes from the budget. That is 0 while the reservation has the overdraft.
+    /// Returns the bytes that this reservation takes from the budget. That is 0 while it has the overdraft, the right to exceed the
+    /// budget.
     pub fn charged(&self) -> usize {
         if self.is_overdraft() { 0 } else { self.counted }
     }
@@ -146,7 +149,7 @@ impl Reservation {
 
     #[inline]
     pub fn resize(&mut self, bytes: usize) {
-        // Most buffers never leave their allowance.
+        // Fast path: most buffers never grow beyond their allowance, so they never touch the budget.
         if bytes > self.allowance || self.counted > 0 || self.is_overdraft() {
             self.recount(bytes);
         }
@@ -171,7 +174,8 @@ impl Reservation {
         self.budget.own.used.fetch_add(bytes, SeqCst) + bytes
     }
 
-    /// Whether the buffer is within the budget's capacity, is its user's only one, or is not charged.
+    /// Whether the budget admits this buffer at its current size. It does if the buffer takes nothing from the budget, if it fits
+    /// beside the other buffers, or if the budget's user has no other buffer.
     pub fn fits(&self) -> bool {
         self.charged() == 0 || self.budget.admits(self.budget.used() - self.counted, self.counted)
     }
@@ -201,8 +205,8 @@ impl Reservation {
         self.budget.own.waiting_buffers.would_be_first(counted) && self.take_capacity(counted)
     }
 
-    /// Takes the overdraft and resizes the reservation, unless the overdraft is in use. Returns whether the reservation was
-    /// resized.
+    /// Acquires the overdraft (the right to exceed the budget) and resizes the reservation, unless the overdraft is in use. Returns
+    /// whether the reservation was resized.
     pub fn try_overdraw(&mut self, bytes: usize) -> bool {
         self.budget.own.overdraft.clone().try_lock_owned().map(|overdraft| self.overdraw(overdraft, bytes)).is_ok()
     }

@@ -26,11 +26,12 @@ use tokio::time::timeout;
 
 use super::{Budget, BudgetUser};
 
-/// A write or a reply is *large* if its weight or length exceeds this number of bytes.
+/// A write is *large* if its weight exceeds this number of bytes, and a reply if its length does. The *weight* of a write is its
+/// bytes, plus a fixed amount for each key and element.
 pub const ORDINARY_BYTES: usize = 16 << 20;
 
-/// Until its commit, a write needs about this multiple of its weight in memory. It exists in several forms at once: as changes, as
-/// an op, as records, and encoded.
+/// Until it is committed, a write needs about this many times its [weight](ORDINARY_BYTES) in memory. That is because it exists in
+/// several forms at once: as changes, as an op, as records, and encoded.
 pub const WRITE_FACTOR: usize = 5;
 
 /// The longest time for which a large reservation waits for free memory. The buffers of a slow client may stay for minutes.
@@ -68,7 +69,7 @@ impl MemoryPool {
         self.size
     }
 
-    /// Returns the weight of the largest write that fits.
+    /// Returns the [weight](ORDINARY_BYTES) of the largest write that fits into the pool.
     pub fn largest_write(&self) -> usize {
         self.size / WRITE_FACTOR
     }
@@ -114,8 +115,8 @@ impl MemoryPool {
         reservation
     }
 
-    /// Like [`reserve_large`](Self::reserve_large), for a write of any weight. Returns `None` if the write is not large. `reserved`
-    /// is the number of bytes that the caller has already reserved for the write.
+    /// Makes the [large reservation](Self::reserve_large) that a write of this [weight](ORDINARY_BYTES) needs. Returns `None` if the
+    /// write is not large. `reserved` is the number of bytes that the caller has already reserved for the write.
     pub async fn reserve_for_write(self: &Arc<Self>, weight: usize, reserved: usize) -> Option<LargeReservation> {
         if weight <= ORDINARY_BYTES {
             return None;
@@ -123,8 +124,8 @@ impl MemoryPool {
         Some(Box::pin(self.reserve_large((weight * WRITE_FACTOR).saturating_sub(reserved))).await)
     }
 
-    /// Like [`reserve_large`](Self::reserve_large), for a write whose weight is not known. Leaves a fifth of the pool to the
-    /// budgets, as the largest command does.
+    /// Makes a [large reservation](Self::reserve_large) for a write of unknown size. Reserves four fifths of the pool, as the largest
+    /// command does, and leaves the rest to the budgets.
     pub async fn reserve_for_unknown_write(self: &Arc<Self>) -> LargeReservation {
         self.reserve_large(self.size - self.size / 5).await
     }

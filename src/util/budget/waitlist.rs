@@ -8,7 +8,7 @@ use std::task::{Poll, Waker};
 
 use parking_lot::Mutex;
 
-/// Tasks are in the order of their rank, and then of their arrival.
+/// A queue of waiting tasks. The task with the lowest rank comes first; tasks of equal rank are in the order of their arrival.
 #[derive(Debug, Default)]
 pub(super) struct Waitlist {
     tasks: Mutex<BTreeMap<(usize, u64), Waker>>,

@@ -38,7 +38,8 @@ pub struct ArchiveChain {
 }
 
 impl Archive {
-    /// Finds the newest chain that leads to a point. An older chain can replace a damaged backup, unless a gap lies between them.
+    /// Finds the newest chain from which `point` can be restored. If a chain's backup is damaged, falls back to an older chain,
+    /// unless the op files have a gap between the two.
     pub fn chain_to(&self, point: RestorePoint) -> Result<ArchiveChain, BackupError> {
         let timeline = if matches!(point, RestorePoint::Until(_)) {
             ArchiveTimeline::of(self)
@@ -116,7 +117,8 @@ impl Archive {
         )
     }
 
-    /// Returns the cut of chain `number` before an op. Searches only the op files with numbers below `end`.
+    /// Returns the point in chain `number` at which a restore must end, so that it stops just before the op `dot`. Searches only the
+    /// op files with numbers below `end`.
     fn cut_before(&self, number: u64, dot: Dot, end: u64) -> Result<Option<ChainCut>, BackupError> {
         let timeline = ArchiveTimeline::default();
         let mut walk = DatedWalk::new(self, &timeline, number);
@@ -146,7 +148,7 @@ impl Archive {
         BackupError::incomplete(&self.directory, problem)
     }
 
-    /// Makes a data directory with the state at the chain's point.
+    /// Builds a data directory with the state at the restore point for which `chain` was found.
     pub fn restore(
         &self,
         chain: &ArchiveChain,
@@ -171,8 +173,8 @@ impl Archive {
     }
 
     /// Builds a temporary store with the keys that `has_key` accepts. `filter` may remove entries from each op before it is applied.
-    /// Replays the chain up to the last of the `wanted` ops, or up to a gap. The `deletes` are among the wanted ops, and the call
-    /// fails if one of them lies beyond a gap.
+    /// Replays the chain until it has applied all `wanted` ops, or reaches a gap in the archive. `deletes` is a subset of `wanted`
+    /// that is mandatory: the call fails if one of these ops lies beyond a gap.
     pub fn temporary_state(
         &self,
         chain: &ArchiveChain,

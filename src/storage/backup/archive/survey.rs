@@ -29,7 +29,7 @@ pub struct ListedDelete {
     pub summary: KeyDeletes,
     /// The [date](super::timeline) of the delete's first op.
     pub date: WallMs,
-    /// The first keys that have the prefix of [`SurveyDepth::Deletes`].
+    /// Examples of the deleted keys: the first few that have the prefix given in [`SurveyDepth::Deletes`].
     pub names: Vec<Key>,
 }
 
@@ -83,7 +83,7 @@ impl ArchiveSurvey {
         timeline: &ArchiveTimeline,
         depth: SurveyDepth<'_>,
     ) -> Result<(), BackupError> {
-        // A missing backup is no fault if an older chain covers its moments and a newer backup exists.
+        // A missing backup is not a fault if an older chain can restore the same times, and the archive has a newer backup.
         if self.is_in_chain && !archive.backups.contains(&number) && archive.backups.last() > Some(&number) {
             return Ok(());
         }

@@ -1,8 +1,9 @@
-//! Gives each op of an archive a date. The list of flushes, the covered times and a restore all use these dates, so they agree.
+//! Assigns a time, its *date*, to each op of an archive. The list of database flushes, the time ranges that the archive covers, and a
+//! restore to a point in time all use these dates, so they agree.
 //!
-//! An op carries only the time of its writer's clock, which may be wrong. But the op reached the archive within a *window* of
-//! cluster time: after the horizon of the previous batch, and before the end of its own batch. The op's *date* is its writer's
-//! time, clamped to that window.
+//! An op carries only the time of its writer's clock, which may be wrong. But the op reached the archive within a *window* of cluster
+//! time. The window begins at the *horizon* of the previous batch: the time up to which the archive then had all ops that a majority
+//! of the nodes had. It ends at the end time of the op's own batch. The op's date is its writer's time, clamped to that window.
 //!
 //! Cluster time can be wrong, too, if most clocks jump. The end times of the batches then step back once: when a jump ahead ends,
 //! or when a jump back begins. The batches on one side of that step are wrong, and get the time of the nearest batch on the other
@@ -23,8 +24,8 @@ use crate::backup::{BackupError, has_op};
 
 /// The cluster times of two nodes can differ by this much.
 pub(super) const TOLERANCE_MS: u64 = 1_000;
-/// A clock jump shows as a leap forward at one of its ends, and as a step back at the other. The leap may be larger than the step by
-/// this much, because real time passes between batches, usually two seconds.
+/// If a clock jumps and is later corrected, the times of the batches show one leap forward and one step back. The leap may exceed the
+/// step by this much, because real time passes between two batches (usually two seconds).
 const MAX_SURPLUS_MS: u64 = 10_000;
 
 /// A series of batches whose times contradict the times of the batches around them.
@@ -67,7 +68,7 @@ impl ArchiveTimeline {
         Self { jumps }
     }
 
-    /// Corrects a cluster time that was stored at a place.
+    /// Returns the cluster time `time`, which the archive stores at `place`, or its correction if `place` lies within a clock jump.
     pub(super) fn time_at(&self, place: ArchivePlace, time: WallMs) -> WallMs {
         self.jumps.iter().rfind(|jump| jump.places.contains(&place)).map_or(time, |jump| jump.time)
     }
@@ -77,9 +78,9 @@ impl ArchiveTimeline {
     }
 }
 
-/// Returns the indices of the wrong times around a step back, and the time that replaces them. A jump that has ended also shows a
-/// leap forward of about the same size, and the wrong side is the one with the nearest such leap. Without a leap, the side with
-/// fewer batches counts as wrong.
+/// The time at index `step` is earlier than the one before it. Decides whether the times before or after that step back are wrong,
+/// and returns their indices and the time that replaces them. A clock jump that has ended also shows a leap forward of about the same
+/// size, so the wrong side is the one with the nearest such leap. Without a leap, the side with fewer batches counts as wrong.
 fn wrong_side(times: &[(ArchivePlace, WallMs)], step: usize) -> (Range<usize>, WallMs) {
     let high = times[step - 1].1;
     let low = times[step].1;
@@ -119,7 +120,8 @@ pub(super) struct DatedWalk<'a> {
     timeline: &'a ArchiveTimeline,
     /// The window of the last batch.
     pub(super) window: BatchWindow,
-    /// The ops that the walk has passed include all ops that a majority of the nodes had at this time.
+    /// The latest time for which the archive is complete so far: the walk has passed every op that a majority of the nodes had at
+    /// that time.
     pub(super) horizon: WallMs,
 }
 
@@ -141,8 +143,8 @@ impl<'a> DatedWalk<'a> {
 }
 
 impl Archive {
-    /// Returns the first moment that a chain can restore. That is the time of its backup, or later: the last ops in the backup may
-    /// have reached the backup agent a little after it was taken, and then have later dates.
+    /// Returns the earliest time to which the chain `number` can restore. That is the time of the chain's backup, or later: the
+    /// backup agent may have received the backup's last ops a little after the backup was taken, and these ops then have later dates.
     pub(super) fn beginning(&self, number: u64, timeline: &ArchiveTimeline) -> Result<WallMs, BackupError> {
         let head = self.backup_head(number)?;
         let mut beginning = timeline.time_at(ArchivePlace::start_of(number), head.taken);

@@ -9,7 +9,8 @@ use super::{Archive, OPS, existing};
 use crate::backup::BackupError;
 
 pub enum ArchiveEvent {
-    /// A file begins. `is_after_gap` is false for the first file of a walk.
+    /// The walk enters an op file. `is_after_gap` says whether ops may be missing before that file; it is false for the walk's first
+    /// file.
     File {
         head: OpFileHead,
         is_after_gap: bool,
@@ -18,7 +19,7 @@ pub enum ArchiveEvent {
 }
 
 impl ArchiveEvent {
-    /// Returns the moment after the event.
+    /// Returns the archive's version vector and times just after this event.
     pub(super) fn moment(&self) -> &ArchivedMoment {
         match self {
             Self::File { head, .. } => &head.start,
@@ -27,7 +28,7 @@ impl ArchiveEvent {
     }
 }
 
-/// A place between two batches.
+/// A location in the archive's op files, between two batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ArchivePlace {
     pub(super) file: u64,

@@ -26,7 +26,8 @@ const UNFINISHED_OPS: &str = "ops.unfinished";
 const FILE_BYTES: u64 = 16 << 20;
 const FILE_MS: u64 = 60 * 60 * 1_000;
 
-/// A response without ops is stored at this interval, so that the archive of an idle cluster still passes the check `--max-age`.
+/// While the node sends no ops, the writer still stores an empty batch at this interval. So the archive of an idle cluster passes the
+/// check `--max-age`.
 const IDLE_MS: u64 = 2_000;
 
 /// A chain's op files may reach this size before a new backup is due, however small the chain's backup is. Replaying
@@ -39,7 +40,8 @@ pub struct ArchiveWriter {
     last: Option<GrowingFile>,
     /// The size of the op files of the newest chain, without the last one.
     chain_bytes: u64,
-    /// The parents of the incarnations that have begun since the last chain began.
+    /// The [`Ancestry`] (which earlier ops each incarnation of a node builds on) of the incarnations that are new since the last
+    /// chain began.
     ancestry: Ancestry,
     _lock: File,
 }
@@ -53,7 +55,7 @@ struct GrowingFile {
     end: OpFileHead,
 }
 
-/// A chain whose first op file has begun, and whose backup is not finished yet.
+/// A new chain: its first op file exists, but its backup is not finished yet.
 pub struct BegunChain {
     pub backup: BackupFile,
     number: u64,
@@ -139,12 +141,13 @@ impl ArchiveWriter {
         self.end().cloned().or_else(of_files).map(|head| head.cluster)
     }
 
-    /// Returns the head that the next file would get, if the archive can be continued.
+    /// Returns the end of the archive, as the head that the next op file would get. Returns `None` if no op file can be continued.
     pub fn end(&self) -> Option<&OpFileHead> {
         self.last.as_ref().map(|last| &last.end)
     }
 
-    /// Leaves a gap in the archive: begins a new op file at the state of the node that sent this response.
+    /// Begins a new op file that starts at the version vector in `answer`, a node's response. This leaves a gap in the archive: the
+    /// ops between the previous end and that vector are missing.
     pub fn restart_at(&mut self, answer: &FetchedOps) -> Result<(), BackupError> {
         let start = ArchivedMoment { vector: answer.vector.clone(), time: answer.time, horizon: WallMs(0) };
         self.begin_file(OpFileHead {
@@ -211,7 +214,8 @@ impl ArchiveWriter {
         backup.is_none_or(|backup| self.chain_bytes + last.bytes > backup.len().max(MIN_CHAIN_BYTES))
     }
 
-    /// Begins a chain at the [end](Self::end). Its backup must be taken afterwards, from a node that has continued the archive.
+    /// Begins a new chain at the archive's [end](Self::end). The caller must take the chain's backup after this call, from a node
+    /// that has all ops of the archive, such as the node whose response was appended last.
     pub fn begin_chain(&mut self) -> Result<BegunChain, BackupError> {
         let start = self.end().expect("a chain begins at an end").start.vector.clone();
         self.continue_in_new_file(None)?;
@@ -220,14 +224,16 @@ impl ArchiveWriter {
         Ok(BegunChain { backup: BackupFile::create_compressed(&self.archive.path(number, BACKUP))?, number, start })
     }
 
-    /// Whether the op files have all ops of the begun chain's backup. Until they do, these ops may be lost if their node fails.
+    /// Whether the op files have caught up with `backup`, the backup of the new chain, and so have all its ops. Until then, these ops
+    /// may be lost if their node fails.
     pub fn has_reached(&self, backup: &BackupHead) -> bool {
         let mut ancestry = backup.state.ancestry.clone();
         self.ancestry.iter().for_each(|(origin, parents)| ancestry.insert(origin, parents));
         self.end().is_some_and(|end| ancestry.includes(&end.start.vector, &backup.state.vector))
     }
 
-    /// Gives the backup its final name, and begins an op file whose head refers to the backup. Call this before the next gap.
+    /// Gives the backup its final name, and begins an op file whose head refers to the backup. Call this before
+    /// [`restart_at`](Self::restart_at) leaves a gap in the archive.
     pub fn finish_chain(&mut self, chain: BegunChain) -> Result<BackupSummary, BackupError> {
         let summary = chain.backup.finish()?;
         self.archive.backups.insert(chain.number);

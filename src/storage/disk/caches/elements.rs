@@ -180,8 +180,8 @@ impl ElementCache {
     /// Writes a record to the cached range that contains its address, or removes the record if `encoding` is `None`. Returns whether
     /// the key still has cached ranges.
     ///
-    /// A range that becomes empty or too large is dropped. So the walks over a queue read from the engine now and then, and record
-    /// the queue's tombstones as [empty ranges](super::empty_ranges).
+    /// A range that becomes empty or too large is dropped. As a side effect, reads of a queue reach the engine now and then, which
+    /// lets them find the tombstones of popped elements and record them as [empty ranges](super::empty_ranges).
     pub(crate) fn put(&self, prefix: &ElementPrefix, address: &[u8], encoding: Option<&[u8]>) -> bool {
         let mut shard = self.shard(prefix).lock();
         let version = shard.changed;

@@ -20,24 +20,25 @@ use parking_lot::Mutex;
 /// A listing records a range if crossing it took at least this long: the time to read about a hundred tombstones.
 const MIN_SCAN: Duration = Duration::from_micros(100);
 
-/// If crossing a range took at least this long, the range is valued as if a bulk delete had deleted one record for each microsecond.
+/// If a listing needs at least this long to cross a range, it records the range with one deleted record for each microsecond. The
+/// cache then keeps that range as it would keep the range of a large bulk delete.
 const LONG_SCAN: Duration = Duration::from_millis(50);
 
 /// The default limit for the number of ranges. At the limit, the less useful half is dropped: first the ranges with the fewest
 /// deleted records, then the oldest.
 const MAX_RANGES: usize = 1_024;
 
-/// The number of records that take about as long to read as a range takes to skip. A smaller bulk delete records no range. If a piece
-/// of a cut range has at least this many deleted records, the next cut keeps both sides of that piece.
+/// Reading this many records takes about as long as skipping one empty range. So a bulk delete of fewer records is not cached. The
+/// same threshold applies when a write splits a range: a piece with at least this many deleted records gets [`KeptSide::Both`].
 const MIN_REMOVED: u64 = 64;
 
-/// The time after a bulk delete by which compaction has usually dropped the deleted records. After this time, pieces with fewer than
-/// `SMALL_PIECE_RECORDS` deleted records only slow listings down, so the cache drops them.
+/// Compaction has usually dropped the records of a bulk delete within this time. After that, an empty range with fewer than
+/// `SMALL_PIECE_RECORDS` deleted records only slows listings down, so the cache drops the range.
 const PIECES_KEPT: Duration = Duration::from_secs(300);
 const SMALL_PIECE_RECORDS: u64 = 65_536;
 
-/// A listing stops recording ranges after it has found this many keys without a delay or a skip. So a long listing does not read
-/// the clock for every key.
+/// A listing stops looking for new empty ranges once it has reached this many keys quickly and without skipping a known range. So a
+/// long listing does not read the clock for every key.
 const RECORDING_KEYS: usize = 128;
 
 type Keys = Range<Vec<u8>>;
@@ -72,13 +73,14 @@ struct EmptyRange {
     keeps: KeptSide,
     /// The estimated number of records that bulk deletes have deleted from the range.
     removed: u64,
-    /// Set if the range is a run of hidden elements. The range is then empty only for readers of the collection's life
-    /// that began at this time.
+    /// Set if the range is a run of [hidden] elements, which their collection had before it expired and was written again. The value
+    /// is the time at which the collection's new *life* began. The range is empty only for readers of that life.
     life: Option<WallMs>,
 }
 
-/// Which sides of a range remain after a write into it. The first write leaves both sides, because either may have the
-/// tombstones. Each of the two pieces then keeps only its outer side, so that many writes don't leave many ranges.
+/// Which pieces of an empty range stay cached when a write splits the range: the piece below the written key, the piece above, or
+/// both. The first write keeps both, because either may have the tombstones. A further write into a piece with few deleted records
+/// keeps only the side that faces away from the first write, so that many writes don't leave many ranges.
 #[derive(Clone, Copy, PartialEq)]
 enum KeptSide {
     Lower,
@@ -113,7 +115,8 @@ impl RangeState {
             if other.life != life {
                 self.ranges.remove(&before.clone());
             } else if other.end >= end {
-                // A known range covers the new one. A merge could raise its `since`, and older snapshots could no longer use it.
+                // A known range already covers the new one, so leave it unchanged. A merge could raise its `since`, and older
+                // snapshots could then no longer skip it.
                 return;
             } else {
                 start.clone_from(before);
@@ -127,7 +130,7 @@ impl RangeState {
                 removed += other.removed;
             }
         }
-        // A run of hidden records does not start the timer, because no compaction drops those records.
+        // Starts the `PIECES_KEPT` timer, but not for a run of hidden records, because no compaction drops those records.
         if removed > 0 && life.is_none() {
             self.forgets_pieces_at.get_or_insert_with(|| Instant::now() + PIECES_KEPT);
         }
@@ -171,8 +174,8 @@ impl RangeState {
         self.ranges.insert(start, range);
     }
 
-    /// Removes and returns the first subrange of `rest` in which the snapshot at `position` may have keys. Also returns whether
-    /// an empty range was skipped before that subrange.
+    /// Splits off and returns the first subrange of `rest` that is not known to be empty in the snapshot at `position`. Also returns
+    /// whether a known empty range was skipped to reach that subrange.
     fn next_subrange(&self, rest: &mut Keys, is_reverse: bool, position: u64, life: Option<WallMs>) -> (Keys, bool) {
         let mut subrange = rest.clone();
         let is_valid = |(_, range): &(&Vec<u8>, &EmptyRange)| range.since <= position && range.life == life;
@@ -223,8 +226,9 @@ impl EmptyRanges {
         self.written_by(position, &[], keys, |key| key);
     }
 
-    /// Like [`written`](Self::written), but builds each key only when it is needed, because all keys together would take much
-    /// memory. Each key must begin with `prefix`, and so must the start of each range that contains one of the keys.
+    /// Like [`written`](Self::written), but calls `key_of` for one change at a time, because all keys together would take much
+    /// memory. Each key must begin with `prefix`. If an empty range contains one of the keys, its start must begin with `prefix`,
+    /// too.
     pub(crate) fn written_by<C, K: AsRef<[u8]>>(
         &self,
         position: u64,
@@ -242,8 +246,8 @@ impl EmptyRanges {
         if state.forgets_pieces_at.is_none() {
             return changes.for_each(|change| state.write(key_of(change).as_ref()));
         }
-        // Shuffles the keys, because a cut assumes that each side has half of the deleted records. With sorted keys,
-        // that estimate would be far off.
+        // Shuffles the keys. When a key splits a range, `cut` assumes that each piece has half of the range's deleted records. With
+        // keys in sorted order, that estimate would be far off.
         let mut changes = Vec::from_iter(changes);
         fastrand::Rng::with_seed(position).shuffle(&mut changes);
         changes.into_iter().for_each(|change| state.write(key_of(change).as_ref()));
@@ -313,7 +317,8 @@ impl<R, I> Listing<R, I> {
         }
     }
 
-    /// Advances the recording past the key that was found. `None` stands for the end of the listing.
+    /// Notes that the listing has reached `key`, so that the next empty range can only begin beyond it. `None` stands for the end of
+    /// the listing. If `is_sparse` is set, the key does not count towards `RECORDING_KEYS`.
     fn found(&mut self, key: Option<&[u8]>, is_sparse: bool) {
         let Some(Recording { ahead, found, .. }) = &mut self.recording else { return };
         *found += usize::from(!is_sparse);
@@ -371,9 +376,10 @@ where
         let took = began.elapsed();
         let is_sparse = has_skipped || took >= min_scan;
         if let Some(crossed) = is_sparse.then(|| self.crossed(key)).flatten() {
-            // After a skip, the crossed range is always recorded, so that a known range grows with each key that is deleted
-            // beside it. A new range must also be slow in a second read, because the thread may only have waited for a processor
-            // or for the disk. From `LONG_SCAN` on, that second read would cost too much.
+            // If this step has skipped a known range, always record the crossed range, so that the known range grows with each key
+            // that is deleted beside it. Otherwise read the range again, and record it only if that is slow, too: the first read may
+            // only have waited for a processor or for the disk. If the first read took `LONG_SCAN` or longer, a second one would cost
+            // too much, so record the range at once.
             let again = Instant::now();
             if took >= LONG_SCAN {
                 self.record(crossed, took.as_micros() as u64);

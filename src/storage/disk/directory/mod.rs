@@ -161,7 +161,7 @@ impl LockedDirectory {
     }
 }
 
-/// Checks that the directory belongs to `identity`. Returns its identity file, or `None` if it is unused.
+/// Checks that the directory belongs to `identity`. Returns the content of its identity file, or `None` if the directory is unused.
 fn check(path: &Path, identity: &StoreIdentity) -> Result<Option<StoredIdentity>, OpenError> {
     let bytes = match fs::read(path.join(IDENTITY)) {
         Ok(bytes) => bytes,

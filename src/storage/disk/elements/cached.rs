@@ -25,7 +25,8 @@ pub(crate) struct CachedWalk<'a> {
     rest: Addresses,
     /// The records that this walk has read from the engine, and not yet given to the cache.
     passed: CachedRange,
-    /// The addresses from the beginning of `passed` to the end of `subrange`. `None` if the walk caches nothing more of this subrange.
+    /// The addresses that this walk has yet to add to the cache: from the beginning of `passed` to the end of `subrange`. `None` if
+    /// the walk caches nothing more of this subrange.
     uncached: Option<Addresses>,
 }
 
@@ -125,8 +126,8 @@ impl<'a> CachedWalk<'a> {
         };
         EncodedRecord::open(encoding).map_err(|error| record_damage(&self.engine.reader, &self.prefix, error))?;
         if encoding.len() > CachedRange::MAX_RECORD_BYTES {
-            // This record is too large to cache. The walk stops caching the subrange, because each gap between two cached ranges
-            // would cost later walks a seek.
+            // This record is too large to cache. The walk does not cache the rest of the subrange either, because that would leave a
+            // hole between two cached ranges, and each hole costs later walks a seek in the engine.
             self.uncached = None;
         } else if self.uncached.is_some() {
             self.passed.push(self.prefix.address(stored), encoding, self.is_reverse);

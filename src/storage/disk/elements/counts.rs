@@ -5,8 +5,9 @@
 //! All counts are in memory, and take less than a byte for each element with a short name. Each read version has its own counts.
 //! Changed counts are saved with each checkpoint, and a replay updates them like any other write.
 //!
-//! The counts include the hidden elements of a collection's earlier, expired lives, until a reader requests counts for only the last
-//! life. Such counts are not saved, because the stored format has no field for a life.
+//! A collection that expires and is then written again begins a new *life*, and the elements of its earlier lives are hidden. The
+//! counts include these hidden elements, until a reader requests counts for only the current life. Such counts are not saved, because
+//! the stored format has no field for a life.
 //!
 //! A set or a hash needs counts only for picking random elements. So its counts are created when a reader requests
 //! them, and are not saved.
@@ -30,13 +31,13 @@ use crate::disk::record::{self, RecordKey};
 
 /// A collection gets counts when it would fill this many blocks. It loses the counts when it fits into one block.
 const MIN_BLOCKS: u64 = 2;
-/// The budget for a write's walk over one collection, in blocks. The write may also walk over two more records for each
+/// To recount the blocks of one collection, a write may read as many records as this many blocks hold, plus two records for each
 /// record that it changes.
 const WALKED_BLOCKS: u64 = 4;
-/// A write that changes more records than this leaves the whole walk to the background task. The walk would sort the write buffer
-/// while the large op is still in memory.
+/// A write that changes more records than this recounts no blocks itself, and leaves that to the background task. Recounting would
+/// sort the write buffer while the large op is still in memory.
 const MAX_WALKED_CHANGES: usize = 65_536;
-/// A walk charges one more record to its budget each time it reads this many bytes of a value.
+/// A walk that recounts blocks has a budget of records. A long value costs one extra record for each `BYTES_PER_RECORD` bytes.
 const BYTES_PER_RECORD: usize = 4 << 10;
 
 pub(super) type CountsId = (ElementPrefix, CollectionType);
@@ -47,7 +48,7 @@ pub(crate) struct CountsMaintenance {
     unsaved: Mutex<BTreeSet<CountsId>>,
     /// The counts that still have blocks to walk over, because these blocks are too large or unknown.
     unfinished: Mutex<BTreeSet<CountsId>>,
-    /// The counts that readers have requested, each with the start time of the life that must be counted.
+    /// The counts that readers have [requested](Self::request), each with the time at which the collection's current life began.
     requested: Mutex<BTreeMap<CountsId, WallMs>>,
     /// Whether a reader has requested the counts of any set or hash. Until then, writes to sets and hashes skip the lookup of counts.
     counts_unranked: AtomicBool,
@@ -69,7 +70,8 @@ impl CountsMaintenance {
         requested + self.unfinished.lock().len()
     }
 
-    /// Asks the background task to count a collection. The counts will leave out the elements of lives that began before `since`.
+    /// Asks the background task to count a collection. `since` is the time at which the collection's current life began. The counts
+    /// will leave out the hidden elements of its earlier, expired lives.
     pub(crate) fn request(&self, key: &str, kind: CollectionType, since: WallMs) {
         self.counts_unranked.fetch_or(!kind.is_ranked(), Relaxed);
         self.requested.lock().insert((ElementPrefix::new(key), kind), since);
@@ -125,8 +127,8 @@ impl Engine {
         let before = self.versions.elements();
         for ((key, kind), OrderChanges { bulk_deletes, records, is_large }) in changed {
             let id = (ElementPrefix::new(key), kind);
-            // A state transfer writes the key's record, which has the element counts, only after all elements. So `is_large` is still
-            // false while it fills a collection.
+            // `is_large` comes from the element counts in the key's record, and a state transfer writes that record only after all
+            // elements. So a write that adds many new elements must count as large, too.
             let is_filled = || records.len() as u64 >= large && records.iter().all(|change| change.before.is_empty());
             let mut counts = match before.counts.get(&id) {
                 Some(counts) => BlockCounts::clone(counts),
@@ -135,7 +137,8 @@ impl Engine {
                 }
                 None => continue,
             };
-            // Applies the bulk deletes first, because a change inside a deleted range may not show the record that it replaces.
+            // Applies the bulk deletes first, because for an element in a deleted range, `before` may lack the record that was
+            // counted.
             for extent in bulk_deletes.iter().flat_map(|delete| &delete.extents) {
                 counts.forget(extent);
             }
@@ -198,8 +201,8 @@ impl Engine {
     }
 
     fn store_counts(&self, id: CountsId, counts: BlockCounts) {
-        // Counts for one life are kept even if the collection is small. Without them, the next write would count the
-        // hidden elements again.
+        // A small collection loses its counts, unless they cover only its current life. Without such counts, the next write would
+        // count the hidden elements of earlier lives again.
         let few = if counts.life().is_some() { 0 } else { counts.capacity() };
         self.versions.change_elements(|state| {
             if counts.total() <= few && counts.next_to_walk().is_none() {
@@ -213,8 +216,9 @@ impl Engine {
         }
     }
 
-    /// Walks over a block and splits half-full blocks off its front. Stops when the count of the rest is known and within the
-    /// capacity of a block, or when the budget of records is spent.
+    /// Recounts a block by reading its records, and splits a new block off its front each time it has counted half a block's
+    /// capacity. Stops when the count of the remainder is known and fits into one block, or when `budget`, a number of records, is
+    /// used up.
     fn walk_block(
         &self,
         prefix: &ElementPrefix,
@@ -251,8 +255,8 @@ impl Engine {
             counts.set(block, Some(before));
         }
         counts.split(block, &cuts);
-        // Does not join an empty first block with the rest of the block, because the next walk would then begin at the
-        // same hidden records.
+        // If the walk has stopped early in the first block and counted nothing, the part that it has passed stays a separate, empty
+        // block. If that part were joined to the remainder, the next walk would read the same hidden records again.
         if is_at_end || block > 0 || before > 0 {
             counts.join_if_small(block);
         }

@@ -38,7 +38,8 @@ pub(crate) struct GcPassRound {
     id: u64,
     gc_pass: GcPass,
     version: ReadVersion,
-    /// The keys of the records that must be rewritten. For the record of an element, also its rewrites, computed as of `version`.
+    /// The engine keys of the records that must be rewritten. An element's record comes with its rewrites, computed as of `version`.
+    /// A record of the reset index comes with `None`.
     found: Vec<(UserKey, Option<Rewrites>)>,
     /// The key at which the next round continues. `None` if the range is done.
     next: Option<Vec<u8>>,
@@ -119,7 +120,8 @@ impl GcPassRound {
             bytes += value.len();
             let rewrites = self.rewrites(engine, &self.version, &key, &value)?;
             if !rewrites.is_empty() {
-                // An empty record belongs to the reset index. It depends on its element's record, so `finish` checks it again.
+                // A record without a value belongs to the reset index. Its rewrites depend on another record, that of its element, so
+                // `finish` computes them again.
                 self.found.push((key, (!value.is_empty()).then_some(rewrites)));
             }
         }
@@ -143,7 +145,8 @@ impl GcPassRound {
         for (key, value) in all {
             write.put(&key, value.as_deref());
         }
-        // A migration also creates the block counts of large collections. It finds each of them, because some round ends inside it.
+        // A migration also creates the block counts of large collections. It checks only the collection in which a round ends.
+        // That finds every collection that has more records than one round reads.
         if let (None, Some(next)) = (&self.gc_pass.delete, &self.next) {
             engine.begin_counts_of(next);
         }

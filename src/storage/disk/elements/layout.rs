@@ -36,7 +36,8 @@ pub(super) enum ElementPlace {
     ResetIndex(Name),
 }
 
-/// Whether a record may have only tombstones, or be in the reset index.
+/// Whether the record with this name can consist of only tombstones, or be listed in the reset index. Both occur only for elements
+/// that clients can increment, and never in the score index.
 pub(super) fn may_have_resets(name: &Name) -> bool {
     name.element_type().is_some_and(CollectionType::has_increments) && !name.is_by_score()
 }
@@ -114,7 +115,7 @@ impl ElementPrefix {
         self.range(&[], names)
     }
 
-    /// Returns the keys of [`values`](Self::values) without their prefix.
+    /// Returns the range of addresses that `names` covers. This is the range of [`values`](Self::values) without the key's prefix.
     pub(super) fn addresses(names: &NameRange) -> Addresses {
         Self(Vec::new()).values(names)
     }
@@ -123,7 +124,7 @@ impl ElementPrefix {
         self.with(&[], &addresses.start)..self.with(&[], &addresses.end)
     }
 
-    /// Returns a key of the engine without this prefix.
+    /// Strips this prefix from the engine key `stored`, and returns the rest.
     pub(super) fn address<'a>(&self, stored: &'a [u8]) -> &'a [u8] {
         &stored[self.0.len()..]
     }
@@ -151,7 +152,8 @@ impl ElementPrefix {
         self.with(&[CARRIED], &[])..self.with(&[SHARDS + 1], &[])
     }
 
-    /// Returns the ranges of the reset index that list the elements to which `need` applies.
+    /// Returns the key ranges of the reset index that list the elements for which a bulk delete must leave resets, for the reason
+    /// `need`.
     pub(super) fn listed_for(&self, need: ResetNeed, kind: CollectionType) -> Vec<Range<Vec<u8>>> {
         let area = if let ResetNeed::Carried = need { CARRIED } else { SHARDS };
         let all = self.with(&[area, kind as u8], &[])..self.with(&[area, kind as u8 + 1], &[]);
@@ -204,8 +206,8 @@ impl ElementPrefix {
         if !is_listed(before) && !is_listed(after) {
             return;
         }
-        // Most increments don't change the packed shards. The index entries of these shards then stay the same, so
-        // there is no need to unpack them.
+        // Most increments don't change the element's packed counter shards. The reset index then keeps the same entries for these
+        // shards, so there is no need to unpack them.
         let [before, after] = match before.all_packed_shards().eq(after.all_packed_shards()) {
             true => [before, after].map(Cow::Borrowed),
             false => [before, after].map(Siblings::unpacked),

@@ -57,8 +57,8 @@ impl Engine {
     ) -> StoredElements {
         let walk = ElementWalk::new(self, version, prefix);
         let is_reverse = names.is_reverse;
-        // A gap is only known to have no values. It may still contain tombstones until a GC pass has moved them. So a reader of
-        // tombstones must not skip the gaps of a key that has masks or awaits its migration.
+        // A *gap* is a range that is known to have no values, so reads normally skip it. But it may contain tombstones until a GC
+        // pass has moved them. So a reader of tombstones must not skip the gaps of a key that has masks or awaits its migration.
         let values: StoredElements = if names.has_tombstones && !version.elements.is_settled(&walk.prefix) {
             let values = walk.prefix.values(names);
             Box::new(walk.read(&*values.start..&*values.end, is_reverse, true).map_ok(|(_, element)| element))
@@ -135,8 +135,8 @@ impl ElementWalk {
         Arc::new(Self { reader: engine.reader.clone(), version: version.clone(), prefix, masks })
     }
 
-    /// Iterates over the records of a range, with the masks applied, each with its key in the engine. Skips a record that is then
-    /// empty, or has no value while `has_tombstones` is false.
+    /// Iterates over the records of a range, each with its engine key, and applies the masks to them. Skips records that the masks
+    /// leave empty. Unless `has_tombstones` is set, also skips records that have no value.
     fn read(
         self: &Arc<Self>,
         range: Range<&[u8]>,
@@ -171,7 +171,8 @@ impl ElementWalk {
         self.listing(engine, names, read, is_hidden)
     }
 
-    /// Reads a range, and skips its known gaps. If `names` selects a life of the collection, also skips the known runs of hidden records.
+    /// Reads a range, and skips its *gaps*, which are known to have no values. If `names.life` is set, also skips the known runs of
+    /// hidden records, which the collection had before it expired.
     fn listing<V, R, I, H>(
         &self,
         engine: &Engine,

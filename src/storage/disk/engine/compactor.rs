@@ -70,7 +70,7 @@ const TABLE_BYTES: u64 = 32 << 20;
 /// The disk space that a leveled compaction must leave free for flushes and commits. A small compaction needs a margin
 /// of only half its own size.
 const MARGIN_BYTES: u64 = 128 << 20;
-/// With less free disk space than this, compactions are kept smaller.
+/// With less free disk space than this, the compactor shrinks the first two levels, so that each compaction rewrites less data.
 const AMPLE_BYTES: u64 = 2 << 30;
 /// With less free disk space than this, the compactor pauses after each compaction, so that readers can release the replaced tables.
 const TIGHT_BYTES: u64 = 1 << 30;
@@ -212,7 +212,7 @@ impl Compactor {
     /// Whether a flush of `buffer`, the active write buffer, would let a compaction drop many tombstones or much garbage.
     pub(crate) fn wants_flush(&self, buffer: &WriteBuffer) -> bool {
         let frees_space = self.shared.state.lock().wants_flush;
-        // While compaction is behind, a flush would not lead to the full compaction that drops tombstones.
+        // A flush helps to drop tombstones only if a full compaction follows. None follows while the compaction of level 0 is behind.
         let is_compacting = self.shared.tree.l0_run_count() < MAX_L0_DEPTH;
         let drops_tombstones = buffer.tombstone_count() > 0 && is_compacting && self.shared.has_many_tombstones(buffer);
         ((frees_space && buffer.record_count() > 0) || drops_tombstones) && !self.shared.awaits_end_of_deletion()
@@ -249,7 +249,8 @@ impl Compactor {
     pub(crate) fn spare_bytes(&self) -> u64 {
         let is_low = self.shared.state.lock().is_low_on_space;
         let capacity = is_low.then(|| self.shared.capacity()).filter(|capacity| !capacity.is_level_0_full);
-        // Allows only a quarter of the free space, because the next copy begins before the previous one has freed its file.
+        // Allows only a quarter of the free space, because the values of the next file are copied before the previous file is
+        // deleted.
         capacity.map_or(0, |capacity| capacity.free / 4)
     }
 
@@ -408,12 +409,13 @@ impl CompactorShared {
         let capacity = self.capacity();
         let action = table_gc.plan(tree, &versions.buffers(), capacity)?;
         self.state.lock().wants_flush = action == Some(GcAction::Flush);
-        // Estimates the output of a full compaction. While readers use older tables, the engine must keep the garbage, too.
+        // Estimates how many bytes a full compaction would write. While readers still use older tables, it must copy the garbage,
+        // too.
         let kept = if tree.version_free_list_len() == 0 { table_gc.usage.live() } else { table_gc.usage.all };
         let slows_listings = self.has_many_tombstones(&WriteBuffer::default()) && capacity.fits(kept);
         if slows_listings || action == Some(GcAction::CompactAll) {
             tree.major_compact(TABLE_BYTES, versions.oldest_needed())?;
-            // Skip level 0, which has only the tables that were flushed during this compaction.
+            // Counts the tombstones that the compaction has kept. Skips level 0, which has only tables that were flushed meanwhile.
             let version = tree.current_version();
             let compacted = version.iter_levels().skip(1).flat_map(|level| level.iter()).flat_map(|run| run.iter());
             self.state.lock().kept_tombstones = compacted.map(Table::tombstone_count).sum();
@@ -449,7 +451,8 @@ impl CompactorShared {
 
     fn capacity(&self) -> DiskCapacity {
         let CompactorState { is_low_on_space, awaits_space, .. } = *self.state.lock();
-        // A compaction that waits for space makes level 0 count as full only in a large tree. All tables of a small tree fit into level 0.
+        // Level 0 counts as full if it is very deep, or if its compaction waits for disk space. The second rule applies only to a
+        // large tree, because level 0 could hold all tables of a small tree.
         let is_level_0_full = (awaits_space && self.tree.disk_space() > MAX_FULL_COMPACTION_BYTES)
             || self.tree.l0_run_count() >= MAX_L0_DEPTH_FOR_EARLY_FLUSH;
         DiskCapacity { free: self.free_bytes(), is_low: is_low_on_space, is_level_0_full }
@@ -460,7 +463,7 @@ impl CompactorShared {
         directory::space(&self.tree.tree_config().path).map_or(u64::MAX, |space| space.free.saturating_sub(LAST_BYTES))
     }
 
-    /// Whether a full compaction would be due after the flush of a buffer.
+    /// Whether the tables and `buffer` together have so many tombstones that a full compaction is due once `buffer` is flushed.
     fn has_many_tombstones(&self, buffer: &WriteBuffer) -> bool {
         let tombstones = buffer.tombstone_count() + self.tree.tombstone_count();
         let tombstones = tombstones.saturating_sub(self.state.lock().kept_tombstones);

@@ -8,7 +8,7 @@ use lsm_tree::UserKey;
 
 use crate::disk::record::{REAP_TAG, Section, element_prefix};
 
-/// The prefix of all addresses in a score index, and the first address after the index.
+/// The bounds of the addresses in a score index: all of them begin with `SCORES_START`, and sort before `SCORES_END`.
 const SCORES_START: &[u8] = &[0x80];
 const SCORES_END: &[u8] = &[0x81];
 
@@ -29,12 +29,12 @@ pub(super) enum KeyGroup {
 pub(super) struct GroupedKey {
     /// For an element, the hash of its prefix. For any other key, the first eight bytes in which the keys of the group can differ.
     first: u64,
-    /// The next eight bytes of the key.
+    /// The eight bytes of the key that follow the part that `first` stands for.
     second: u64,
     pub(super) key: UserKey,
 }
 
-/// Returns the prefix and the rest of an element's key.
+/// Splits the engine key of an element into its collection's prefix and the element's address. Returns `None` for any other key.
 fn split(key: &[u8]) -> Option<(&[u8], &[u8])> {
     if Section::of(key) != Section::Elements {
         return None;

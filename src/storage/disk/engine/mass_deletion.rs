@@ -7,14 +7,15 @@ use std::time::{Duration, Instant};
 
 use super::write_buffer::WriteBuffer;
 
-/// A mass deletion deletes at least one in this many of the tree's records each second.
+/// To count as a mass deletion, deletes must remove at least `1 / RECORDS_PER_LOST` of the tree's records each second.
 const RECORDS_PER_LOST: u64 = 1_000;
-/// A mass deletion also deletes at least this many records each second. This excludes small trees, which are quickly compacted.
+/// To count as a mass deletion, deletes must also remove at least this many records each second. This excludes small trees, which are
+/// quickly compacted.
 const MIN_LOST_PER_SECOND: u64 = 5_000;
 /// The period over which the rate of deletions is measured.
 const PERIOD: Duration = Duration::from_secs(1);
-/// The longest wait for a mass deletion is `MAX_WAIT`, plus `MAX_WAIT_PER_GIB` for each GiB of tables. That is half of the time
-/// within which docs/operating/limits.md promises free space.
+/// The work that frees space waits for the end of a mass deletion for at most `MAX_WAIT`, plus `MAX_WAIT_PER_GIB` for each GiB of
+/// tables. That is half of the time within which docs/operating/limits.md promises to free the space of deleted data.
 const MAX_WAIT: Duration = Duration::from_secs(30);
 const MAX_WAIT_PER_GIB: Duration = Duration::from_secs(60);
 

@@ -76,7 +76,8 @@ pub(crate) struct Engine {
     /// The sequence number of the next write. Compactions take numbers from this counter, too.
     seqno: SequenceNumberCounter,
     pub(super) versions: ReadVersions,
-    /// The ranges of elements that have no values. Their positions are sequence numbers of the engine, not positions of the log.
+    /// The ranges of element records that are known to have no values, which reads skip. The "positions" in this cache are sequence
+    /// numbers of the engine, not positions of the log.
     pub(super) element_gaps: Arc<EmptyRanges>,
     /// The ranges of elements that have only hidden values.
     pub(super) hidden_runs: Arc<EmptyRanges>,
@@ -85,8 +86,8 @@ pub(crate) struct Engine {
     pub(super) counts: CountsMaintenance,
     write_buffer_bytes: u64,
     sealed_bytes: u64,
-    /// The total size of the large values in the log that the write buffer points to. They count towards the buffer's size, because a
-    /// start replays them, too.
+    /// The total size of the large values that lie in the log, and to which records in the write buffer point. These bytes count
+    /// towards the buffer's size, because a restart has to replay them, too.
     pointed_bytes: AtomicU64,
     pub(super) files: ValueFiles,
     /// Keeps the data directory locked for as long as the engine lives. A snapshot can keep the engine alive after the
@@ -241,8 +242,8 @@ impl Engine {
         EngineWrite { before: self.now(), seqno: self.seqno.next() }
     }
 
-    /// Returns an unused sequence number. Once a table has stored it, no restart issues it again, because the checkpoint of that
-    /// flush has a higher sequence number.
+    /// Returns an unused sequence number. Once a record with this number is flushed to a table, the number stays unique across
+    /// restarts, because the checkpoint of that flush has a higher sequence number.
     pub(super) fn unique_number(&self) -> u64 {
         self.seqno.next()
     }
@@ -311,7 +312,7 @@ impl Engine {
         self.reader.tree.pinned_block_index_size()
     }
 
-    /// Returns the path that the list of tables will have `ahead` versions after the current one.
+    /// Returns the path of the file `vN` that will list the tables `ahead` versions after the current one.
     #[cfg(all(test, target_os = "linux"))]
     pub(super) fn list_path(&self, ahead: u64) -> std::path::PathBuf {
         let tree = &self.reader.tree;
@@ -383,9 +384,9 @@ impl Engine {
     }
 }
 
-/// Settings for the small tables that a node's keys need. Filters that stay in memory and short restart intervals each make reads
-/// a few percent faster. An index takes up to a fortieth of its table's size, so only its top level stays in memory, and its
-/// partitions go through the block cache.
+/// Returns the settings for lsm-tree, tuned for the small tables that a node's keys need. Bloom filters stay in memory, and data
+/// blocks have short restart intervals; each of these makes reads a few percent faster. A table's index takes up to a fortieth of the
+/// table's size, so only its top level stays in memory, and its partitions go through the block cache.
 fn config(path: &Path, seqno: &SequenceNumberCounter, options: DiskOptions) -> Config {
     let bloom = |policy| FilterPolicyEntry::Bloom(policy);
     Config::new(path, seqno.clone(), SequenceNumberCounter::default())

@@ -52,8 +52,8 @@ impl ReadVersion {
         self.limit.as_ref().map_or(Ok(()), |limit| limit.take(file_bytes))
     }
 
-    /// Releases the newest write buffer if it is empty, so that this version does not keep it in memory after a large op has
-    /// overfilled it. Call only between writes.
+    /// Drops this version's reference to the newest write buffer, if that buffer is empty. A later, large op may overfill the buffer,
+    /// and this version would then keep all that memory alive. Call only between writes.
     pub(crate) fn for_reads(mut self) -> Self {
         if self.buffers[0].record_count() == 0 {
             self.buffers = self.buffers[1..].to_vec().into();
@@ -101,8 +101,8 @@ impl ReadVersions {
 
     /// Returns a read version that pins the state after the last write.
     pub(crate) fn now(&self) -> ReadVersion {
-        // Take the buffers before the sequence number. If a buffer has just been flushed and removed, the sequence number is then
-        // late enough to see its table.
+        // Loads the buffers before the sequence number. If a buffer is missing because it has just been flushed, the sequence number
+        // is then high enough to read the new table instead.
         let buffers = self.buffers.load_full();
         let pin = self.pins.pin(|| self.next.get());
         ReadVersion { seqno: pin.position, buffers, elements: self.elements(), limit: None, _pin: pin }

@@ -24,7 +24,7 @@ pub(super) struct TableUsage {
     pub(super) all: u64,
     /// The bytes of records for which some table has a newer version or a tombstone.
     pub(super) replaced: u64,
-    /// The bytes of tombstones that don't count as `replaced`.
+    /// The bytes of tombstones. A tombstone for whose key a newer record exists counts as `replaced` instead.
     pub(super) tombstones: u64,
 }
 
@@ -84,7 +84,7 @@ impl GarbageSurvey {
         Ok(())
     }
 
-    /// Returns the usage of tables that the last update saw.
+    /// Returns the total usage of `tables`. The last [`update`](Self::update) must have seen each of them.
     pub(super) fn usage<'a>(&self, tables: impl Iterator<Item = &'a Table>) -> TableUsage {
         tables.map(|table| self.0[&table.id()].usage).sum()
     }
@@ -106,7 +106,8 @@ impl SurveyedTable {
             let is_replaced = first_record(above.filter(|other| is_news(other)), &sample.key)?.is_some();
             let own = (!is_replaced && is_news(table)).then_some(table);
             let own = first_record(own.into_iter(), &sample.key)?.map(|record| record.key);
-            // A compaction keeps several versions of a key while an old snapshot is read.
+            // The sample may also be replaced within its own table, because a compaction keeps several versions of a key while an old
+            // snapshot is in use.
             if is_replaced || own.as_ref().is_some_and(|newest| newest.seqno != sample.seqno) {
                 self.usage.replaced += sample.bytes;
             } else if own.is_some_and(|newest| newest.is_tombstone()) {

@@ -15,7 +15,8 @@ use super::survey::{GarbageSurvey, TableUsage};
 use super::table_runs::{TableRuns, first_record, range};
 use super::write_buffer::WriteBuffer;
 
-/// The largest tree that gets a full compaction. For a larger tree, it would delay other compactions, and then writers.
+/// The largest tree that gets a full compaction. A full compaction of a larger tree would delay other compactions, until writers have
+/// to wait.
 pub(super) const MAX_FULL_COMPACTION_BYTES: u64 = 1 << 30;
 
 /// The maximum input and output of one rewrite. They are small, because flushes wait for a rewrite, and because lsm-tree begins a
@@ -32,7 +33,7 @@ const MIN_FREE_BYTES_WHILE_HELD: u64 = 512 << 20;
 #[derive(Clone, Copy)]
 struct GarbageThreshold {
     bytes: u64,
-    /// Tables are rewritten if at least one in this many of their bytes is garbage.
+    /// Tables are rewritten if garbage makes up at least `1 / one_in` of their bytes.
     one_in: u64,
     /// How long garbage collection waits after the threshold is reached. Under load, leveled compaction may remove the
     /// garbage meanwhile.
@@ -68,7 +69,8 @@ impl DiskCapacity {
 
 #[derive(Debug, PartialEq)]
 pub(super) enum GcAction {
-    /// Flush the write buffer, because it still has the records that replace the garbage.
+    /// Flush the write buffer first. It has the newer records that make records in the tables obsolete, and a compaction can't see
+    /// them there.
     Flush,
     CompactAll,
     Rewrite(KeyRange),
@@ -156,8 +158,8 @@ pub(super) fn rewrite(tree: &AnyTree, outer: &KeyRange, oldest_needed: SeqNo) ->
     if needed.peek().is_some() {
         let tables = tree.flush_to_tables(needed.chain([Ok(last)]))?.map_or_else(Vec::new, |(tables, _)| tables);
         tree.register_tables(&tables, None, None, &[], oldest_needed)?;
-        // If the survey was far off, the records took two tables, and one of them lies inside the range. The old tables then stay,
-        // and the next survey counts them as garbage.
+        // If the survey has greatly underestimated the live records, they have filled two new tables. One of these lies inside the
+        // range, and `drop_range` would drop it, too. So the old tables stay, and the next survey counts them as garbage.
         if tables.iter().any(is_inside) {
             return Ok(());
         }

@@ -44,7 +44,8 @@ pub(super) fn check(path: &Path) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// Returns the number of the version that `current` names, if that file can be read.
+/// Returns the version number of the newest list of tables, as stored in the file `current`. Returns `None` if that file can't be
+/// read.
 pub(super) fn stored_version(path: &Path) -> Option<u64> {
     let current = fs::read(path.join("current")).ok()?;
     Some(u64::from_le_bytes(*current.first_chunk()?))
@@ -69,7 +70,7 @@ pub(super) fn is_number(name: &OsStr) -> bool {
     name.to_str().is_some_and(|name| name.parse::<u64>().is_ok())
 }
 
-/// Whether the content of the file `current` has the right checksum for the version file that it names.
+/// Whether `current`, the content of the file of that name, has the right checksum for the list of tables (`vN`) that it refers to.
 fn fits_version(path: &Path, current: &[u8]) -> io::Result<bool> {
     let Ok(current) = <[u8; CURRENT_BYTES]>::try_from(current) else { return Ok(false) };
     let (number, rest) = current.split_first_chunk::<8>().expect("the length was checked");

@@ -40,8 +40,8 @@ impl UnfinishedTables {
 
     /// Deletes the unfinished tables. Call only while no table is written.
     pub(super) fn remove(&self, tree: &AnyTree) -> io::Result<()> {
-        // Deletes nothing while another list of tables matters. A table that the newest list lacks may belong to an older list that
-        // still has readers, or to the list on disk.
+        // A table counts as unfinished if the newest list of tables lacks it. But such a table may belong to an older list that still
+        // has readers, or to a different list on disk. So delete nothing while either of these exists.
         if tree.version_free_list_len() > 0 || !knows_its_list(tree) {
             return Ok(());
         }

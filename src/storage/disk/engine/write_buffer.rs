@@ -18,7 +18,8 @@ use parking_lot::{Mutex, RwLock};
 
 use super::key_group::{GroupedKey, KeyGroup};
 
-/// The capacity that an overfull buffer reserves at once: more than the largest op writes with the default limits.
+/// How much extra capacity a buffer reserves when a record no longer fits. It is more than the largest op writes with the default
+/// limits.
 const OVERFILL_BYTES: usize = 256 << 20;
 /// The memory that a record takes besides its key and value.
 const RECORD_BYTES: usize = size_of::<BufferedRecord>() + 2 * size_of::<HashSlot>();
@@ -117,8 +118,8 @@ impl WriteBuffer {
             }
         };
         if key.len() + value.len() > bytes.capacity() - bytes.len() {
-            // A large op overfills the buffer. Reserve much at once: the allocator would keep the old block of each reallocation,
-            // while unused capacity takes no physical memory.
+            // A large op overfills the buffer. Grow it in one big step, because the allocator would keep the old memory block of each
+            // reallocation. The unused capacity costs no physical memory.
             bytes.reserve(OVERFILL_BYTES);
         }
         bytes.extend_from_slice(key);
@@ -171,7 +172,8 @@ impl WriteBuffer {
             Some(keys)
         });
         let keys = batches.next()?.into_iter().chain(batches.flatten());
-        // Drops the keys of any other collection that has the same hash, and so sorts into the same range.
+        // Elements are sorted by a hash of their collection's key. If two collections have the same hash, their keys mix, so drop
+        // those that lie outside the requested range.
         let keys = keys.filter(move |(key, _)| matches!(group, KeyGroup::Section(_)) || (start <= *key && *key < end));
         Some(keys.filter_map(move |(key, first)| buffer.get_listed(&key, first, seqno).map(|value| (key, value))))
     }

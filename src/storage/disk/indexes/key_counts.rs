@@ -45,8 +45,8 @@ struct KeyCountState {
     last: Option<KeyCounts>,
 }
 
-/// The time spans in which keys are visible, to be applied to a timeline. Each span has its database, and a sign: 1
-/// adds it, -1 subtracts it.
+/// Changes that are yet to be applied to a timeline. Each has a database, the time span in which one key is visible, and a sign: 1
+/// adds that key to the counts, and -1 subtracts it.
 #[derive(Default)]
 struct KeyCountChanges(Vec<(usize, ShownSpan, i64)>);
 

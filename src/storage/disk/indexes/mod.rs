@@ -12,8 +12,8 @@ use indexmap::IndexMap;
 
 use super::record::RecordKey;
 
-/// The summaries of written keys before their first and after their last write. Covers only the keys that are or were in an index, or
-/// that may have out-of-line values.
+/// For each written key, its [`KeySummary`] before the first write and after the last write. Covers only the keys that are or were in
+/// an index, or that may have out-of-line values.
 #[derive(Default)]
 pub(crate) struct IndexChanges(IndexMap<Key, (KeySummary, KeySummary), RandomState>);
 
@@ -44,7 +44,7 @@ impl IndexChanges {
         records
     }
 
-    /// Returns the engine keys of the reap index records that the written keys have after the writes.
+    /// Returns the engine key of each written key's record in the reap index, as of the last write. Skips keys without a reap time.
     pub(super) fn reap_keys(&self) -> impl Iterator<Item = Vec<u8>> {
         self.0.iter().filter_map(|(key, (_, after))| Some(reap_key(after.reap_time?, key)))
     }

@@ -11,7 +11,7 @@ const MAX_LAG_MS: u64 = 60_000;
 
 pub(super) struct Timeline {
     now: WallMs,
-    /// Changes up to this time may be forgotten.
+    /// The timeline may have dropped the changes up to this time, so it can't answer a query for an earlier time.
     forgotten: WallMs,
     databases: [DatabaseKeys; DATABASES.len()],
 }
@@ -22,7 +22,7 @@ struct DatabaseKeys {
     expiring: KeySeries,
 }
 
-/// The number of keys over time, either for a database's lasting keys or for its expiring keys.
+/// The number of keys over time. Each database has one series for its keys without an expiry, and one for its keys with an expiry.
 #[derive(Default)]
 struct KeySeries {
     /// The number of keys at the timeline's `now`.
@@ -34,7 +34,7 @@ struct KeySeries {
 }
 
 impl KeySeries {
-    /// Applies a change (`sign` 1), or reverts it because the time has gone back (-1).
+    /// Applies a change when the timeline's clock passes it (`sign` is 1), or reverts it when the clock goes back (`sign` is -1).
     fn pass(&mut self, change: MomentCount, sign: i64) {
         self.keys += sign * change.count;
         self.ends += i128::from(sign * change.count) * i128::from(change.at);

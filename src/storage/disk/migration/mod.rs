@@ -31,7 +31,7 @@ pub(super) const OLDEST_FORMAT: u32 = 3;
 /// A format that an open directory can have.
 struct DirectoryFormat {
     number: u32,
-    /// The newest protocol whose forms the directory may hold.
+    /// The newest protocol version whose kinds of ops and records the directory may hold.
     protocol: MinProtocol,
     /// The oldest release that opens the directory.
     first_release: &'static str,
@@ -44,12 +44,12 @@ const FORMATS: &[DirectoryFormat] =
 pub(super) const BASE_FORMAT: u32 = FORMATS[0].number;
 pub(super) const NEWEST_FORMAT: u32 = FORMATS[FORMATS.len() - 1].number;
 
-/// Returns the oldest of `formats` that can hold the forms of a protocol.
+/// Returns the oldest of `formats` that can hold the kinds of ops and records of the protocol version `needed`.
 fn format_for(formats: &[DirectoryFormat], needed: MinProtocol) -> &DirectoryFormat {
     formats.iter().find(|format| format.protocol >= needed).expect("the newest format holds the forms of all protocols")
 }
 
-/// Returns the newest protocol whose forms a directory may hold, if its format has this number.
+/// Returns the newest protocol version whose kinds of ops and records a directory of format `number` may hold.
 fn held_protocol(formats: &[DirectoryFormat], number: u32) -> MinProtocol {
     formats.iter().rfind(|format| format.number <= number).unwrap_or(&formats[0]).protocol
 }
@@ -57,8 +57,8 @@ fn held_protocol(formats: &[DirectoryFormat], number: u32) -> MinProtocol {
 /// The protocol versions that a store remembers for its own data and for its peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredVersions {
-    /// The newest protocol whose forms the store may hold. It exceeds the protocol of the previous release only after the store has
-    /// received such a form.
+    /// The newest protocol version whose kinds of ops and records the store may hold. It exceeds the version of the previous release
+    /// only after the store has received an op or a record that needs a newer one.
     pub held: MinProtocol,
     /// For each peer that this node has heard from, by address: the newest protocol version that the peer last reported.
     pub peers: BTreeMap<String, u32>,
@@ -131,8 +131,8 @@ impl LockedDirectory {
         self.raise_format(&FORMATS[0])
     }
 
-    /// Raises the format, if necessary, so that the directory may hold the forms of the protocol `needed`. Call before
-    /// an op or a sibling is written.
+    /// Raises the directory's format, if necessary, so that it may hold the kinds of ops and records of the protocol version
+    /// `needed`. Call before an op or a sibling is written.
     pub(super) fn allow(&self, needed: MinProtocol) -> io::Result<()> {
         self.raise_format(format_for(FORMATS, needed))
     }

@@ -17,8 +17,8 @@ use crate::disk::{DiskOptions, DiskStorage, STORE};
 use crate::files::{self, FileResult};
 use crate::{MergeBase, OpenError, StateBuilder, Storage, StorageError, StoreIdentity, TransferredState};
 
-/// The positions for the siblings that the ops after the saved state write. They lie above the positions of the saved state's
-/// siblings, and below the position at which the log continues.
+/// The log positions for the ops that are applied on top of the saved state. Each sibling stores the position of its op. The range
+/// lies above the positions of the saved state's siblings, and below the position at which the new log continues.
 const OP_POSITIONS: Range<u64> = LEAP + LEAP / 4..LEAP + LEAP / 2;
 
 /// Builds a data directory. If it is dropped before [`finish`](Self::finish), the directory stays unused.
@@ -145,7 +145,8 @@ impl Drop for DirectoryBuilder {
     }
 }
 
-/// Removes an unfinished restore. Removes `store` first, because without the restore's subdirectory it would look like foreign data.
+/// Removes an unfinished restore. Removes `store` before the subdirectory [`RESTORING`]: if a crash left only `store`, it would look
+/// like foreign data.
 fn remove_unfinished(path: &Path) -> io::Result<()> {
     if path.join(RESTORING).exists() {
         files::remove_dir(&path.join(STORE))?;

@@ -29,8 +29,8 @@ pub(super) struct ReplayedChanges<'a> {
     records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     /// Records that were [read ahead](Self::read_ahead), and that no op has changed since.
     ahead: BTreeMap<Address, Siblings>,
-    /// Whether the collected changes must be written to the engine before the next op, because that op could not read
-    /// them from this struct.
+    /// Whether the last op had bulk deletes or very many elements. The next op can't read such changes from this struct, so they must
+    /// be written to the engine first.
     is_unreadable: bool,
     /// The number of ops and elements, and the bytes of their values, since the last call of [`write`](Self::write).
     count: usize,
@@ -89,8 +89,8 @@ impl<'a> ReplayedChanges<'a> {
         self.count >= MAX_PER_WRITE || self.bytes >= MAX_BYTES_PER_WRITE
     }
 
-    /// Replays an op, and calls `apply` for each of its entries. Only collects the op's changes, and a later call writes them. So the
-    /// caller can free a large op before that write.
+    /// Replays an op by calling `apply` for each of its entries. This only collects the op's changes; a later call writes them to the
+    /// engine. So the caller can free a large op before that write.
     pub(super) fn op(
         &mut self,
         op: &Op,

@@ -43,7 +43,8 @@ pub struct ReplayedOps {
 pub struct StateBuilder {
     generation: Generation,
     incoming: IncomingState,
-    /// This node's state when the transfer began, until it is merged; `None` if its keys can't all be read.
+    /// This node's state at the start of the transfer, which is merged with the peer's state. `None` after the merge, or if some of
+    /// this node's keys can't be read.
     own: Option<Arc<DiskSnapshot>>,
     /// Prevents the log from dropping the ops that are not replayed yet.
     pin: LogPin,
@@ -125,8 +126,8 @@ impl StateBuilder {
             let decode = |StoredOp { position, bytes, .. }| {
                 Ok((position, format::op::decode(&bytes).map_err(|error| oplog::unreadable(position, error))?))
             };
-            // If an op needs too much memory for the values that it keeps from the peer's state, this transfer fails. The next
-            // transfer begins after that op.
+            // An op may have to keep concurrent values from the peer's state in the records that it rewrites. If these values need
+            // too much memory, this transfer fails. The next transfer begins after that op, and so need not replay it.
             self.redo(ops.into_iter().map(decode).collect::<Result<_, StorageError>>()?, KeptBytes::DEFAULT_LIMIT)?;
             if has_long_op {
                 self.flush()?;
@@ -149,8 +150,8 @@ impl StateBuilder {
         self.pace.is_outrun(self.shared.log.appended_bytes())
     }
 
-    /// Applies ops that follow the peer's state, and are not in this node's log. Each op comes with the position that
-    /// its siblings get.
+    /// Applies further ops on top of the transferred state. These ops are not in this node's log, so the caller passes a log position
+    /// with each op, which is stored in the siblings that the op writes.
     pub(super) fn continue_with(&mut self, ops: Vec<(u64, Op)>) -> Result<(), StorageError> {
         self.incoming.check_whole()?;
         self.generation
@@ -234,8 +235,8 @@ impl StateBuilder {
         self.generation.engine().unflushed_bytes()
     }
 
-    /// Replays the ops that were committed since the transfer began or since the last call; the latest may be left out.
-    /// Call after the last [`put`](Self::put).
+    /// Replays the ops that this node has committed since the transfer began, or since the last call. Ops that are committed during
+    /// the call may be left out. Call after the last [`put`](Self::put).
     ///
     /// Before it replays a large op, this method calls `pause_writes`. It holds the returned guard until the op is flushed from memory.
     /// It also holds such a guard while writes [outrun](super::replay_pace) the replay.

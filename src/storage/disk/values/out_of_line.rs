@@ -21,8 +21,8 @@ const MIN_BYTES: usize = 512;
 const PADDING: [u8; 4 << 10] = [0; _];
 
 fn wants_own_record(key: &str, sibling: &Sibling, min_bytes: usize) -> bool {
-    // The key of a value's record contains the client's key, and the engine limits the length of keys. The record does
-    // not name the type of its value, so it holds only strings.
+    // The engine key of such a record contains the client's key, and must not exceed the engine's limit for keys. The record stores
+    // no data type, so only a string can have one.
     key.len() + RecordKey::VALUE_BYTES <= MAX_KEY_BYTES
         && sibling.value.string().is_some_and(|string| string.as_bytes().len() >= min_bytes)
 }
@@ -93,7 +93,8 @@ impl Engine {
         let min_bytes = if is_conflict { MIN_BYTES } else { Value::LARGE_BYTES };
         let stored = siblings.iter().map(|sibling| {
             let dot = sibling.dot;
-            // The value may have moved into the record since the replica read the sibling.
+            // If the sibling comes without its value, use the stored sibling. The value was out of line when the replica read the
+            // sibling, but may have moved into the key's record since.
             let source = before.siblings.get(dot).filter(|_| !sibling.value.is_loaded()).unwrap_or(sibling);
             let in_line = if pointers.iter().any(|pointer| pointer.dot == dot) {
                 None

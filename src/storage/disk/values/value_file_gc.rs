@@ -10,8 +10,8 @@ use crate::disk::engine::Engine;
 use crate::oplog::LogFileReader;
 use crate::{StorageError, files};
 
-/// Up to this many files may wait in the queue before commits help to empty them. Clients often replace a file's last values soon,
-/// which saves reading the file.
+/// Commits help to empty the queued files only if more than this many are queued. Waiting often pays off: clients may soon overwrite
+/// a file's remaining values, and the file can then be deleted without being read.
 const MAX_WAITING_FILES: usize = 4;
 
 #[derive(Default)]

@@ -58,13 +58,13 @@ struct ValueFileState {
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct FileUsage {
-    /// How many bytes of the file the newest records point to.
+    /// How many bytes of the file are in use: the total size of the values that the current records of keys point to.
     pub(crate) used: u64,
     /// The sequence number of the last write that lowered `used`. 0 if no write has lowered it since the store was opened.
     pub(crate) lowered: SeqNo,
     /// The length of the file, once it is known to be final.
     pub(crate) length: Option<u64>,
-    /// Whether [`value_file_gc`](super::value_file_gc) has read the file as far as it can.
+    /// Whether [`value_file_gc`](super::value_file_gc) is done copying values from this file: it has reached the end, or an error.
     pub(crate) is_searched: bool,
 }
 
@@ -140,7 +140,8 @@ impl ValueFiles {
 
     fn create_link(&self, source: &Path, link: &Path) -> io::Result<()> {
         fs::create_dir_all(&self.directory)?;
-        // In a copy of the data directory, the link may have become a separate file, which later commits don't reach.
+        // The link may already exist as a separate file, if the data directory was copied. That file would miss all later commits to
+        // the segment, so replace it with a real link.
         let inode = fs::metadata(source)?.ino();
         if !fs::metadata(link).is_ok_and(|found| found.ino() == inode) {
             let unfinished = self.directory.join(UNFINISHED);
@@ -181,8 +182,9 @@ impl ValueFiles {
         Err(StorageError::damaged_key(key, "a key", format!("its value in {} {problem}", path.display())))
     }
 
-    /// Returns the *sparse* files: those that the log no longer has, and of which less than half is used. The log starts after the
-    /// position `log_start`. A file with at most `spare_bytes` in use is already sparse if a sixteenth of it is unused.
+    /// Returns the *sparse* files, which are worth freeing: those that were trimmed from the log, and of which less than half is in
+    /// use. The log starts after the position `log_start`. If at most `spare_bytes` of a file are in use, it is enough that a
+    /// sixteenth of the file is unused.
     pub(crate) fn sparse(&self, log_start: u64, spare_bytes: u64) -> Vec<(u64, FileUsage)> {
         let mut state = self.state.lock();
         let sparse = state.files.range_mut(..=log_start).filter_map(|(file, usage)| {

@@ -8,11 +8,13 @@ use causeway_protocol::causality::WallMs;
 
 use super::Listing;
 
-/// The minimum number of hidden records in a new run. Decoding that many takes a little longer than skipping a run.
+/// A listing records a new run only if it has at least this many hidden records. Decoding that many takes a little longer than
+/// skipping a run.
 const MIN_RUN: u64 = 16;
 
-/// A listing for a reader of one life of a collection. It skips the known runs. It returns any other hidden records,
-/// and records long runs of them.
+/// A [`Listing`] for a reader that sees only the current life of a collection, and not the hidden elements from before its expiry.
+/// The listing skips the runs of hidden records that are already known. It returns all other hidden records, and remembers long runs
+/// of them for later listings.
 pub(crate) struct ShownListing<R, I, H> {
     listing: Listing<R, I>,
     is_hidden: H,
@@ -38,7 +40,8 @@ impl HiddenRun {
 }
 
 impl<R, I, H> ShownListing<R, I, H> {
-    /// `is_hidden` must depend only on the record and the life.
+    /// Wraps `listing` for a reader of the life that began at the time `life`. The result of `is_hidden` must depend only on the
+    /// record and on `life`.
     pub(crate) fn new(mut listing: Listing<R, I>, life: WallMs, is_hidden: H) -> Self {
         listing.life = Some(life);
         Self { listing, is_hidden, run: HiddenRun::default() }

@@ -59,15 +59,16 @@ impl CompactorShared {
         }
     }
 
-    /// Writes a buffer as one table for each section. A single table would end with the checkpoint, so its key range would span all
-    /// keys above the buffer's client keys. Each lookup of a greater key, such as an id that grows with time, would then have to
-    /// check that table's Bloom filter.
+    /// Writes a buffer as one table for each [`Section`]. A single table would end with the checkpoint's record, which sorts after
+    /// all clients' keys. Its key range would thus include every client key above those in the buffer. Each lookup of such a key (for
+    /// example, an id that grows with time) would then have to check that table's Bloom filter.
     fn write_tables(&self, buffer: &WriteBuffer) -> lsm_tree::Result<()> {
         let mut records = buffer.for_table().peekable();
         let mut tables = Vec::new();
         for section in Section::ALL {
             let inside = records.peeking_take_while(|it| Section::of(&it.key.user_key) == section);
-            // lsm-tree writes and syncs while it consumes the iterator. So one wait covers the whole call, and the iterator renews it.
+            // lsm-tree writes and syncs while it consumes the iterator. So the whole call is registered as one wait for the disk, and
+            // the iterator restarts the stall timer as it makes progress.
             let mut wait = self.directory.waits.begin();
             let mut bytes = 0;
             let inside = inside.inspect(|record| {
