@@ -24,7 +24,8 @@ pub struct RoleReport {
     /// The primary, according to this node. A node that names itself *claims* the role.
     #[n(3)]
     pub primary: Option<u32>,
-    /// The number of the node's claim, or else the highest number that the node has seen.
+    /// Orders the claims to the role of primary: a newer claim has a higher number. This is the number of the node's own claim, or
+    /// else the highest number that the node has seen.
     #[n(4)]
     pub term: u64,
     /// How many peers name this node as the primary.
@@ -102,8 +103,8 @@ pub struct ClientAddress {
     pub port: u16,
 }
 
-/// The Sentinel names that clients have asked for, at any node. Each level includes the ones before it.
-/// Role reports spread the demand to all nodes. Without a demand, no node closes connections when a name moves to another node.
+/// The Sentinel names that clients have asked for, at any node. Each variant includes the ones before it. Role reports spread this
+/// value to all nodes. If no client has asked for a name, no node closes connections when that name moves to another node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
 pub enum SentinelDemand {

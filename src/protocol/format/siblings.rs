@@ -111,7 +111,8 @@ impl<'a> EncodedRecord<'a> {
         Ok(Self { version, payload })
     }
 
-    /// Like [`open`](Self::open), without the checks. Takes only bytes that this process has opened or encoded.
+    /// Like [`open`](Self::open), without the checks. Call it only with bytes that this process has already opened, or has encoded
+    /// itself.
     #[inline]
     pub fn reopen(bytes: &'a [u8]) -> Self {
         Self { version: bytes[0], payload: &bytes[1..bytes.len() - frame::CHECKSUM_BYTES] }

@@ -50,7 +50,7 @@ pub struct StateHead {
 /// The answer to a [`TransferChunk`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChunkAnswer {
-    /// The answer to the chunk's push.
+    /// The answer to the push without ops that each chunk contains.
     pub answer: PushAnswer,
     pub outcome: ChunkOutcome,
 }

@@ -16,14 +16,14 @@ use crate::types::{
     Name, Number, Reset, Score, Value,
 };
 
-/// Text is a CBOR text. Every other value is `[kind, bytes]`, with one of these kinds.
+/// A text value is encoded as a CBOR text string. Every other value is `[kind, bytes]`, where `kind` is one of these constants.
 const BINARY: u8 = 0;
 const OLD_SHARD: u8 = 1;
 /// The bytes are a sequence of `[name, stamp, value or null]`, in the order of the names.
 const OLD_MAP: u8 = 2;
 /// The bytes are a [`CounterShardDto`].
 const SHARD: u8 = 3;
-/// The byte is the type of the collection.
+/// The head of a collection. The only byte is the type of the collection.
 const HEAD: u8 = 4;
 /// The bytes have the type of the renewed value: one byte for a collection type, 0 for a string, and no byte for a counter.
 const RENEWAL: u8 = 5;

@@ -16,7 +16,8 @@ fn long_head<const N: usize>(first: u8, number: u64) -> [u8; N] {
 pub(super) trait CborWriter<W: Write> {
     fn raw(&mut self, bytes: &[u8]) -> Result<&mut Self, Error<W::Error>>;
 
-    /// Writes an optional field of an array, with `None` as null. `further` counts the fields that are left; at 0, nothing is written.
+    /// Writes an optional field of an array, with `None` as null. `further` counts the optional fields that are still to be
+    /// written. If it is 0, the array has ended, and nothing is written.
     fn optional(&mut self, further: &mut u64, field: Option<impl Encode<()>>) -> Result<&mut Self, Error<W::Error>>;
 
     /// Writes the head of an item: a number, or a length.
@@ -42,7 +43,8 @@ pub(super) trait CborWriter<W: Write> {
         self.head(major, bytes.len() as u64)?.raw(bytes)
     }
 
-    /// Begins an array that ends with the last optional field that is set. Returns the number of its fields after the required ones.
+    /// Begins an array of `required` fields, followed by the optional fields up to the last one that is set. Returns how many
+    /// optional fields the array has.
     #[inline(always)]
     fn begin_fields(&mut self, required: u64, are_set: &[bool]) -> Result<u64, Error<W::Error>> {
         let further = are_set.iter().rposition(|is_set| *is_set).map_or(0, |last| last as u64 + 1);

@@ -35,9 +35,9 @@ impl From<ApplyError> for WriteError {
     }
 }
 
-/// Counts the memory for the concurrent values that ops keep in the records that they rewrite. If a bulk delete may change the
-/// score of a sorted set's member, that member counts as 1 KiB. If one op of a peer exceeds the limit, the node asks for a state
-/// transfer.
+/// Counts the memory for concurrent values: an op that rewrites a record must load the values that it does not replace, and write
+/// them again. Each member of a sorted set whose score a bulk delete may change counts, too, as 1 KiB. If one op of a peer exceeds
+/// the limit, the node asks for a state transfer.
 #[derive(Clone, Copy, Debug)]
 pub struct KeptBytes {
     pub used: usize,
@@ -61,7 +61,8 @@ impl KeptBytes {
         }
     }
 
-    /// Fails if the scan has already found so many members whose score may change that they exceed the limit.
+    /// Fails if the scan already exceeds the memory limit. Each member of a sorted set whose score the delete may change counts as
+    /// `RECORD_BYTES`.
     pub(super) fn check(mut self, scan: &DeleteScan) -> Result<(), ApplyError> {
         self.take(&scan.key, scan.rescored.len() * RECORD_BYTES)
     }
@@ -89,7 +90,8 @@ pub struct KeyBefore {
     pub(super) elements: Vec<Siblings>,
     /// The finished scan of each of the entry's bulk deletes.
     scans: Vec<DeleteScan>,
-    /// The changes that the bulk deletes make to the score index, except for the records that they hide.
+    /// The changes of the score index for the members of a sorted set that survive the bulk deletes, and so may get another score.
+    /// The members that are deleted entirely need no changes, because the deletes' masks hide their records.
     rescored: Vec<RecordChange>,
     /// An increment [packs](Siblings::pack) old counter shards into a new sibling only if there are at least this many. `None`
     /// turns packing off.
@@ -117,7 +119,7 @@ impl KeyBefore {
         Ok(key)
     }
 
-    /// Reads the key, and the elements that the entry names.
+    /// Reads the key's record, and the records of the elements that the entry lists. Does not scan the entry's bulk deletes.
     pub(super) fn read_named(entry: &Entry, records: &dyn KeyStates, kept: &mut KeptBytes) -> Result<Self, ApplyError> {
         let siblings = records.siblings_in_line(&entry.key)?;
         let mut elements = vec![Siblings::default(); entry.elements.len()];

@@ -27,8 +27,8 @@ pub struct CacheSettings {
     pub max_bytes: u64,
 }
 
-/// How far the members agree on the caches of a node, for [invalidations](super::invalidation). Each set includes the next.
-/// A node without peers needs no invalidations, so its sets are empty.
+/// How far the members agree on which databases of a node are caches, for [invalidations](super::invalidation). Each field is a
+/// superset of the next. A node without peers needs no invalidations, so its sets are empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheAgreement {
     /// The caches in the node's settings.
@@ -45,7 +45,7 @@ pub struct CacheAgreement {
 pub enum CacheCapacity {
     #[default]
     Free,
-    /// Evictions may free enough space soon.
+    /// The disk lacks space now, but evictions may free enough soon.
     Awaited,
     Exhausted,
 }

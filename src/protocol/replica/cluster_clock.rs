@@ -80,7 +80,8 @@ pub(super) struct ClusterClock {
     now: MonoMs,
 }
 
-/// The range in which the offset of a peer's clock lies. It is a range because the exact age of the reading is unknown.
+/// A peer's wall clock, as its offset from this process's monotonic clock. The offset is a range, because the exact age of the
+/// reading is unknown.
 #[derive(Clone, Copy, Debug)]
 struct PeerClock {
     least_ms: i64,
@@ -139,8 +140,9 @@ impl ClusterClock {
         }
     }
 
-    /// Adopts a peer's confirmed time. If this node's wall clock is within [`PRECISION_MS`] of that time, the node uses its
-    /// own reading, which has no network delay. So errors don't add up from one restart to the next.
+    /// Adopts a peer's confirmed cluster time. If this node's wall clock is within [`PRECISION_MS`] of that time, the node uses its
+    /// own clock's reading instead, which has no network delay. Otherwise the delays would add up as restarted nodes adopt the time
+    /// from each other.
     fn adopt(&mut self, offset_ms: i64) {
         let own = self.own.filter(|own| own.abs_diff(offset_ms) <= PRECISION_MS.unsigned_abs());
         self.set_offset(own.unwrap_or(offset_ms));
@@ -154,9 +156,9 @@ impl ClusterClock {
         self.time.offset_ms = offset_ms;
     }
 
-    /// Records the clock reading in a peer's push, unless there is a reading from one of its answers. The age of a push is unknown:
-    /// it may have waited for hours while this process was paused. So a reading that is behind cluster time is ignored, unless the
-    /// difference exceeds the uptime of this process.
+    /// Records the clock reading in a peer's push, unless this node has a reading from an answer of that peer. The age of a push is
+    /// unknown: it may have waited for hours while this process was paused. So a reading that is behind cluster time is ignored,
+    /// unless it is behind by more than the uptime of this process, which no wait can explain.
     pub(super) fn read_push(&mut self, link: LinkId, wall: WallMs, now: MonoMs) {
         let clock = PeerClock::new(wall, now, PUSH_DELAY_MS, false);
         let offset_ms = clock.nearest(self.time);

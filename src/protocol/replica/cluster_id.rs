@@ -39,7 +39,7 @@ impl fmt::Display for ClusterId {
 /// What a node without a cluster id sends in its peer state instead.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct WithoutClusterId {
-    /// The node and its peers, as far as it knows their node ids.
+    /// The ids of the node itself and of its peers, as far as the node knows them.
     #[n(0)]
     pub members: BTreeSet<NodeId>,
     /// The [first ops](crate::causality::Ancestry::first_ops) of the node's data, if the node was restored from a backup.
@@ -60,8 +60,8 @@ impl Replica {
             return own == theirs;
         }
         let Some(WithoutClusterId { restored_ops, .. }) = &peer.without_cluster_id else { return true };
-        // The ops of a loading node may all come from its own clients, so they don't identify the cluster. Such a node accepts the
-        // restored peer as its source of data, unless another peer has the cluster's data.
+        // If this node is loading, its ops may all come from its own clients, so they don't identify the cluster. It then accepts a
+        // peer that was restored from a backup as its source of data, unless another peer has the cluster's data.
         let is_source = |other: &PeerState| other.node != peer.node && !other.is_loading && other.cluster_id.is_some();
         let has_ops = match self.own_state.is_loading {
             true => self.links.answering_peer_states().any(is_source),

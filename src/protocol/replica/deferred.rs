@@ -131,7 +131,7 @@ pub(super) fn advance_scans(
     Ok(true)
 }
 
-/// Hands the finished scans to the keys of their entries.
+/// Adds each finished scan to the state in `before` of the key that it has scanned.
 pub(super) fn add_scans(
     entries: &[Entry],
     before: &mut OpBefore,

@@ -30,10 +30,12 @@ pub(super) struct DeleteScan {
     /// How many records the scan may read for each unit of its budget. Each restart doubles the pace, so that the scan ends even if
     /// other bulk deletes keep restarting it.
     pace: usize,
-    /// Counts the records that lose values, by their class before the delete (`taken`) and after it (`left`).
+    /// The records from which the delete removes values. `taken` counts them by their class before the delete, and `left` by their
+    /// class after it.
     taken: ElementCounts,
     left: ElementCounts,
-    /// The members of a sorted set that lose some of their values, and so may get another score. The set may have further members.
+    /// The members of a sorted set that lose some of their values but not all, and so may get another score. This is an upper
+    /// bound: it may also list members whose score does not change.
     pub(super) rescored: BTreeSet<Name>,
     ranges: Vec<ScannedRange>,
     /// The finished gaps, in ascending order.
@@ -45,9 +47,9 @@ pub(super) struct DeleteScan {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum ScanProgress {
     NotBegun,
-    /// The results are valid for the records that were read so far.
+    /// The scan has begun to read the records. Its results cover those that it has read so far.
     Reading,
-    /// No value survives, so the scan has skipped the records. The results are valid until the key changes.
+    /// No value survives the delete, so the scan did not have to read the records. The results are valid until the key changes.
     Skipped,
 }
 
@@ -93,7 +95,7 @@ impl DeleteScan {
         self.mask.delete.kind
     }
 
-    /// Reads as many records as `budget` allows, and subtracts them from it.
+    /// Reads as many records as `budget` allows, and reduces `budget` accordingly.
     pub(super) fn advance(&mut self, records: &dyn KeyStates, budget: &mut usize) -> Result<(), Unreadable> {
         if self.progress == ScanProgress::NotBegun {
             self.progress = ScanProgress::Reading;
@@ -113,7 +115,7 @@ impl DeleteScan {
     }
 
     /// Finishes the scan for a trim that this node writes, without reading the deleted records, if that is quicker. `count` has the
-    /// bounds for the number of records that the trim keeps.
+    /// lower and the upper bound for the number of records that the trim keeps.
     pub(super) fn skip_own_trim(
         &mut self,
         count: &RangeInclusive<u64>,
@@ -261,8 +263,8 @@ impl DeleteScan {
         }
     }
 
-    /// Applies the delete to a record that the same entry also writes, and returns the rest of the record. If the scan was skipped,
-    /// only such a record can keep a tombstone, so this function counts that tombstone.
+    /// Applies the delete to a record that the same entry also writes, and returns the siblings that survive. A skipped scan has
+    /// not counted what survives. In that case only such a record can still have a tombstone, so this function counts it.
     pub(super) fn apply_to_named(&mut self, name: &Name, record: Siblings) -> Siblings {
         let siblings = record.unpacked_len();
         let left = self.mask.apply(name, record);

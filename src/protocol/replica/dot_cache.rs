@@ -15,7 +15,7 @@ use super::staged_keys::SiblingDots;
 use crate::causality::{Dot, Incarnation, NodeId, Origin};
 use crate::types::{Expiry, Key, KeySummary, Siblings};
 
-/// The memory of a shard at its full size. Each slot has a control byte.
+/// The memory of one hash table (shard) at its full size. The table needs one control byte for each slot, besides the entry.
 const SHARD_BYTES: usize = 4_096 * (size_of::<CachedDot>() + 1);
 /// The summary that every key in the cache has.
 const PLAIN: KeySummary = KeySummary {

@@ -42,7 +42,7 @@ struct HeardProcess {
     boot: u64,
     /// How many peer states this node had made when it first heard the process.
     first_contact: u64,
-    /// The highest number of this node's peer states that the process has echoed; 0 if it has echoed none.
+    /// The sequence number of this node's newest peer state that the process has echoed in a push; 0 if it has echoed none.
     echoed: u64,
     /// When `echoed` last grew: the process was alive then.
     alive: MonoMs,
@@ -117,7 +117,7 @@ impl DuplicateIds {
         Some(process.alive)
     }
 
-    /// Returns when the next claim ends, unless there is a new proof.
+    /// Returns when the next claim of a duplicate node id expires, unless a new proof extends it.
     pub(super) fn due(&self) -> Option<MonoMs> {
         self.claims.values().map(|claim| MonoMs(claim.proven.0 + PROOF_MS)).min()
     }
@@ -138,15 +138,16 @@ impl DuplicateIds {
     ) -> Option<u64> {
         let PeerState { node, boot, .. } = *sender;
         if boot == self.boot {
-            // The address of a peer leads to this node itself.
+            // This process has pushed to itself: a configured peer address leads to this node.
             return None;
         }
-        // An echo of an earlier process of this node proves nothing.
+        // Ignore an echo of a peer state that this node made before its restart. It does not prove that the sender was alive
+        // recently.
         let echoed = echo.filter(|echo| echo.boot == self.boot).map_or(0, |echo| echo.number);
         self.hear(now.mono, sender, echoed, peer_state_count);
         if node == self.node {
-            // If the sender has echoed a peer state of this process, both were alive at once. The sender needs no report: it finds
-            // its own node id in the answer.
+            // The sender has this node's id. If it has echoed a peer state of this process, both were alive at once. The answer
+            // need not report the duplicate: the sender notices it from its own node id in that answer.
             let alive = self.alive(node, boot);
             alive.into_iter().for_each(|alive| self.claim(now, node, alive, effects));
             return None;
@@ -167,8 +168,8 @@ impl DuplicateIds {
     /// Records a peer's report that another process with this node's id was proven to be alive `age_ms` ago.
     pub(super) fn record_report(&mut self, now: Now, age_ms: u64, effects: &mut Vec<Effect>) {
         let proven = MonoMs(now.mono.0.saturating_sub(age_ms));
-        // `age_ms` does not include the network delay of the answer, so a slow answer makes a proof look newer. An old proof may
-        // only extend a claim: it would otherwise restart the one that has just ended.
+        // `age_ms` does not include the network delay of the answer, so a slow answer makes a proof look newer. Let an old proof
+        // only extend an existing claim of a duplicate id. Otherwise it could bring back a claim that has just expired.
         let has_claim = self.claims.contains_key(&self.node);
         let max_age_ms = if has_claim { PROOF_MS } else { PROOF_MS / 2 };
         if age_ms < max_age_ms {
@@ -187,7 +188,7 @@ impl DuplicateIds {
         claim.proven = claim.proven.max(proven);
     }
 
-    /// Ends claims without a recent proof.
+    /// Drops each claim of a duplicate node id that has no recent proof, and reports that the duplicate is gone.
     pub(super) fn expire(&mut self, now: MonoMs, effects: &mut Vec<Effect>) {
         self.claims.retain(|node, claim| {
             let holds = now.since(claim.proven) < PROOF_MS;

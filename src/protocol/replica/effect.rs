@@ -72,7 +72,7 @@ pub enum Input {
     /// A peer answered a chunk of this node's state that [`Effect::Send`] requested.
     ChunkAnswered {
         link: LinkId,
-        /// The answer, as to a push without ops.
+        /// The peer's answer to the push that accompanies the chunk. That push has no ops.
         answer: PushAnswer,
         /// Whether the peer used the chunk. If not, the peer is busy with another node's state or with earlier chunks, or the chunk
         /// does not continue the records that the peer has. This node then waits before it offers the next chunk.
@@ -89,30 +89,34 @@ pub enum Input {
     Persisted { through: u64 },
     /// Like `Persisted`, for a commit that did not [need a sync](super::Replica::needs_sync) and has skipped it.
     Stored { through: u64 },
-    /// A sync between commits has ended.
+    /// A sync of the log that ran on its own, and not as a part of a commit, has finished.
     Synced(SyncedOps),
     /// The free space for caches on this node's disk has changed.
     CacheCapacity(CacheCapacity),
-    /// A [search](View::suspect_search) has found these keys. Like a write or a push, this may stage ops.
+    /// A [search](View::suspect_search) for possibly stale values in caches has found these keys. Like a write or a push, this
+    /// input may stage ops.
     FoundSuspects(Vec<Key>),
-    /// The search for these suspects has ended, and the shell has fed all keys that it found.
+    /// The search for these possibly stale values has finished. The shell has already fed all keys that it found, as
+    /// [`Input::FoundSuspects`].
     Searched(Suspects),
     /// A commit failed. Ops appended but not persisted are lost to this process, though a restart may bring them back.
     /// Nothing more may be appended.
     PersistFailed,
-    /// A peer answered a digest after `took_ms`. Unlike [`Input::Answered`], the shell feeds this without waiting for the
-    /// outcomes of earlier pushes. A link without such samples has one push in flight at a time.
+    /// A sample of a link's round-trip time: the peer answered a digest after `took_ms`. The shell feeds this input at once,
+    /// whereas [`Input::Answered`] must wait for the outcomes of earlier pushes. A link without such samples has one push in flight
+    /// at a time.
     RoundTrip { link: LinkId, took_ms: u64 },
     /// A request waits for a new peer state from this peer. As soon as the link allows, the replica sends the peer ops or a digest.
     Ask { link: LinkId },
-    /// A client waits until peers have this node's ops. For [two beats](super::HURRY_MS), no link delays a push to batch more ops.
-    /// For one digest interval, a peer that has buffered ops gets digests more often.
+    /// A client waits until peers have this node's ops, so replicate faster. For the next [`HURRY_MS`](super::HURRY_MS), no link
+    /// delays a push to batch more ops. For one digest interval, the replica sends digests more often to each peer that has ops in
+    /// its delivery buffer.
     Hurry,
-    /// This node relays calls between peers that don't reach each other, and these calls wait for ops. For the next second, it
-    /// forwards the ops of third nodes without a delay.
+    /// This node relays calls of the consensus group between peers that don't reach each other, and these calls wait for ops. For
+    /// the next second, this node forwards the ops that other nodes wrote without the usual delay.
     Relaying,
-    /// A push or a chunk of some peer has been arriving for a while. Its sender is not known yet, so no peer counts as
-    /// [stalled](super::PeerFlow::Stalled).
+    /// The body of a push or a chunk has been arriving for a while, and is not complete yet. Any peer could be its sender, so no
+    /// peer counts as [stalled](super::PeerFlow::Stalled).
     SlowPush,
     /// An operator has ended the [loading](super::loading).
     EndLoading,
@@ -147,7 +151,7 @@ pub enum Effect {
     /// A peer state shows that the peer has received more of this node's own ops.
     Acknowledged {
         peer: NodeId,
-        /// The received ops. Their origins are incarnations of this node.
+        /// The ops that the peer has newly received. This node wrote all of them, in this or an earlier incarnation.
         ops: Vec<OpRange>,
         /// Whether the peer got them by state transfer.
         by_state: bool,
@@ -163,8 +167,8 @@ pub enum Effect {
     DuplicateDelivery { key: Key },
     /// A write of a peer has revealed a [lost update](super::statistics). Reported each time.
     LostUpdate { key: Key },
-    /// This node has deleted so many incremented elements of a key that one op [can't carry resets](crate::types::DeleteBudgets)
-    /// for all of them.
+    /// This node has deleted so many incremented elements of a key that one op [can't carry a reset](crate::types::DeleteBudgets)
+    /// for each of them. The op leaves some of these resets out.
     ResetsLeftOut { key: Key },
 }
 
@@ -179,9 +183,10 @@ pub struct Write {
     pub trace: Option<TraceContext>,
     /// Set if the client wants repeated requests to result in one op only.
     pub once: Option<IdempotentRequest>,
-    /// The pub/sub messages of the write. Empty if `once` is set.
+    /// The pub/sub messages of the write. Must be empty if the write has an idempotency key (`once`).
     pub messages: Vec<Message>,
-    /// Whether this node makes the write as the primary of an ordered database. False if `once` is set.
+    /// Whether this node makes the write as the primary of an ordered database. Must be false if the write has an idempotency key
+    /// (`once`).
     pub is_ordered: bool,
     /// Whether the client accepts a commit without a sync. This has an effect only if all keys of the write are in caches.
     pub may_skip_sync: bool,
@@ -235,7 +240,8 @@ pub struct IdempotentRequest {
 pub enum Replaces {
     /// All siblings that this node holds for the key.
     Held,
-    /// Only the siblings that the client has seen. The shell has waited until this node includes the context.
+    /// Only the siblings that the client has seen. Before it feeds the write, the shell waits until this node has all ops of the
+    /// context.
     Seen(CausalContext),
 }
 
@@ -251,19 +257,20 @@ pub struct AcceptedWrite {
     pub results: Option<Arc<WriteResults>>,
 }
 
-/// The results of a write's increments, touches and times to live.
+/// What the response tells a client about a write that increments counters or sets expiries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WriteResults {
     /// The new sum of each counter.
     pub sums: Vec<(Key, i128)>,
-    /// The touched keys that had no live value.
+    /// The keys whose expiry the write should have changed, but which had no live value.
     pub missing: Vec<Key>,
-    /// When the first of the written and touched values expires.
+    /// The earliest expiry among the values that the write has written or given a new expiry.
     pub expires: Option<WallMs>,
 }
 
 impl WriteResults {
-    /// `sums` has one sum for each entry that adds.
+    /// Returns `None` if the entries neither increment a counter nor set an expiry. `sums` has the counter's new sum for each entry
+    /// that increments one.
     pub(super) fn of(entries: &[Entry], sums: &[i128]) -> Option<Arc<Self>> {
         if sums.is_empty() && !entries.iter().any(|entry| entry.expiry.is_set()) {
             return None;
@@ -363,8 +370,8 @@ pub struct KeyUpdate {
     /// The sum of the counter on this node after an increment, a delete or a reset, if there is one. The sum depends on the order
     /// in which ops arrive, so the log stores it beside the op, for watches.
     pub sum: Option<Number>,
-    /// Set if the entry leaves its session ended, or makes it visible again. Like `sum`, this depends on the order in which ops
-    /// arrive, so the log stores it for watches.
+    /// Set if the key is a session that is [ended](Siblings::is_ended) after the entry, or if the entry makes an ended session
+    /// visible again. Like `sum`, this depends on the order in which ops arrive, so the log stores it for watches.
     pub ending: Option<Box<KeyEnding>>,
 }
 
@@ -390,7 +397,8 @@ impl AppliedDelete {
     }
 }
 
-/// A range in which a bulk delete has left no value. The entry of that delete and later entries may write into the range.
+/// A range of elements in which a bulk delete has left no value, so that readers can skip the stored records there. The range may
+/// get new values, from the same entry as the delete or from later entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
     pub names: NameRange,
@@ -468,8 +476,8 @@ pub struct SendOrder {
     /// The ops that the peer should get, all durable. If neither `probe` nor `state` is set, the log contains them, and
     /// the shell sends as many as fit a batch, in order of their positions.
     pub ops: Vec<OpRange>,
-    /// Whether to send a digest without ops. If the peer is unreachable, `ops` still lists what waits for it, for logs and traces
-    /// only.
+    /// Whether to send only a digest, without ops. If the peer is unreachable, `ops` still lists the ops that wait to be sent to
+    /// the peer, but only for logs and traces.
     pub probe: bool,
     /// Whether to send the next chunk of this node's whole state instead of ops, because the log no longer contains
     /// some of `ops` or the peer's state is damaged. Then feed [`Input::ChunkAnswered`] or [`Input::SendFailed`]. If no
@@ -530,9 +538,10 @@ pub struct View {
     pub named_sessions: DatabaseSet,
     /// The databases in `named_sessions` that all members have reported as session databases.
     pub confirmed_sessions: DatabaseSet,
-    /// The values in caches that wait for a [search](Self::suspect_search).
+    /// The values in caches that may be stale, and that a [search](Self::suspect_search) has yet to find.
     pub suspects: Suspects,
-    /// The ancestry that belongs to `vector`.
+    /// The parents of the incarnations in `vector`. They tell which ops of earlier incarnations the vector includes without listing
+    /// them.
     pub ancestry: Arc<Ancestry>,
     /// The visible ops that the log does not contain.
     pub log_start_vector: VersionVector,
@@ -584,7 +593,8 @@ pub struct View {
     pub expired_keys: u64,
     /// How many keys of caches this node has [cleaned up](super::invalidation) since the start.
     pub stale_keys: u64,
-    /// How many writes to sessions have become [stale](Siblings::stale) by an op since the start.
+    /// How many writes to sessions have become [stale](Siblings::stale) since the start. Only those count that became stale when
+    /// this node applied an op.
     pub stale_writes: u64,
     /// How many messages this node has dropped since the start, because they came too late.
     pub late_messages: u64,
@@ -629,12 +639,13 @@ pub struct LinkView {
     pub contact: PeerContact,
     /// Set if a node of another cluster has the peer's address.
     pub foreign: Option<ForeignCluster>,
-    /// Whether the peer's present process has answered a push of this process.
+    /// Whether the peer has answered a push since both nodes last started.
     pub has_answered: bool,
     /// The ops that the peer has on its disk, according to the newest peer state.
     pub vector: Option<VersionVector>,
-    /// Ops that the peer reported as implied by its vector, the last one of each origin. With them, [`View::lacks`] computes on
-    /// demand what the peer lacks, so the replica need not compute that for each view.
+    /// The ops that the peer has reported to have although its vector does not list them, because a later incarnation implies them.
+    /// Only the last such op of each origin is listed. With these dots, [`View::lacks`] computes on demand what the peer lacks, so
+    /// the replica need not compute that for each view.
     pub implied: Vec<Dot>,
     /// The protocol versions that the peer speaks, if it was ever heard.
     pub protocol: Option<Protocol>,

@@ -25,7 +25,8 @@ use super::members::majority;
 use super::message::{Echo, PeerState};
 use crate::causality::{Dot, WallMs};
 
-/// The maximum age of a healthy peer's horizon, beyond the digest interval. A peer aborts a stalled push after 2 s.
+/// A healthy peer's horizon is at most one digest interval plus this long old. The value matches the 2 s after which a peer aborts
+/// a stalled push.
 const LAG_MS: u64 = 2_000;
 
 /// If a peer pushes nothing for this long, this node assumes that the peer can't reach it.
@@ -35,7 +36,7 @@ pub const SILENCE_MS: u64 = 5_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Horizon {
     pub majority: WallMs,
-    /// 0 until the node has caught up with each member.
+    /// The time up to which the node has the ops of all members; 0 until it has caught up with each member.
     pub all: WallMs,
 }
 
@@ -67,11 +68,12 @@ pub struct PeerContact {
     pub shared: Option<MonoMs>,
     /// Since when this node has been waiting for ops that the peer is known to have.
     pub awaits_since: Option<MonoMs>,
-    /// When the peer last pushed, or answered for the first time after a pause.
+    /// When the peer last pushed to this node. The peer's first answer after a silence counts as a push, too.
     pub pushed: Option<MonoMs>,
     /// When this node sent the last push that the peer answered.
     pub answered: Option<MonoMs>,
-    /// When this node sent the last push that failed, if the peer is unreachable and has sent nothing since.
+    /// The time at which this node sent its last failed push. Set only while the peer is unreachable, and has sent nothing since
+    /// that failure.
     pub failed: Option<MonoMs>,
     /// The interval at which this node sends a digest to the peer, if it has nothing else to send.
     pub interval_ms: u64,
@@ -104,7 +106,8 @@ impl View {
         horizons.fold(self.time.at(now), Ord::min)
     }
 
-    /// Whether ops that are more than a moment old may be on their way to this node.
+    /// Whether this node still waits for some peer, which may have ops that are missing here. The normal replication lag of a
+    /// healthy peer does not count.
     pub fn may_be_behind(&self, now: MonoMs) -> bool {
         self.awaited_peers(now).next().is_some()
     }
@@ -119,7 +122,8 @@ impl View {
 }
 
 impl Replica {
-    /// Returns the horizon that backups and metrics report; `None` while the clocks don't agree.
+    /// Returns the horizon that backups and metrics report. Returns `None` until the members' clocks have agreed on a cluster time,
+    /// and this node has caught up with a majority of the members.
     pub(super) fn horizon(&self) -> Option<Horizon> {
         let time = self.cluster_clock.time();
         let peers = self.links.horizons().map(|peer| Some(time.at(peer.reached?)));
@@ -150,10 +154,12 @@ pub(super) struct PeerHorizon {
     awaited: Option<AwaitedPeerState>,
     /// The peer is known to have all ops that this node had written up to this moment.
     delivered: Option<MonoMs>,
-    /// The next value of `delivered`, and this node's last op at that moment.
+    /// The pending value of `delivered`: a moment, and this node's last op at that moment. Once the peer has that op, `delivered`
+    /// advances to that moment.
     delivering: Option<(MonoMs, Dot)>,
-    /// Identifies the first peer state that this node made after a push of the peer, and says when that push arrived. A push that
-    /// echoes this peer state was sent after that time.
+    /// Gives later pushes of the peer a minimum send time. The moment is the arrival of an earlier push of the peer, and the `Echo`
+    /// identifies the first peer state that this node made afterwards. A push that echoes that peer state was sent after that
+    /// moment.
     next_echo: Option<(Echo, MonoMs)>,
     pushed: Option<MonoMs>,
     answered: Option<MonoMs>,
@@ -174,8 +180,8 @@ impl PeerHorizon {
         }
     }
 
-    /// Records the answer to a push that was sent at `sent`. If this is the first answer after a pause, the peer counts as sending
-    /// for a while, so that it has time to begin its own pushes.
+    /// Records the answer to a push that was sent at `sent`. If this is the peer's first answer after a silence or a failure, the
+    /// peer counts as [sending](PeerFlow::Sending) for a while, so that it has time to begin its own pushes.
     pub(super) fn record_answer(&mut self, sent: MonoMs, now: MonoMs, interval_ms: u64) {
         let has_paused = self.answered.is_none_or(|answered| now.since(answered) >= interval_ms + SILENCE_MS);
         if self.failed.take().is_some() || has_paused {
@@ -184,7 +190,8 @@ impl PeerHorizon {
         self.answered = self.answered.max(Some(sent));
     }
 
-    /// Returns the last moment up to which this node has the peer's ops, and the peer has this node's own.
+    /// Returns the last moment up to which both nodes have each other's ops: this node has the peer's, and the peer has those that
+    /// this node wrote.
     pub(super) fn shared(&self) -> Option<MonoMs> {
         self.reached.min(self.delivered)
     }
@@ -213,11 +220,11 @@ impl PeerHorizon {
         self.failed = Some(sent);
     }
 
-    /// Records a push of the peer. `next` identifies the next peer state that this node makes.
+    /// Records a push that the peer has sent to this node. `next` identifies the next peer state that this node makes.
     ///
-    /// The age of a push is unknown: it may have waited in the network for hours. But if it echoes an answer of this node, it was
-    /// sent after that answer. In that case, this function returns a moment that is known to be earlier than the sending of the
-    /// push.
+    /// The age of a push is unknown: it may have waited in the network for hours. But if the push *echoes* (names) the peer state
+    /// in an answer of this node, the peer sent it after that answer. In that case, this function returns a lower bound for the
+    /// time at which the peer sent the push.
     pub(super) fn record_push(&mut self, now: MonoMs, echo: Option<Echo>, next: Echo) -> Option<MonoMs> {
         self.pushed = Some(now);
         self.failed = None;

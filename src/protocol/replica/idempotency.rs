@@ -26,7 +26,7 @@ pub const IDEMPOTENCY_TTL_MS: u64 = 10 * 60 * 1_000;
 const MAX_KEYS: usize = 100_000;
 const ENTRY_BYTES: usize = 250;
 
-/// The memory of a sum or a missing key, without the text of the key.
+/// The memory for one item of a write's results (a counter's sum, or a key that was missing), without the text of the key.
 const RESULT_BYTES: usize = 48;
 
 /// The longest idempotency key. An op with a longer one is not cached.
@@ -84,7 +84,7 @@ impl IdempotencyEntry {
     }
 }
 
-/// The cached ops, and the repeated requests that wait until the first is durable.
+/// The cached ops, and the repeated requests that wait until the op of the original request is durable.
 #[derive(Debug)]
 pub(super) struct IdempotencyCache {
     entries: BTreeMap<Arc<str>, IdempotencyEntry>,
@@ -135,7 +135,8 @@ impl IdempotencyCache {
             self.forget_first();
         }
         self.entries.insert(key.clone(), cached);
-        // Clock readings of different nodes may be slightly out of order.
+        // Keep `order` sorted by expiry. An expiry that comes from another node's clock may be slightly earlier than the previous
+        // one.
         let until = self.order.back().map_or(until, |(last, _)| until.max(*last));
         self.order.push_back((until, key));
     }

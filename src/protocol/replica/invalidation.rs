@@ -50,16 +50,16 @@ use crate::types::{Change, DatabaseSet, Entry, Invalidation, Key, NameRange, Sib
 /// The maximum number of keys in one clean-up.
 const MAX_KEYS: usize = 256;
 
-/// The values in caches that may be stale, by the ops that wrote them.
+/// The *suspect* values: those in caches that may be stale. They are described by the ops that wrote them, and not by their keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Suspects {
     /// For each flushed database, all ops that this node had before the flush.
     pub flushed: BTreeMap<usize, VersionVector>,
-    /// All ops that this node had when it last installed a state, or when a postponement ended. Only the values that this node
-    /// itself wrote with these ops are suspect.
+    /// All ops that this node had when it last completed an incoming state transfer, or when a `postponed` cache was confirmed. Of
+    /// these ops, only those that this node wrote itself make their values suspect.
     pub merged: Option<VersionVector>,
-    /// The caches whose clean-up is postponed. When all members have reported one of them as a cache, the values that this node
-    /// wrote become suspect.
+    /// The caches whose clean-up is postponed until all members have reported them as caches. When that happens for one of them,
+    /// the values that this node wrote become suspect.
     pub postponed: DatabaseSet,
 }
 
@@ -75,7 +75,7 @@ impl Suspects {
         caches.numbers().any(is_due)
     }
 
-    /// Records the databases that an op flushes. `before` has the ops that came earlier in this node's log.
+    /// Records the databases that an op empties, as `FLUSHDB` does. `before` has the ops that came earlier in this node's log.
     pub fn record_op(&mut self, op: &Op, before: &VersionVector) {
         for entry in op.entries.iter().filter(|entry| entry.invalidation == Some(Invalidation::Database)) {
             self.flushed.insert(database_of(&entry.key), before.clone());
@@ -92,8 +92,9 @@ impl Suspects {
         self.postponed = self.postponed.union(caches);
     }
 
-    /// Applies the two rules under "Members whose settings are unknown" at the top of this module. `staged` has all ops of this
-    /// node's log.
+    /// Updates the suspects for the members' current cache settings: drops those that no longer apply, postpones the clean-up of
+    /// unconfirmed caches, and resumes it for confirmed ones. See "Members whose settings are unknown" at the top of this module.
+    /// `staged` has all ops of this node's log.
     pub(super) fn adjust(&mut self, caches: CacheAgreement, staged: &VersionVector) {
         let unconfirmed = caches.named.without(caches.confirmed);
         self.flushed.retain(|database, _| caches.undisputed.has(*database));
@@ -110,7 +111,7 @@ impl Suspects {
     }
 }
 
-/// Tells which values of a node are suspect.
+/// Decides which of a node's values in caches are [suspect](Suspects), that is, may be stale.
 pub struct SuspectSearch<'a> {
     suspects: &'a Suspects,
     caches: CacheAgreement,
@@ -141,9 +142,9 @@ impl SuspectSearch<'_> {
         record.unpacked().deletable().any(|dot| self.is_suspect(key, dot))
     }
 
-    /// Whether the elements of a key may be suspect although its heads are not. A flush can't cause this: a later write to the
-    /// collection replaces a suspect head, which causes a clean-up. But in a merged state, a peer's head may stand for
-    /// elements that this node wrote.
+    /// Whether a collection may have suspect elements although no *head* (a sibling in the key's own record) is suspect. That can't
+    /// happen after a flush: a later write to the collection replaces a suspect head, which causes a clean-up. But after a state
+    /// transfer, a peer's head may stand for elements that this node wrote.
     fn may_hide_suspect(&self, key: &str, siblings: &Siblings) -> bool {
         self.merged_in(database_of(key)).is_some() && !siblings.element_counts.is_empty()
     }
@@ -173,8 +174,9 @@ impl SuspectSearch<'_> {
         let adds_to_suspect = elements.any(|(element, record)| {
             matches!(element.value, Some(Value::CounterShard(_))) && replaces_suspect(&element.replaces, record)
         });
-        // The replica does not read a key whose values are all replaced, so in that case each replaced dot counts as a value. The
-        // replica always reads an element: if that record is empty, the replaced dot may be a tombstone that this node has reaped.
+        // If an entry replaces all values of a key, the replica does not read the key's record. So in that case, assume that each
+        // replaced dot was a value. That assumption would be wrong for an element, whose record the replica always reads: if that
+        // record is empty, the replaced dot may be a tombstone that this node has reaped.
         let replaces_unread =
             before.siblings.is_empty() && entry.replaces.iter().any(|dot| self.is_suspect(&entry.key, *dot));
         before.summary.values > 0
@@ -188,8 +190,9 @@ impl View {
     /// then feeds the keys that it finds, followed by [`Input::Searched`](super::Input::Searched).
     pub fn suspect_search(&self, own: NodeId) -> Option<SuspectSearch<'_>> {
         let Suspects { flushed, merged, .. } = &self.suspects;
-        // The search must wait until the flush itself is visible, which is the op right after `before` in the log. An earlier
-        // search would also find the keys that the flush deletes, and the node could remove what clients write to them afterwards.
+        // Wait until the op that flushes the database is visible; in the log, it comes right after the ops of `before`. An earlier
+        // search would also find the keys that the flush deletes, and the node could remove what clients write to these keys
+        // afterwards.
         let has_flush = |before: &VersionVector| self.includes(before) && self.vector != *before;
         let is_visible = flushed.values().all(has_flush) && merged.iter().all(|ops| self.includes(ops));
         let search =
@@ -228,7 +231,7 @@ impl Replica {
         }
     }
 
-    /// Marks the keys that a search has found for a clean-up, unless their suspect values were overwritten meanwhile.
+    /// Schedules a clean-up for the keys that a search has found, unless their suspect values were overwritten meanwhile.
     pub(super) fn record_found_keys(&mut self, mut keys: Vec<Key>, states: &dyn KeyStates) {
         let search = self.suspect_search();
         keys.retain(|key| {
@@ -250,8 +253,8 @@ impl Replica {
         let keys = Vec::from_iter(stale.into_iter().filter(|key| caches.undisputed.has_key(key) && has_value(key)));
         for chunk in keys.chunks(MAX_KEYS) {
             if !self.delete_stale(chunk, states, effects) {
-                // The op was too large, or a key is damaged: try each key alone. A state transfer repairs a damaged key, and
-                // makes this node's values suspect again.
+                // The op was too large, or a key is damaged: try each key alone. It is safe to skip a damaged key. A state transfer
+                // will repair it, and will also make this node's values suspect again.
                 for key in chunk.chunks(1) {
                     self.delete_stale(key, states, effects);
                 }

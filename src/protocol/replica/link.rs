@@ -52,10 +52,10 @@ pub(super) struct Links {
     options: ReplicaOptions,
     /// The time of the last [`Input::Hurry`](super::Input).
     hurried: Option<MonoMs>,
-    /// Until this time, the links forward the ops of third nodes without a delay.
+    /// Until this time, the links forward the ops that other nodes wrote without the usual delay, because this node is a relay.
     relays_until: MonoMs,
-    /// The cache databases that the sender of the last push has reported. They are used in place of the peers' cache settings while
-    /// no link knows any.
+    /// The cache databases that the sender of the last received push has reported. As long as no link has cache settings of its own
+    /// peer, this set stands in for them.
     caches_of_sender: Option<DatabaseSet>,
 }
 
@@ -67,7 +67,7 @@ struct Link {
     progress: Option<PeerProgress>,
     horizon: PeerHorizon,
     old_boots: VecDeque<u64>,
-    /// Ops that the peer has received but that the newest peer state does not include yet.
+    /// The ops that the peer has received, but that its newest peer state does not include yet. They may be in its delivery buffer.
     sent: BTreeMap<Origin, SentOps>,
     window: SendWindow,
     /// Whether a request waits for a new peer state.
@@ -80,16 +80,16 @@ struct Link {
     /// The session databases in the last peer state, which may be from before this node's start.
     sessions: DatabaseSet,
     failures: u32,
-    /// How many pushes with ops failed in a row. Digests between them do not count.
+    /// How many pushes in a row should have carried ops, but brought none to the peer. Digests between these pushes do not count.
     refusals: u32,
     retry_at: MonoMs,
-    /// The earliest time to offer this node's state.
+    /// The earliest time at which this node may offer the peer a chunk of a state transfer.
     state_at: MonoMs,
-    /// Whether the last thing sent to the peer, digests aside, was a chunk of this node's state.
+    /// Whether the last message to the peer, not counting digests, was a chunk of a state transfer.
     in_state_transfer: bool,
     /// When something was last sent.
     last_sent: Option<MonoMs>,
-    /// The next time at which there may be something to send. Events that may change this reset it.
+    /// The next time at which the link may have something to send. Any event that may give it something earlier resets this time.
     due: MonoMs,
     /// Since when the peer is unreachable. A single quick failure does not count.
     unreachable: Option<Now>,
@@ -98,7 +98,8 @@ struct Link {
     foreign: Option<ForeignCluster>,
     /// Identifies the last peer state that came in an answer from the peer's address. The next push echoes it.
     echo: Option<Echo>,
-    /// For each origin of which the peer lacks ops: the last op that it has, and since when.
+    /// For each origin of which the peer lacks ops: the last op of that origin that the peer has, and since when it has been the
+    /// last.
     lags: BTreeMap<Origin, OriginLag>,
     /// Whether the peer lacks ops of some origin, and has received none of them between the last two peer states.
     stuck: bool,
@@ -121,7 +122,7 @@ struct OriginLag {
 }
 
 enum LinkAction {
-    /// Send these ops, or a digest if there are none or the peer does not answer.
+    /// Send these ops. Send a digest instead if the list is empty, or if the peer does not answer.
     Send(Vec<OpRange>),
     /// Send a chunk of the state: the log lacks some of these ops, or the peer needs the state.
     State(Vec<OpRange>),
@@ -133,8 +134,8 @@ impl Link {
     fn view(&self, contact: PeerContact) -> LinkView {
         let progress = self.progress.as_ref();
         let peer_state = progress.map(|progress| &progress.peer_state);
-        // The view shows only ops that the peer has synced. The incarnation that implies these ops may not be synced, so leave them
-        // out.
+        // The view shows only ops that the peer has synced. The peer has the `implied` ops through a later incarnation, which may
+        // not be synced yet. So leave the `implied` ops out while the peer has unsynced ops.
         let implied = progress.filter(|_| !self.has_unsynced_ops()).map(|progress| progress.implied.clone());
         LinkView {
             node: self.node,
@@ -168,8 +169,8 @@ impl Link {
             .map_or_else(Default::default, |progress| progress.lacks(&log.applied().vector, log.ancestry()))
     }
 
-    /// Whether `peer_state` is newer than the known one. A peer state of an earlier boot counts only in an answer, because only an
-    /// answer proves which process is at the peer's address.
+    /// Whether `peer_state` is newer than the one that the link has. A peer state from an earlier process (boot) of the peer counts
+    /// as newer only if it came in an answer (`answers`), because only an answer proves which process is at the peer's address.
     fn is_newer(&self, peer_state: &PeerState, answers: bool) -> bool {
         match &self.progress {
             Some(progress) if progress.peer_state.boot == peer_state.boot => {
@@ -180,7 +181,7 @@ impl Link {
     }
 
     /// Replaces the peer state with a newer one. `implied` lists ops that the peer has although its vector omits them, because a
-    /// later incarnation includes them. Earlier lists of the same boot stay valid.
+    /// later incarnation includes them. The implied ops that the same process of the peer reported earlier stay valid.
     fn replace_progress(&mut self, peer_state: PeerState, implied: Option<Vec<Dot>>, ancestry: &Ancestry) {
         let mut answered = implied.is_some();
         let mut implied = implied.unwrap_or_default();
@@ -188,7 +189,7 @@ impl Link {
             answered |= old.answered;
             let newer: BTreeSet<Origin> = implied.iter().map(|dot| dot.origin).collect();
             implied.extend(old.implied.into_iter().filter(|dot| !newer.contains(&dot.origin)));
-            // Drop the dots that the vector covers through the known ancestry.
+            // This node need not remember an implied dot that it can now derive itself, from the peer's vector and the ancestry.
             implied.retain(|dot| !ancestry.covers(&peer_state.vector, *dot));
         }
         let boot = peer_state.boot;
@@ -206,8 +207,8 @@ impl Link {
         }
     }
 
-    /// Records for each origin since when the peer has made no progress. If that lasts too long, the link forwards the ops or sends
-    /// them again.
+    /// Records, for each origin, since when the peer has made no progress on the ops that it `lacks`. If the peer is stuck for too
+    /// long, the link begins to forward that origin's ops, or sends them again.
     fn record_lags(&mut self, now: MonoMs, lacks: &[OpRange], own: NodeId, forward_after_ms: u64) {
         let lacked: BTreeSet<Origin> = lacks.iter().map(|range| range.origin).collect();
         self.lags.retain(|origin, _| lacked.contains(origin));
@@ -327,8 +328,8 @@ impl Links {
             .filter_map(|link| Some(&link.progress.as_ref()?.peer_state))
     }
 
-    /// Iterates over the peers. For each one that is [current](PeerFlow::Current), yields the newest peer state whose ops this node
-    /// has.
+    /// Yields one item for each peer. If the peer is [current](PeerFlow::Current), the item is its newest peer state whose ops have
+    /// all arrived at this node. Otherwise the item is `None`.
     pub(super) fn current_peer_states(&self, now: MonoMs) -> impl Iterator<Item = Option<&PeerState>> {
         let period_ms = self.digest_period_ms();
         self.links.iter().map(move |link| {
@@ -473,8 +474,8 @@ impl Links {
     fn digest_at(&self, link: &Link) -> MonoMs {
         let Some(last_sent) = link.last_sent else { return MonoMs(0) };
         let interval_ms = self.options.digest_interval_ms;
-        // A peer does not report by itself when it has delivered the ops that it had to buffer. So poll it at each beat
-        // while a client waits.
+        // A peer that had to buffer some ops sends no message when it applies them later. So while a client waits for peers, poll
+        // the peer with a digest every `BEAT_MS`.
         if !link.sent.is_empty() && self.hurried.is_some_and(|at| last_sent.0 < at.0 + interval_ms) {
             return MonoMs(last_sent.0 + BEAT_MS);
         }

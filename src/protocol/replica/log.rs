@@ -56,10 +56,10 @@ pub(super) struct StagedOp {
 pub(super) enum OpSource {
     /// A client of this node, which waits for a response. `Replaces` decides the causal context in the response.
     Client(RequestId, Replaces, Option<Arc<WriteResults>>),
-    /// This node, which deletes [stale values](super::invalidation).
+    /// This node itself, when it deletes [stale values](super::invalidation) from a cache.
     CleanUp,
-    /// A peer, or the primary that proposed an op of the group. A push is answered once the log is durable up to some
-    /// position (`PendingAnswer`).
+    /// A peer, or the primary that proposed an op of the group. The op carries no request to answer: a `PendingAnswer` answers the
+    /// whole push once the log is durable up to some position.
     Peer(NodeId),
 }
 

@@ -32,7 +32,7 @@ pub struct PeerState {
     pub wants_state: bool,
     /// Whether the node's disk has no space for the ops of its peers, and so none for clients' writes either.
     pub is_full: bool,
-    /// The node's own wall clock; `None` if it is left out.
+    /// The node's own wall clock; `None` if the peer state does not include it.
     pub clock: Option<WallMs>,
     /// The node's [cluster time](super::cluster_clock), if that is confirmed.
     pub confirmed_time: Option<WallMs>,
@@ -51,7 +51,8 @@ pub struct PeerState {
     /// Whether the node makes progress with an incoming state transfer. Its peers then keep the ops that it will need afterwards.
     pub is_receiving_state: bool,
     pub cluster_id: Option<ClusterId>,
-    /// `None` if the node has a cluster id, or its release has none.
+    /// What the node sends in place of a cluster id. `None` if the node has a cluster id, or runs a release that predates cluster
+    /// ids.
     pub without_cluster_id: Option<WithoutClusterId>,
 }
 
@@ -114,8 +115,9 @@ pub struct Echo {
 pub struct PushAnswer {
     /// The receiver's peer state. It acknowledges all ops that its vector includes.
     pub receiver: PeerState,
-    /// The receiver's last op of each origin that the push names, and that the receiver's vector implies without listing it. The
-    /// sender may not know the ancestry from which it could derive these ops.
+    /// Ops that the receiver has although its vector does not list their origins, because a later incarnation implies them. For
+    /// each such origin that the push mentions, this list has the receiver's last op. The sender may not know the parents of that
+    /// later incarnation, and so may be unable to derive these ops itself.
     pub implied: Vec<Dot>,
     /// The missing dependencies that the sender must push first. Set if the receiver rejected ops because its delivery buffer was
     /// full.

@@ -12,7 +12,8 @@ use super::effect::KeyUpdate;
 use crate::causality::{Dot, WallMs};
 use crate::types::{CollectionType, Entry, KeyCause, RecordChange, Sibling, Value};
 
-/// Whether an entry of the op `dot` has left a mixture.
+/// Whether an entry of the op `dot` has left a *mixture*: the key now has the elements of two concurrent writes, each of which
+/// meant to replace the whole collection.
 pub(super) fn is_mixture(dot: Dot, entry: &Entry, update: &KeyUpdate, now: WallMs) -> bool {
     let Some(Value::Head(kind)) = entry.value else { return false };
     let is_rival = |head: &Sibling| {
@@ -24,9 +25,9 @@ pub(super) fn is_mixture(dot: Dot, entry: &Entry, update: &KeyUpdate, now: WallM
         && !is_written_alike(dot, kind, update)
 }
 
-/// Whether the update removes an element that was written in the same life of the key as `head` (with the same `since`). The
-/// update's writer has then seen the collection of `head`, so the two are not independent replacements. Any bulk delete that
-/// affects records counts, too.
+/// Whether the update removes an element of the collection that `head` stands for: one that was written in the same life of the key
+/// (with the same `since`). If so, the update's writer has seen that collection, and the two writes are not independent
+/// replacements. Any bulk delete that affects records counts as such a removal, too.
 fn takes_from(head: &Sibling, update: &KeyUpdate) -> bool {
     let takes = |RecordChange { name, before, after }: &RecordChange| {
         let is_taken = |value: &Sibling| value.meta().since == head.meta().since && after.get(value.dot).is_none();

@@ -241,14 +241,14 @@ pub struct ReplicaOptions {
     /// How many peers are asked for a peer state in each digest interval. If there are more peers, each is asked less often, unless
     /// it lacks ops and makes no progress.
     pub digests_per_interval: usize,
-    /// A peer's messages are dropped if their op becomes visible later than this after they were published.
+    /// The maximum age of a peer's pub/sub messages. If they are older when their op becomes visible, this node drops them.
     pub max_message_age_ms: u64,
     pub caches: CacheSettings,
-    /// For each peer, its [`LinkView::caches`] before this start. Items may be missing at the end.
+    /// For each peer, its [`LinkView::caches`] before this start. The list may be shorter than `peers`.
     pub caches_of_peers: Vec<Option<CacheSettings>>,
     /// The session databases in this node's settings.
     pub sessions: DatabaseSet,
-    /// For each peer, its [`LinkView::sessions`] before this start. Items may be missing at the end.
+    /// For each peer, its [`LinkView::sessions`] before this start. The list may be shorter than `peers`.
     pub sessions_of_peers: Vec<DatabaseSet>,
     /// If the disk is low on space, how long the node waits for an absent member before it reaps expired values. See [`reaping`].
     pub expiry_wait_ms: u64,
@@ -296,7 +296,7 @@ impl ReplicaOptions {
     }
 }
 
-/// Random bits that the shell supplies. They are new forevery start of a process.
+/// Random bits that the shell supplies. They are new for every start of a process.
 #[derive(Clone, Copy, Debug)]
 pub struct Seed {
     /// Identifies this process among all starts of its node.
@@ -315,7 +315,7 @@ pub struct Replica {
     log: LogState,
     keys: StagedKeys,
     own: OwnOps,
-    /// The newest protocol that all peers speak.
+    /// The newest protocol version that all peers speak. This node writes nothing that needs a later one.
     writable: u32,
     idempotency: IdempotencyCache,
     buffer: DeliveryBuffer,

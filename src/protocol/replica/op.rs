@@ -9,11 +9,12 @@ use crate::types::{ElementEntry, Entry, KeyCause, Message, OpSize, Value};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Op {
     pub dot: Dot,
-    /// Every entry of the op's own node in the writer's version vector. Set only on the first op of an incarnation
-    /// (counter 1). A node that has this op also has its parents.
+    /// The last ops of the writing node's earlier incarnations, as its version vector listed them. Set only on the first op of an
+    /// incarnation (counter 1). A node that has this op also has its parents.
     pub parents: Parents,
-    /// The other entries of the writer's version vector that changed since its previous op. Together with that op (`counter - 1`)
-    /// they stand foreverything that the writer held. The op must not become visible before any of those ops.
+    /// The entries for other nodes in the writer's version vector that have changed since the writer's previous op. Together with
+    /// that previous op (`counter - 1`), they stand for all ops that the writer had. This op must not become visible before any of
+    /// those ops.
     pub deps: Vec<Dot>,
     /// When the write was accepted. It is used for display, and for `resolve=newest`.
     pub hlc: Hlc,
@@ -23,25 +24,28 @@ pub struct Op {
     pub trace: Option<TraceContext>,
     /// The client's idempotency key for the request.
     pub idempotency_key: Option<Arc<str>>,
-    /// Set if the op has an idempotency key, and [needs](Self::min_protocol) more than version 1.
+    /// The data for the response to a repeated request. Set if the op has an idempotency key, and [needs](Self::min_protocol) a
+    /// protocol version above 1.
     pub request: Option<Box<RequestRecord>>,
     pub publication: Option<Box<Publication>>,
-    /// Whether a primary made this op for an ordered database. If so, `deps` also lists the entries of the version vector that have
-    /// not changed.
+    /// Whether a primary made this op for an ordered database. If so, `deps` lists the entries of the writer's version vector even
+    /// if they have not changed since its previous op.
     pub is_ordered: bool,
 }
 
 /// The pub/sub messages of an op.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Publication {
-    /// The cluster time at which they were published. The op's `hlc` follows a single clock, which may be wrong.
-    /// `None` if the publisher had reason to doubt its time: such messages are never late.
+    /// The cluster time at which the messages were published. The op's `hlc` can't serve for this, because it follows a single
+    /// clock, which may be wrong. `None` if the publishing node had reason to doubt its time: such messages are never dropped as
+    /// too old.
     pub at: Option<WallMs>,
     /// Never empty.
     pub messages: Vec<Message>,
 }
 
-/// The data for the response to a repeated request. A node can't derive it from entries that have expiries or increments.
+/// What a node needs to answer a client that repeats a request with the same idempotency key. The op must store this data, because
+/// a node can't derive it from entries that have expiries or increments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestRecord {
     /// The hash of the request's keys and changes.
@@ -97,7 +101,7 @@ impl Op {
 
     /// Iterates over the entries that do more than delete or change an expiry.
     pub fn adding_entries(&self) -> impl Iterator<Item = &Entry> {
-        // A delete of elements also writes the head of their collection.
+        // An entry that only deletes elements still writes a value to the key's record: a `Value::Head`. That value adds no data.
         let removes_elements = |entry: &Entry| {
             matches!(entry.value, Some(Value::Head(_)))
                 && entry.changes_elements()

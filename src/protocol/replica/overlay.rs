@@ -26,7 +26,7 @@ struct StagedKey {
     position: u64,
     siblings: Siblings,
     elements: BTreeMap<Name, (u64, Siblings)>,
-    /// A cache of the records at each end of a list or a score index that was read.
+    /// Caches of the first or last records of a list or a score index: one for each end from which a command has read.
     windows: RefCell<Vec<EndWindow>>,
     /// The block counts of the stored and staged elements, if they were read since the last commit.
     counts: RefCell<Option<Arc<BlockCounts>>>,
@@ -39,7 +39,7 @@ impl StagedKey {
         range.select(&self.elements).map(|(name, (_, record))| (name.clone(), record.clone()))
     }
 
-    /// Applies the staged bulk deletes to a stored record, and returns the rest.
+    /// Applies the staged bulk deletes to a stored record, and returns the siblings that survive.
     fn masked(&self, name: &Name, stored: Siblings) -> Siblings {
         self.bulk_deletes.iter().fold(stored, |record, (_, delete)| delete.mask.apply(name, record))
     }
@@ -73,15 +73,16 @@ impl StagedKey {
 /// earlier staged pops have deleted, and few pushes and pops read the store.
 #[derive(Debug)]
 struct EndWindow {
-    /// The range of the whole list or index, in the direction that starts at this end.
+    /// The range of the whole list or score index. It is read from the end that this window caches.
     range: NameRange,
-    /// All records up to `through`, except those that the range hides. Hidden records would fill the window, because no pop removes them.
+    /// All records from the end up to `through`, except those that the range [hides](NameRange::hides). No pop removes a hidden
+    /// record, so such records would fill the window.
     records: BTreeMap<Name, Siblings>,
     through: Name,
 }
 
 impl EndWindow {
-    /// Most windows serve one command, so a new one gets few records.
+    /// How many records a new window reads. The number is small, because most windows serve only one command.
     const FIRST_RECORDS: usize = 2;
     const MAX_RECORDS: usize = 32;
     const MAX_BYTES: usize = 64 << 10;
@@ -149,8 +150,8 @@ impl Overlay {
         }
         let record = |change: &RecordChange| (change.name.clone(), (position, change.after.clone()));
         if update.elements.len() > Self::FEW_ELEMENTS.max(staged.elements.len()) {
-            // `from_iter` sorts the records. The members of a sorted set are in order already, so grouping them leaves
-            // only the score index to sort.
+            // `from_iter` below sorts the records. The members of a sorted set are in order already. So put them first and the
+            // records of the score index last, which leaves only the latter to sort.
             let members = update.elements.iter().filter(|change| !change.name.is_by_score());
             let index = update.elements.iter().filter(|change| change.name.is_by_score());
             let mut records = Vec::with_capacity(update.elements.len());
@@ -188,7 +189,7 @@ impl Overlay {
     }
 }
 
-/// The staged changes, which the store may not have yet. It also has the time and the settings for the next write.
+/// The staged changes, which the store may not have yet, together with the time and the settings for the next write.
 #[derive(Clone, Copy, Debug)]
 pub struct StagedState<'a> {
     pub(super) overlay: &'a Overlay,
@@ -238,7 +239,8 @@ impl KeyStates for StagedRecords<'_> {
         if staged.is_loaded() {
             return Ok(staged.clone());
         }
-        // A sibling without its value was read from the store, and no op has replaced it since. So the store still has the value.
+        // A staged sibling lacks its value only if it came from the store, and no op has replaced it since. So the store still has
+        // that value.
         let stored = self.stored.siblings(key)?;
         let load = |it: &Sibling| it.with(stored.get(it.dot).unwrap_or(it).value.clone(), it.expiry);
         Ok(staged.with(staged.iter().map(load).collect()))
@@ -347,7 +349,8 @@ impl<'a> StagedRecords<'a> {
         }
     }
 
-    /// Returns the index of the range's window, and fills the window if it is empty. Returns `None` if the range has no record.
+    /// Returns the index of the `EndWindow` that caches this range. Creates that window, or refills it, if it has no records.
+    /// Returns `None` if the range has no record.
     fn window(self, key: &str, staged: &'a StagedKey, range: &NameRange) -> Result<Option<usize>, Unreadable> {
         let mut windows = staged.windows.borrow_mut();
         let index = windows.iter().position(|window| window.range == *range);

@@ -39,7 +39,7 @@ impl OwnOps {
         log.staged().vector.entries().for_each(|last| self.record_dependency(last));
     }
 
-    /// Describes the next op, and changes nothing.
+    /// Returns the origin, the counter and the times that the next op would get. Changes nothing.
     pub(super) fn next_op(&self, log: &LogState, wall: WallMs, cluster_time: WallMs, resets_end: WallMs) -> NextOp {
         let last = self.last(log);
         NextOp {
@@ -51,8 +51,8 @@ impl OwnOps {
         }
     }
 
-    /// Returns the last op of the current incarnation. Returns `None` if the next write must open a new incarnation: this process
-    /// has none yet, or the version vector has other entries of this node.
+    /// Returns the last op of the current incarnation. Returns `None` if the next write must open a new incarnation: either this
+    /// process has not opened one yet, or the version vector also lists another incarnation of this node.
     fn last(&self, log: &LogState) -> Option<Dot> {
         let mut own = log.staged().vector.entries_of(self.node);
         match (self.origin, own.next(), own.next()) {

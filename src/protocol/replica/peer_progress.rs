@@ -7,7 +7,8 @@ use super::effect::{LinkView, OpRange, View};
 use super::message::PeerState;
 use crate::causality::{Ancestry, Dot, NodeId, Origin, VersionVector};
 
-/// The newest peer state of a link, with the ops that the peer reported as implied by its version vector.
+/// The newest peer state of a link. Also holds the *implied* ops: those that the peer has reported to have although its version
+/// vector does not list them, because a later incarnation includes them.
 #[derive(Clone, Debug)]
 pub(super) struct PeerProgress {
     pub(super) peer_state: PeerState,
@@ -32,17 +33,18 @@ impl PeerProgress {
         Self { peer_state, implied, answered, cached: None }
     }
 
-    /// Returns the nodes for which this node can't tell yet which of their ops the peer lacks. That is the case if the peer has an
-    /// incarnation of such a node that is unknown here, until the peer's first answer. Judged by the vectors alone, the peer would
-    /// seem to lack all earlier incarnations of that node, perhaps a hundred thousand. That would waste work after each start.
+    /// Returns the *unclear* nodes: this node can't tell yet which of their ops the peer lacks. A node is unclear if the peer's
+    /// vector lists an incarnation of it that is unknown here, and the peer has not answered a push yet. Judged by the vectors
+    /// alone, the peer would seem to lack all earlier incarnations of that node, perhaps a hundred thousand. That would waste work
+    /// after each start.
     pub(super) fn unclear(&self, vector: &VersionVector, ancestry: &Ancestry) -> BTreeSet<NodeId> {
         let is_new = |last: &Dot| ancestry.covered_up_to(vector, last.origin) == 0;
         let new = self.peer_state.vector.entries().filter(|last| !self.answered && is_new(last));
         new.map(|last| last.origin.node).collect()
     }
 
-    /// Returns the ops that a state at `vector` includes and the peer lacks, except those of `unclear` nodes. One range
-    /// for each origin, in order.
+    /// Returns the ops that `vector` includes and the peer lacks, as one range for each origin, sorted. Leaves out the ops of
+    /// [unclear](Self::unclear) nodes.
     pub(super) fn lacks(&mut self, vector: &VersionVector, ancestry: &Arc<Ancestry>) -> Arc<[OpRange]> {
         let is_of = |cached: &&MissingOps| cached.vector == *vector && Arc::ptr_eq(&cached.ancestry, ancestry);
         if let Some(cached) = self.cached.as_ref().filter(is_of) {
@@ -76,10 +78,11 @@ pub(super) fn is_trimmed(ops: &[OpRange], log_start_vector: &VersionVector, ance
     ops.iter().any(|range| ancestry.covers(log_start_vector, range.origin.dot(range.first)))
 }
 
-/// Returns the ops that the peer lacks. Walks down the ancestry from the entries `open`, which `theirs` does not include. Stops at
-/// incarnations of which the peer has an op: a node that has the first op of an incarnation also has its parents.
+/// Returns the ops that the peer lacks. `open` has the entries of this node's vector that the peer's vector (`theirs`) does not
+/// include. The walk goes from these incarnations to their parents, and so on. It stops at an incarnation of which the peer has an
+/// op, because a node that has the first op of an incarnation also has its parents.
 fn walk(theirs: &VersionVector, implied: &[Dot], mut open: Vec<Dot>, ancestry: &Ancestry) -> Vec<OpRange> {
-    // There may be many implied dots: one for each origin that the peer just got.
+    // Convert the list for fast lookups, because it can be long: it has a dot for each origin whose ops the peer has just received.
     let implied: VersionVector = implied.iter().copied().collect();
     let mut ranges = Vec::new();
     let mut visited = BTreeSet::new();
@@ -113,7 +116,8 @@ fn merge(mut ranges: Vec<OpRange>) -> Vec<OpRange> {
     ranges
 }
 
-/// Whether the peer has received ops of the origin of `lacking`. `before` has the ops that the peer lacked earlier.
+/// Whether the peer has made progress on the origin of `lacking`. `lacking` has ops that the peer lacks now, and `before` the ops
+/// that it lacked earlier.
 pub(super) fn has_progressed(lacking: &OpRange, before: &[OpRange]) -> bool {
     range_of(before, lacking.origin).is_some_and(|before| before.first < lacking.first)
 }

@@ -19,7 +19,7 @@ pub(super) struct PreparedWrite {
     pub(super) before: OpBefore,
     /// For each key with bulk deletes, the details that the op itself does not store.
     pub(super) notes: BTreeMap<Key, DeleteNotes>,
-    /// The new sum for each entry that adds.
+    /// The counter's new sum for each entry that increments one.
     pub(super) sums: Vec<i128>,
     /// How many entries reap expired values.
     pub(super) reaped_keys: u64,
@@ -32,9 +32,10 @@ pub(super) struct Preparation<'a> {
     pub(super) log: &'a LogState,
     pub(super) own: &'a OwnOps,
     pub(super) keys: &'a StagedKeys,
-    /// For a tentative op, the replica's staged keys, which lie below `keys`. `states` already includes them.
+    /// For a tentative op, the replica's staged keys; `keys` then has only the tentative changes on top of them. Reads from
+    /// `states` already include these staged keys.
     pub(super) base: Option<&'a StagedKeys>,
-    /// The records below `keys`. A staged record in `keys` takes precedence over these.
+    /// The records to read where `keys` has no staged record.
     pub(super) states: &'a dyn KeyStates,
 }
 
@@ -136,8 +137,8 @@ impl Preparation<'_> {
         Ok(prepared)
     }
 
-    /// Returns the entry of a change and the key's state before it; `None` if the change needs no entry. Adds the entry's sum
-    /// and notes to `write`.
+    /// Turns a change into an entry, and returns it with the key's state before the entry; `None` if the change needs no entry.
+    /// Adds the counter's new sum and the notes on bulk deletes, if any, to `write`.
     fn entry(
         &self,
         writer: &mut EntryWriter<'_>,
@@ -151,8 +152,8 @@ impl Preparation<'_> {
             known.is_none_or(|known| self.dots(&key).ok().is_none_or(|dots| dots == known.into())),
             "a transaction knows the present siblings of {key}"
         );
-        // A transaction's write to a session needs the whole record, so it skips this block. It may skip the sibling limit, too,
-        // because a transaction replaces all siblings.
+        // A transaction's write to a session needs the key's whole record, so it does not take this branch. Such a write does not
+        // need the check of the sibling limit either, because a transaction replaces all siblings.
         if matches!(change, Change::Set(..) | Change::Delete) && !session.marks.may_begin {
             let SiblingDots { mut dots, summary } = known.map_or_else(|| self.dots(&key), |known| Ok(known.into()))?;
             let held = dots.len();
@@ -162,7 +163,7 @@ impl Preparation<'_> {
             if change != Change::Delete && dots.is_empty() && siblings >= limit {
                 return Err(WriteError::TooManySiblings { key, siblings, limit });
             }
-            // Most writes need only the dots that they replace.
+            // Most writes need only the dots of the siblings that they replace, and not the key's whole record.
             if !summary.has_new_forms {
                 let before = self.keys.before(&key, summary, dots.len() == held, self.states)?;
                 let entry = match change {
@@ -184,13 +185,14 @@ impl Preparation<'_> {
     }
 
     fn dots(&self, key: &str) -> Result<SiblingDots, Unreadable> {
-        // A tentative entry has no dot cache. So for a key that it has not written, ask the replica's staged keys, which have one.
+        // A tentative entry has no dot cache, but the replica's staged keys have one. So use the replica's staged keys for a key
+        // that the tentative entry has not written.
         let base = self.base.filter(|_| self.keys.overlay().get(key).is_none());
         base.unwrap_or(self.keys).dots(key, self.states)
     }
 
-    /// Returns how many siblings a write may leave. A node reads and sends a key with all its values, so a large value
-    /// counts once for each MiB.
+    /// Returns how many siblings the key may have after this change. A node reads and sends a key with all its values, so a large
+    /// value counts as one sibling for each MiB.
     fn sibling_limit(&self, change: &Change) -> usize {
         let most = self.replica.options.max_siblings;
         (most / change.size().div_ceil(1 << 20).max(1)).max(most.min(2))

@@ -53,7 +53,7 @@ impl Op {
 }
 
 impl Append {
-    /// Returns the oldest version of the protocol whose stores can hold the op, and the records after it.
+    /// Returns the oldest version of the protocol whose stores can hold both the op and the records that result from it.
     pub fn min_protocol(&self) -> MinProtocol {
         let has_packed_shards = |update: &KeyUpdate| {
             update.siblings.is_packed() || update.elements.iter().any(|change| change.after.is_packed())
@@ -76,7 +76,7 @@ pub(super) fn needs_request_record(entries: &[Entry]) -> bool {
     entries.iter().any(|entry| entry.min_protocol() > MinProtocol::V1)
 }
 
-/// Whether an entry can be applied without its key's values, if it replaces them all.
+/// Whether an entry that replaces all siblings of its key can be applied from their dots alone, without reading their values.
 pub(super) fn needs_only_dots(entry: &Entry) -> bool {
     entry.min_protocol() < MinProtocol::V4
 }

@@ -20,7 +20,8 @@ use super::{Replica, ReplicaOptions};
 use crate::causality::{NodeId, WallMs};
 use crate::types::{MIN_GRACE_MS, PeerKnowledge, ReapHorizon, ReapKind, ReapTime, StableOps};
 
-/// How long each member waits for the previous member in the order to reap a value.
+/// The members take turns to reap an expired value: first its writer, and then the others by their ids. Each waits this much longer
+/// than the member before it.
 const TURN_MS: u64 = 60_000;
 
 /// The shell reports the state of the disk once a second. After a longer gap than this, the process counts as having been frozen.
@@ -38,12 +39,12 @@ pub enum DiskShortage {
 
 #[derive(Debug)]
 pub(super) struct ReapState {
-    /// The result of [`Replica::shared_until`] at the last answer. It is cached, because writes need it and are too frequent to
-    /// compute it.
+    /// The result of [`Replica::shared_until`] when a peer last answered. Each write needs that time, and computing it for each
+    /// write would cost too much.
     resets_end: WallMs,
     /// See [`ReapHorizon::settled_position`].
     settled_position: u64,
-    /// The next value of `settled_position`, and a moment at which the log had reached it.
+    /// The pending value of `settled_position`, and a moment at which the log had already reached that position.
     settling: (u64, MonoMs),
     /// When the shell last reported the state of the disk.
     reported: MonoMs,
@@ -87,7 +88,8 @@ impl Replica {
         }
     }
 
-    /// Returns the cluster time up to which this node has the ops of all members, and they have its own.
+    /// Returns the cluster time up to which this node has the ops of all members, and all members have the ops that this node
+    /// wrote.
     fn shared_until(&self) -> Option<WallMs> {
         let time = self.cluster_clock.time();
         let mut peers = self.links.horizons().map(|peer| time.of_past(peer.shared()?));
@@ -122,7 +124,7 @@ impl PeerKnowledge for Replica {
         }
     }
 
-    /// Returns `None` until this node has caught up with each peer once.
+    /// Returns the data that tells which ops all members have. Returns `None` until this node has caught up with each peer once.
     fn stable_ops(&self) -> Option<StableOps> {
         let peer_states = self.links.horizons().map(|peer| peer.received.as_ref()).collect::<Option<Vec<_>>>()?;
         let peers = peer_states.iter().map(|peer_state| peer_state.vector.clone()).collect();
@@ -134,7 +136,8 @@ impl PeerKnowledge for Replica {
 
 impl View {
     /// Returns, for each node that ever wrote, the time up to which this node (`own`) must reap the expired values of that writer.
-    /// The later this node comes in the order of the members, the earlier that time is.
+    /// The members take turns, `TURN_MS` apart: first the writer, and then the others by their ids. So the later this node's turn,
+    /// the further in the past the returned time is.
     pub fn due_reap_times(&self, own: NodeId) -> Vec<ReapTime> {
         self.reap_times_by_turn(|writer| {
             let lower = self.links.iter().filter_map(|link| link.node).filter(|node| *node < own && *node != writer);
@@ -142,7 +145,8 @@ impl View {
         })
     }
 
-    /// Like [`due_reap_times`](Self::due_reap_times), for keys that only this node may reap.
+    /// Like [`due_reap_times`](Self::due_reap_times), but this node does not wait for its turn. Use it for keys that only this node
+    /// may reap, as the primary of ordered databases.
     pub fn all_due_reap_times(&self) -> Vec<ReapTime> {
         self.reap_times_by_turn(|_| 0)
     }

@@ -26,7 +26,8 @@ pub(super) struct PendingAnswer {
 /// The fields of the answer to a push, apart from this node's peer state.
 #[derive(Debug, Default)]
 struct PushOutcome {
-    /// The origins that the push named, in its sender's vector (`sender`) and in its ops (`of_ops`).
+    /// The sender's version vector, and (in `of_ops`) the origins of the pushed ops. The answer reports implied ops only for the
+    /// origins in these two.
     sender: VersionVector,
     of_ops: Vec<Origin>,
     missing: Vec<Dot>,
@@ -69,7 +70,7 @@ impl Replica {
             effects.push(Effect::Pushed { request, outcome: Err(Rejection::Unreadable(why)) });
             return;
         }
-        // An op that this node already had may not be durable yet. So the answer to a push with ops waits foreverything that is
+        // An op that this node already had may not be durable yet. So the answer to a push with ops waits for everything that is
         // staged.
         let after = if carries_ops { self.log.staged().position } else { self.log.applied().position };
         self.answers.push_back(PendingAnswer { request, after, needs_sync, outcome });

@@ -9,7 +9,8 @@ use super::effect::KeyUpdate;
 use crate::causality::Dot;
 use crate::types::{DatabaseSet, Siblings};
 
-/// The effect of an entry on the [ended](Siblings::is_ended) state of its key. It can't be derived from the op alone.
+/// How an entry changes whether its key is [ended](Siblings::is_ended), that is, hidden because it continues a deleted session.
+/// This can't be derived from the op alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyEnding {
     /// The key is ended after the entry. The `hidden` siblings were visible before the entry, and are still stored.
@@ -24,8 +25,8 @@ impl Replica {
         self.links.sessions().fold(self.options.sessions, DatabaseSet::common)
     }
 
-    /// Sets `update.ending` for the op `dot`, and counts the writes that have become stale. `ended_before` is the key before the
-    /// update, if it was ended.
+    /// Sets `update.ending` for the op `dot`, and counts the writes that have become stale. `ended_before` has the key's siblings
+    /// before the update if the key was [ended](Siblings::is_ended) then, and is `None` otherwise.
     pub(super) fn record_ending(&mut self, dot: Dot, ended_before: Option<Siblings>, update: &mut KeyUpdate) {
         let after = &update.siblings;
         let was_stale = |dot| ended_before.iter().flat_map(Siblings::stale).any(|stale| stale.dot == dot);

@@ -57,8 +57,8 @@ impl StagedKeys {
         self.dot_cache.get(key).map_or_else(|| Ok((&self.siblings(key, states)?).into()), Ok)
     }
 
-    /// Returns a key as it is before an op. If the op replaces all of its siblings, nothing is read, unless the key may have
-    /// element counts.
+    /// Returns a key's state before an op. If the op replaces all siblings of the key, this function reads nothing, unless the
+    /// key's record may have element counts.
     pub(super) fn before(
         &self,
         key: &str,

@@ -22,7 +22,8 @@ use crate::causality::{CausalContext, Dot};
 const DELIVERED_BYTES: usize = 1 << 20;
 
 impl Replica {
-    /// Returns the state for a write that depends on present values. That write must be the next input, with the same `now`.
+    /// Returns the staged state, for a caller that computes a write from the current values, as a transaction does. That write must
+    /// be the next input, with the same `now`.
     pub fn staged_state(&mut self, now: Now) -> StagedState<'_> {
         self.set_time(now);
         self.staged()
@@ -116,7 +117,8 @@ impl Replica {
         self.deliver_scanned(first, scans, usize::MAX, states, effects)
     }
 
-    /// Like [`deliver`](Self::deliver), for an op whose scans may have begun. It stages at most `most` ops, and defers the rest.
+    /// Like [`deliver`](Self::deliver), but `scans` may hold scans of the op's bulk deletes that have already begun. Stages at most
+    /// `most` ops, and defers the rest.
     fn deliver_scanned(
         &mut self,
         mut received: ReceivedOp,
@@ -203,7 +205,8 @@ impl Replica {
         while let Some(StagedOp { op, source, received, .. }) = self.log.apply_next(through) {
             origins.insert(op.dot.origin);
             if op.dot.counter == 1 {
-                // This node can now compute which ops a peer with this incarnation lacks.
+                // This op opens an incarnation, so this node now knows the incarnation's parents. It can therefore compute which
+                // ops a peer lacks whose vector lists that incarnation.
                 self.links.make_all_due();
             }
             let from = match source {

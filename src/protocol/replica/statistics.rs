@@ -64,8 +64,9 @@ fn is_lost(element: &ElementEntry, cause: Option<KeyCause>, record: &Siblings) -
     match element.name.kind() {
         _ if !is_string(element.value.as_ref()) => false,
         CollectionType::Hash => cause == Some(KeyCause::HIncrByFloat) && others.next().is_some(),
-        // `XADD` has read the stream to check that its id is new, so a concurrent entry with that id is a lost update. An equal
-        // value is only a copy of the same entry, because each entry names its lane.
+        // `XADD` has read the stream to check that its id is new, so a concurrent entry with that id is a lost update. But a
+        // sibling with an equal value is only a copy of the same entry: the value names the process that added it (its *lane*), so
+        // the entries of two writers always differ.
         CollectionType::Stream if !element.name.is_note() => {
             others.any(|other| Some(&other.value) != element.value.as_ref())
         }

@@ -31,7 +31,8 @@ pub struct TermWriter {
     own: OwnOps,
     seed: Seed,
     random: SplitMix64,
-    /// Counts the ops of the term. It takes the place of the log position, which differs from node to node.
+    /// The number of ops in this term so far. Tentative ops use it in place of a log position, because log positions differ from
+    /// node to node.
     ops: u64,
 }
 
@@ -61,7 +62,8 @@ pub struct TentativeOp {
 }
 
 impl<'a> TentativeEntry<'a> {
-    /// Begins a tentative entry at the replica's [time](Replica::set_time). `stored` is what [`Replica::handle`] would get.
+    /// Begins a tentative entry at the replica's [time](Replica::set_time). `stored` gives access to the store, like the argument
+    /// `states` of [`Replica::handle`].
     pub fn new(replica: &'a mut Replica, stored: &'a dyn KeyStates, writer: &'a mut TermWriter) -> Self {
         writer.own.clock = replica.own.clock.clone();
         let log = replica.log.fork();

@@ -31,13 +31,13 @@ const MAX_KEY_BYTES: usize = 1 << 10;
 /// The concurrent ordered ops that a node has counted. All fields but the first describe the latest incident.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TwoPrimaries {
-    /// The number of ops that the node has counted since its start.
+    /// The number of concurrent ordered ops that the node has counted since its start.
     pub writes: u64,
-    /// The nodes that wrote on any side, without the consensus group.
+    /// The nodes that wrote the concurrent ops, on any side of the partition. The id of the consensus group is left out.
     pub nodes: BTreeSet<NodeId>,
-    /// The first keys that the counted ops wrote, in their stored form.
+    /// A few examples: the first keys that the counted ops wrote, as the store names them.
     pub keys: Vec<String>,
-    /// The times of the counted ops, by their writers' clocks.
+    /// When the first and the last of the counted ops were written, by their writers' clocks.
     pub first_written: WallMs,
     pub last_written: WallMs,
     /// When the node last counted an op.

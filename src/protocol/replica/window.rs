@@ -34,20 +34,21 @@ use crate::causality::{Dot, Origin};
 /// The maximum number of messages in flight on one link.
 pub const MAX_IN_FLIGHT: usize = 32;
 
-/// The time between two beats.
+/// The time between two *beats*: the ticks of the fixed timer at which busy links send their pushes.
 pub const BEAT_MS: u64 = 10;
 /// How long an [`Input::Hurry`](super::Input::Hurry) lasts. It lasts for two beats, so one such input in each beat is enough for
 /// all waiting clients.
 pub const HURRY_MS: u64 = 2 * BEAT_MS;
-/// A push with at least this many writes makes its link busy. Several clients may share one op, so in a push with several ops, each
-/// key that this node has written counts as a write.
+/// A push with at least this many writes makes its link *busy*: the link delays its next push until the next beat, to batch more
+/// ops. Several clients may share one op. So in a push with several ops, each key that this node has written counts as a write.
 const BUSY_WRITES: u64 = 16;
 
-/// A link counts as long if its round trip takes at least this long.
+/// A link is *long*, and may have several messages in flight, if its round trip takes at least this long.
 const LONG_ROUND_TRIP_MS: u64 = 8;
 const MIN_SPACING_MS: u64 = 2;
 
-/// How often a long link with ops sends a digest to sample its round trip, and how many samples count.
+/// How often a long link that is sending ops also sends a digest, to sample its round-trip time. The link keeps the last `SAMPLES`
+/// samples.
 const SAMPLE_INTERVAL_MS: u64 = 1_000;
 const SAMPLES: usize = 8;
 
@@ -56,10 +57,11 @@ pub(super) struct SendWindow {
     /// The messages in flight, oldest first. The shell reports their outcomes in this order.
     in_flight: VecDeque<InFlight>,
     has_fallen_back: bool,
-    /// For each sample, the smallest round trip of its digest and of the messages that followed.
+    /// The recent samples of the round-trip time. Each begins as the round trip of a digest. Until the next sample, any message
+    /// that is answered faster lowers it.
     round_trips_ms: VecDeque<u64>,
     sample_at: MonoMs,
-    /// The beat after the last push, if the link is busy.
+    /// If the link is busy, the time until which it delays the next push: the first beat after the last push.
     held_until: Option<MonoMs>,
     /// How many keys this node's clients have written since the last push.
     pub(super) new_keys: u64,
@@ -77,7 +79,7 @@ pub(super) struct InFlight {
     pub(super) follows_gap: bool,
     /// The ops that the replica told the shell to send. The message may carry fewer.
     ops: Vec<OpRange>,
-    /// Whether this is the digest that was due for a sample. It does not delay the next push.
+    /// Whether this message is a digest that was sent to sample the round-trip time. It does not delay the next push.
     is_sample: bool,
 }
 
@@ -101,7 +103,7 @@ impl SendWindow {
         self.in_flight.is_empty()
     }
 
-    /// Returns when the next message may leave; `None` if it must wait for an outcome.
+    /// Returns when the next message may be sent; `None` if it must wait until a message in flight is answered or fails.
     pub(super) fn opens_at(&self, max_in_flight: usize) -> Option<MonoMs> {
         if self.is_empty() {
             return Some(MonoMs(0));
@@ -110,24 +112,26 @@ impl SendWindow {
         if round_trip_ms < LONG_ROUND_TRIP_MS || self.has_fallen_back || self.in_flight.len() >= max_in_flight {
             return None;
         }
-        // The window must last until the first answer comes. A quarter is added for the peer's commit.
+        // Space the messages so that the window is not full before the first answer comes. Add a quarter of the round trip for the
+        // peer's commit.
         let spacing_ms = (round_trip_ms + round_trip_ms / 4).div_ceil(max_in_flight as u64);
         let newest = self.in_flight.iter().rfind(|message| !message.is_sample);
         Some(MonoMs(newest.map_or(0, |message| message.sent.0 + spacing_ms.max(MIN_SPACING_MS))))
     }
 
-    /// Returns the beat for which a busy link waits. A link that has fallen back does not wait, because it already has enough ops
-    /// for a full push.
+    /// Returns the time until which a busy link delays its next push to batch more ops. A link that has [fallen
+    /// back](Self::fall_back) to one message at a time does not delay it, because it already has enough ops for a full push.
     pub(super) fn held_until(&self) -> Option<MonoMs> {
         self.held_until.filter(|_| !self.has_fallen_back)
     }
 
-    /// Returns when the next sample is due.
+    /// Returns when the next sample of the round-trip time is due.
     pub(super) fn sample_at(&self) -> MonoMs {
         self.sample_at
     }
 
-    /// Returns the last op of `origin` that a message in flight should carry; 0 if there is none.
+    /// Returns the counter of the last op of `origin` that the replica has told the shell to send in a message that is still in
+    /// flight; 0 if there is no such op.
     pub(super) fn last_ordered(&self, origin: Origin) -> u64 {
         self.in_flight.iter().rev().find_map(|message| range_of(&message.ops, origin)).map_or(0, |range| range.last)
     }

@@ -24,7 +24,8 @@ impl Replica {
         if self.idempotency.repeat(self.now, request, &write, &self.log, effects) {
             return;
         }
-        // Only a write with a context may be deferred. The changes of other writes may be valid only for the present state.
+        // Only a write with a causal context may be deferred. Any other write may have been computed from the current state, and
+        // would be wrong after further ops.
         let may_wait = matches!(write.replaces, Replaces::Seen(_));
         let changes =
             if may_wait || write.once.is_some() { write.entries.clone() } else { std::mem::take(&mut write.entries) };
@@ -37,7 +38,8 @@ impl Replica {
         }
     }
 
-    /// Makes the op and stages it. `write` still has its changes if it has an idempotency key. A clean-up has no request.
+    /// Makes the op and stages it. If `write` has an idempotency key, it must still contain its changes. `request` is `None` for
+    /// the clean-up of a cache, for which no client waits.
     pub(super) fn accept(
         &mut self,
         request: Option<RequestId>,

@@ -56,8 +56,8 @@ pub struct ListedPeer {
 #[derive(Clone, Debug)]
 pub(super) struct Announcer {
     pub(super) directory: Directory,
-    /// For each peer, whether it may send clients that ask for the Sentinel name `primary` to this node. At first, every peer may
-    /// still name this node's previous process.
+    /// For each peer, whether it may give this node's address to clients that ask for the Sentinel name `primary`. At first this is
+    /// true for every peer, because a peer may still take this node's previous process for the primary.
     referrers: Vec<bool>,
     /// The number of this node's followers at the last update.
     followers: u32,
@@ -98,8 +98,9 @@ impl Announcer {
         let before = &self.directory;
         let has_failed = (before.is_available && !next.is_available) || (before.serves_locally && !next.serves_locally);
         let has_found_substitute = before.substitute.is_none() && next.substitute.is_some();
-        // Use the demand from before this update. A starting node learns of the demand and of a substitute at the same time, but it
-        // has not given out its own address yet, so it need not dismiss any client.
+        // Use the `SentinelDemand` from before this update. A starting node learns in one update that clients use the name
+        // `nearest`, and that a peer can be its substitute. But it has not given out its own address yet, so it need not disconnect
+        // any client.
         let leaves_nearest = before.demand >= SentinelDemand::Nearest && (has_failed || has_found_substitute);
         let names_itself =
             |directory: &Directory| directory.primary.as_ref().is_some_and(|it| it.node == view.own.node);
@@ -115,17 +116,17 @@ impl Announcer {
         leaves_nearest || leaves_primary || is_due
     }
 
-    /// Returns whether a peer has stopped sending clients here.
+    /// Updates `referrers`. Returns whether some peer has stopped giving this node's address to Sentinel clients.
     fn update_referrers(&mut self, view: &RoleView) -> bool {
         let mut has_lost_one = false;
         for (peer, refers) in view.peers.iter().zip(&mut self.referrers) {
             let has_referred = *refers;
             *refers = match peer {
-                // A peer can follow a claim without this node's knowledge.
+                // While this node claims the role of primary, any peer may follow it, even one that has not reported so.
                 _ if view.own.claims() => true,
                 PeerRole::Answered { report, .. } => {
-                    // A peer that has lost its primary may still follow this node, if a report of this node's former claim
-                    // arrives late.
+                    // A peer that has lost its primary may yet begin to follow this node: an old report, in which this node still
+                    // claimed the role, may reach that peer late.
                     let is_undecided = report.primary.is_none() && report.last_primary.is_some();
                     report.named() == Some(view.own.node) || (has_referred && is_undecided)
                 }

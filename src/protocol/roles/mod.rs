@@ -32,11 +32,12 @@ use crate::format::group::reports::{GroupState, GroupStatus, VoterReport};
 use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
 use crate::replica::{LinkId, MonoMs};
 
-/// Enough time for one round of reports. A node claims the role only after it has been available for this long, so that its peers
-/// know of it. It also waits this long for each peer that may make its claim unnecessary.
+/// Enough time for one round of role reports. A node claims the role of primary only after it has been available for this long, so
+/// that its peers know of the node. It waits this long again for each peer that may make the claim unnecessary.
 const CLAIM_DELAY_MS: u64 = 1_000;
 
-/// If `decide` was not called for this long, the process was frozen, and its reports are too old for a claim.
+/// If `decide` was not called for this long, the process was frozen. Its reports from peers are then too old to justify claiming
+/// the role of primary.
 const FROZEN_MS: u64 = 2_000;
 
 /// What a node can do for clients.
@@ -72,7 +73,7 @@ impl PeerRole {
     }
 }
 
-/// The reports that a node has.
+/// The role reports that a node has: its own, and those of its peers.
 #[derive(Clone, Debug)]
 struct RoleView {
     own: RoleReport,
@@ -126,7 +127,8 @@ impl RoleView {
 
     /// Returns how long this node waits for a peer to claim a vacant role, before it claims the role itself.
     fn claim_delay_ms(&self) -> u64 {
-        // A peer with a lower id comes first. So does a peer that still names a primary, because that primary may be alive.
+        // Wait for each peer with a lower id, which should claim the role first. Also wait for each peer that still names a
+        // primary, because that primary may be alive.
         let goes_first =
             |peer: &&RoleReport| peer.primary.is_some() || (self.may_follow(peer) && peer.node < self.own.node);
         CLAIM_DELAY_MS * self.peer_reports().filter(goes_first).count() as u64
@@ -139,8 +141,8 @@ impl RoleView {
         let strength = |claim: &&RoleReport| (duties(claim), self.followers(claim), claim.term, Reverse(claim.node));
         match claims().find(|claim| Some(claim.node) == self.own.primary) {
             None => claims().max_by_key(strength),
-            // A follower stays with its claim. If followers moved to the stronger claim, two rivals could each see the other ahead,
-            // and both would give up.
+            // A follower keeps following the same node for as long as that node claims the role. If followers moved to the stronger
+            // claim, two rivals could each see the other ahead, and both would give up.
             Some(followed) if followed.node != self.own.node => Some(followed),
             Some(own) => {
                 let rivals = claims().filter(|rival| rival.reaches(own.node) || self.has_majority(rival));
@@ -150,7 +152,8 @@ impl RoleView {
     }
 }
 
-/// Whether the state of the consensus group decides which primary a node names. That includes the states without a quorum.
+/// Whether the consensus group, and not this module's rule, decides which primary a node reports. That is also the case while the
+/// node has no quorum.
 fn is_appointed(node: &RoleReport) -> bool {
     let group_state = node.voter.as_ref().map(|voter| voter.group_state);
     matches!(
@@ -166,7 +169,7 @@ pub struct RoleChoice {
     announcer: Announcer,
     decided: MonoMs,
     available_since: Option<MonoMs>,
-    /// Since when this node could claim the role.
+    /// Since when the role of primary has been vacant, with this node able to claim it.
     vacant_since: Option<MonoMs>,
     /// The primary that the consensus group has appointed, and its term.
     appointed: (Option<NodeId>, u64),
@@ -229,7 +232,7 @@ impl RoleChoice {
         &self.announcer.directory
     }
 
-    /// Applies the rule. It must be called several times a second.
+    /// Chooses the primary by the rule at the top of this module, and updates the directory. Call this several times a second.
     pub fn decide(&mut self, now: MonoMs, fitness: Fitness) {
         self.view.own.is_serving = fitness == Fitness::Serving;
         self.view.own.is_read_only = fitness == Fitness::ReadOnly;
@@ -249,8 +252,8 @@ impl RoleChoice {
         self.announcer.update(now, &self.view, fitness);
     }
 
-    /// Whether this node names the group's primary. It does not if this node has an address for Sentinel clients and that primary
-    /// has none.
+    /// Whether this node reports the consensus group's primary as its own choice. It does not if this node has an address for
+    /// Sentinel clients and that primary has none.
     fn follows_appointment(&self) -> bool {
         let own = &self.view.own;
         let primary = self.view.peer_reports().find(|peer| Some(NodeId(peer.node)) == self.appointed.0);

@@ -32,8 +32,8 @@ impl Link {
 }
 
 impl Links {
-    /// Checks whether the cache settings that `node` has reported have become void. Call this when the log has got a new
-    /// incarnation of that node.
+    /// Discards the cache settings that `node` has reported if that node has restarted since, because it may have other settings
+    /// now. Call this when the log has got a new incarnation of that node.
     pub(in crate::replica) fn record_incarnation(&mut self, node: NodeId, log: &LogState) {
         let is_known = node == self.options.node || node == NodeId::GROUP || self.nodes().any(|id| id == Some(node));
         // If `node` is not a known id, it may belong to any peer of which only the address is known. So check those links, too.
@@ -42,7 +42,8 @@ impl Links {
         }
     }
 
-    /// Records the cache settings in a push. No link may know the id of its sender yet.
+    /// Records the cache settings in a push. They are kept apart from the links, because it is possible that no link knows the
+    /// sender's id yet.
     pub(in crate::replica) fn record_sender(&mut self, caches: CacheSettings) {
         self.caches_of_sender = Some(caches.databases);
     }

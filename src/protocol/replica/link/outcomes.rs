@@ -63,15 +63,15 @@ impl Links {
             }
         }
         if answer.redundant > 0 {
-            // Another node also brings these ops to the peer.
+            // The peer already had some ops of the push, so it also gets them from another node. Stop forwarding them.
             for dot in carried.iter().filter(|dot| dot.origin.node != self.options.node) {
                 link.forward.remove(&dot.origin);
                 link.lags.remove(&dot.origin);
             }
         }
         if !answer.missing.is_empty() {
-            // The peer's buffer was full. Send everything again, missing ops first: at once, or after a pause if that
-            // did not help.
+            // The peer's delivery buffer was full. Send all ops again, beginning with the dependencies that the peer misses. Retry
+            // at once, unless this link already forwards these dependencies: then pause first.
             link.sent.clear();
             link.window.fall_back();
             if answer.missing.iter().all(|dot| link.forward.contains(&dot.origin)) {
@@ -81,8 +81,8 @@ impl Links {
         let is_full = answer.receiver.is_full;
         self.learn(now, id, answer.receiver, Some(answer.implied), log, effects);
         let link = &mut self.links[id.0];
-        // A peer with a full disk accepts no writes of clients. It may need a state transfer without the expired values, so reaping
-        // does not wait until that peer has this node's ops.
+        // Reaping normally waits until each peer has this node's ops, but not for a peer with a full disk. Such a peer accepts no
+        // writes of clients. And to recover, it may need a state transfer from which the expired values are gone.
         let is_undelivered = |ops: &OpRange| ops.origin.node == self.options.node && !is_full;
         let undelivered = Vec::from_iter(link.lacks(log).iter().copied().filter(is_undelivered));
         link.horizon.record_delivery(message.sent, &undelivered);
@@ -133,8 +133,9 @@ impl Links {
         }
     }
 
-    /// Records a peer's push for its horizon. `next` identifies the next peer state that this node makes. Only an answer proves
-    /// which process is at the peer's address, so the peer state in a push counts only while the peer is unreachable.
+    /// Updates the horizon for a peer that has pushed to this node. `next` identifies the next peer state that this node makes.
+    /// Only an answer proves which process is at the peer's address, so the peer state in a push counts only while the peer is
+    /// unreachable.
     pub(in crate::replica) fn record_push_of_peer(&mut self, now: MonoMs, push: &Push, next: Echo, log: &LogState) {
         let Some(link) = self.links.iter_mut().find(|link| link.node == Some(push.sender.node)) else { return };
         if let Some(asked) = link.horizon.record_push(now, push.echo, next)
@@ -165,8 +166,8 @@ impl Links {
         self.learn(now, LinkId(index), peer_state, None, log, effects);
     }
 
-    /// Stores a peer state, and reports which of this node's ops it acknowledges. `implied` is set only if the peer state came in
-    /// an answer.
+    /// Stores a peer state, and reports which of this node's own ops the peer has newly received. `implied` is set only if the peer
+    /// state came in an answer.
     fn learn(
         &mut self,
         now: Now,
@@ -202,11 +203,12 @@ impl Links {
         }
     }
 
-    /// Returns this node's extra delay before it forwards to `peer`. It grows with the node's id.
+    /// Returns how much longer than usual this node waits before it forwards other nodes' ops to `peer`. Nodes with higher ids wait
+    /// longer, so that few forward at once.
     fn forward_stagger_ms(&self, peer: NodeId) -> u64 {
         let own = self.options.node;
         let before = self.links.iter().filter_map(|link| link.node).filter(|node| *node != peer && *node < own).count();
-        // One of the other nodes is the origin itself, which does not forward.
+        // Subtract one, because one of the other nodes has written the ops, and so does not forward them.
         (before.saturating_sub(1) as u64 * FORWARD_STAGGER_MS).min(MAX_FORWARD_STAGGER_MS)
     }
 
@@ -216,7 +218,7 @@ impl Links {
         link.make_due();
         let before = std::mem::replace(&mut link.failures, failures);
         if (before == 0) != (failures == 0) {
-            // The number of answering peers decides how often each of them is asked.
+            // The peer has begun or stopped to answer. The digest interval of all links depends on the number of answering peers.
             self.make_all_due();
         }
     }

@@ -8,7 +8,7 @@ use crate::replica::{
 };
 use crate::types::{Address, Entry, Key, Siblings, join, score_index_changes};
 
-/// A peer's state that is to be merged into this node's, without its keys.
+/// Describes a peer's state that is to be merged into this node's. The keys are not included; they arrive in chunks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransferredState {
     pub vector: VersionVector,
@@ -82,8 +82,8 @@ impl IncomingState {
         }
     }
 
-    /// Begins a merge at a node whose keys are damaged, so that it can use only its log. The log ends at `position`, and lacks
-    /// the ops that `log_start_vector` includes.
+    /// Begins a merge at a node whose stored keys are damaged. The merge ignores these keys, and uses only the peer's state and
+    /// this node's log. The log ends at `position`, and lacks the ops that `log_start_vector` includes.
     pub fn on_log(
         log_start_vector: &VersionVector,
         position: u64,
@@ -133,8 +133,9 @@ impl IncomingState {
         Ok(())
     }
 
-    /// Merges one chunk: this node's records and the peer's, both in order. Calls `emit` for each record that has siblings
-    /// afterwards, and for those of the score index. A key is emitted after its elements, and so maybe with a later chunk.
+    /// Merges one chunk: this node's records (`own`) and the peer's (`theirs`), both sorted. Calls `emit` for each record that has
+    /// siblings after the merge, and for the records of the score index that follow from them. A key's own record is emitted after
+    /// its elements, so it may be emitted only with a later chunk.
     pub fn merge<E>(
         &mut self,
         own: impl Iterator<Item = Result<(Address, Siblings), E>>,
@@ -161,7 +162,7 @@ impl IncomingState {
                     }
                     emit(address, merged)?;
                 }
-                // Drop an element that has no record of its key. No valid state has one.
+                // Drop an element whose key has no record. No valid state has such an element.
                 (Some(_), _) => {}
             }
         }
@@ -179,7 +180,8 @@ impl IncomingState {
         if self.through == KeyProgress::All { Ok(()) } else { Err(InvalidState::Incomplete) }
     }
 
-    /// Checks that the op's dependencies are there: the log may have been trimmed since the transfer began.
+    /// Checks that the merged state includes all dependencies of an op from this node's log. Some may be missing if the log was
+    /// trimmed since the transfer began.
     pub fn check_follows(&self, op: &Op) -> Result<(), InvalidState> {
         let missing = op.needs().find(|dot| !self.ancestry.covers(&self.vector, *dot));
         missing.map_or(Ok(()), |missing| Err(InvalidState::Gap(missing)))
@@ -217,8 +219,8 @@ impl IncomingState {
         self.position = position;
     }
 
-    /// Returns what the replica installs. `own` is the checkpoint of this node's state; its log lacks the ops that
-    /// `log_start_vector` includes.
+    /// Returns the result of the merge, from which the replica continues. `own` is the checkpoint of this node's state. This node's
+    /// log lacks the ops that `log_start_vector` includes.
     pub fn installed(
         &self,
         own: &Checkpoint,

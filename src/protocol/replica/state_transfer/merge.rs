@@ -21,13 +21,13 @@ pub struct StateMerge {
     own: Coverage,
     theirs: Coverage,
     vector: VersionVector,
-    /// The first position of the siblings that arrive with the state.
+    /// The first log position that the merge gives to the peer's siblings, as their place in this node's order of arrival.
     arrival: u64,
 }
 
 impl StateMerge {
-    /// `own` is the vector of this node's state, taken at `position` of its log. `theirs` is the vector of the other
-    /// node's state. `ancestry` is what both nodes know.
+    /// `own` is the version vector of this node's state, taken at `position` of its log. `theirs` is the version vector of the
+    /// other node's state. `ancestry` has the incarnations that either node knows.
     pub fn new(own: &VersionVector, position: u64, theirs: &VersionVector, ancestry: &Ancestry) -> Self {
         let mut vector = own.clone();
         ancestry.join(&mut vector, theirs);

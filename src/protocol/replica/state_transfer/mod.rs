@@ -48,7 +48,8 @@ impl Replica {
                 Some(missing) => self.buffer.put_back(received, missing),
             }
         }
-        // The ops that still wait are back in the buffer by now. So `deliver` stages only a slice of the ops that it unblocks.
+        // Deliver only after all ops that still wait are back in the buffer. `deliver` then finds them there, and limits how many
+        // of the unblocked ops it stages at once.
         for received in ready {
             // If a key can't be read, the op is dropped. It was not acknowledged, so it comes again.
             drop(self.deliver(received, states, effects));

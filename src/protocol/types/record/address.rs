@@ -18,10 +18,10 @@ pub const MAX_KEY_BYTES: usize = u16::MAX as usize - 1;
 /// A key: 1 to [`MAX_KEY_BYTES`] bytes of UTF-8.
 pub type Key = Arc<str>;
 
-/// The address of an element within its key: a byte for the type, then the element's name. Cheap to clone.
+/// The address of an element within its key: a tag byte for the collection type, then the element's name. Cheap to clone.
 ///
-/// The [legacy records](super::legacy) of a type have the next byte, so that they sort after its elements. The [score
-/// index](crate::types::score_index_changes) comes last.
+/// The [legacy records](super::legacy) of a type use that type's tag plus one, so that they sort after its elements. The [score
+/// index](crate::types::score_index_changes) sorts last.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Name(CompactBytes);
 
@@ -130,8 +130,8 @@ pub struct NameRange {
     pub is_reverse: bool,
     /// Whether the reader needs the records that have only tombstones. If not, a store may skip them.
     pub has_tombstones: bool,
-    /// When the key's current life began (see `view/life.rs`); set only if the key also has elements of earlier lives. A store may
-    /// then skip the records that the range [hides](Self::hides).
+    /// When the key's current *life* began, that is, its first write since it last expired (see `view/life.rs`). Set only if the
+    /// key still has elements of earlier lives. A store may then skip the records that the range [hides](Self::hides).
     pub life: Option<WallMs>,
 }
 
@@ -218,7 +218,8 @@ impl NameRange {
     /// Returns the elements whose names begin with `prefix`. Only the first [`Name::SHORT_BYTES`] bytes of the prefix count.
     pub fn with_prefix(kind: CollectionType, prefix: &[u8]) -> Self {
         let start = Name::new(kind, &prefix[..prefix.len().min(Name::SHORT_BYTES)]);
-        // The end is the prefix with its last byte below 0xff incremented. There always is one, because the type's tag is below 0xff.
+        // To get the end, drop the trailing 0xff bytes of the prefix and increment the last byte that is left. Some byte is always
+        // left, because the type's tag is below 0xff.
         let last = start.0.iter().rposition(|byte| *byte < u8::MAX).unwrap_or(0);
         let mut end = start.0[..=last].to_vec();
         end[last] += 1;
@@ -287,7 +288,7 @@ impl NameRange {
     }
 }
 
-/// The address of any record. In their order, each key is followed by its elements.
+/// The address of any record. Addresses sort so that each key is followed by its elements.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Address {
     pub key: Key,

@@ -29,22 +29,24 @@ pub struct BlockCounts {
     /// The sum of the known counts.
     total: u64,
     min_capacity: u64,
-    /// Only the values of lives that began at this time or later are counted. `view/life.rs` explains lives.
+    /// Only values from lives of the key that began at this time or later are counted. A *life* lasts from the key's first write
+    /// until it expires; see `view/life.rs`.
     pub since: WallMs,
     pub(crate) mixed: Option<MixedMembers>,
 }
 
-/// The members of a sorted set whose records have values from several lives of the key. Each such member is counted once, at the
-/// score that all its values give together.
+/// The members of a sorted set whose records have values from several [lives](BlockCounts::since) of the key. The block counts
+/// include each such member once, at the score that results from all its values together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MixedMembers {
     /// An upper bound for the number of these members.
     pub(crate) count: u64,
-    /// A lower bound for the times at which the lives of these members began.
+    /// No value of these members is from a life of the key that began before this time.
     pub(crate) since: WallMs,
 }
 
-/// A new fence, and how many elements of its block come before it.
+/// A point at which to split a block: the address at which the new block begins (a *fence*), and how many elements of the old block
+/// come before that address.
 #[derive(Clone, Debug)]
 pub struct BlockCut {
     pub before: u64,
@@ -119,18 +121,19 @@ impl BlockCounts {
         self.min_capacity.max(self.total.isqrt() / 2)
     }
 
-    /// Returns the first block that is unknown, or over its capacity.
+    /// Returns the first block that must be counted again: its count is unknown, or exceeds the capacity.
     pub fn next_to_walk(&self) -> Option<usize> {
         let capacity = self.capacity();
         self.counts.iter().position(|count| *count > capacity)
     }
 
-    /// Returns when the life whose elements are counted began; `None` if the elements of all lives are counted.
+    /// Returns the start of the key's life to which the counts are limited (see the field `since`); `None` if they include the
+    /// elements of all lives.
     pub fn life(&self) -> Option<WallMs> {
         Some(self.since).filter(|since| *since > WallMs(0))
     }
 
-    /// Whether each record in a block is known to be an element.
+    /// Whether each record in a block is known to be a counted element, so that none is left over from before the key last expired.
     pub fn has_only_elements(&self, block: usize) -> bool {
         self.life().is_none() && self.mixed.is_none() && self.count(block).is_some()
     }
@@ -211,8 +214,8 @@ impl BlockCounts {
         }
     }
 
-    /// Merges all blocks that overlap `range` into one block with an unknown count. Does nothing if the range has no counted
-    /// addresses.
+    /// Merges all blocks that overlap `range` into one block with an unknown count. Does nothing if the range lies outside of the
+    /// addresses that these block counts cover.
     pub fn forget(&mut self, range: &NameRange) {
         use Bound::{Excluded, Included};
         let range = NameRange::in_order(self.kind).clipped(range.start.clone(), range.end.clone());

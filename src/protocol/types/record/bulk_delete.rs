@@ -26,7 +26,7 @@ use crate::causality::Ancestry;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteMask {
     pub delete: BulkDelete,
-    /// Covers at least the incarnations that the writer had seen.
+    /// Tells which earlier incarnations the delete's `seen` ops imply. It knows at least the incarnations that the writer had seen.
     pub ancestry: Arc<Ancestry>,
 }
 

@@ -24,15 +24,16 @@ pub struct CounterShard {
     /// Identifies the shard's *run*: the series of increments that `total` sums up. It is the counter in the dot of the run's first
     /// op. An origin begins a new run after its shard was deleted or reaped.
     pub run: u64,
-    /// The sum of what the origin added in this run. It is decimal once the origin has made or continued a float
-    /// increment. A [score](crate::types::view::ScoreChange) keeps the bits of other numbers in this field and in `base`.
+    /// The sum of what the origin added in this run. It is decimal once the origin has made a float increment, or has continued
+    /// from one. The shard of a sorted set's [score](crate::types::view::ScoreChange) uses this field and `base` differently: it
+    /// stores the bits of floating-point numbers in them.
     pub total: Number,
-    /// The number that the run's first op set before it added, with that op's clock reading. An op writes only one sibling for a
-    /// key, so the shard has to carry this base. The base counts until a reset undoes any increment of the run. It is decimal if
-    /// `total` is.
+    /// Set if the run's first op both set the counter and incremented it: the number that it set, with that op's clock reading. An
+    /// op writes only one sibling for a key, so the shard has to carry this number. Readers add it until a reset undoes any
+    /// increment of the run. It is decimal if `total` is.
     pub base: Option<(Hlc, Number)>,
-    /// The dot of the string that was the counter's base when the shard was written. HTTP shows the string and the shard as one
-    /// value.
+    /// The dot of the string from which the counter continued when the shard was written, as after `SET n 5` and `INCR n`. HTTP
+    /// shows that string and the shard as one value.
     pub continues: Option<Dot>,
     /// Whether the op that wrote the shard had a float increment. `total` is decimal then.
     pub is_float: bool,
@@ -80,7 +81,7 @@ impl Reset {
         self.shard.origin == dot.origin && self.run == shard.run
     }
 
-    /// Returns when the reset may be dropped. It stays longer if the record still has a counter shard to which it applies.
+    /// Returns when the reset may be dropped. The reset stays longer if the record still has a counter shard to which it applies.
     pub(crate) fn kept_until(&self) -> WallMs {
         self.at.plus(Self::TTL_MS)
     }

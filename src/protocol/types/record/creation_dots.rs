@@ -127,15 +127,16 @@ impl Siblings {
         self.record_if_ended(position);
     }
 
-    /// If the key [is ended](Self::is_ended), stores `position` as the arrival of its latest sibling, so that the record shows
-    /// since when the key is ended. This is safe: no reader sees that sibling, and the order of arrival does not change.
+    /// If the key [is ended](Self::is_ended), records the log position since which it is ended. The record has no field for that,
+    /// so `position` overwrites the `arrival` of the latest sibling. This is safe: no reader sees that sibling, and the siblings
+    /// keep their order of arrival.
     pub(crate) fn record_if_ended(&mut self, position: u64) {
         if let Some(latest) = self.latest().filter(|latest| latest.arrival < position && self.is_ended()) {
             self.arrived(latest.dot, position);
         }
     }
 
-    /// Returns a position of this node's log at which the key was already ended; `None` if the key is not ended.
+    /// Returns a position of this node's log at which the key was already [ended](Self::is_ended); `None` if the key is not ended.
     pub(crate) fn ended_at(&self) -> Option<u64> {
         self.latest().filter(|_| self.is_ended()).map(|latest| latest.arrival)
     }

@@ -11,7 +11,8 @@ use crate::causality::WallMs;
 /// What the record of an element holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RecordClass {
-    /// The record has a value. The time is the start of the key's latest life in which one of the record's values was written.
+    /// The record has a value. A *life* of a key lasts from its first write until it expires (see `view/life.rs`). The time is the
+    /// start of the latest life in which one of the record's values was written.
     Live(WallMs),
     /// The record has only tombstones. The time is the day from which they may be reaped.
     Dead(WallMs),
@@ -22,7 +23,8 @@ pub enum RecordClass {
 }
 
 impl RecordClass {
-    /// Returns the start of the life to which the record's value belongs; `None` if the record has no value.
+    /// Returns the start of the key's [life](Self::Live) in which the record's value was written; `None` if the record has no
+    /// value.
     pub fn since(self) -> Option<WallMs> {
         if let Self::Live(since) | Self::Note(since) = self { Some(since) } else { None }
     }
@@ -76,12 +78,12 @@ impl ElementCounts {
         self.groups_of(kind).map(|group| group.count).sum()
     }
 
-    /// Returns the number of records with a value, from any life.
+    /// Returns the number of records with a value, from any [life](RecordClass::Live) of the key.
     pub(crate) fn values(&self, kind: CollectionType) -> u64 {
         self.values_since(kind, WallMs(0))
     }
 
-    /// Returns the number of records with a value from a life that began at `time` or later.
+    /// Returns the number of records with a value from a [life](RecordClass::Live) of the key that began at `time` or later.
     pub(crate) fn values_since(&self, kind: CollectionType, time: WallMs) -> u64 {
         let mut count = 0;
         for group in self.groups_of(kind) {
@@ -92,14 +94,14 @@ impl ElementCounts {
         count
     }
 
-    /// Returns how many of [these](Self::values_since) are notes.
+    /// Like [`values_since`](Self::values_since), but counts only the [notes](super::Name::is_note) of a stream.
     pub(crate) fn notes_since(&self, kind: CollectionType, time: WallMs) -> u64 {
         let notes =
             self.groups_of(kind).filter(|group| matches!(group.class, RecordClass::Note(since) if since >= time));
         notes.map(|group| group.count).sum()
     }
 
-    /// Returns the number of records whose values are all from lives that began before `time`.
+    /// Returns the number of records whose values are all from [lives](RecordClass::Live) of the key that began before `time`.
     pub(crate) fn values_before(&self, kind: CollectionType, time: WallMs) -> u64 {
         self.values(kind) - self.values_since(kind, time)
     }

@@ -43,8 +43,8 @@ pub struct Entry {
     pub creation_dots: Option<Box<CreationDotChange>>,
 }
 
-/// Marks a client's delete in a cache. The entry is applied like any other, but it also asks each node to delete the values that
-/// this node holds and the client's node had not seen. Ops store the discriminants, so they must not change.
+/// Marks a client's delete in a cache. The entry is applied like any other. In addition, each node that applies it deletes the
+/// values that it holds and that the client's node had not seen. Ops store the discriminants, so they must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Invalidation {
     /// Invalidates the entry's key.
@@ -69,7 +69,8 @@ pub struct BulkDelete {
     /// The range of a list or a stream that a trim keeps.
     pub spared: Option<RangeInclusive<Name>>,
     /// Whether the delete left no record of this type on the writer's node, except tombstones of the elements that the entry lists.
-    /// If so, a node need not look for surviving elements, provided that `seen` covers all its siblings of the key.
+    /// If so, a node need not look for surviving elements, provided that `seen` covers all siblings in that node's record of the
+    /// key.
     pub is_total: bool,
 }
 
@@ -97,8 +98,8 @@ pub enum Cause {
 /// must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyCause {
-    /// A `SET` whose entry does not look like one: it repeated the stored bytes and became a touch, or it wrote a HyperLogLog. On
-    /// a delete, this cause means [`Self::TOMBSTONES`].
+    /// A `SET` whose entry does not look like one. Either it wrote the bytes that were already stored, so that the entry changes
+    /// only the expiry, or it wrote a HyperLogLog. On a delete, this cause means [`Self::TOMBSTONES`].
     Set = 0,
     /// A delete of a collection's last elements, as opposed to a delete of the key itself.
     LastElement = 1,
@@ -132,11 +133,13 @@ pub enum KeyCause {
 }
 
 impl KeyCause {
-    /// The cause of a delete that removes only tombstones. It reuses `Set`, which no other delete has. Stored ops fix that choice.
+    /// The cause of a delete that removes only tombstones. It shares its value with `Set`, which no other delete has as its cause.
+    /// Stored ops have this encoding, so it must not change.
     pub(crate) const TOMBSTONES: Self = Self::Set;
 
-    /// The cause of the deletes of an HTTP request that empties a database. Unlike [`Self::Flush`], it causes the keyspace events
-    /// of a plain delete. It reuses `Copy`, which deletes nothing, because stored ops have this encoding.
+    /// The cause of the deletes with which an HTTP request empties a database. Unlike [`Self::Flush`], it leads to the keyspace
+    /// events of a plain delete. It shares its value with `Copy`, which never deletes. Stored ops have this encoding, so it must
+    /// not change.
     pub const DATABASE_DELETE: Self = Self::Copy;
 
     /// Whether the command gives its target a whole new value.

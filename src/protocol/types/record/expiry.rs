@@ -57,10 +57,11 @@ impl ReapKind {
 /// The point up to which a node may reap expired values and tombstones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReapHorizon {
-    /// A cluster time. The node does not wait for any more renewals that were made before this time.
+    /// The cluster time up to which the node may reap. The node no longer waits for renewals of expiries that peers made before
+    /// this time.
     pub at: WallMs,
-    /// A position in this node's log. The node has all writes that any member made up to one grace period after the log reached
-    /// this position.
+    /// A position in this node's log. The node may reap a deleted session with stale siblings only if it had found them by this
+    /// position. The node has all writes that any member made up to one minimum grace period after the log reached this position.
     pub settled_position: u64,
     /// Whether the node has stopped waiting for a member because it is low on disk space. Renewals may then be lost.
     pub is_forced: bool,

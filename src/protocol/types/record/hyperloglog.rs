@@ -35,7 +35,7 @@ const JOIN_ATTEMPTS: usize = 5;
 pub enum HyperLogLogError {
     /// The string has another header, or is dense and has the wrong length.
     OtherString,
-    /// The runs have too few or too many registers.
+    /// The runs of the sparse encoding add up to too few or too many registers.
     Damaged,
 }
 

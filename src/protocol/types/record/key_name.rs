@@ -22,7 +22,8 @@ pub const DATABASES: [&str; 16] = [
     "db14/", "db15/",
 ];
 
-/// ASCII's "substitute". It has one byte, so that a name of 8 KiB fits into a URL even if all of it is escaped.
+/// The escape character: the ASCII control character SUB. It takes only one byte, so that a name of 8 KiB fits into a URL even if
+/// all of it is escaped.
 const MARKER: char = '\u{1a}';
 const EMPTY: &str = "\u{1a}empty";
 
@@ -52,7 +53,8 @@ pub fn name_of(key: &str) -> Cow<'_, [u8]> {
 /// Converts a prefix of names to a prefix of stored keys: each name that begins with `prefix` has a stored key that begins with the
 /// result.
 pub fn stored_prefix(database: usize, prefix: &[u8]) -> String {
-    // The rest of a name decides whether an incomplete character is escaped, and whether a marker is doubled.
+    // Whether an incomplete UTF-8 character is escaped, and whether a `MARKER` is doubled, depends on the rest of the name, which
+    // is unknown here. So the result ends before any part whose stored form is uncertain.
     let last = prefix.utf8_chunks().last().map_or(&[][..], |chunk| chunk.invalid());
     let is_incomplete = str::from_utf8(last).is_err_and(|error| error.error_len().is_none());
     let prefix = &prefix[..prefix.len() - if is_incomplete { last.len() } else { 0 }];
@@ -68,7 +70,7 @@ pub fn counted_bytes(key: &str) -> usize {
     if key.len() <= MAX_KEY_BYTES { name_of(key).len() } else { key.len() }
 }
 
-/// Returns the name as text, if that text would be a key of this database.
+/// Returns the name as text if it is UTF-8 and, without escaping, would give a valid stored key that belongs to this database.
 fn storable(database: usize, name: &[u8]) -> Option<&str> {
     str::from_utf8(name).ok().filter(|text| database > 0 || (!text.is_empty() && database_of(text) == 0))
 }
@@ -78,8 +80,8 @@ fn unchanged(database: usize, name: &[u8]) -> Option<&str> {
     storable(database, name).filter(|text| escaped_name(database, text).is_none())
 }
 
-/// Returns the name whose escaped form is `text`, if there is one and it needs escaping. The recursion is shallow: each level has
-/// at most half of the markers.
+/// Returns the name whose escaped form is `text`, if there is such a name and it needs escaping. This function and `unchanged` call
+/// each other, but the recursion is shallow: each level at least halves the number of `MARKER`s.
 fn escaped_name(database: usize, text: &str) -> Option<Vec<u8>> {
     let name = text.contains(MARKER).then(|| unescape(text))??;
     (escape(database, &name) == text && unchanged(database, &name).is_none()).then_some(name)

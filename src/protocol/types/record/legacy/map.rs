@@ -47,7 +47,7 @@ impl Map {
         self.fields.get(name)
     }
 
-    /// Returns the addresses and names of the fields and marks in a range, in its order.
+    /// Returns the addresses and names of the fields in a range, including deleted fields, in the direction of the range.
     pub(crate) fn names_in(&self, range: &NameRange) -> Vec<(Name, Arc<[u8]>)> {
         let all = self.fields.keys().map(|name| (Name::new(CollectionType::Hash, name), name.clone()));
         let mut found: Vec<_> = all.filter(|(address, _)| range.contains(address)).collect();
@@ -63,12 +63,12 @@ impl Map {
         self.fields.iter().filter_map(|(name, field)| Some((name, field.value.as_ref()?)))
     }
 
-    /// Iterates over fields and marks, in the order of the names.
+    /// Iterates over all fields, including the tombstones of deleted ones, in the order of the names.
     pub(crate) fn stored(&self) -> impl ExactSizeIterator<Item = (&Arc<[u8]>, &Field)> {
         self.fields.iter()
     }
 
-    /// Returns about how many bytes the fields and marks take in a record.
+    /// Returns about how many bytes the fields take in a record, including the tombstones of deleted ones.
     pub(crate) fn stored_bytes(&self) -> usize {
         self.bytes
     }
