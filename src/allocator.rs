@@ -20,7 +20,8 @@ static ALLOCATOR: NodeAllocator = NodeAllocator;
 /// instructions of a plain one, and often a larger block. So this allocator uses the plain one where word alignment is enough.
 struct NodeAllocator;
 
-// SAFETY: each block of mimalloc is aligned to a word, and mimalloc frees and resizes the blocks of all its functions alike.
+// SAFETY: mimalloc aligns every block to at least a word. Its functions that free and resize a block accept blocks from both its
+// plain and its aligned allocation functions.
 unsafe impl GlobalAlloc for NodeAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         if layout.align() <= align_of::<usize>() { mi_malloc(layout.size()) } else { unsafe { MiMalloc.alloc(layout) } }
@@ -39,9 +40,8 @@ unsafe impl GlobalAlloc for NodeAllocator {
     }
 }
 
-/// The number of `mi_option_purge_delay` in mimalloc.h. An update of mimalloc could give that number to another option. The test
-/// `allocator_frees_soon_…` would then fail: the test sets the option by name, and checks the value that the node reads by this
-/// number and logs.
+/// The numeric value of `mi_option_purge_delay` in mimalloc.h. The test `allocator_frees_soon_…` fails if an update of mimalloc
+/// renumbers the options: it sets the option by name, and checks the logged value, which the node reads by this number.
 const PURGE_DELAY: c_int = 15;
 const PURGE_DELAY_MS: c_long = 10;
 const DELAYS_PER_FORCED_PURGE: u32 = 10;
@@ -59,7 +59,7 @@ unsafe extern "C" {
 pub(super) fn tune() {
     mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS);
     if std::env::var_os("MIMALLOC_ALLOW_THP").is_none() {
-        // If a sandbox forbids the call, the node only needs more memory.
+        // Ignore a failure. If a sandbox forbids the call, the node still works, but needs more memory.
         let _ = rustix::thread::disable_transparent_huge_pages(true);
     }
 }

@@ -58,8 +58,8 @@ pub(super) fn issue_token(name: &str, scopes: &[String], prefixes: &[String]) ->
     auth::issue(random, name, scopes, prefixes).map_err(|wrong| CliError::Usage(format!("that {wrong}")))
 }
 
-/// Whether standard output is appended (`>>`) to a file that looks like the nodes' tokens file. Appending to any other file is
-/// allowed, because scripts may collect both output lines there.
+/// Whether the shell appends standard output (`>>`) to a file that looks like the nodes' tokens file. `output_file` is the path of
+/// that output. Other files don't count, because a script may collect the token and its line for the nodes in one file.
 fn appends_to_tokens(output_file: &Path) -> bool {
     let appends = fcntl_getfl(io::stdout()).is_ok_and(|flags| flags.contains(OFlags::APPEND));
     let configured = std::env::var_os("CAUSEWAY_TOKENS_FILE").and_then(|path| fs::canonicalize(path).ok());
@@ -67,7 +67,8 @@ fn appends_to_tokens(output_file: &Path) -> bool {
     appends && (is_named_so || secrets::read_tokens(output_file).is_ok())
 }
 
-/// Appends `line` to each file, after checking all files. It writes in place, because a container does not see a replaced file.
+/// Appends `line` to each file, after checking all files. The files are changed in place and not replaced, because a container that
+/// mounts a file would keep seeing the old one.
 fn add_line(paths: &[PathBuf], line: &str) -> Result<(), CliError> {
     paths.iter().try_for_each(|path| open_tokens(path).map(drop))?;
     for path in paths {

@@ -15,8 +15,8 @@ use super::nodes::NodeAddresses;
 use super::output::{self, BAD, Cell, Table, counted, escaped, shown, styled};
 use super::status::age;
 
-/// The pause before the command asks again, if the first response shows a problem. A node asks a peer for its report at most
-/// every 400 ms, so the first response may be from before that peer's restart.
+/// The pause before the command asks again, if the first response shows a problem. A node refreshes each peer's report at most
+/// every 400 ms, so the first response may still describe a peer as it was before a restart.
 const SECOND_LOOK_AFTER: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, Args)]

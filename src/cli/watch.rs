@@ -71,7 +71,8 @@ async fn print(watch: &WatchArgs, mut events: RawResponse, cursor: &mut Option<S
                 });
             }
             "reset" => {
-                // The old cursor is useless after a reset, so don't offer it to the user.
+                // The event `reset` means that the watch has missed changes. It can't be resumed from the old cursor, so don't
+                // print that cursor.
                 *cursor = None;
                 let why = "the watch missed changes because of a state transfer: read the keys, then watch again";
                 return Err(CliError::Failed(why.to_owned()));

@@ -26,10 +26,10 @@ use crate::view::{GroupView, WriteRoute};
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a node waits for the ops on which a call depends. After this timeout the node responds, and the caller retries.
 pub(crate) const DEPENDENCY_TIMEOUT: Duration = Duration::from_secs(1);
-/// A contact, an acknowledgement or an applied entry counts as recent for this long.
+/// How long an event counts as recent, such as a call from the primary, an acknowledgement, or the application of an entry.
 pub(crate) const FRESH: Duration = Duration::from_secs(1);
 
-/// The lowest write rate at which a disk does not count as hung.
+/// The write rate that timeouts assume for a disk. A disk that writes more slowly counts as hung.
 const DISK_BYTES_PER_SECOND: f64 = (2 << 20) as f64;
 /// Larger messages are encoded and decoded on another thread, because the group's thread must send heartbeats.
 const MAX_INLINE_BYTES: usize = 256 << 10;
@@ -42,7 +42,7 @@ pub(crate) struct GroupContext {
     pub(crate) view: watch::Sender<GroupView>,
     /// Wakes the [driver](crate::driver) before its next tick is due.
     pub(crate) wake: Notify,
-    /// Whether this node, as a new primary, must delay its entries because it lacks writes that
+    /// Whether this node, as a new primary, must wait before it proposes entries, because it still lacks some writes that
     /// [ran without a quorum](crate::rules::side).
     pub(crate) awaits_side: watch::Sender<bool>,
     /// Whether this node has relayed a call since the driver's last tick.

@@ -19,10 +19,11 @@ use crate::view::WriteRoute;
 
 /// The maximum number of calls in flight. Each call uses one connection.
 const MAX_CALLS: usize = 48;
-/// This timeout is long, because a batch with `FLUSHDB` can take minutes. If the node that runs the batch becomes unreachable,
-/// the route changes, which ends the call much sooner.
+/// The timeout for a call that runs a batch at another node. It is long, because a batch with `FLUSHDB` can take minutes. If that
+/// node becomes unreachable, this node chooses a new route for its writes, which ends the call much sooner.
 const RUN_TIMEOUT: Duration = Duration::from_secs(3_600);
-/// How much longer a call in flight may take after the route has changed. After that, its batch is in doubt.
+/// How long a call in flight may continue after this node has chosen a new route for its writes. If no response arrives in this
+/// time, the call's batch is in doubt.
 const GRACE: Duration = Duration::from_secs(2);
 
 pub(crate) struct DirectWrites {
@@ -43,8 +44,8 @@ impl DirectWrites {
         Self { running: AtomicUsize::new(0), calls: Semaphore::new(MAX_CALLS) }
     }
 
-    /// Whether no batch is running. If that is true after a change of the route, all batches of the old route have ended, also
-    /// those that this node sent to a peer.
+    /// Whether no direct batch is running, either here or at a peer to which this node has sent it. If this returns true after the
+    /// route for writes has changed, all batches that used the old route have ended.
     pub(crate) fn is_idle(&self) -> bool {
         self.running.load(Ordering::SeqCst) == 0
     }

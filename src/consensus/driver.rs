@@ -27,7 +27,8 @@ const TICK: Duration = Duration::from_millis(100);
 /// long to begin.
 const FIRST_ANSWERS: Duration = Duration::from_millis(1_500);
 
-/// If no quorum is required, a node is ready after this time at the latest, because it also accepts writes without the group.
+/// If no quorum is required, a node reports that it is ready at most this long after its start, even without a primary. Such a node
+/// can accept writes without the group.
 const READY_AFTER: Duration = Duration::from_secs(10);
 
 impl ConsensusGroup {
@@ -134,7 +135,8 @@ impl GroupDriver<'_> {
 
     fn update_side(&mut self, awake: Duration, host: HostCondition, reports: &VoterReports<'_>) {
         let context = &self.group.context;
-        // Read `is_idle` before the view. If no direct write is running, the view then includes all direct writes.
+        // Read `is_idle` first, and the view second. In this order, `is_idle` guarantees that the view includes all direct writes
+        // (those that run without Raft).
         let activity =
             OwnActivity { is_idle: self.group.direct.is_idle(), is_receiving_state: host.is_receiving_state };
         let durable = context.durable();
@@ -188,10 +190,12 @@ impl GroupDriver<'_> {
         }
     }
 
-    /// Publishes this node's report for its peers. Publish the route first, so that no write begins by the old route afterwards.
+    /// Publishes this node's report for its peers. Call this after publishing the route of the writes. Otherwise a write could
+    /// still start on the old route after the report is out.
     fn publish_report(&self, reports: &mut VoterReports<'_>) {
-        // A new group begins with the ops that the nodes report. So a node reports its version vector only when its direct writes
-        // have ended. Writes without a quorum are the exception: they continue until there is a primary, and are merged later.
+        // A new group starts from the version vectors in the nodes' reports. So a node reports its vector only after its direct
+        // writes (those that run without Raft) have ended. Writes without a quorum are the exception: they continue until there is
+        // a primary, and are merged later.
         let has_all = match reports.own.group_state {
             GroupState::WithoutQuorum => true,
             GroupState::Searching | GroupState::Partitioned => self.group.direct.is_idle(),

@@ -13,9 +13,9 @@ use crate::view::LeaderId;
 
 #[derive(Default)]
 pub(crate) struct FollowerProgress {
-    /// The oldest call of the primary whose commit index this node has not applied yet.
+    /// The oldest call from the primary that announced a commit index which this node has not applied yet.
     awaited: Option<PrimaryContact>,
-    /// The newest call of the primary whose commit index this node has applied.
+    /// The newest call from the primary that announced a commit index which this node has applied.
     reached: Option<PrimaryContact>,
     applied: LastChange<Option<GroupEntryId>>,
     received_ops: LastChange<u64>,
@@ -28,7 +28,8 @@ struct LastChange<T>(Option<(T, Instant)>);
 /// The primary that currently sends appends or heartbeats to this follower.
 pub(crate) struct CallingPrimary {
     pub(crate) leader: LeaderId,
-    /// Whether the primary has a quorum and answers this node, and this node keeps up or makes progress.
+    /// Whether this node can count on the primary: the primary has a quorum and answers this node, and this node either keeps up
+    /// with it or is catching up.
     pub(crate) is_usable: bool,
     /// Whether this node keeps up with the primary.
     pub(crate) is_followed: bool,
@@ -51,7 +52,7 @@ impl FollowerProgress {
             || has_applied
             || state.context.host.condition().is_receiving_state
             || state.is_applying.load(Ordering::Relaxed);
-        // A newly applied entry shows that the primary has a quorum, and shows it sooner than the primary's report does.
+        // Whether the primary has a quorum. Its report says so, but a newly applied entry proves it sooner.
         let is_leading =
             reports.report_of(voter).is_some_and(|report| report.group_state == GroupState::Led || has_applied);
         // This node gets no reports from a primary that it does not list, and assumes that such a primary has a quorum.

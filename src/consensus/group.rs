@@ -30,8 +30,8 @@ pub struct ConsensusGroup {
     pub(crate) context: Arc<GroupContext>,
     pub(crate) report: Mutex<VoterReport>,
     pub(crate) member: watch::Sender<Option<Arc<RaftMember>>>,
-    /// The initial journal with which the driver should join a group. It is set when a member calls this node while this node is
-    /// in no group.
+    /// A pending request for the driver to join a group, in the form of the initial journal. It is set when a member of that group
+    /// calls this node while this node is in no group.
     pub(crate) invitation: Mutex<Option<JournalRecord>>,
     pub(crate) direct: DirectWrites,
     pub(crate) stopping_since: OnceLock<Instant>,
@@ -122,7 +122,7 @@ impl ConsensusGroup {
         }
     }
 
-    /// Returns a proposal for writes that have no client, if this node is the primary.
+    /// Returns a [`Proposal`] for writes that belong to no client's batch. Returns `None` unless this node is the primary.
     pub fn proposal(&self) -> Option<Proposal> {
         let WriteRoute::Primary(leader) = self.route() else { return None };
         Some(self.member()?.leadership(leader.term)?.proposal(None))
@@ -134,16 +134,16 @@ impl ConsensusGroup {
         self.context.wake.notify_one();
     }
 
-    /// Whether a peer may be able to succeed this node as the primary. The peers' reports are slightly out of date. So until a
-    /// second after this node has stopped serving, any peer that answers counts, even if its report says that it is unfit or
-    /// behind.
+    /// Whether a peer might be able to replace this node as the primary. Normally that peer must report that it is fit to be the
+    /// primary and has caught up. But reports are slightly out of date. So while this node serves clients, and for a second
+    /// afterwards, any peer that answers counts.
     pub fn may_have_successor(&self) -> bool {
         let has_just_served = self.last_served.lock().is_some_and(|at| at.elapsed() < FRESH);
         self.context.peers.lock().answering().any(|peer| has_just_served || (peer.is_fit && peer.is_current))
     }
 
-    /// Returns the weight of the largest write for which every peer has enough memory. A larger write must be rejected before it
-    /// is proposed, because a member can't reject a committed op.
+    /// Returns the weight (the bytes, plus an overhead for each key and element) of the largest write for which every peer has
+    /// enough memory. A larger write must be rejected before it is proposed, because a member can't reject a committed op.
     pub fn largest_write(&self) -> usize {
         self.context.peers.lock().largest_write()
     }
@@ -156,9 +156,9 @@ impl ConsensusGroup {
         self.member().is_some_and(is_needed) || !self.direct.is_idle()
     }
 
-    /// Whether this stopping node should wait until it is demoted to a learner. That is so if it is one of two voters, and the
-    /// other voter [can continue alone](crate::rules::membership). A learner also waits for a moment, because a sole voter may
-    /// still promote it on the basis of an older report.
+    /// Whether this node, which is stopping, should first wait until the primary demotes it to a learner (a member without a vote).
+    /// It should if it is one of two voters, and the other voter [can continue alone](crate::rules::membership). A node that is a
+    /// learner already also waits for a moment, because a sole voter that has not yet heard of the stop may still promote it.
     fn awaits_demotion(&self, member: &RaftMember) -> bool {
         let own = member.state.own;
         let voters = member.state.journal.log.lock().applied.members.voters.clone();

@@ -24,11 +24,12 @@ pub trait GroupHost: Send + Sync + 'static {
     /// Starts to sync the visible ops to the disk, and does not wait for the sync.
     fn sync(&self);
 
-    /// Returns the ops that a client may have read. They can exceed the ops of the view, because the store shows a commit a
-    /// moment earlier.
+    /// Returns the ops that a client of this node may have read. These can be more than the replica's view has, because readers see
+    /// a commit just before the view is published.
     fn readable(&self) -> VersionVector;
 
-    /// Between two inputs of the replica, updates the replica's time and calls `task`. Drops the task if the node stops.
+    /// Calls `task` with the replica, at a moment when the replica is not processing an input. Updates the replica's time first.
+    /// Drops the task if the node stops.
     fn with_replica(&self, task: ReplicaTask);
 
     /// Loads the records that these ops will change, so that the replica need not wait for the disk.
@@ -40,7 +41,8 @@ pub trait GroupHost: Send + Sync + 'static {
     /// Makes the replica push its ops at once, because a write waits until other nodes have them.
     fn hurry(&self);
 
-    /// Makes the replica [forward](causeway_protocol::replica::Input::Relaying) the ops of third nodes without a delay.
+    /// Makes the replica [forward](causeway_protocol::replica::Input::Relaying) the ops of one peer to the other peers at once,
+    /// without the usual delay.
     fn forward_ops(&self);
 
     fn condition(&self) -> HostCondition;
@@ -49,8 +51,8 @@ pub trait GroupHost: Send + Sync + 'static {
     /// or written is durable.
     fn run(&self, batch: ForwardedBatch, mode: RunMode) -> BoxFuture<'static, BatchOutcome>;
 
-    /// Writes to the journal, and resolves when the write is durable. The group makes one write at a time. Its first write, and
-    /// the one after a failure, replace the file.
+    /// Writes to the journal file. The future resolves when the write is durable. The group never makes two writes at once. Its
+    /// first write is a [`JournalWrite::Replace`], and so is the write after a failed one.
     fn write_journal(&self, write: JournalWrite) -> BoxFuture<'static, io::Result<()>>;
 }
 
@@ -58,7 +60,7 @@ pub trait GroupHost: Send + Sync + 'static {
 pub struct HostCondition {
     /// Whether the node has caught up, has capacity for writes, and is not being drained.
     pub is_serving: bool,
-    /// Whether the node has never caught up, and a peer that answers has ops that it lacks.
+    /// Whether the node has never caught up with its peers, and still lacks ops that a reachable peer has.
     pub is_joining: bool,
     pub is_receiving_state: bool,
     /// Whether the disk is too full to take the ops of peers.

@@ -21,7 +21,7 @@ use crate::outbound::VOTE_PADDING;
 use crate::raft::{self, RaftTypes};
 use crate::state::MemberState;
 
-/// Returns `None` to decline the call.
+/// Handles a call from another member, and returns the response. Returns `None` to decline the call.
 pub(crate) async fn answer(member: &RaftMember, call: GroupCall) -> Option<GroupAnswer> {
     match call {
         GroupCall::FetchReplies(id) => Some(GroupAnswer::Outcome(VersionVector::new(), member.state.kept.get(id)?)),
@@ -49,15 +49,15 @@ async fn pre_vote(member: &RaftMember, call: VoteCall) -> Option<GroupAnswer> {
     Some(vote_answer(response))
 }
 
-/// Handles a leadership transfer. The successor campaigns if it receives the primary's last entry in time. All other voters only
-/// end the primary's leader lease.
+/// Handles the primary's request to transfer the leadership. If this node is the successor, it campaigns, provided that it receives
+/// the primary's last entry in time. Any other voter only ends the primary's leader lease, so that it can vote.
 async fn take_over(member: &RaftMember, HandOverCall { ballot, successor, last }: HandOverCall) -> Option<GroupAnswer> {
     let request_for = |successor| TransferLeaderRequest::new(raft::vote(ballot), successor, last.map(raft::log_id));
     if member.raft.handle_transfer_leader(request_for(successor)).await.ok()?.is_ok() {
         return Some(GroupAnswer::Accepted);
     }
-    // If the successor lacks the primary's last entry, `openraft` keeps the leader lease, so this node would reject all vote
-    // requests for another second. A transfer request that names another voter as the successor ends the lease.
+    // This node is the successor, but lacks the primary's last entry. `openraft` then keeps the leader lease, so this node would
+    // reject all vote requests for another second. To end the lease, repeat the request with another voter as the successor.
     let _ = member.raft.handle_transfer_leader(request_for(ballot.candidate)).await;
     None
 }
@@ -107,15 +107,15 @@ async fn append(member: &RaftMember, call: AppendCall) -> Option<GroupAnswer> {
     }
 }
 
-/// Whether the entry has the id of a different entry that this node got earlier.
+/// Whether `entry` has the same id as a different entry that this node has received earlier.
 ///
-/// A primary whose directory was replaced by an older copy can win its term again, and give new entries the ids of old ones. Raft
-/// ignores these entries, so the open batches would wait for their outcomes for ever.
+/// A primary whose directory was replaced by an older copy can win its old term again, and reuse the ids of old entries for new
+/// ones. Raft ignores the new entries as duplicates, so the batches of this node's clients would wait for their outcomes for ever.
 fn reuses_an_id(member: &MemberState, entry: &GroupEntry) -> bool {
     let log = member.journal.log.lock();
     match log.get(entry.id) {
         Some(stored) => match (stored.writes(), entry.writes()) {
-            // Either copy may have dropped its ops.
+            // Don't compare the ops: an old entry may have dropped them to save memory, at this node or at the primary.
             (Some(stored), Some(sent)) => {
                 stored.vector_after() != sent.vector_after() || stored.outcomes != sent.outcomes
             }
@@ -141,8 +141,8 @@ fn ready_entries(entries: &[GroupEntry], log: &GroupLog, view: &View) -> usize {
     entries.len()
 }
 
-/// Whether each op that `writes` could read is on this node's disk, or earlier in its log. `before` is the last earlier entry
-/// with writes, which has passed the same check.
+/// Whether this node has all dependencies of the entry `writes`: each one must be on its disk, or in an earlier entry of its Raft
+/// log. `before` is the last preceding entry that has writes, and must have passed this check.
 fn has_dependencies(writes: &EntryWrites, before: Option<&EntryWrites>, view: &View) -> bool {
     let in_log = before.map(EntryWrites::vector_after).unwrap_or_default();
     writes.vector.above(&in_log).all(|dot| view.has_synced(dot))
@@ -170,7 +170,7 @@ async fn pass(
         Err(AppendError::HigherVote(vote)) => {
             let own = raft::ballot(vote);
             if own.term == call.ballot.term && own.candidate != call.ballot.candidate {
-                // Entries of the two primaries have the same ids, so Raft could not repair this node's log.
+                // Two primaries of one term give different entries the same ids. Raft can't detect or repair that, so shut it down.
                 tracing::error!("two primaries have one term: was a data directory replaced by an older copy?");
                 let _ = member.raft.shutdown().await;
             }

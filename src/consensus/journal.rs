@@ -29,7 +29,8 @@ use crate::host::{GroupHost, JournalWrite};
 use crate::log::GroupLog;
 use crate::raft::{self, RaftTypes};
 
-/// The file is rewritten when appends have added this many bytes to it, and have also doubled its size.
+/// The journal file is rewritten once it has grown by at least this many bytes since the last rewrite, and has at least doubled in
+/// size.
 const MAX_GROWTH_BYTES: usize = 4 << 20;
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The primary adds no further entry to an append call once the call's entries have this many bytes.
@@ -66,7 +67,8 @@ impl Journal {
         }
     }
 
-    /// Waits until the state from before this start is durable.
+    /// Waits until the journal file has been rewritten for the first time since the member's start. Only then is the state that the
+    /// member has read at its start known to be durable.
     pub(crate) async fn until_rewritten(&self) {
         let _ = self.is_rewritten.subscribe().wait_for(|is_rewritten| *is_rewritten).await;
     }
@@ -144,7 +146,7 @@ impl Journal {
     }
 }
 
-/// Replaces the journal of a node whose member is not running.
+/// Replaces the journal file with one that has only `record`. Call this only while this node runs no Raft member.
 pub(crate) async fn replace(host: &dyn GroupHost, record: JournalRecord) -> io::Result<()> {
     let size = record.entries.iter().map(GroupEntry::size).sum();
     host.write_journal(JournalWrite::Replace(compute(size, move || journal::encode(&record)).await)).await

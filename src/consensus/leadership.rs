@@ -22,8 +22,8 @@ const KEPT_FOR: Duration = Duration::from_secs(30);
 
 pub(crate) struct Leadership {
     pub(crate) term: u64,
-    /// Whether the primary accepts batches: a quorum responds, and no leadership transfer has begun. Otherwise a batch could only
-    /// end in doubt.
+    /// Whether the primary accepts batches: a quorum responds, and no leadership transfer has begun. At other times, an accepted
+    /// batch could only end in doubt, so the primary declines it.
     pub(crate) is_open: Arc<AtomicBool>,
     context: Arc<GroupContext>,
     jobs: mpsc::UnboundedSender<EntryJob>,
@@ -36,9 +36,9 @@ pub(crate) struct Leadership {
 
 #[derive(Default)]
 struct TakenBundles {
-    /// The sender no longer waits for batches with lower numbers, so they need not run.
+    /// The node that sends the bundles no longer waits for any batch with a number below this one, so those batches need not run.
     settled_before: u64,
-    /// The number of the first batch of each accepted bundle, from `settled_before` on.
+    /// Identifies the accepted bundles, each by the number of its first batch. Numbers below `settled_before` are dropped.
     numbers: BTreeSet<u64>,
 }
 

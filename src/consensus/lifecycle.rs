@@ -26,11 +26,11 @@ pub(crate) struct MemberLifecycle<'a> {
     /// `None` outside of a group, and after a failure.
     tasks: Option<MemberTasks>,
     failure: Option<RaftFailure>,
-    /// The content of the journal after [`Self::give_up_vote`].
+    /// The journal's content that [`Self::give_up_vote`] has stored. The member restarts from it if this node's removal is undone.
     kept_while_removed: Option<JournalRecord>,
     awaited: Option<AwaitedOps>,
-    /// Whether voters that this node does not list could still be a majority of its group. This node then does not leave its
-    /// group to form a new one, because both groups could accept writes.
+    /// Whether a majority of this node's group could consist of voters that are not in this node's configured list. Those voters
+    /// could keep the group running. So this node does not leave to form a new group, or two groups could accept writes.
     is_outlived: bool,
     /// Whether the journal has this node's voter id.
     has_identity: bool,
@@ -64,7 +64,8 @@ impl<'a> MemberLifecycle<'a> {
         self.failure.is_some()
     }
 
-    /// Whether a new group could begin with this node.
+    /// Whether this node may take part in forming a new group: its voter id is stored, its Raft has not failed, and it is not
+    /// suspended.
     pub(crate) fn may_form(&self) -> bool {
         (self.has_identity || self.tasks.is_some()) && !self.has_failed() && !self.group.context.is_suspended()
     }
@@ -130,9 +131,11 @@ impl<'a> MemberLifecycle<'a> {
         }
     }
 
-    /// Stores this node's voter id. A founder makes each node a voter before that node has joined, and a restart in between must
-    /// not look like a lost disk. The node stores the id only when a group can form, because a node that starts with a journal
-    /// never enters the group state `Unordered`.
+    /// Stores this node's voter id before the node joins a group. The founder of a group makes each node a voter before that node
+    /// has joined. If the node restarted in between with a new voter id, its peers would assume that it has lost its disk.
+    ///
+    /// The node stores the id only once a group can form. The reason is that the id is stored in the journal, and a node that
+    /// starts with a journal never enters the group state `Unordered`.
     async fn store_identity(&mut self, reports: &VoterReports<'_>) {
         let lacks_primary = matches!(
             reports.own.group_state,
@@ -152,11 +155,11 @@ impl<'a> MemberLifecycle<'a> {
     }
 
     /// Gives up this node's vote, because the node was removed from the cluster. The other nodes count its voter as dead, and may
-    /// have formed a new group. The old group must not return if they list this node again.
+    /// have formed a new group. If the operator later adds this node again, its old vote must not revive the old group.
     ///
-    /// The log stays, under a new voter id, because it may have the only copy of an acknowledged write. If the removal is undone,
-    /// the node is a member without a vote. A primary then overwrites the entries that were not committed, and a
-    /// [doomed](crate::rules::forming) group considers this log like any other.
+    /// The node keeps its Raft log, under a new voter id, because the log may have the only copy of an acknowledged write. If the
+    /// removal is undone, the node is a member without a vote. If its group has a primary, that primary overwrites the uncommitted
+    /// entries. If the group is [doomed](crate::rules::forming), this log is a candidate for the most advanced log, like any other.
     pub(crate) async fn give_up_vote(&mut self) {
         let Some(tasks) = self.tasks.take() else { return };
         let last_state = tasks.stop().await;
@@ -205,8 +208,8 @@ impl<'a> MemberLifecycle<'a> {
 
     async fn become_voter_of(&mut self, record: &JournalRecord) {
         let ConsensusGroup { context, member, report, .. } = self.group;
-        // The peers count the old voter as dead when they learn the new voter id. So the node stores the new id before it reports
-        // it, or a restart could bring the old voter back.
+        // Store the new voter id before reporting it. Once the peers learn the new id, they count the old voter as dead, so a
+        // restart must not bring the old id back.
         while journal::replace(&*context.host, record.clone()).await.is_err() {
             sleep(journal::RETRY_PAUSE).await;
         }
@@ -229,7 +232,8 @@ fn without_group(own: VoterId) -> JournalRecord {
     joining(NO_GROUP, own, own)
 }
 
-/// Whether the voters that this node does not list could be a majority. A removed voter counts only if it answers.
+/// Whether the voters that are not in this node's configured list could be a majority of its group. A voter whose node was removed
+/// from the cluster counts only if it answers a ping.
 async fn has_unlisted_majority(member: &RaftMember, reports: &VoterReports<'_>) -> bool {
     let context = &member.state.context;
     let if_voting = async |voter: &VoterId| {

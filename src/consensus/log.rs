@@ -7,8 +7,8 @@
 //!                                   '-- a new file --'
 //! ```
 //!
-//! The store has the ops of the applied entries, so a new journal file omits these entries. They stay in memory for a while,
-//! because a follower that skips entries can't tell its clients the outcomes of their batches.
+//! The store has the ops of the applied entries, so a new journal file omits these entries. They stay in memory for a while, so that
+//! a lagging follower can get them instead of a snapshot. A snapshot lacks the batches' outcomes, which that follower's clients await.
 //!
 //! A lagging follower needs only the outcomes, because replication can bring it the ops. So the older applied entries drop their
 //! ops, and name them as dependencies instead. A follower accepts such an entry only when it has the ops on its disk.
@@ -56,7 +56,7 @@ pub(crate) fn next_index(id: Option<GroupEntryId>) -> u64 {
     id.map_or(0, |id| id.index + 1)
 }
 
-/// Returns the state of a node that joins a group, and knows nothing of it yet.
+/// Returns the initial journal of a node that joins a group: it has no vote and no entries yet.
 pub(crate) fn joining(group: u64, own: VoterId, inviter: VoterId) -> JournalRecord {
     let applied = GroupSnapshot::default();
     JournalRecord { group, own, inviter, ballot: None, applied, first: 0, entries: Vec::new() }
@@ -175,8 +175,8 @@ impl GroupLog {
         self.written_before >= next_index(self.purged)
     }
 
-    /// Returns the next record for the journal file, and counts its entries as written. With `begins_file`, it is the first
-    /// record of a new file.
+    /// Returns the next record to write to the journal file, and marks the record's entries as written. Set `begins_file` if the
+    /// record will be the first of a new file.
     pub(crate) fn take_record(&mut self, begins_file: bool) -> JournalRecord {
         let first = if begins_file { next_index(self.applied.last) } else { self.written_before };
         self.written_before = next_index(self.last()).max(first);

@@ -31,8 +31,8 @@ const REDELIVERY: Duration = Duration::from_millis(500);
 #[derive(Clone)]
 pub(crate) struct StateMachine(pub(crate) Arc<MemberState>);
 
-/// Hands the ops of the entries to the replica, and waits until it has applied them. After each attempt, `record_taken` is told
-/// whether the host has accepted the ops.
+/// Hands the ops of the entries to the replica, and retries until the replica has applied them. After each attempt, calls
+/// `record_taken` with whether the host has accepted the ops.
 async fn deliver(
     context: &GroupContext,
     entries: &[GroupEntry],
@@ -41,7 +41,8 @@ async fn deliver(
     let Some(last) = entries.iter().rev().find_map(GroupEntry::writes) else { return Ok(()) };
     let mut lock = None;
     if let Some(bytes) = longest_op_of_peers(context, entries).filter(|bytes| *bytes > Op::LONG_ENCODING_BYTES) {
-        // Take the lock for large work: a push may be decoding the same op, and each decoding takes much memory.
+        // Decode a large op only under the memory pool's `large_work_lock`. The same op may also be arriving in a push, and each
+        // decoding needs much memory.
         record_taken(true);
         lock = Some((
             context.options.memory_pool.large_work_lock().lock_owned().await,
@@ -67,14 +68,14 @@ async fn deliver(
         if timeout(REDELIVERY, context.until_has(&wanted)).await.is_ok() {
             return Ok(());
         }
-        // The ops may wait for disk space or for a state transfer. Release the lock at its deadline, so that other large work
-        // need not wait that long.
+        // The ops may be waiting for disk space or for a state transfer, which can take long. Release the lock once its deadline
+        // has passed, so that other large commands and pushes can run meanwhile.
         lock.take_if(|(_, deadline)| *deadline < Instant::now());
     }
 }
 
 /// Returns the encoded size of the largest op that another node has proposed. Skips the entries that this node has proposed,
-/// because their batches already hold the lock for large work until the entries are applied.
+/// because their batches already hold the memory pool's `large_work_lock` until the entries are applied.
 fn longest_op_of_peers(context: &GroupContext, entries: &[GroupEntry]) -> Option<usize> {
     let of_peers =
         entries.iter().filter_map(GroupEntry::writes).filter(|writes| writes.primary != context.options.node);
@@ -82,7 +83,8 @@ fn longest_op_of_peers(context: &GroupContext, entries: &[GroupEntry]) -> Option
 }
 
 /// Applies the remaining entries of a [doomed](crate::rules::forming) group's log, although they may be uncommitted. Stops at the
-/// first entry whose dependencies the store lacks, or that was computed without some of the group's ops in the store.
+/// first entry that does not fit the store: either the store lacks the entry's dependencies, or the store has ops of the group that
+/// the primary had not seen when it computed the entry.
 pub(crate) async fn apply_rest(context: &GroupContext, entries: Vec<GroupEntry>) {
     for entry in entries {
         let view = context.durable();
@@ -141,8 +143,8 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
         if entries.first().is_some_and(|first| first.id.index != next_index(member.journal.log.lock().applied.last)) {
             return Err(contradiction());
         }
-        // Only an entry of the current term shows progress to the watchdog. Entries of earlier terms may have been committed long
-        // ago.
+        // Report progress to the watchdog only for an entry of the current term. An entry of an earlier term may have been
+        // committed long ago, so it does not prove that the group can commit now.
         let term = member.journal.log.lock().ballot.map(|ballot| ballot.term);
         if entries.iter().any(|entry| entry.writes().is_some()) && entries.last().map(|last| last.id.term) == term {
             member.watchdog.record_committed();

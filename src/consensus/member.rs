@@ -47,13 +47,14 @@ pub(crate) struct RaftMember {
     contact: Mutex<Option<PrimaryContact>>,
 }
 
-/// A batch that waits to be sent in a bundle. Its content is taken once: by the bundle, or by a client that cancels the batch.
+/// A batch that waits to be sent to the primary in a bundle. Whoever comes first removes `content`: the task that builds the
+/// bundle, or the client that cancels the batch.
 pub(crate) struct WaitingBatch {
     pub(crate) leader: LeaderId,
     pub(crate) content: Mutex<Option<(ForwardedBatch, OutcomeSender)>>,
 }
 
-/// A call of a primary that this node has accepted.
+/// Describes a call that this node has received from a primary, and has accepted.
 #[derive(Clone, Copy)]
 pub(crate) struct PrimaryContact {
     pub(crate) ballot: Ballot,

@@ -24,7 +24,7 @@ pub(crate) type OutcomeSender = oneshot::Sender<(BatchId, LoggedOutcome)>;
 pub(crate) struct OpenBatches {
     sender: u64,
     table: Mutex<BatchTable>,
-    /// Changes whenever all open batches are resolved at once.
+    /// Notifies its subscribers each time all open batches are resolved at once.
     pub(crate) cleared: watch::Sender<()>,
 }
 
@@ -75,8 +75,8 @@ impl OpenBatches {
         table.open.first_key_value().map_or(table.next_number, |(number, _)| *number)
     }
 
-    /// Resolves the open batches among `numbers` with an outcome that does not come from the log. A half-done batch ends in
-    /// doubt.
+    /// Resolves the open batches among `numbers` with an outcome that does not come from the Raft log. If some ops of a batch are
+    /// already committed (it is half done), that batch ends in doubt instead.
     pub(crate) fn settle(&self, numbers: Range<u64>, outcome: &BatchOutcome) {
         self.settle_in(&mut self.table.lock(), numbers, outcome);
     }
@@ -107,7 +107,7 @@ impl OpenBatches {
         }
     }
 
-    /// Whether one of these outcomes would end the wait of a batch.
+    /// Whether `outcomes` contains the final outcome of one of this node's open batches.
     pub(crate) fn awaits_any(&self, outcomes: &[(BatchId, LoggedOutcome)]) -> bool {
         let table = self.table.lock();
         let is_open = |id: &BatchId| id.sender == self.sender && table.open.contains_key(&id.number);

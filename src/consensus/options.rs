@@ -10,15 +10,17 @@ use causeway_util::budget::MemoryPool;
 #[derive(Clone, Debug)]
 pub struct GroupOptions {
     pub node: NodeId,
-    /// This node's URL. Only members whose own list lacks this node use it.
+    /// This node's URL. Another member uses it only if that member's configured list has no URL for this node.
     pub address: String,
     /// The other configured nodes, in order: the id if it is known, and the URL.
     pub peers: Vec<(Option<NodeId>, String)>,
     pub removed: BTreeSet<NodeId>,
     /// Whether ordered writes require a quorum. If so, a partitioned node rejects them.
     pub needs_majority: bool,
-    /// The period of log compaction. A period also ends after `log_bytes` of new entries. The log keeps the entries of one to two
-    /// periods. Only the newest applied entries, up to a quarter of `log_bytes`, keep their ops.
+    /// The time between two compactions of the Raft log. A compaction comes earlier if `log_bytes` of new entries were appended.
+    /// Each compaction purges the entries from before the previous one.
+    ///
+    /// Of the applied entries in the log, only the newest keep their ops, up to a quarter of `log_bytes`.
     pub log_period: Duration,
     pub log_bytes: usize,
     /// The pool from which committed ops reserve their memory.

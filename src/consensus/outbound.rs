@@ -28,9 +28,9 @@ use crate::state::MemberState;
 
 const MAX_APPENDS_UNDER_WAY: usize = 16;
 
-/// Makes a vote request and its response larger than an Ethernet frame. So a node is not elected over links that lose large
-/// packets, and that would lose its entries or its followers' bundles. The routing protocol IS-IS pads its hellos for the same
-/// reason.
+/// Pads a vote request and its response to more than an Ethernet frame. So a node can't win an election over links that drop large
+/// packets. As the primary, it could not send entries or receive bundles over those links. The routing protocol IS-IS pads its
+/// hello packets for the same reason.
 pub(crate) const VOTE_PADDING: Padding = Padding(1_500);
 
 pub(crate) struct MemberLinks(pub(crate) Arc<MemberState>);
@@ -106,7 +106,7 @@ impl RaftLink {
             padding: VOTE_PADDING,
         };
         match self.call(kind(call), 0, CALL_TIMEOUT).await {
-            // The response omits the voter's last entry. If `openraft` learned of a longer log, it would wait two seconds for
+            // Don't pass the voter's last entry to `openraft`. If `openraft` learned of a longer log, it would wait two seconds for
             // that voter to campaign, although the voter may be unable to win.
             Some(GroupAnswer::Vote { ballot, is_granted, .. }) => {
                 Ok(VoteResponse::new(raft::vote(ballot), None, is_granted))
@@ -150,8 +150,8 @@ impl NetVote<RaftTypes> for RaftLink {
         self.ask_for_vote(GroupCall::Vote, request).await
     }
 
-    /// Two voters that request pre-votes from each other at the same time would both campaign, and split the votes. So the voter
-    /// with the higher node id ignores the pre-votes that it is granted.
+    /// Requests a pre-vote. If two voters request pre-votes from each other at the same time, both would campaign and split the
+    /// votes. So this node treats a granted pre-vote as denied if it has meanwhile granted one to a node with a lower id.
     async fn pre_vote(
         &mut self,
         request: VoteRequest<RaftTypes>,

@@ -12,7 +12,8 @@ use std::time::Duration;
 use causeway_protocol::causality::NodeId;
 use tokio::time::Instant;
 
-/// How long calls avoid a path that has failed. On a link that stays broken, each retry delays writes by a timeout.
+/// How long calls avoid a path after it has failed. Each new try of a path that is still broken delays writes until the call times
+/// out.
 pub(crate) const AVOIDED_FOR: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

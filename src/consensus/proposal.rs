@@ -36,16 +36,17 @@ impl Proposal {
         Self { batch, jobs, has_outcome: Arc::default(), is_term_open }
     }
 
-    /// Whether the primary still accepts batches. Otherwise a job may wait for as long as a partition lasts.
+    /// Whether the primary still accepts batches. If it does not, a job that is submitted now may wait for as long as a partition
+    /// lasts.
     pub fn is_term_open(&self) -> bool {
         self.is_term_open.load(Ordering::Relaxed)
     }
 
     /// Runs `work` as a job on the tentative entry, and waits until the entry is applied. Returns `None` if the term ends first.
     ///
-    /// A job that ends the batch also returns the batch's outcome, which then commits together with the ops. The outcome that
-    /// [`GroupHost::run`](crate::GroupHost::run) returns counts only if no job has returned one. A job that neither writes nor has
-    /// an outcome returns at once.
+    /// If this is the batch's last job, `work` should also return the batch's outcome, which is then committed together with the
+    /// ops. If no job returns an outcome, the primary commits the one that [`GroupHost::run`](crate::GroupHost::run) returns. If
+    /// `work` writes nothing and returns no outcome, this function does not wait for a commit.
     pub async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut TentativeEntry<'_>) -> (T, Option<BatchOutcome>) + Send + 'static,
@@ -67,7 +68,8 @@ impl Proposal {
     }
 
     fn send(&self, work: EntryWork) {
-        // After the end of the term, the client's node learns from the log what has run.
+        // The send fails if the term has ended. That is harmless: the client's node then learns from the Raft log whether its batch
+        // has run.
         let _ = self.jobs.send(EntryJob { batch: self.batch, work });
     }
 }

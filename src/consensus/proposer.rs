@@ -23,8 +23,8 @@ use crate::member::RaftMember;
 use crate::proposal::{EntryJob, JobCompletion};
 use crate::state::MemberState;
 
-/// A tentative entry takes no further batch once it has `FULL_BYTES`, or has taken `ENTRY_TIME` to compute. The node's other writes
-/// wait during that computation.
+/// The primary adds no further batch to a tentative entry once the entry has `FULL_BYTES`, or has taken `ENTRY_TIME` to compute.
+/// The time is limited because the node's other writes wait during that computation.
 const FULL_BYTES: usize = 1 << 20;
 const ENTRY_TIME: Duration = Duration::from_millis(10);
 /// Larger replies stay out of the log. The primary keeps them, and the client's node fetches them.

@@ -16,7 +16,7 @@ use openraft_rt::deterministic_rng::DeterministicRng;
 
 use crate::log::MAX_UNAPPLIED_BYTES;
 
-/// Tokio, with election timeouts that follow from a seed.
+/// The tokio runtime with a seeded random number generator, so that the random election timeouts are reproducible.
 pub(crate) type SeededRuntime = DeterministicRng<TokioRuntime>;
 
 openraft::declare_raft_types!(
@@ -33,9 +33,12 @@ openraft::declare_raft_types!(
 pub(crate) type RaftMembers = Membership<VoterId, String>;
 pub(crate) type RaftSnapshot = SnapshotOf<RaftTypes, VersionVector>;
 
-/// A follower campaigns when it has heard nothing from the primary for the longer of these timeouts, plus a random time between
-/// the two. The range must be much wider than the duration of an election between distant sites, or the votes split. The group
-/// has a new primary about 2 s after a crash. If the old primary's link delays its packets, that delay adds to this time.
+/// The minimum and the maximum election timeout. A follower campaigns when it has heard nothing from the primary for the maximum,
+/// plus a random time between the minimum and the maximum. The range must be much wider than the duration of an election between
+/// distant sites, or the votes split.
+///
+/// With these values, the group has a new primary about 2 s after a crash. If the old primary's link delays its packets, that delay
+/// adds to this time.
 const ELECTION_TIMEOUT_MS: [u64; 2] = [400, 1_000];
 
 pub(crate) fn config() -> Config {
@@ -45,16 +48,17 @@ pub(crate) fn config() -> Config {
         election_timeout_max,
         heartbeat_interval: 150,
         enable_pre_vote: Some(true),
-        // A primary without a quorum must stop its heartbeats, or the followers that still receive them would vote for nobody
-        // else. The followers campaign after twice the longer timeout at the latest, and their election needs time, too.
+        // A primary that has lost its quorum must pause its heartbeats, or the followers that still receive them would not vote for
+        // another node. The pause must be long enough for an election: the followers campaign after at most twice the maximum
+        // timeout, and the vote needs time, too.
         quorum_loss_probe_interval: Some(2 * election_timeout_max + 500),
         // Otherwise a restarted primary would campaign at once, without a pre-vote, and so depose its successor.
         enable_leader_restore: Some(false),
         // The primary must not panic if a follower's data directory was replaced by an older copy.
         allow_log_reversion: Some(true),
         backoff: Some("50ms 100ms ...250ms".to_owned()),
-        // `openraft` may send each entry through this channel separately, and stops while the channel is full. The channel
-        // allocates memory only as it fills.
+        // `openraft` may send each committed entry to the state machine as a separate message, and blocks while the channel is
+        // full. So the channel can hold all unapplied entries. It allocates memory only as it fills.
         state_machine_channel_size: Some((MAX_UNAPPLIED_BYTES / size_of::<GroupEntry>()) as u64),
         // The module `compaction` decides when to take snapshots and purge entries.
         snapshot_policy: SnapshotPolicy::Never,

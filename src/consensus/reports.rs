@@ -28,7 +28,7 @@ const SLOW_ANSWERS: u32 = 10;
 #[derive(Clone, Debug)]
 pub enum PeerNews {
     Voter(Arc<VoterReport>),
-    /// The peer has no ordered databases, and may have Redis clients. No group forms without it.
+    /// The peer has no ordered databases, and may have Redis clients. Such a peer prevents the other nodes from forming a group.
     Outsider(NodeId),
     /// The peer has no Redis port. The other nodes form a group without it.
     HttpOnly(NodeId),
@@ -51,7 +51,7 @@ impl PeerNews {
 struct HeardPeer {
     node: Option<NodeId>,
     last: Option<PeerNews>,
-    /// When this node requested `last`; `None` if the peer has failed to answer since.
+    /// When this node sent the request to which `last` is the response. `None` if a later request got no response.
     asked: Option<Instant>,
     /// The reports of other nodes that came with `last`, each with its age at `asked`.
     relayed: Vec<(Arc<VoterReport>, Duration)>,
@@ -136,13 +136,15 @@ impl HeardPeers {
         self.peers.iter().filter_map(HeardPeer::report).map(|report| &**report)
     }
 
-    /// Returns the lowest of the peers' limits for the weight of a write. For an unreachable peer, its last report counts.
+    /// Returns the lowest limit that any peer reports for the weight of a write (its bytes, plus an overhead for each key and
+    /// element). For an unreachable peer, its last report counts.
     pub(crate) fn largest_write(&self) -> usize {
         let reports = self.peers.iter().filter_map(|peer| peer.last.as_ref()?.report());
         reports.map(|report| report.largest_write).min().unwrap_or(usize::MAX)
     }
 
-    /// Returns the reports of those peers that another peer does not reach.
+    /// Returns the reports that this node should pass on: the report of each peer that at least one other peer can't reach
+    /// directly.
     fn reports_to_relay(&self) -> Vec<RelayedReport> {
         let if_wanted = |peer: &HeardPeer| {
             let report = peer.report()?;
@@ -154,16 +156,16 @@ impl HeardPeers {
         self.peers.iter().filter_map(if_wanted).collect()
     }
 
-    /// Returns a peer's last response, however old. If the peer has not responded since this node's start, the other peers may
-    /// still report that it has no Redis port.
+    /// Returns a peer's last response, however old. If the peer has not responded since this node's start, returns
+    /// [`PeerNews::HttpOnly`] if another peer reports that it has no Redis port, and `None` otherwise.
     fn last_news_of(&self, peer: &HeardPeer) -> Option<PeerNews> {
         let is_http_only = |node: &NodeId| self.answering().any(|other| other.http_only_peers.contains(node));
         let last = self.news_of(peer).or_else(|| peer.last.clone());
         last.or_else(|| peer.node.filter(is_http_only).map(PeerNews::HttpOnly))
     }
 
-    /// Returns the reports that are valid now. `own` is this node's last report; the result has a copy in which the fields about
-    /// the peers are up to date.
+    /// Returns the reports that have not expired. `own` is this node's last report. The result contains that report, with its
+    /// fields about the peers brought up to date.
     pub(crate) fn reports<'a>(&self, options: &'a GroupOptions, own: VoterReport) -> VoterReports<'a> {
         let mut reports = VoterReports {
             options,
@@ -215,7 +217,7 @@ pub(crate) struct VoterReports<'a> {
     pub(crate) own: VoterReport,
     /// The peers that answer, directly or through a relay, and have ordered databases.
     pub(crate) peers: Vec<Arc<VoterReport>>,
-    /// The other peers that answer.
+    /// The peers that answer, but have no ordered databases or no Redis port.
     pub(crate) non_voters: Vec<NodeId>,
     /// The peers that were [outsiders](PeerNews::Outsider) when they last answered.
     pub(crate) outsiders: Vec<NodeId>,
@@ -256,8 +258,8 @@ impl VoterReports<'_> {
         node == self.options.node || self.listed.contains(&node)
     }
 
-    /// Whether a peer has a confirmed cluster time that this node has not adopted yet. A node adopts that time before it runs
-    /// ordered writes. So it can be the primary, whatever its own clock says.
+    /// Whether a peer's [cluster time](causeway_protocol::replica::ClusterTime) is confirmed, and this node's is not yet. A node
+    /// adopts the confirmed time before it runs ordered writes, so it can be the primary even if its own clock is wrong.
     pub(crate) fn lacks_confirmed_time(&self) -> bool {
         !self.own.has_confirmed_time && self.peers().any(|peer| peer.has_confirmed_time)
     }

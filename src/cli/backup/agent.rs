@@ -44,9 +44,10 @@ struct BackupAgent<'a> {
     archive: ArchiveWriter,
     chains: ChainMaker,
     node: String,
-    /// The cluster time of the last response; 0 before the first.
+    /// The cluster's time in Unix milliseconds, according to the last response of a node; 0 before the first response.
     time: Arc<AtomicU64>,
-    /// Since when the best node has been unable to continue the archive. `--patience` counts from this time.
+    /// Since when the best available node has been unable to supply the ops that follow the archive's end. `--patience` counts from
+    /// this time.
     stuck_since: Option<Instant>,
     next_search: Instant,
 }
@@ -203,8 +204,8 @@ impl BackupAgent<'_> {
         outcomes
     }
 
-    /// Asks the other nodes, and returns the best response that continues the archive. If none does, this may leave a gap in the
-    /// archive. `first` is the response of the current node.
+    /// Asks the other nodes for ops, and returns the best response that continues the archive without a gap. `first` is the
+    /// response of the current node. If no node can continue the archive, this may give up on the missing ops and leave a gap.
     async fn search(&mut self, first: Result<NodeOffer, CliError>) -> Result<NodeOffer, CliError> {
         let (mut offers, mut errors): (Vec<_>, Vec<_>) =
             [first].into_iter().chain(self.ask_others().await).partition_result();
@@ -240,13 +241,14 @@ impl BackupAgent<'_> {
     }
 }
 
-/// Starts a thread that deletes the archive's files once `keep` no longer needs them. `time` has the cluster time of the
-/// last response, or 0.
+/// Starts a thread that regularly deletes the archive's files that are not needed to restore any moment within the last `keep`.
+/// `time` has the cluster's time according to the last response, or 0.
 fn keep_dropping(directory: PathBuf, keep: Duration, time: Arc<AtomicU64>) {
     thread::spawn(move || {
         loop {
             thread::sleep(DROP_INTERVAL);
-            // Use the earlier of the cluster's time and the local time, so that one clock that is far ahead can't empty the archive.
+            // Use the earlier of the cluster's time and the local time. Otherwise one clock that is far ahead would make all files
+            // seem old enough to delete.
             let now = WallMs(time.load(Relaxed)).min(clock::now());
             if let Err(error) =
                 Archive::open(&directory).and_then(|archive| archive.drop_before(times::earlier(now, keep)))

@@ -18,7 +18,8 @@ use crate::output::{self, counted};
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 
-/// If most nodes still lack some ops of a backup this long after it was taken, the ops count as lost and the backup is dropped.
+/// A downloaded backup can include ops that the archive lacks. If most nodes still lack those ops this long after the backup was
+/// taken, the agent considers the ops lost, and discards the backup.
 const LOST_AFTER_MS: u64 = 60_000;
 
 type ChainDownload = Box<(BegunChain, BackupHead)>;

@@ -21,9 +21,11 @@ pub(crate) async fn fetch_ops(
     fetch(client, cluster, &ops_request(after)).await
 }
 
-/// Like [`fetch_ops`], for the ops after the end of an archive. The request also reports the archive's *horizon* to the node: the time
-/// up to which the archive has the writes of a majority of the members. It does so only if the archive has a horizon and a complete
-/// backup. The reported horizon is durable, because `ArchiveWriter::end` covers only data that is on the disk.
+/// Like [`fetch_ops`], for the ops after the end of an archive.
+///
+/// If the archive has a complete backup and a *horizon*, the request also reports that horizon to the node. The horizon is the time
+/// up to which the archive has the writes of a majority of the members. The reported horizon is durable, because
+/// `ArchiveWriter::end` covers only data that is on the disk.
 pub(super) async fn fetch_ops_as_agent(
     client: &NodeClient,
     archive: &ArchiveWriter,

@@ -23,8 +23,8 @@ pub(super) fn check_age(directory: &Path, max_age: Duration) -> Result<(), CliEr
     let archive = Archive::open(directory)?;
     let end = archive.end()?;
     let directory = directory.display();
-    // If the backup agent stopped while the cluster's clocks were ahead, the stored horizon is too late. So cap the horizon at the
-    // time of the archive's last modification.
+    // The *horizon* is the time up to which the archive has the cluster's writes. If the backup agent stopped while the cluster's
+    // clocks were ahead, the stored horizon is later than the truth. So cap it at the time of the archive's last modification.
     let horizon = end.start.horizon.min(clock::of_system(archive.modified()?).plus(FILE_TIME_ERROR_MS));
     let why = if end.backup.is_none() {
         "has no whole backup for its newest writes".to_owned()

@@ -141,7 +141,7 @@ impl MergedValues {
         let number = text.and_then(|text| if is_size { parse::size(&text) } else { parse::number(&text) });
         match number {
             Some(number) if range.contains(&number) => Some(number),
-            // The message explains the units, because Docker reads `256m` as 256 MiB.
+            // The message explains the units, because a user may expect `256m` to mean 256 MiB, as it does in Docker.
             Some(bytes) if has_unit => self.invalid(
                 key,
                 &format!("{expected}; it has {bytes} bytes, because only Ki, Mi and Gi are powers of 1,024"),
@@ -150,7 +150,8 @@ impl MergedValues {
         }
     }
 
-    /// Parses a number on which no other check depends. An invalid value yields 0, and [`Self::finish`] then fails.
+    /// Parses a number whose value is not needed to validate other settings. If the value is invalid, this records a problem and
+    /// returns 0, and [`Self::finish`] fails later.
     pub(super) fn limit(&mut self, key: &str, range: RangeInclusive<u64>) -> u64 {
         self.number(key, range).unwrap_or(0)
     }

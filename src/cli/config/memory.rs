@@ -4,12 +4,13 @@
 //! most of the other half. Each budget also lets one command, reply or push go beyond its limit. The allocator's overhead adds about
 //! 40 % if open transactions fill the budget for request bodies.
 //!
-//! docs/operating/limits.md lists the memory that a node needs in addition. Two rows of that list are sums:
+//! A table in docs/operating/limits.md lists the memory that a node needs in addition. Two of its figures are derived as follows:
 //!
-//! - The bytes per key are the filters of the store's tables (one to two bytes, and twice that in a sorted set), and less than a
-//!   byte per element of a large list, stream or sorted set. `DBSIZE` needs the four bytes for each millisecond in which keys expire.
-//! - The 32 MiB are 16 for `SCAN` cursors and keyspace notifications, 8 for the queue of tombstones, and 8 for the recent reads of
-//!   cache databases.
+//! - "One to five bytes" for each key or element: the filters of the store's tables need one to two bytes, and twice that in a sorted
+//!   set. An element of a large list, stream or sorted set needs less than a byte more. The "four more" for a key with an expiry are
+//!   for `DBSIZE`, which needs four bytes for each millisecond in which keys expire.
+//! - "Up to 32 MiB": 16 MiB for `SCAN` cursors and keyspace notifications, 8 MiB for the queue of tombstones, and 8 MiB for the recent
+//!   reads of cache databases.
 
 use std::ops::RangeInclusive;
 
@@ -58,8 +59,8 @@ impl Memory {
         (if values.is_default(key) { self.scale(value) } else { value }) as usize
     }
 
-    /// Like [`share`](Self::share), for a limit on writes. The default does not grow above 1 GiB of memory, because
-    /// peers may have less.
+    /// Like [`share`](Self::share), for a limit on writes. A node with more than 1 GiB of memory gets the default for 1 GiB,
+    /// because its peers must apply its writes, and may have less memory.
     pub(super) fn limit(self, values: &mut MergedValues, key: &str, range: RangeInclusive<u64>) -> usize {
         self.at_most_usual().share(values, key, range)
     }
@@ -88,8 +89,8 @@ impl Memory {
         }
     }
 
-    /// Returns the size of a write buffer. More than 1 GiB of memory does not raise it, because a larger buffer would make the
-    /// start after a crash slower.
+    /// Returns the size of a write buffer. A node with more than 1 GiB of memory gets the size for 1 GiB, because a larger buffer
+    /// would slow down the recovery after a crash.
     pub fn write_buffer_bytes(self) -> u64 {
         self.for_spares().at_most_usual().scale(USUAL_WRITE_BUFFER_BYTES)
     }
@@ -98,7 +99,8 @@ impl Memory {
     /// limits need more. `port_bytes` is the sum of the limits for request bodies and for responses.
     pub(super) fn memory_pool_bytes(self, limits: Limits, result_bytes: usize, port_bytes: usize) -> usize {
         let largest_request = OpSize { bytes: limits.request_bytes, keys: limits.entries, elements: 0 }.weight();
-        // The pool must fit the largest op of a peer with the same limits. A node adds a little overhead to what a command writes.
+        // The pool must fit the largest op that a peer with the same limits can send. An op is a little larger than the data that
+        // its command writes, so add a quarter to `result_bytes`.
         let largest_write = largest_request.max(result_bytes + result_bytes / 4);
         let raised = port_bytes.saturating_sub(self.scale(USUAL_PORT_BYTES) as usize);
         (WRITE_FACTOR * largest_write).max(self.0 as usize / 2) + raised

@@ -89,7 +89,8 @@ pub struct Config {
     pub limits: Limits,
     pub replication: Replication,
     pub waiting: AdmissionBounds,
-    /// Whether a plain read returns the newest of several values instead of the one that arrived last.
+    /// Whether a read of a key with several siblings returns the one with the latest timestamp, instead of the one that reached
+    /// this node last.
     pub shows_newest: bool,
     /// How long a client's connection may be idle, in milliseconds.
     pub keep_alive_ms: u64,
@@ -180,7 +181,7 @@ pub struct DiskSettings {
     pub max_log_bytes: u64,
     /// The memory for all read caches of the storage. Cache databases have a separate limit, `redis_cache_max_bytes`.
     pub cache_bytes: u64,
-    /// Whether reads of files count as slow, whatever time they take.
+    /// Whether the node always uses the read pool for reads of files, and not only after it has measured slow reads.
     pub slow_reads: bool,
 }
 
@@ -241,7 +242,7 @@ pub struct AdmissionBounds {
     pub requests: usize,
     /// How many bytes of keys and values the waiting requests may have together.
     pub bytes: usize,
-    /// While every write waits longer than this many milliseconds for the disk, the node admits fewer writes to the queue.
+    /// If all writes wait for the disk longer than this many milliseconds, the node lowers the number of writes that may wait.
     pub ms: u64,
 }
 
@@ -252,9 +253,9 @@ pub struct Replication {
     pub expiry_wait_ms: u64,
     /// How often this node asks an idle peer which ops it has.
     pub digest_interval_ms: u64,
-    /// How many ops may wait in the delivery buffer.
+    /// How many ops the delivery buffer may hold. That buffer has the received ops that wait for their dependencies.
     pub delivery_buffer_ops: usize,
-    /// The memory for the ops in the delivery buffer.
+    /// The memory limit for the received ops that wait for their dependencies.
     pub delivery_buffer_bytes: usize,
     /// How many bytes per second a state transfer may send to one peer; 0: no limit.
     pub state_bytes_per_second: u64,
@@ -413,9 +414,11 @@ fn take_telemetry(values: &mut MergedValues, input: &ConfigSources) -> Telemetry
     }
 }
 
-/// Returns whether a request's span names its first key. The setting is a boolean, or a collector's URL, which means "only if spans go
-/// to this collector, and the node has no tokens". docker-compose.yml uses the URL form. Its users can send the spans elsewhere, and
-/// Compose 1.29 has no conditional expression that could then turn a boolean off.
+/// Reads `trace_keys`: whether the trace span of a request includes the request's first key.
+///
+/// The setting is a boolean, or the URL of a trace collector. A URL means "true, but only if spans go to this collector and the
+/// node has no tokens". docker-compose.yml uses the URL form, so that keys stay out of the spans if a user chooses another
+/// collector. A boolean can't do that, because Compose 1.29 has no conditional expressions.
 fn take_trace_keys(values: &mut MergedValues, input: &ConfigSources) -> bool {
     let Some(url) = values.peek_text("trace_keys").filter(|text| text.contains("://")) else {
         return values.switch("trace_keys").unwrap_or_default();

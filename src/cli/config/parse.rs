@@ -92,7 +92,7 @@ pub(super) fn path(text: &str) -> ParseResult<PathBuf> {
     Ok(PathBuf::from(text))
 }
 
-/// Returns whether the value is `newest`.
+/// Parses the setting `resolve`. Returns true for `newest`, and false for `arrival`.
 pub(super) fn resolve(text: &str) -> ParseResult<bool> {
     match text.to_ascii_lowercase().as_str() {
         "arrival" => Ok(false),

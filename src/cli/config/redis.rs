@@ -27,7 +27,8 @@ const EXPECTED_NAMES: &str = "NAME=primary, NAME=nearest or NAME=local, with com
 pub(super) fn take_addresses(values: &mut MergedValues) -> (Option<SocketAddr>, Option<(String, u16)>) {
     let listen = values.optional_text("redis_listen", parse::address);
     match (listen, values.optional_text("redis_advertise", parse::client_address).flatten()) {
-        // Only a warning: an override of docker-compose.yml may close the port, and leave the advertised address set.
+        // This is a warning and not an error, because a user who overrides docker-compose.yml to close the Redis port may leave the
+        // advertised address set.
         (Some(None), Some(_)) => {
             values.warnings.push("CAUSEWAY_REDIS_ADVERTISE has no effect without CAUSEWAY_REDIS_LISTEN".to_owned());
             (None, None)
@@ -54,8 +55,9 @@ pub(super) fn take_sentinel_addresses(
     Some((listen, advertise.unwrap_or_else(|| (host.clone(), listen.port()))))
 }
 
-/// Returns the settings of the ordered databases, or `None` if no database is ordered. `redis_ordered_majority` needs an explicit
-/// `redis_ordered`, because a database that requires a quorum can reject writes.
+/// Returns the settings of the ordered databases, or `None` if no database is ordered. `redis_ordered_majority` is valid only if
+/// the user has also set `redis_ordered`: a database that requires a quorum can reject writes, so the user must choose these
+/// databases explicitly.
 pub(super) fn take_ordered(
     values: &mut MergedValues,
     own: Option<NodeId>,
@@ -99,17 +101,18 @@ pub(super) fn take_ordered(
     (databases != 0 && has_port).then_some(OrderedSettings { databases, needs_majority })
 }
 
-/// The databases that are neither plain active-active databases nor ordered ones.
+/// Which databases are caches, and which are session databases.
 #[derive(Clone, Copy, Debug)]
 pub struct DatabaseKinds {
     pub caches: DatabaseSet,
     pub sessions: DatabaseSet,
 }
 
-/// Reads the lists of cache databases and session databases. These settings also apply to a node without a Redis port, because its
-/// peers evict keys and protect sessions only in the databases that all members list.
+/// Reads the lists of cache databases and session databases. These settings also matter at a node without a Redis port, because its
+/// peers treat a database as a cache (for eviction) or as a session database only if all members list it as one.
 ///
-/// If `redis_sessions` is not set, the node keeps the list from its last start. Otherwise a lost `.env` file could undo logouts.
+/// If `redis_sessions` is not set, the node keeps the list from its last start. Otherwise a lost `.env` file would turn session
+/// databases into ordinary ones, in which a deleted session can return.
 pub(super) fn take_kinds(values: &mut MergedValues, data_dir: Option<&Path>) -> DatabaseKinds {
     let [caches, mut sessions] = [CACHES_KEY, SESSIONS_KEY].map(|key| take_databases(values, key).unwrap_or(0));
     if let Some(data_dir) = data_dir.filter(|_| values.is_default(SESSIONS_KEY)) {

@@ -12,7 +12,7 @@ const UNLIMITED: u64 = 1 << 60;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SystemMemory {
-    /// The limit of the process's own control group, such as its container. The node need not share this memory.
+    /// The memory limit of the process's own control group, such as its container. The node may plan to use all of this memory.
     pub(super) own: Option<u64>,
     /// The lowest limit of all: the host's memory, or a limit of the process's control group or of a group above it.
     pub(super) least: Option<u64>,
@@ -61,7 +61,8 @@ impl ControlGroup {
             _ => return None,
         };
         let mount = root.join(mount);
-        // In a container, the mount point may be the container's own group, although the entry has the host's path for that group.
+        // In a container, `group` may be a path that exists only on the host. The container's own control group is then the mount
+        // point itself.
         let directory = if mount.join(group).is_dir() { mount.join(group) } else { mount.clone() };
         Some(Self { mount, directory, files })
     }

@@ -108,8 +108,8 @@ impl ServerAddress {
     }
 }
 
-/// Splits the credentials from the server, at the last `@` before the query. redis-cli allows `/`, `?` and `#` in a password,
-/// so only `?name=` begins the query.
+/// Splits a URL's text into the credentials and the rest, at the last `@` before the query string. redis-cli allows `/`, `?` and
+/// `#` in a password. So a `?` begins the query string only if a `=` follows before the next `@`.
 fn split_credentials(text: &str) -> (&str, &str) {
     let begins_query = |at: &usize| text[*at..].split('@').next().is_some_and(|piece| piece.contains('='));
     let query = text.match_indices('?').map(|(at, _)| at).find(begins_query).unwrap_or(text.len());

@@ -17,8 +17,9 @@ pub(super) struct ClockSkew {
 }
 
 impl ClockSkew {
-    /// Records the times of both sides, which the caller has read since `began`. Returns whether their difference has changed by
-    /// more than the tolerance, and warns if the clocks then disagree.
+    /// Records the clock readings of the source and the target. `began` is the moment before the caller requested them. Returns
+    /// whether the offset between the clocks has changed by more than the tolerance. If it has, and the clocks now disagree, prints
+    /// a warning.
     pub(super) fn measure(&mut self, source_ms: u64, target_ms: u64, began: Instant) -> bool {
         self.source_time = Some((source_ms, Instant::now()));
         let lead_ms = target_ms.wrapping_sub(source_ms).cast_signed();

@@ -95,7 +95,8 @@ pub(super) struct RedisClient {
     pub(super) reply_bytes: usize,
     /// A hint for the error message if the connection's first command gets no reply. It names the likely cause.
     first_hint: &'static str,
-    /// If set, each pipeline ends with `INFO`, and fails unless the watch accepts the state in that reply.
+    /// If set, the client appends `INFO` to each pipeline, and fails the pipeline if this watch finds that the server may have lost
+    /// data.
     pub(super) watch: Option<ReplicationIdWatch>,
 }
 

@@ -18,14 +18,15 @@ use crate::failure::CliError;
 use crate::nodes::{read_authorities, tls_config};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// A port without TLS may treat the handshake as an incomplete command, and never reply. So after this time, the client tests for such
-/// a port with a plaintext `PING` on a second connection.
+/// If the TLS handshake takes this long, the client sends a plaintext `PING` on a second connection, to test whether the port lacks
+/// TLS. Such a port may treat the handshake as an incomplete command, and never reply.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The settings of TLS that both sides share.
 #[derive(Clone)]
 pub(super) struct SharedTls {
-    /// A file with CAs to trust in addition to the system's CAs. Those stay trusted, because the other side may need them.
+    /// A file with CAs to trust in addition to the system's CAs. The file does not replace the system's CAs, because only one of
+    /// the two servers may have a certificate from a private CA.
     pub(super) ca_file: Option<PathBuf>,
     pub(super) identity: Option<Arc<CertifiedIdentity>>,
 }

@@ -100,7 +100,7 @@ pub struct CopyArgs {
 
 /// How the databases are copied.
 struct CopyPlan {
-    /// `None`: each key keeps its database.
+    /// The database at the target that receives all keys. If `None`, each key goes to the same database number as at the source.
     target_database: Option<u64>,
     key_pattern: Option<Vec<u8>>,
     relation: ServerRelation,

@@ -29,7 +29,7 @@ pub(super) struct PageRequest {
 
 pub(super) struct Page {
     key_type: KeyType,
-    /// The arguments of the command that writes the page.
+    /// The page's elements, as the arguments of the command that writes them to the target.
     words: Vec<Vec<u8>>,
     /// The position of the next page, if there is one.
     pub(super) next: Option<u64>,
@@ -48,7 +48,7 @@ impl KeyType {
         }
     }
 
-    /// Returns the command that adds elements, and the number of words of an element.
+    /// Returns the command that adds elements of this type, and how many arguments each element needs: for example, `HSET` and 2.
     fn writer(self) -> (&'static [u8], usize) {
         match self {
             Self::String => (b"SET", 1),
@@ -73,7 +73,7 @@ impl PageRequest {
         }
     }
 
-    /// Converts the reply to this request into a page.
+    /// Parses `words`, the source's reply to this request, into a page.
     pub(super) fn page(self, mut words: Vec<Vec<u8>>) -> Result<Page, String> {
         let next = match self.key_type {
             KeyType::String => None,

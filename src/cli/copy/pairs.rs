@@ -67,8 +67,11 @@ async fn masters(
     Ok(masters)
 }
 
-/// Checks that the address which a server lists for itself in its slot map leads to that server or its cluster. Two sets of shards may
-/// have the same map. Without this check, the printed commands could write to a set that the user has not named.
+/// Checks that `address`, which a server lists for itself in its slot map, really leads to that server or to its cluster. `named`
+/// is the `INFO` of that server.
+///
+/// Two separate sets of shards may have the same slot map. Without this check, the printed commands could write to the set that the
+/// user has not named.
 async fn check_leads_back(job: &CopyJob, address: &ServerAddress, named: &ServerInfo) -> Result<(), CliError> {
     let found = ServerInfo::of(&mut CopySide::connect(address.clone(), job.tls.clone()).await?).await?;
     if found.process() == named.process() || ServerRelation::of(named, &found) == ServerRelation::OneCluster {

@@ -17,7 +17,7 @@ pub(super) struct Progress {
     bar: ProgressBar,
     copied: u64,
     omissions: u64,
-    /// How many keys the target has evicted during the copy into its caches.
+    /// How many keys the target has evicted from its cache databases during the copy.
     evicted: u64,
     /// `None` except with `--follow`, which works in rounds.
     round: Option<RoundProgress>,
@@ -41,7 +41,7 @@ impl Progress {
         Self::with_bar(bar.with_style(style))
     }
 
-    /// Returns a progress that draws no bar.
+    /// Returns a progress tracker that draws no bar.
     pub(super) fn hidden() -> Self {
         Self::with_bar(ProgressBar::hidden())
     }

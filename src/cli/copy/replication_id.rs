@@ -4,6 +4,8 @@
 //! offset (`master_repl_offset`). If a Redis has branched off from an earlier replication id, it also reports that id, and the first
 //! offset under that id that it lacks. For a Causeway node, the replication id identifies its log.
 //!
+//! In this table, a and b are replication ids, the numbers are offsets, and the verdict is a [`Continuity`].
+//!
 //! | before | now | cause | verdict |
 //! |---|---|---|---|
 //! | id a, at offset 70 | a, at 90 | writes; a node has restarted with its directory | whole |
@@ -34,7 +36,7 @@ const REMEDY: &str = "If the data of FROM is whole, copy again; --follow then ne
 pub(super) enum Continuity {
     /// The server has the earlier data, with any later writes.
     Whole,
-    /// The server lacks the earlier data now, but may still get it. The text is the reason, for a message.
+    /// The server lacks the earlier data now, but may still receive it from its master. The text explains this to the user.
     Pending(&'static str),
     /// The server may have lost writes.
     Broken,
@@ -67,8 +69,8 @@ impl Continuity {
 
     fn of_redis(before: &ServerInfo, now: &ServerInfo) -> Self {
         let is_same_process = before.process() == now.process();
-        // A replica frees its backlog when it drops its keys for a full sync. It keeps its old replication id
-        // until the sync has succeeded.
+        // A replica that has dropped its keys for a full sync keeps its old replication id until the sync has succeeded. So the id
+        // does not reveal the loss. But the replica also frees its replication backlog, and `INFO` shows that.
         let may_be_emptied =
             |info: &ServerInfo| info.has("master_link_status", "down") && info.has("repl_backlog_active", "0");
         if may_be_emptied(now) && !may_be_emptied(before) {

@@ -49,7 +49,8 @@ impl KeySelection {
         pattern
     }
 
-    /// Reports that no key of the source matches. Fails only if the option looks mistaken.
+    /// Tells the user that no key of the source matches. This is an error only if the prefix or pattern shows a typical mistake,
+    /// such as stray quotes. Otherwise it is a note.
     pub(super) fn report_no_match(&self, slots: &SlotSet) -> Result<(), CliError> {
         let option = if matches!(self, Self::Prefix(_)) { "--prefix" } else { "--pattern" };
         let within = if slots.is_all() { String::new() } else { format!(" in {slots}") };

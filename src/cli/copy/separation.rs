@@ -12,7 +12,7 @@
 //! ```
 //!
 //! In the second row, restarts can't explain the different boots: each node would have had to start after the other. In the third row,
-//! the copy needs a proof of two clusters: a test key that all peers of the target have and the source lacks.
+//! the copy writes a test key at the target. If all peers of the target get that key and the source does not, there are two clusters.
 //!
 //! If `INFO` shows no relation, the copy writes a test key at the target, and waits half a second for it to appear at the source. That
 //! is the only check behind a proxy, and between nodes that don't list each other and have heard from no common peer.
@@ -30,8 +30,8 @@ use crate::failure::CliError;
 /// The placeholder in `INFO` for a peer's id or boot, until that peer first responds.
 const UNKNOWN: &str = "?";
 
-/// The number of test keys for a target that may be a proxy. A proxy may spread keys over many servers, and the source may be one of
-/// them. If the source is one of 50 equal shards, all test keys miss it less than once in 500 million runs.
+/// The number of test keys for a target that may be a proxy. A proxy may spread keys over many servers, and the source may be one
+/// of them. If the source is one of 50 equal shards, the chance that no test key lands on it is below one in 500 million.
 const PROXY_PROBES: usize = 1_000;
 
 /// What `INFO` proves about the source and the target.
@@ -39,11 +39,13 @@ const PROXY_PROBES: usize = 1_000;
 pub(super) enum ServerRelation {
     OneCluster,
     ReplicaOfTarget,
-    /// The source may be a peer of the target. `peers` is the number of peers that must confirm the test key.
+    /// The source may be a peer of the target. `peers` is the number of the target's peers, all of which must acknowledge the write
+    /// of the test key.
     Undecided {
         peers: usize,
     },
-    /// Nothing shows that one replicates to the other. They may still be one server, or a proxy may hide them.
+    /// `INFO` shows no replication between the source and the target. They may still be the same server, or a proxy may hide their
+    /// relation.
     Unrelated,
 }
 
@@ -80,7 +82,7 @@ struct NodeIdentity<'a> {
     cluster: &'a str,
     id: &'a str,
     boot: &'a str,
-    /// The id and the boot of each peer.
+    /// The node id and the *boot* (the random id of the process) of each peer.
     peers: Vec<(&'a str, &'a str)>,
 }
 
@@ -120,8 +122,8 @@ pub(super) async fn check(
         }
         ServerRelation::ReplicaOfTarget => return same("FROM is a replica of TO, or of its master"),
         ServerRelation::Undecided { peers } => (peers, peers, 2_000),
-        // The number of replicas behind a proxy is unknown, so ask `WAIT` for more than any server has. It then
-        // waits until its timeout.
+        // The number of replicas behind a proxy is unknown. So ask `WAIT` for more replicas than any server has, which makes it
+        // wait for its whole timeout.
         ServerRelation::Unrelated => (0, 1_000, 500),
     };
     let probes = if target_is_node { 1 } else { PROXY_PROBES };

@@ -97,11 +97,11 @@ impl fmt::Display for SlotSet {
 /// A line of `CLUSTER NODES`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ClusterMember {
-    /// Empty if a server does not know its own address.
+    /// The member's host name or IP address. Empty if the line describes a server that does not know its own address.
     pub(super) host: String,
     pub(super) port: u16,
     pub(super) slots: SlotSet,
-    /// Whether this is the server that has sent the line.
+    /// Whether the line describes the server that has replied to `CLUSTER NODES`.
     pub(super) is_myself: bool,
     /// Whether the server is migrating or importing a slot.
     is_moving: bool,
@@ -154,8 +154,8 @@ impl SlotMap {
         Ok(Self::Members(members))
     }
 
-    /// Returns the server's own slots, or all slots if it hides them. That is safe: such a server still lists only its own keys, and
-    /// rejects all other keys.
+    /// Returns the slots that the server owns. Returns all slots if it has no slot map, or hides it. Assuming all slots is safe for
+    /// a server that hides its map, because its scans return only its own keys, and it rejects all other keys.
     pub(super) fn own(&self) -> SlotSet {
         let Self::Members(members) = self else { return SlotSet::all() };
         members.iter().filter(|member| member.is_myself).flat_map(|member| member.slots.iter()).collect()
@@ -176,7 +176,7 @@ impl CopySlots {
         Self { common: source.common(&target), source, target }
     }
 
-    /// Fails unless the sides have slots in common, and exactly the `expected` ones.
+    /// Fails if the source and the target have no slot in common, or if `expected` is given and differs from the common slots.
     pub(super) fn require_common(&self, expected: Option<&SlotSet>) -> Result<(), CliError> {
         let Self { source, target, common } = self;
         let problem = match expected {
@@ -189,7 +189,7 @@ impl CopySlots {
         Err(CliError::Usage(format!("FROM has {source} and TO has {target}, {problem}")))
     }
 
-    /// Asks both sides again, and fails unless they still have their slots.
+    /// Asks the source and the target for their slots again, and fails if the slots of either have changed.
     pub(super) async fn check(&self, source: &mut CopySide, target: &mut CopySide) -> Result<(), CliError> {
         for (slots, side) in [(&self.source, source), (&self.target, target)] {
             let info = ServerInfo::of(side).await?;
@@ -200,8 +200,8 @@ impl CopySlots {
     }
 }
 
-/// Tells the user if this copy covers only some slots. The other slots don't count as left out, because each pair of masters needs
-/// its own run of the command.
+/// Tells the user if this copy covers only some slots. The keys of the other slots are not reported as omissions, because the user
+/// must run the command once for each pair of a source master and a target master.
 pub(super) fn mention_other_pairs(source: &SlotMap, slots: &CopySlots) {
     match source {
         SlotMap::Hidden => {

@@ -12,7 +12,8 @@ use crate::output::{self, counted};
 /// No Redis has a database with this number.
 const NO_DATABASE: u64 = i32::MAX as u64;
 
-/// Commands that a Causeway node may lack, but that cause no warning: replicas, monitors and operators send them to any Redis.
+/// Administrative commands, which replicas, monitors and operators send to any Redis. If the source has received one of these and a
+/// Causeway node lacks it, the copy prints no warning.
 const ADMINISTRATION: &str = "acl bgrewriteaof bgsave cluster commandlog debug failover lastsave latency module monitor \
     psync replconf replicaof save slaveof sync";
 
@@ -25,8 +26,8 @@ pub(super) struct Database {
     pub(super) with_field_expiry: u64,
 }
 
-/// Returns the databases of a server that have keys. If the URL names a database (`named`), all others are left out. `--follow` also
-/// calls this function for the target.
+/// Returns the server's non-empty databases. If the URL names a database (`named`), only that one is considered. The server is
+/// usually the source, but `--follow` also calls this function for the target.
 pub(super) async fn databases(
     source: &mut CopySide,
     info: &ServerInfo,
@@ -43,7 +44,7 @@ pub(super) async fn databases(
     if !found.is_empty() {
         return Ok(found);
     }
-    // Proxies and some other servers list no databases, though they have keys.
+    // Proxies and some other servers list no databases in `INFO`, though they have keys. So probe the databases one by one.
     found.extend(first);
     // Don't probe further if the server accepts every database number: such a server shows the same keys in each database.
     if named.is_some() || has_database(source, NO_DATABASE).await? {
@@ -58,7 +59,8 @@ pub(super) async fn databases(
     Ok(found)
 }
 
-/// The copy drops the expiries of single hash fields. If any `hashes` have such fields, returns what is left out, and why.
+/// The copy drops the expiries of single hash fields. `hashes` is the number of hashes that have such fields. Unless it is 0,
+/// returns the two texts with which the copy reports this omission: what is missing, and what was copied instead.
 pub(super) fn field_expiries(database: u64, hashes: u64) -> Option<(String, String)> {
     let what = format!("the expiries of single fields in database {database}");
     (hashes > 0).then(|| (what, format!("copied {} without them", counted(hashes, "key"))))

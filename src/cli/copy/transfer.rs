@@ -19,10 +19,11 @@ pub(super) const FIRST_BATCH_KEYS: usize = 16;
 pub(super) const FIRST_PAGE_ELEMENTS: usize = 256;
 /// The most keys or elements that one scan asks for.
 pub(super) const MAX_SCAN_COUNT: usize = 2_048;
-/// The budget for a single element: a field and a value of the greatest size that Redis allows.
+/// The memory budget for a reply with a single element. It fits a hash field and its value, each of the maximum size that Redis
+/// allows.
 pub(super) const ELEMENT_REPLY_BYTES: usize = (1 << 30) + REPLY_BYTES;
 
-/// A key is *large* if it has more bytes than this, or is copied alone.
+/// A key is *large* if it has more bytes than this, or if it is copied page by page instead of in a batch.
 const LARGE_BYTES: usize = 64 << 10;
 
 /// The error says why the key is left out of the copy.
@@ -47,7 +48,8 @@ pub(super) struct CopiedKey<'a> {
     pub(super) outcome: KeyOutcome<bool>,
     /// How long the copy took, if the key is large.
     pub(super) took: Option<Duration>,
-    /// The groups of a stream that will skip entries at the target.
+    /// If the key is a stream: the names of its consumer groups that will never receive some unread entries at the target, because
+    /// the ids of those entries are below the group's last delivered id.
     pub(super) skipping_groups: Vec<Vec<u8>>,
 }
 

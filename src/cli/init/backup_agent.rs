@@ -26,7 +26,7 @@ pub(super) const HOW_TO_START: &str = "For a continuous backup, copy the folder 
      backup_max_age_ms = 300000\n\
      On one host after the other, copy its folder again, and run 'systemctl reload causeway' or 'docker compose up -d'.";
 
-/// Returns the path of a file in this folder, relative to the cluster's directory.
+/// Returns the path of a file in the backup agent's folder, relative to the cluster's directory.
 pub(super) fn file(name: &str) -> PathBuf {
     Path::new(FOLDER).join(name)
 }

@@ -40,7 +40,7 @@ pub(super) struct SharedFiles {
     pub(super) tokens: String,
 }
 
-/// The settings that `config.template` has. All others count as added by the user.
+/// The names of the settings in `config.template`. Any other setting in a host's file is treated as one that the user has added.
 const OF_TEMPLATE: &str = "node_id cluster peers removed redis_ordered redis_ordered_majority redis_cache redis_cache_max_bytes \
                            redis_sessions peer_listen listen redis_listen redis_advertise data_dir secret_file tokens_file \
                            tls_cert_file tls_key_file tls_ca_file";
@@ -102,8 +102,8 @@ impl MemberSettings {
             redis_cache: Value::from(init.cache.as_str()),
             redis_sessions: Value::from(init.sessions.as_str()),
             redis_cache_max_bytes: Some(Value::from(init.cache_max_bytes)),
-            // These settings count as added by the user. So a host that joins later inherits one only if all other
-            // hosts still have it.
+            // Treat these settings as if the user had added them. A host that joins later then inherits each one only if all
+            // existing hosts still have it.
             added: [("flush_needs_admin", "1"), ("resolve", "newest")]
                 .map(|(key, value)| (key.into(), value.into()))
                 .into(),
@@ -111,7 +111,8 @@ impl MemberSettings {
         }
     }
 
-    /// Makes the cluster a shard. The shard map counts as added by the user, so a host that joins later inherits it.
+    /// Makes the cluster a shard. The shard map is treated like a setting that the user has added, so a host that joins later
+    /// inherits it.
     pub(super) fn of_shard(mut self, name: &str, map: &ShardMap) -> Self {
         self.added.insert(SHARDS_KEY.to_owned(), map.to_string());
         Self { cluster: Some(name.to_owned()), ..self }
@@ -146,8 +147,8 @@ impl MemberSettings {
         self.redis_cache_max_bytes.as_ref().map_or("1GiB".into(), Value::to_string)
     }
 
-    /// Keeps only the added settings that a new host should get: those with the same value in all `folders`, except for
-    /// [`OF_ONE_HOST`]. Returns the names of the other added settings.
+    /// Keeps only those user-added settings that a new host should inherit: the settings that have the same value in all `folders`,
+    /// and are not in [`OF_ONE_HOST`]. Returns the names of the user-added settings that are not inherited.
     pub(super) fn keep_common(&mut self, folders: &[HostFolder]) -> BTreeSet<String> {
         let is_common =
             |key: &String, value: &String| folders.iter().all(|folder| folder.settings.added.get(key) == Some(value));
@@ -349,8 +350,9 @@ impl HostFolder {
         let lines = |keys: &[&str]| {
             keys.iter().filter_map(|key| settings.own.get_key_value(*key)).map(line).collect::<String>()
         };
-        // Without session databases, write only a comment. If the user later sets a list in the environment and then loses that
-        // variable, an explicit "none" would override the list that the node has stored.
+        // If there are no session databases, write a comment instead of "none". The user may later set a list in the environment,
+        // and then lose that variable. The node then falls back on the list that it has stored, but an explicit "none" would
+        // override that list.
         let sessions = match databases_text(&settings.redis_sessions).as_str() {
             "none" => "# redis_sessions = \"3\"".to_owned(),
             databases => format!("redis_sessions = {databases:?}"),

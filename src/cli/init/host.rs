@@ -52,8 +52,9 @@ impl SiteHost {
         }
     }
 
-    /// Returns the address at which the node listens. Normally, the node listens on all interfaces, because the host's address may
-    /// belong to a NAT. A node at a loopback address listens only there, so that several nodes fit on one machine.
+    /// Returns the address at which the node listens. Normally, the node listens on all interfaces, because the host may be behind
+    /// a NAT, and have no interface with its public address. A node at a loopback address listens only there, so that several nodes
+    /// can use the same port on one machine.
     pub(super) fn listen(&self, port: u16) -> SocketAddr {
         match self {
             Self::Address(address) if address.is_loopback() => (*address, port).into(),

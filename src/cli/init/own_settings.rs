@@ -30,7 +30,7 @@ pub(super) struct NodePorts {
 
 const USUAL_PORTS: NodePorts = NodePorts { http: CLIENT_PORT, peers: PEER_PORT, redis: REDIS_PORT };
 
-/// The values of a host's own settings, by name. A setting that the user has deleted has no entry.
+/// The values of the per-host settings (addresses and paths), by name. A setting that the user has deleted has no entry.
 pub(super) type OwnSettings = BTreeMap<String, String>;
 
 fn defaults(host: &SiteHost) -> OwnSettings {
@@ -83,7 +83,8 @@ fn suggestion(key: &str, member: &HostFolder, host: &SiteHost) -> SuggestedValue
     let old_default = &defaults(&member.host)[key];
     let new_default = &defaults(host)[key];
     let Some(((address, _), port)) = value.rsplit_once(':').zip(port_of(value)) else {
-        // The value is a path. A new folder has its files under the default names, so only a custom `data_dir` carries over.
+        // The value has no port, so it is a path. A new host's folder has its files under the default names, so a custom path would
+        // not work there. The exception is `data_dir`, whose custom value the new host inherits.
         let fits = key == "data_dir" || value == old_default;
         return if fits { SuggestedValue::Text(value.clone()) } else { SuggestedValue::Unknown };
     };

@@ -43,7 +43,8 @@ pub(super) fn remove(list: &mut Array, is_removed: impl Fn(&str) -> bool) {
     }
 }
 
-/// Appends an entry. `gap` is the white space before the entry, unless the entry must start a new line, as it must after a comment.
+/// Appends an entry. If the list's closing bracket is on a later line than its last entry, as it is after a comment, the new entry
+/// starts a new line. Otherwise `gap` is the white space before the entry.
 pub(super) fn push(list: &mut Array, entry: Value, gap: &str) {
     let mut end = text(Some(list.trailing()));
     if let Some(last) = list.iter_mut().last() {

@@ -17,7 +17,7 @@ use super::output::{self, WAITING, escaped};
 /// Moves the cursor to the upper left corner, and clears everything after it.
 const CLEAR: &[u8] = b"\x1b[H\x1b[J";
 
-/// The width of findings on a terminal. In a pipe, each text stays on one line, so that `grep` finds it.
+/// The width at which findings are wrapped on a terminal. In a pipe, they are not wrapped, so that `grep` finds a whole message.
 const TERMINAL_COLUMNS: usize = 80;
 
 #[derive(Clone, Debug, Args)]
@@ -87,7 +87,8 @@ async fn watch(status: &StatusArgs, client: &NodeClient) -> Result<(), CliError>
         let node = events.node.clone();
         show(status, &client.only(&node), events).await?;
         output::note(format_args!("{node}: the connection was lost; trying again"));
-        // Ask the last node first, then the others: each of them knows the whole cluster.
+        // Try the node that has just disconnected first, and then the others. Any node will do, because each reports on the whole
+        // cluster.
         let mut client = client.clone();
         client.nodes.insert(0, node);
         events = client.reconnect(&request).await?;

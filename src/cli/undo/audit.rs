@@ -43,7 +43,8 @@ pub(super) async fn check(
         }
         let answer = reader.node.client.ask(&RawRequest::json("POST", "/backup/lookup", &batch.into())).await?;
         record(parse(&answer)?, reader, before, report)?;
-        // A client may just have deleted a missing key. Read the newest ops now, before the node drops them from its log.
+        // A key may be missing because a client has just deleted it, and only the node's newest ops show that. Read them now,
+        // before the node trims them from its log.
         reader.read_node().await?;
     }
     Ok(())

@@ -29,7 +29,8 @@ pub(super) enum LaterOutcome {
     Deleted,
     /// Another flush, such as a concurrent `FLUSHDB` at another node, has deleted the same value.
     FlushedTwice,
-    /// The key was deleted not by the flush, but by another command in the same op. That command may have been a logout.
+    /// The op of the flush also contains another command, and that command has deleted the key. The delete may have been intended,
+    /// such as a logout.
     DeletedBeside,
     /// An undo has restored the key, or has begun to restore it.
     Returned(KeyReturn),
@@ -65,7 +66,8 @@ pub(super) struct MistakenKey {
     /// Whether a client's change was concurrent with the undo: the client had not seen all of the undo's writes to the key, or the
     /// undo learned of the change too late.
     pub(super) is_mixed: bool,
-    /// Whether this run has found a saved value to restore, or the remaining pages of one.
+    /// Whether this run of the undo has found something to restore for the key in the temporary store: its whole value, or the
+    /// pages that an earlier run has not written.
     pub(super) is_saved: bool,
     pub(super) had_siblings: bool,
     /// Whether the node has no value for the key at the end, although the saved value has not expired.
@@ -76,12 +78,12 @@ pub(super) struct MistakenKey {
 pub(super) struct MistakenKeys {
     /// The ops that the user has named as the mistake, and that have not been read yet.
     awaited: BTreeSet<Dot>,
-    /// The named ops that have deleted no key.
+    /// The ops that the user has named as the mistake, but that have deleted no key.
     pub(super) harmless: Vec<Dot>,
     /// For each origin, the flush that the user has named. A large flush consists of several ops, so later ops may continue it.
     flushes: BTreeMap<Origin, KeyDeletes>,
-    /// The first op of the first flush after the mistake, unless that flush affects only excluded databases. It may be the rest of the
-    /// mistaken flush, after a pause.
+    /// The first op of the next flush after the mistake. Flushes that affect only excluded databases don't count. This flush may
+    /// really be the rest of the mistaken flush, which has continued after a pause.
     pub(super) later_flush: Option<Dot>,
     /// The ops of other flushes that have deleted the same values as the mistake.
     pub(super) rivals: BTreeSet<Dot>,
@@ -95,11 +97,12 @@ pub(super) struct MistakenKeys {
     pub(super) keys: IndexMap<Key, Box<MistakenKey>>,
     /// The approximate memory that `keys` needs until the end of the undo.
     pub(super) bytes: u64,
-    /// The *amendments*, each with the lost keys that it has changed. These ops have deleted elements of a lost key,
-    /// changed its expiry, or written to its session. Their nodes did not have the mistake yet, so the undo applies
-    /// these changes to the saved values.
+    /// The *amendments*, each with the keys that it has changed. An amendment is an op that has changed a lost key at a node that
+    /// had not received the mistake yet: it has deleted elements, changed the expiry, or written to the session. The undo applies
+    /// the amendments to the old values before it sends those values to the cluster.
     pub(super) amendments: BTreeMap<Dot, BTreeSet<Key>>,
-    /// Whether the undo has begun to restore the saved values into the temporary store. It can't apply later amendments to them.
+    /// Whether the undo has begun to build the temporary store with the old values. Amendments that it reads after that can't be
+    /// applied to those values.
     pub(super) is_sealed: bool,
     /// For each origin, the ops that it is known to have seen: its own ops, and their dependencies and parents.
     seen: BTreeMap<Origin, VersionVector>,
@@ -114,8 +117,8 @@ impl MistakenKeys {
         }
     }
 
-    /// Records a gap in the archive, which ends the named flushes. Their ops after the gap do not count as the mistake, because the
-    /// archive may lack the values that those ops delete.
+    /// Records a gap in the archive. If a flush that the user has named continues after the gap, its later ops do not count as a
+    /// part of the mistake, because the archive may lack the values that those ops delete.
     pub(super) fn record_gap(&mut self) {
         self.flushes.clear();
     }
@@ -157,15 +160,16 @@ impl MistakenKeys {
         true
     }
 
-    /// Records one entry of an op of the mistake. `flushed` has a bit for each database that the op flushes;
-    /// `None` if it is not a flush.
+    /// Records one entry of an op that belongs to the mistake. `flushed` has a bit for each database that the op flushes, or is
+    /// `None` if the op is not a flush.
     fn record_mistake(&mut self, dot: &Arc<Dot>, entry: &Entry, flushed: Option<u16>) {
         let database = database_of(&entry.key);
         let is_beside = flushed.is_some_and(|bits| bits >> database & 1 == 1) && !entry.replaces.is_empty();
         let later_outcome = match entry.deletes_key() {
             true if flushed.is_none() || entry.is_of_flush() => LaterOutcome::Lost,
-            // This arm does not check the bit of the entry's database in `flushed`. That bit is missing if other commands in the op
-            // have changed all keys of a flushed database, because then no entry of that database has the flush as its cause.
+            // Unlike `is_beside`, this arm ignores the bits of `flushed`. A flushed database has no bit there if other commands in
+            // the op have changed all its keys, because the op then has no entry for that database that is marked as a part of the
+            // flush.
             true => LaterOutcome::DeletedBeside,
             false if is_beside && !entry.is_delete() => LaterOutcome::Written,
             false => return self.record_later(dot, entry, false),
@@ -174,8 +178,8 @@ impl MistakenKeys {
             *count += 1;
             return;
         }
-        // If the flush is still running, the temporary store lacks the keys that it deletes from now on. The next run of
-        // `causeway undo` restores them.
+        // The temporary store is already built, so it lacks the keys that a still running flush deletes from now on. The next run
+        // of `causeway undo` restores those keys.
         if self.is_sealed {
             return;
         }
@@ -205,12 +209,12 @@ impl MistakenKeys {
         }
         key.may_expire |= entry.expiry.end().is_some();
         let is_amendment = |dot: &Dot| self.amendments.get(dot).is_some_and(|keys| keys.contains(&entry.key));
-        // An amendment can leave a collection's head or an expiry renewal behind, without a value that clients see. A delete that
-        // covers only such leftovers does not count as a client's delete of the key.
+        // An amendment can leave a sibling that clients don't see as a value: the head (the sibling that represents a collection),
+        // or the renewal of an expiry. A delete that removes only such leftovers does not count as a client's delete of the key.
         let removes_leftovers = match key.creation_dots.is_empty() {
             true => !entry.changes_elements() && (key.is_collection || entry.replaces.iter().all(is_amendment)),
-            // For a session, the creation dots distinguish the cases. A logout at a node that still had the session ends these dots.
-            // The delete of a stale write does not.
+            // For a session, a real delete (a logout at a node that still had the session) removes the creation dots. A delete that
+            // only cleans up a stale write removes none.
             false => !entry.ends_creation_dots(),
         };
         let removes_elements = changes_only_elements(entry) && !entry.adds_elements();
@@ -245,7 +249,7 @@ impl MistakenKey {
         }
     }
 
-    /// Whether an entry is a stale write to the session that the mistake has ended.
+    /// Whether an entry writes to the same session that the mistake has deleted: it names one of that session's creation dots.
     fn is_continued_by(&self, entry: &Entry) -> bool {
         entry
             .creation_dots

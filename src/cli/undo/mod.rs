@@ -3,7 +3,8 @@
 //! 1. The command reads the archive from the mistake on, and finds the deleted keys and their later changes ([`mistaken_keys`]).
 //! 2. It restores the keys into a temporary store, each as it was before its delete ([`saved`]).
 //! 3. The [`sender`] sends the keys that are still lost to one node, with the version vector of the ops that the command has read.
-//!    The node checks its later ops in the transaction that writes the keys. So no change at that node is overwritten or undone.
+//!    In the transaction that writes the keys, the node checks whether any op beyond that vector has changed them. So the undo never
+//!    overwrites or reverts a client's change at that node.
 //! 4. The command reads what the other nodes have written meanwhile, looks each key up at the node ([`audit`]), and prints the
 //!    [`report`].
 //!

@@ -18,7 +18,7 @@ use crate::failure::CliError;
 
 /// How long the node may take to get the writes that its peers have.
 const PEER_WAIT: Duration = Duration::from_secs(60);
-/// How long to wait for an archive that is behind the cluster and gets no new ops.
+/// How long the undo waits for the backup agent while the archive is behind the cluster and does not grow.
 const AGENT_WAIT: Duration = Duration::from_secs(10);
 
 /// The approximate memory of this process and of its temporary store.
@@ -50,7 +50,8 @@ impl UndoNode {
         }
     }
 
-    /// Waits until the node has all writes that its peers have at this moment. Returns its state.
+    /// Waits until the node has all writes that its peers have at this moment. Returns the node's last response, with its version
+    /// vector and its time.
     pub(super) async fn wait_for_peers(&self) -> Result<FetchedOps, CliError> {
         let began = Instant::now();
         let mut state = self.fetch(None).await?;
@@ -70,8 +71,9 @@ fn lacks_writes(whose: &str) -> CliError {
     CliError::Failed(format!("the node lacks writes {whose}: try again when 'causeway status' shows no finding"))
 }
 
-/// Waits until the archive has all ops that a node had in `state`. After a restore of the cluster, the archive ends with ops that the
-/// cluster has lost, so the backup agent must first begin a new chain.
+/// Waits until the archive has all ops that the node had when it sent the response `state`. If the cluster was restored from a
+/// backup, the archive ends with ops that the cluster no longer has. The wait then succeeds only after the backup agent has taken a
+/// new full backup.
 pub(super) async fn wait_for_archive(directory: &Path, state: &FetchedOps) -> Result<(), CliError> {
     let mut last = None;
     let mut moved = Instant::now();

@@ -16,10 +16,11 @@ use super::mistaken_keys::MistakenKeys;
 use super::unreadable;
 use crate::failure::CliError;
 
-/// How many keys of each earlier flush are compared with the mistake.
+/// How many keys of each flush before the mistake are sampled, to find out whether that flush is a rival.
 const SAMPLED_KEYS: usize = 64;
 
-/// Returns the temporary store. Adds the rivals that precede the mistake in the archive to `mistaken_keys`.
+/// Builds the temporary store from the archive, and returns it. Also records in `mistaken_keys` each rival flush that precedes the
+/// mistake in the archive.
 pub(super) fn restore(
     directory: &Path,
     chain: &ArchiveChain,
@@ -49,7 +50,8 @@ pub(super) fn restore(
     Ok(state)
 }
 
-/// Whether the store has a value for a key, expired or not. It has none if a concurrent delete came before the mistake.
+/// Whether the temporary store has a value for a key, expired or not. The value is missing if a delete that was concurrent with the
+/// mistake precedes the mistake in the archive.
 pub(super) fn has_value(saved: &dyn KeyStates, key: &str) -> Result<bool, CliError> {
     let presence = Keyspace::new(saved, KeyspaceLimits::NONE, WallMs(0)).presence(key);
     Ok(presence.map_err(unreadable)? != KeyPresence::Missing)
@@ -59,9 +61,11 @@ struct EntryFilter<'a> {
     mistaken_keys: &'a MistakenKeys,
     /// The ops of the mistake that the replay has not reached yet.
     pending: BTreeSet<Dot>,
-    /// A sample of the keys that earlier flushes have deleted. Each key has a pair for each such flush: the flush's dot, and the dots
-    /// of the values that it has deleted. If a later write replaces such a value, that write was concurrent with the flush. The
-    /// write's dot then replaces the value's dot here.
+    /// A sample of the keys that flushes before the mistake have deleted. For each key and each such flush, the map has the flush's
+    /// dot and the dots of the deleted values.
+    ///
+    /// If a later op in the archive replaces one of these values, that op was concurrent with the flush. The map then has the op's
+    /// dot in place of the value's dot.
     samples: HashMap<Key, Vec<(Dot, Vec<Dot>)>>,
     /// The sampled keys whose last delete so far was a flush, each with the dot of that flush.
     last_flushes: HashMap<Key, Dot>,

@@ -96,8 +96,8 @@ impl<'a> KeySender<'a> {
                 if !everywhere {
                     return Err(CliError::Failed("a peer does not take the keys".to_owned()));
                 }
-                // The `present` keys exist at the node although no known op has written them since the mistake: a concurrent
-                // write has survived the mistake, or the write is in a gap of the archive.
+                // The keys in `present` exist at the node, although the undo has read no op that wrote them after the mistake.
+                // Either a write was concurrent with the mistake and has survived it, or the write is in a gap of the archive.
                 for name in present {
                     let key = &mut self.reader.mistaken_keys.keys[&name];
                     key.later_outcome = LaterOutcome::Written;

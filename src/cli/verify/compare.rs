@@ -36,10 +36,11 @@ struct ListedKey {
 pub(super) enum Verdict {
     /// All have the same ops and the same state.
     Equal,
-    /// Nodes with the same ops have different states. Each pair holds the indices of two such fingerprints. The first index is that of
-    /// the first fingerprint with these ops. Each distinct state that differs from that fingerprint appears in one pair.
+    /// Some nodes have the same ops but different states. Each pair holds the indices of two fingerprints that disagree. Among the
+    /// fingerprints with the same ops, the first is paired with one fingerprint of each other state: the states A, B, B, C give (0,
+    /// 1) and (0, 3).
     Differ(Vec<(usize, usize)>),
-    /// The nodes have different ops. Nodes with the same ops have the same state.
+    /// Not all nodes have the same ops, so the comparison is incomplete. Those that do have the same ops also have the same state.
     OtherOps,
 }
 
@@ -95,7 +96,8 @@ pub(super) fn judge<'a>(fingerprints: impl IntoIterator<Item = &'a Fingerprint>)
 pub(super) fn keys_that_differ(one: &BucketAnswer, other: &BucketAnswer) -> (Vec<KeyDifference>, bool) {
     let end = |bucket: &BucketAnswer| match bucket.left_out {
         0 => None,
-        // If the response has no keys, none can be compared.
+        // The response is truncated, so compare only up to its last key. If it has no keys at all, the empty bound excludes every
+        // key.
         _ => Some(bucket.keys.last().map(|last| last.key.clone()).unwrap_or_default()),
     };
     let ends = [end(one), end(other)];

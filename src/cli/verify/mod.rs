@@ -29,8 +29,8 @@ const FINGERPRINT_TIMEOUT: Duration = Duration::from_secs(600);
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
-/// How many differing keys are named, and how many buckets are searched for them. For each bucket, both nodes read all
-/// their data.
+/// The limits of the search for differing keys: how many keys the command reports, and how many buckets (groups of keys with a
+/// fingerprint of their own) it searches. To list one bucket, both nodes must read all their data.
 const MAX_KEYS: usize = 100;
 const MAX_BUCKETS: usize = 16;
 
@@ -53,7 +53,7 @@ struct Difference {
     keys: Vec<KeyDifference>,
     /// How many of the 256 buckets differ.
     buckets: usize,
-    /// How many of these buckets were not searched to their end.
+    /// How many of the differing buckets were searched only in part, or not at all.
     buckets_left_out: usize,
 }
 

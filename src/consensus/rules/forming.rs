@@ -27,7 +27,8 @@ use crate::reports::VoterReports;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FormingAction {
     Leave,
-    /// Step 2 in the module's comment. As for [`Found`](Self::Found), the node first waits until it has all ops of the others.
+    /// Apply the log's unapplied entries, and then leave the group: step 2 in the module's comment. The node first waits until it
+    /// has all ops of the other nodes, as it does for [`Found`](Self::Found).
     ApplyRestAndLeave,
     Found,
 }
@@ -68,15 +69,16 @@ pub(crate) fn next_action(reports: &VoterReports<'_>) -> Option<FormingAction> {
     }
 }
 
-/// Whether `inviter` can no longer send the group's membership to this node, which has joined the group and still has an empty log.
+/// Whether `inviter`, the voter whose call made this node join the group, can no longer send this node the group's membership. This
+/// matters while this node's Raft log is still empty.
 pub(crate) fn is_inviter_lost(reports: &VoterReports<'_>, inviter: VoterId, group: u64) -> bool {
     let has_lost_group = reports.report_of(inviter).is_some_and(|report| !is_in_living_group(report));
     let is_unlisted = reports.own.list.is_some() && !reports.lists(inviter.node);
     has_lost_group || is_unlisted || reports.is_dead(inviter, group)
 }
 
-/// The ops that a node awaits before it applies the rest of its log, or founds a group. Later reports don't add to these ops, or
-/// a node under load would wait for ever.
+/// The ops that a node must receive before it applies the rest of its log, or founds a group. The set is fixed when the wait
+/// begins. If later reports added to it, the node would wait for ever while clients keep writing.
 pub(crate) struct AwaitedOps {
     /// The voters that reported these ops. If they change, the wait begins anew: a node with a new voter id may have lost its ops.
     voters: Vec<VoterId>,
@@ -93,8 +95,8 @@ impl AwaitedOps {
     }
 }
 
-/// Returns the initial journal of a founder. Its log begins with a snapshot, which another node accepts only once it
-/// has the ops of `vector`.
+/// Returns the initial journal of the node that founds a group. Its Raft log begins with a snapshot. Another node accepts that
+/// snapshot only once it has the ops of `vector`.
 pub(crate) fn founding(group: u64, reports: &VoterReports<'_>, vector: VersionVector) -> JournalRecord {
     let mut addresses: Vec<_> = reports.all().map(|report| (report.voter, report.address.clone())).collect();
     addresses.sort();

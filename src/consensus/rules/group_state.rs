@@ -15,8 +15,9 @@
 //! | is overdue | `WithoutQuorum` | run at the node itself |
 //! | otherwise | `WithoutQuorum` | wait |
 //!
-//! A node is *overdue* if for ten seconds it has neither had a node to run its writes, nor received its side's backlog. So if no
-//! quorum is required, no state of the network makes a node that has its data reject a write, or delay it for ever.
+//! A node is *overdue* if for ten seconds no node has been available to run its writes, and it has received none of the ops that it
+//! lacks of its side. An overdue node runs its writes itself if nobody else does. So if no quorum is required and the node has caught
+//! up once, no network fault makes it reject a write, or delay a write for ever.
 //!
 //! Only the time in which the process runs counts, because after a freeze the group may be healthy. If no quorum is required, the
 //! time in which the node's disk hangs does not count either.
@@ -31,20 +32,21 @@ use crate::reports::VoterReports;
 use crate::view::{LeaderId, WriteRoute};
 
 const PARTITIONED_AFTER: Duration = Duration::from_secs(5);
-/// Twice the duration of a search for a primary. A peer may begin its search just when this node's search has ended, and the side
-/// chooses no writer while a peer searches.
+/// How long a node waits for a route for its writes before it is overdue. That is twice the duration of a search for a primary: a
+/// peer may begin its search just when this node's search has ended, and a [side](super::side) chooses no writer while one of its
+/// nodes searches.
 const OVERDUE_AFTER: Duration = PARTITIONED_AFTER.saturating_mul(2);
 
 /// The facts about this node that its report does not contain.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct OwnCondition {
     pub(crate) has_primary: bool,
-    /// Whether the node has never caught up, and a peer that answers has ops that it lacks.
+    /// Whether the node has never caught up with its peers, and still lacks ops that a reachable peer has.
     pub(crate) is_joining: bool,
     pub(crate) is_removed: bool,
     /// Whether the disk is too full to take the ops of peers.
     pub(crate) refuses_ops: bool,
-    /// The state of the node's side at the last tick.
+    /// Whether the node's [side](super::side) had a writer at the driver's last tick.
     pub(crate) side: SideState,
 }
 
@@ -52,13 +54,15 @@ pub(crate) struct OwnCondition {
 pub(crate) struct GroupStateRule {
     group_state: GroupState,
     without_primary: Duration,
-    /// For how long the node has had no route for its writes, and no backlog.
+    /// For how long no node has been available to run this node's writes. Stays at zero while the node receives the ops that it
+    /// lacks of its [side](super::side).
     without_route: Duration,
     behind: Duration,
 }
 
 impl GroupStateRule {
-    /// `awake` is how long the node has run since the last call.
+    /// Recomputes the group state, and returns it. `awake` is the time since the last call, without any time in which the process
+    /// was frozen.
     pub(crate) fn update(
         &mut self,
         awake: Duration,
@@ -67,15 +71,16 @@ impl GroupStateRule {
     ) -> GroupState {
         let knows_group = reports.all().any(|report| report.was_member);
         let reaches_order = reports.peers().any(|peer| matches!(peer.group_state, GroupState::Led | GroupState::Alone));
-        // This node has no primary because its disk is full, not because of the network. It must not write without a quorum: a
-        // pop is small enough to fit on its disk, and would cause a duplicate delivery.
+        // A peer has a primary, so this node lacks one because its disk is full, not because of the network. The node must not
+        // write without a quorum: a queue pop is small enough to fit on its disk, and could return an element that the primary also
+        // delivers.
         let is_full_follower = condition.refuses_ops && reaches_order;
         self.without_primary += awake;
         self.without_route = match condition.side {
             _ if is_full_follower => Duration::ZERO,
             SideState::Backlog => Duration::ZERO,
-            // If a peer has a primary, the side's writer is only a last resort, and does not reset the timer. Otherwise the node
-            // would no longer be overdue, and its writes would wait again.
+            // The side's writer resets the timer only if no peer has a primary. If a peer has one, this node uses that writer only
+            // while it is overdue. A reset would end that state, and the node's writes would wait again.
             SideState::Writer(_) if !reaches_order => Duration::ZERO,
             SideState::Writer(_) | SideState::NoWriter => self.without_route + awake,
         };
@@ -116,7 +121,7 @@ impl GroupStateRule {
         self.without_route >= OVERDUE_AFTER
     }
 
-    /// `followed` is the primary with which this node keeps up.
+    /// Returns where this node's ordered writes go. `followed` is the primary, if this node has one and keeps up with it.
     pub(crate) fn route(&self, own: VoterId, followed: Option<LeaderId>, side: SideState) -> WriteRoute {
         match (self.group_state, side) {
             (GroupState::Led, _) => followed.map_or(WriteRoute::Wait, WriteRoute::Primary),
@@ -129,7 +134,8 @@ impl GroupStateRule {
     }
 }
 
-/// Whether this node reaches peers that have a primary, and all of them list it. The group could then admit it.
+/// Whether the group could admit this node: at least one reachable peer has a primary, and each such peer has this node in its
+/// configured list.
 pub(crate) fn is_expected(reports: &VoterReports<'_>) -> bool {
     let mut led = reports.peers().filter(|peer| peer.group_state == GroupState::Led).peekable();
     led.peek().is_some()

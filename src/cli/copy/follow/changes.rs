@@ -57,12 +57,13 @@ pub(super) async fn subscribe(
 }
 
 /// Opens another connection to the server process that has sent `info`. A load balancer may route each connection to a different
-/// server, and the announcements of that server would come before or after the source has the change.
+/// server. Another server would announce a change when it gets the change itself, which may be before or after the source gets it.
 async fn connect_to_same_process(source: &CopySide, info: &ServerInfo) -> Result<RedisClient, CliError> {
-    // If the source is a replica, try only once. An address with several servers must not be used for a replica, which may
-    // lag behind its master.
+    // If the source is a replica, try only once, so that an address that leads to several servers can cause an error. Such an
+    // address must not be used for a replica, because the replica may lag behind its master.
     let attempts = if info.is_replica() { 1 } else { CONNECT_ATTEMPTS };
-    // The connections to other servers stay open, because a load balancer may prefer the server with the fewest connections.
+    // Keep the connections that reach a wrong server open until the search ends. A load balancer may prefer the server with the
+    // fewest connections, and would otherwise choose the same wrong server again.
     let mut strays = Vec::new();
     for _ in 0..attempts {
         let mut client = source.another_client().await?;

@@ -32,8 +32,8 @@ pub(super) async fn ask_each(
     side.call(commands).await
 }
 
-/// Compares each key at the source and the target. Reads a value only if `may_be_equal` returns true for its key. Also returns the
-/// size in bytes of the source's replies with the first pages of the values.
+/// Compares each key at the source and the target. Reads a key's value only if `may_be_equal` returns true for the key. Returns one
+/// result for each key, and the total size in bytes of the first pages that it has read from the source.
 pub(super) async fn differences(
     Transfer { source, target, .. }: &mut Transfer,
     keys: &[Vec<u8>],
@@ -72,8 +72,9 @@ pub(super) async fn differences(
     Ok((found, bytes))
 }
 
-/// Returns the *state* of each stream: a hash that changes with every write. It covers the stream's counters and expiry, the counters
-/// of its consumer groups, and when each consumer was last seen. Equal streams at two servers have different hashes.
+/// Returns the *state* of each stream: a hash that changes with every write. It covers the stream's counters and expiry, the
+/// counters of its consumer groups, and when each consumer was last seen. Compare only states from one server: at two servers, even
+/// equal streams have different hashes.
 pub(super) async fn stream_states(source: &mut CopySide, keys: &[&Vec<u8>]) -> Result<Vec<Option<u128>>, CliError> {
     let ask = |key: &[u8], commands: &mut Commands, expiry| {
         commands.push(&[b"XINFO", b"STREAM", key, b"FULL", b"COUNT", b"1"]);
@@ -99,7 +100,7 @@ pub(super) async fn stream_states(source: &mut CopySide, keys: &[&Vec<u8>]) -> R
 
 fn state_of(source: &CopySide, replies: &[Reply]) -> Option<u128> {
     let [Ok(info), Ok(expiry)] = replies else { return None };
-    // Only an absolute expiry is hashed, because a remaining time changes without any write.
+    // Hash the expiry only if the source reports it as an absolute time. A remaining time (TTL) changes without any write.
     Some(hash_words(info.iter().chain(expiry.iter().filter(|_| source.tells_expiry_time)).map(Vec::as_slice)))
 }
 

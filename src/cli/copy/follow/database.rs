@@ -10,8 +10,8 @@ use super::compare::{ComparedKey, ask_each, differences, stream_states};
 use crate::copy::transfer::{CopiedKey, FIRST_BATCH_KEYS, MAX_SCAN_COUNT, Transfer, first_error, resized};
 use crate::failure::CliError;
 
-/// A large key is copied again only after a period without changes: the duration of its last copy, times this factor. So a key that
-/// keeps changing waits until the end of the command, when it must be copied in any case.
+/// A changed large key is copied again only after it has stayed unchanged for this many times the duration of its last copy. So a
+/// key that keeps changing is not copied again until the command's final pass, which must copy it in any case.
 const REST_FACTOR: u32 = 20;
 const MIN_REST: Duration = Duration::from_secs(1);
 /// A key that was left out is tried again after this time, because the target may have rejected it only for a moment.
@@ -28,7 +28,7 @@ pub(super) struct FollowedDatabase {
     postponed: BTreeMap<Vec<u8>, Instant>,
     /// The state (a hash) of each stream at its last check. The target's copy matches that state, unless the stream is postponed.
     streams: BTreeMap<Vec<u8>, Option<u128>>,
-    /// What is left out of each key, and why.
+    /// For each key that was not copied completely: a description of each missing part, with the reason.
     pub(super) omissions: BTreeMap<Vec<u8>, Vec<(String, String)>>,
     /// How many hashes have fields with an expiry of their own.
     pub(super) with_field_expiry: u64,
@@ -47,7 +47,8 @@ impl FollowedDatabase {
 
     /// Compares and copies the keys that the source has announced. Large keys and streams are postponed.
     pub(super) async fn update(&mut self, transfer: &mut Transfer, mut keys: Vec<Vec<u8>>) -> Result<(), CliError> {
-        // A stream's state may not cover its expiry, so an announced stream is always copied again, even if its state is the same.
+        // Postpone each announced stream for a new copy, even if its state hash is unchanged, because that hash does not always
+        // include the expiry.
         for key in
             Vec::from_iter(keys.extract_if(.., |key| self.large.contains_key(key) || self.streams.contains_key(key)))
         {
@@ -137,7 +138,8 @@ impl FollowedDatabase {
             if lacks || is_gone {
                 self.forget(key);
             }
-            // The state was read before the copy, so a later check detects any change during the copy.
+            // Remember the stream's state hash from before the copy. If the stream changes during the copy, a later check finds
+            // another hash.
             if let ComparedKey::Stream { state, .. } = difference {
                 self.streams.insert(key.clone(), state);
             }

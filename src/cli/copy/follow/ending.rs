@@ -15,7 +15,7 @@ use crate::copy::transfer::{FIRST_PAGE_ELEMENTS, key_name};
 use crate::failure::CliError;
 use crate::output::{self, escaped_bytes};
 
-/// The source must get no writes for at least this long.
+/// Before it ends, the command watches the source for at least this long, to check that clients no longer write to it.
 const QUIET_TIME: Duration = Duration::from_secs(1);
 
 impl TargetMirror<'_> {
@@ -41,8 +41,8 @@ impl TargetMirror<'_> {
         while quiet_since.elapsed() < QUIET_TIME {
             self.transfer.pause().await?;
         }
-        // The source's peers or its master must have had no writes either. Wait until any such writes have reached the source, where
-        // `late_writes` finds them.
+        // Clients must not have written to the source's peers or its master either. Wait until any such writes have been replicated
+        // to the source, so that `late_writes` finds them.
         if staleness.is_none() {
             staleness = self.transfer.wait_for_upstream().await?;
         }
@@ -86,8 +86,9 @@ impl TargetMirror<'_> {
         let mut names = self.changes.take();
         self.find_databases().await?;
         let mut written = Vec::from_iter(self.changes.take_loss().map(|why| format!("any key, because {why}")));
-        // A key that expires is announced once, so expiries explain at most one announcement of a name for each database. More
-        // announcements prove that a client wrote the key, even if no difference remains, as with a released lock or an emptied queue.
+        // The source also announces a key when it expires, but only once, and an announcement names no database. So if a name was
+        // announced more often than there are databases, a client has written the key. That holds even if both sides are equal now,
+        // as after a lock was acquired and released.
         let is_repeated = |_: &Vec<u8>, count: &mut usize| *count > self.databases.len();
         let info = ServerInfo::of(&mut self.transfer.source).await?;
         if source::listed(&info).iter().all(|listed| self.databases.contains_key(&listed.index)) {
@@ -115,7 +116,8 @@ impl TargetMirror<'_> {
                 surplus.extend((difference == ComparedKey::OnlyAtTarget).then_some(key));
             }
             let now = ServerInfo::of(&mut transfer.source).await?.time_ms().unwrap_or(clock::now().0);
-            // A key may expire during the comparison. It counts as different only if the target keeps it longer than the source.
+            // A key may expire during the comparison. So a differing key counts only if one side still has it, with no expiry or
+            // one after `now`.
             let mut found = outliving(&mut transfer.source, lacked.clone(), now).await?;
             surplus.extend(lacked.into_iter().filter(|key| !found.contains(key)));
             found.extend(outliving(&mut transfer.target, surplus, now).await?);

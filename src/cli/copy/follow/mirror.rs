@@ -15,9 +15,10 @@ use crate::copy::{CopyJob, CopyServers, source};
 use crate::failure::CliError;
 use crate::output::{self, counted};
 
-/// The minimum time slice in each round for the comparison of all keys. The copy of large keys gets a slice of the same length.
+/// The minimum time that each round grants to the comparison of all keys. The copy of large keys gets the same time.
 const TURN: Duration = Duration::from_millis(500);
-/// The search for changes that the source does not announce takes at most a tenth of the time.
+/// Limits the polling for changes that the source does not announce. The next search starts no sooner than this many times the
+/// duration of the last one after that one began, so searches use at most a tenth of the time.
 const SEARCH_FACTOR: u32 = 10;
 
 pub(super) struct TargetMirror<'a> {
@@ -156,7 +157,8 @@ impl<'a> TargetMirror<'a> {
         scan.keys.resize(side.reply_bytes);
         let count = keys.len() as u64;
         if scan.is_of_target {
-            // Skip the keys that the source has, because the scan of the source compares them.
+            // This scan of the target looks for keys that only the target has. Skip the others, because the scan of the source
+            // compares them.
             let mut replies = ask_each(&mut transfer.source, b"EXISTS", &keys).await?.into_iter();
             keys.retain(|_| !replies.next().is_some_and(|reply| reply.is_ok_and(|words| words == [b"1"])));
         }

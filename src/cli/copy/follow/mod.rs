@@ -139,8 +139,8 @@ async fn check_handed_over(job: &CopyJob, servers: &mut CopyServers, takes_over:
     Err(CliError::Usage(format!("TO has the key {key}: {remedy}")))
 }
 
-/// Whether the source has a selected key in any of its slots, not only in the common ones. If the sides have few slots in common,
-/// those slots may be empty by chance.
+/// Whether any key of the source matches `--prefix` or `--pattern`. This searches all slots of the source, not only those that it
+/// shares with the target, because a few shared slots may be empty by chance.
 async fn source_has_keys(job: &CopyJob, servers: &mut CopyServers) -> Result<bool, CliError> {
     servers.source.copied_slots = SlotSet::all();
     let key = any_key(job, &mut servers.source, &servers.source_info, job.from.database).await?;

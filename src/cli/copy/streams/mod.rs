@@ -1,8 +1,8 @@
 //! Copies streams, with their groups, consumers and pending entries.
 //!
 //! Short streams without consumer groups are copied in batches, with one pipeline to read and one to write, because an application may
-//! keep one stream for each job. Every other stream is copied alone. Its groups are read before its entries. So if the stream is in
-//! use, the target may deliver an entry again, but skips none.
+//! keep one stream for each job. Every other stream is copied by itself, and the copy reads its consumer groups before its entries.
+//! So if clients use the stream during the copy, a group at the target may deliver an entry a second time, but skips none.
 
 mod replies;
 mod writer;

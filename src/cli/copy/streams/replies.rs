@@ -88,8 +88,10 @@ impl SourceGroup {
         }
     }
 
-    /// Returns whether the group has unread entries below its last delivered id. That happens only if the source is a Causeway node.
-    /// The lag may also count entries that were trimmed before the group read them, but such a trim leaves no entry below that id.
+    /// Whether the group has unread entries below its last delivered id. That happens only if the source is a Causeway node.
+    ///
+    /// The sign is a lag that exceeds the number of entries above that id. A trim of unread entries can also cause such a lag. But
+    /// that trim leaves no entry at or below the id, so `has_entries_behind` excludes this case.
     pub(super) fn awaits_late_entries(&self) -> bool {
         self.has_entries_behind && self.lag.is_some_and(|lag| lag > self.entries_ahead)
     }
@@ -118,8 +120,8 @@ pub(super) struct StreamPage<'a> {
 }
 
 impl<'a> StreamPage<'a> {
-    /// Combines the reply of `XRANGE` with each group's reply of `XPENDING`. Each reply was limited to `count` items, so the page ends
-    /// at the lowest id at which a reply reached that limit.
+    /// Combines the reply of `XRANGE` with each group's reply of `XPENDING`. Each reply has at most `count` items, so a full reply
+    /// is complete only up to its last id. The page ends at the lowest such id.
     pub(super) fn parse(
         entries: &'a NestedReply,
         pending: &'a [(Vec<u8>, NestedReply)],

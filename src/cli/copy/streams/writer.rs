@@ -10,13 +10,13 @@ pub(super) struct StreamWriter<'a> {
     /// The stream's expiry, in Unix milliseconds.
     pub(super) expiry: Option<u64>,
     commands: Commands,
-    /// The size of the open transaction, or 0.
+    /// The bytes of the commands in the current transaction, or 0 if no transaction is open.
     open_bytes: usize,
     entries: u64,
 }
 
 impl<'a> StreamWriter<'a> {
-    /// Begins by replacing the key with an empty stream.
+    /// Returns a writer whose first commands replace the key with an empty stream.
     pub(super) fn new(key: &'a [u8], expiry: Option<u64>) -> Self {
         let mut writer = Self { key, expiry, commands: Commands::default(), open_bytes: 0, entries: 0 };
         writer.push(&[b"DEL", key]);
@@ -49,7 +49,8 @@ impl<'a> StreamWriter<'a> {
             if content.fields.is_some() {
                 self.entries += 1;
             } else if self.entries == 0 {
-                // `XDEL` would set the greatest deleted id, and `XSETID` can't set that back to 0.
+                // The placeholder is the stream's only entry, so `XTRIM` can remove it. `XDEL` would also raise the stream's
+                // `max-deleted-entry-id`, which `XSETID` can't set back to 0.
                 self.push(&[b"XTRIM", key, b"MAXLEN", b"0"]);
             } else {
                 self.push(&[b"XDEL", key, &id]);
@@ -61,7 +62,7 @@ impl<'a> StreamWriter<'a> {
     /// the stream has all its entries.
     pub(super) fn finish(mut self, stream: &SourceStream, groups: &[SourceGroup]) -> Commands {
         let last = stream.last_id.to_string().into_bytes();
-        // `XSETID` rejects values beyond these bounds.
+        // `XSETID` rejects an `ENTRIESADDED` below the stream's length, and a `MAXDELETEDID` above its last id.
         let added = stream.entries_added.max(self.entries).to_string().into_bytes();
         let deleted = stream.max_deleted_id.min(stream.last_id).to_string().into_bytes();
         self.push(&[b"XSETID", self.key, &last, b"ENTRIESADDED", &added, b"MAXDELETEDID", &deleted]);

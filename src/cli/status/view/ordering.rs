@@ -44,7 +44,8 @@ impl StatusAnswer {
     /// Returns the lines about the ordered databases, or `None` if the queried node has none.
     pub(super) fn ordering(&self) -> Option<String> {
         let own = self.own_report().filter(|own| !own.ordered.databases.is_empty())?;
-        // A node without a Raft group runs all writes itself, so show it as the primary even if it has not claimed that role.
+        // A node that is alone needs no Raft group, and runs all writes itself. So show it as the primary, even if its report names
+        // none.
         let is_alone = own.ordered.group.as_ref().is_some_and(|group| group.standing == GroupState::Alone.name());
         let primary =
             own.primary.or(is_alone.then_some(self.node)).map_or("none".to_owned(), |node| format!("node {node}"));
@@ -58,8 +59,8 @@ impl StatusAnswer {
         Some(lines.join("\n"))
     }
 
-    /// Returns the Raft group as the best recent node report describes it. This prefers the report of a node that has a primary, then
-    /// a higher term, then the report of the primary itself.
+    /// Returns the Raft group as the best-informed node describes it. Stale reports are ignored. The criteria are, in this order:
+    /// the node has a primary; its term is the highest; it is the primary itself.
     fn best_informed_group(&self) -> Option<&StatusGroup> {
         let rank = |node: &&StatusNode| {
             node.group().map(|group| (group.standing == GroupState::Led.name(), group.term, group.primary == node.node))
