@@ -46,9 +46,9 @@ use self::signals::Signals;
 /// The source revision, if `deploy/binary` built this binary.
 const REVISION: Option<&str> = option_env!("CAUSEWAY_REVISION");
 
-/// A stop takes at most five seconds, once the node has resigned from its consensus group. These are the timeouts for the requests
-/// in flight, the last commit and the export of the last spans. If nobody reads standard error, the wait for the last log lines
-/// adds a second.
+/// The timeouts of a shutdown: for the requests in flight, for the last commit, and for the export of the last spans. So a shutdown
+/// takes at most five seconds, once the node has resigned from its consensus group. If nobody reads standard error, the wait for
+/// the last log lines adds a second.
 const REQUESTS_GRACE: Duration = Duration::from_secs(3);
 const NODE_GRACE: Duration = Duration::from_secs(1);
 const SPANS_GRACE: Duration = Duration::from_millis(750);
@@ -165,8 +165,8 @@ async fn start_and_stop(
     let mut running = tokio::select! {
         running = opening => running.unwrap_or_else(|error| resume_unwind(error.into_panic()))?,
         name = signals.next() => {
-            // Opening may take long. A stop may interrupt it: acknowledged writes are safe, and the next start opens
-            // the data again.
+            // Opening the data directory may take long, so a signal may interrupt it. Acknowledged writes are safe, and the next
+            // start opens the directory again.
             info!("{name}: stopped before the data was open");
             return Ok(ExitCode::SUCCESS);
         }
@@ -202,8 +202,9 @@ async fn start_and_stop(
     spawn_check_for_findings(&components, files, &telemetry, log);
     let servers = serve(&config, listeners, components, roles.as_ref());
     let urls = running.handle.members().addresses.clone();
-    // The senders start last. A node that asked for role reports before it could respond to its peers would think that it is
-    // partitioned. The senders stop when this function drops `_senders`, or when the node stops.
+    // The senders start after the servers. If they asked the peers for role reports while this node could not yet respond to the
+    // peers, the node would conclude that it is partitioned. The senders stop when this function drops `_senders`, or when the node
+    // stops.
     let _senders = causeway_replication::spawn(&urls, &mut running, inspector, observer, options);
     start.in_scope(|| banner(&config));
     tokio::spawn(name_the_console(config.clone(), running.handle.clone()));
@@ -237,8 +238,8 @@ fn start_role_thread() -> Result<ExpressThread, StartError> {
     Ok(ExpressThread { mark: causeway_replication::ROLE_MARK, workers: workers.into() })
 }
 
-/// Waits for a signal, for `reconfigured` or for the failure of a background task, then stops the node. It succeeds only after
-/// a signal, and if all work in progress was finished.
+/// Waits for a signal, for `reconfigured` or for the failure of a background task, then stops the node. The exit code is 0 only
+/// after a signal, and only if all work in progress was finished.
 async fn run_until_signal(
     mut signals: Signals,
     reconfigured: impl Future<Output = ()>,
@@ -294,7 +295,7 @@ fn start_node(config: &Config, options: NodeOptions, observer: Arc<dyn Observer>
     let (storage, recovered) = DiskStorage::open_with(&config.data_dir, &identity, disk)?;
     let slots = config.sharding.as_ref().map(|sharding| &sharding.own.slots);
     storage.claim_slots(slots, recovered.checkpoint.totals.keys > 0)?;
-    // A node must start on a full disk, too. Its next start tries again.
+    // A failure here is only a warning, because a node must be able to start on a full disk. The next start tries again.
     if let Err(error) = storage.store_sessions(config.kinds.sessions) {
         warn!(%error, "can't store the list of session databases");
     }
@@ -328,8 +329,8 @@ fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }
 
-/// Logs the URLs of the console and the traces. It first waits up to 10 s for the peers and a primary, so that this line comes last
-/// in a start.
+/// Logs the URLs of the console and the traces. First waits up to 10 s for the peers and a primary, so that this is the last log
+/// line of the startup.
 async fn name_the_console(config: Arc<Config>, node: NodeHandle) {
     const CHECK_INTERVAL: Duration = Duration::from_millis(250);
     const MAX_CHECKS: usize = 40;

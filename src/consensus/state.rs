@@ -26,7 +26,8 @@ pub(crate) struct MemberState {
     pub(crate) watchdog: Watchdog,
     /// Whether the replica is applying committed ops.
     pub(crate) is_applying: AtomicBool,
-    /// When this voter last granted a pre-vote to a node with a lower id.
+    /// When this voter last granted a pre-vote to a node with a lower id. This voter then ignores the pre-votes that it had
+    /// requested earlier, so that the two nodes don't split the vote.
     pub(crate) last_gave_way: Mutex<Option<Instant>>,
     pub(crate) has_ended: watch::Sender<bool>,
 }

@@ -29,18 +29,19 @@ use crate::view::{LeaderId, WriteRoute};
 /// The limits on the number and the total size of the bundles in flight. The last bundle may exceed the size limit.
 const MAX_BUNDLES: usize = 48;
 const MAX_BYTES: usize = 48 << 20;
-/// A bundle of this size takes no more batches.
+/// No further batch is added to a bundle that has reached this size.
 const FULL_BYTES: usize = 256 << 10;
 const SPACING: Duration = Duration::from_millis(2);
 
 /// The maximum number of attempts to send a bundle, or a request for replies, to a primary that seems to be reachable.
 const MAX_ATTEMPTS: usize = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// After this time, a request for replies is not retried. A client should not wait much longer for its replies than for a new
-/// primary.
+/// After this time, the node stops retrying to fetch replies that were too large for their entry. A client should not wait much
+/// longer for its replies than it would wait for a new primary.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs a batch at the primary. If `unwanted` resolves while the batch still waits for a bundle, the outcome is `Declined`.
+/// Runs a batch at the primary. If the future `unwanted` completes before the batch is put into a bundle, the batch does not run,
+/// and the outcome is `Declined`.
 pub(crate) async fn submit(
     member: &RaftMember,
     leader: LeaderId,
@@ -108,7 +109,7 @@ async fn fetch(member: &RaftMember, id: BatchId, keeper: VoterId) -> Option<Batc
 }
 
 pub(crate) async fn keep_sending(member: Arc<RaftMember>, mut waiting: mpsc::UnboundedReceiver<Arc<WaitingBatch>>) {
-    // Each task returns the bytes of its bundle.
+    // Each task sends one bundle, and returns the size of that bundle.
     let mut bundles = JoinSet::<usize>::new();
     let mut bytes_under_way = 0;
     let mut last_sent = Instant::now();
@@ -188,11 +189,13 @@ async fn send_until_taken(member: &RaftMember, leader: LeaderId, request: Vec<By
         }
         match answer {
             Ok(GroupAnswer::Accepted) => return Ok(()),
-            // After an attempt without a response, a rejection proves nothing: the earlier attempt may have arrived.
+            // Only a rejection of the first attempt proves that no batch has run. Later, an earlier attempt may have arrived
+            // although its response was lost.
             Ok(_) | Err(CallFailure::NotDelivered) if attempt == 0 => return Err(BatchOutcome::Declined),
             Ok(_) | Err(_) => sleep(RETRY_PAUSE).await,
         }
-        // If the primary is gone, the next term will resolve the batches.
+        // Retry only while the node is still routing writes to this primary. If the primary is gone, this waits until an entry of
+        // the next term decides the outcome of the batches.
         let _ = context.view.subscribe().wait_for(|view| view.route == WriteRoute::Primary(leader)).await;
     }
     tracing::warn!("commands are in doubt, because node {} does not answer them", leader.voter.node);

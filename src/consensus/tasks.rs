@@ -1,6 +1,6 @@
-//! Starts and stops the tasks of a [member](crate::member). Passes each tick of the driver to the [term](crate::term) that the
-//! member leads or to the [follower](crate::follower), and to the log [compaction](crate::compaction). A tick never waits for
-//! `openraft`.
+//! Starts and stops the tasks of a [member](crate::member), and does its periodic work. At each tick of the driver, the member does
+//! the work of a [leader](crate::term) or of a [follower](crate::follower), and [compacts](crate::compaction) Raft's log. A tick
+//! never waits for `openraft`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,11 +35,11 @@ pub(crate) struct MemberStatus {
     pub(crate) has_primary: bool,
     /// The primary, if this node keeps up with it.
     pub(crate) followed: Option<LeaderId>,
-    /// Whether this node awaits no promotion: it is a voter already, or no primary would make it one.
+    /// Whether this node has stopped waiting to become a voter: it is one already, or it is not among the intended voters.
     pub(crate) is_settled: bool,
     pub(crate) is_resting: bool,
     pub(crate) has_hung_disk: bool,
-    /// A primary that has recently failed to respond to a bundle of this node.
+    /// A primary that has recently failed to respond when this node sent it a bundle of forwarded writes.
     pub(crate) unanswered: Option<LeaderId>,
     pub(crate) forgotten_voters: Vec<NodeId>,
     /// Only the primary, the term and the members are set. The driver adds the other fields.
@@ -51,14 +51,14 @@ pub(crate) struct MemberTasks {
     journal_writer: JoinHandle<()>,
     bundle_sender: JoinHandle<()>,
     led: Option<LedTerm>,
-    /// When this node last began a leadership transfer while the other voters had a quorum without it. The node then does not
-    /// campaign for a while. Otherwise it would be elected again at once if the transfer fails.
+    /// When this node last began a leadership transfer, if the other voters had a quorum without it. The node then does not
+    /// campaign for a while, because it would be elected again at once if the transfer failed.
     stepped_down: Option<Instant>,
     quorum: QuorumContact,
     follower: FollowerProgress,
     compaction: LogCompaction,
     began: Instant,
-    /// The voters that the last log message named.
+    /// The voters as last logged, so that the node logs only changes.
     voters: Vec<VoterId>,
 }
 
@@ -81,7 +81,7 @@ impl MemberTasks {
         })
     }
 
-    /// Ends all tasks, and returns the last state, with the entries that were not applied.
+    /// Stops all tasks, and returns the final state of the journal, including the entries that were not applied.
     pub(crate) async fn stop(self) -> JournalRecord {
         let Self { member, journal_writer, bundle_sender, led, .. } = self;
         drop(led);
@@ -165,7 +165,8 @@ impl MemberTasks {
         let log = state.journal.log.lock();
         let last = log.last().max(log.applied.last);
         let is_doomed = if last.is_none() {
-            // Just after this node has joined, the inviter's last report may predate the invitation. Wait until that report has expired.
+            // The inviter is the member that called this node into the group. Just after the join, the inviter's last report may
+            // predate the invitation, so wait until that report has expired.
             self.began.elapsed() > MAX_AGE && forming::is_inviter_lost(membership.reports, log.inviter, state.group)
         } else {
             membership.is_doomed(last)
@@ -205,9 +206,9 @@ struct QuorumContact(Option<(SentAt, Instant)>);
 type SentAt = openraft::metrics::SerdeInstant<openraft::type_config::alias::InstantOf<RaftTypes>>;
 
 impl QuorumContact {
-    /// Whether a quorum has responded within [`FRESH`]. That time counts from the responses, not from the call. Otherwise a
-    /// primary with round trips of over half a second would lose its quorum between any two responses, and could decline every
-    /// attempt to send a bundle.
+    /// Whether a quorum has responded within [`FRESH`]. That time is measured from the arrival of the responses, not from the
+    /// sending of the call. Otherwise a primary with round trips of over half a second would seem to lose its quorum between any
+    /// two responses, and could reject a follower's forwarded writes at every attempt.
     fn has_majority(&mut self, metrics: &RaftMetrics<RaftTypes>) -> bool {
         if let Some(sent) = metrics.last_quorum_acked.filter(|sent| sent.elapsed() < FRESH)
             && self.0.is_none_or(|(known, _)| known != sent)

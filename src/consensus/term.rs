@@ -15,17 +15,17 @@ use crate::proposer;
 use crate::rules::membership::Membership;
 use crate::rules::transfer::{self, TransferReason};
 
-/// How long a primary that most voters don't reach waits before it transfers the leadership. After a partition or a restart, the
-/// reports can take this long to show that the voters reach the primary again. The primary does not wait if a voter has lost a
-/// bundle, because that voter has waited already.
+/// How long a primary waits before it transfers the leadership because most voters don't reach it. After a partition or a restart,
+/// the peers' reports can take this long to show that the voters reach the primary again. The primary does not wait if a voter
+/// reports that its forwarded writes got no response, because that voter has waited already.
 pub(crate) const UNREACHED_FOR: Duration = Duration::from_millis(1_500);
 
-/// How long a primary waits before it transfers the leadership to a voter that has paths to more voters. After a partition
-/// begins, the reports can take this long to show the paths through a relay.
+/// How long a primary waits before it transfers the leadership to a voter that can reach more voters than the primary can. After a
+/// partition begins, the peers' reports can take this long to show which voters are still reachable through a relay.
 const UNSERVED_FOR: Duration = Duration::from_secs(3);
 
-/// How long a successor has to get the last entries. The old primary then stops calling the voters, because its calls would keep
-/// the voters from electing another node.
+/// In a leadership transfer, how long the successor may take to receive the last entries. After that, the old primary stops calling
+/// the voters, because its calls would keep them from electing another node.
 const TRANSFER_TIME: Duration = Duration::from_millis(500);
 
 /// A term in which this node is the leader. Dropping the value ends the leadership and its tasks.
@@ -60,7 +60,7 @@ impl LedTerm {
         }
     }
 
-    /// Starts the proposer, once this node has applied the term's blank entry.
+    /// Starts the proposer, once this node has applied the empty entry with which a Raft leader begins its term.
     pub(crate) fn start_proposer(&mut self) {
         let state = &self.member.state;
         let has_begun = state.journal.log.lock().applied.last.is_some_and(|last| last.term == self.term);
@@ -87,8 +87,8 @@ impl LedTerm {
         is_open
     }
 
-    /// Begins a leadership transfer if one is due, and returns whether it began. The term ends even if the successor does not
-    /// take the role.
+    /// Begins a leadership transfer if one is due, and returns whether it began. This node gives up the leadership even if the
+    /// successor fails to become the leader.
     pub(crate) async fn transfer(&mut self, membership: &Membership<'_>, sickness: Option<&'static str>) -> bool {
         let wanted = transfer::successor(membership, self.term, sickness).filter(|_| self.transfer_began.is_none());
         let is_unreached = matches!(wanted, Some((_, TransferReason::Unreached | TransferReason::ServesFewer)));
@@ -113,13 +113,14 @@ impl LedTerm {
     }
 
     pub(crate) fn change_members(&mut self, membership: &Membership<'_>) {
-        // Check before collecting the finished task: `membership` may predate a change that has just ended, so skip this tick,
-        // too.
+        // Compute `is_busy` before joining the finished task. If a change has just finished, `membership` may not include it yet,
+        // so this tick must not start another change.
         let is_busy = !self.member_change.is_empty() || self.transfer_began.is_some();
         self.member_change.try_join_next();
         if !is_busy && let Some(change) = membership.next_change() {
             let raft = self.member.raft.clone();
-            // A stopping voter stays as a learner, because its clients wait for their outcomes in the log.
+            // When the second of two voters stops, it stays in the group as a learner. Its clients still wait for the outcomes of
+            // their writes, which arrive in Raft's log.
             let keeps_learner = membership.goes_on_alone();
             // After a failure, the next tick decides again.
             self.member_change.spawn(async move { drop(raft.change_membership(change, keeps_learner).await) });

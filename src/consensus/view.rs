@@ -3,16 +3,16 @@
 use causeway_protocol::format::group::VoterId;
 use causeway_protocol::format::group::reports::GroupStatus;
 
-/// The decisions that the rest of the node follows.
+/// What the rest of the node needs to know about the group: where ordered writes go, and whether the node can serve them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupView {
     pub route: WriteRoute,
     pub status: GroupStatus,
-    /// Whether the node has become a voter and caught up since its start, or has found that no primary admits it. If no quorum is
-    /// required, the node is ready after ten seconds at the latest.
+    /// Whether the node has become a voter and caught up since its start, or has found that no primary will make it a voter. If the
+    /// settings require no quorum, the node is ready after ten seconds at the latest.
     pub is_ready: bool,
-    /// Whether clients should use another node: this one rejects ordered writes, or has been behind its primary or its side for
-    /// five seconds.
+    /// Whether clients should use another node. That is the case if this node rejects ordered writes, or has lagged for five
+    /// seconds behind its primary or, without a primary, behind the peers that it still reaches.
     pub is_unavailable: bool,
 }
 

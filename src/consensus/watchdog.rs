@@ -1,9 +1,10 @@
 //! Detects a primary that can't make progress. Raft does not detect this, because its heartbeats need neither the disk nor large
 //! packets.
 //!
-//! A node is *sick* if a write to its journal takes too long, or if a quorum acknowledges its heartbeats but not its entry. A
-//! sick node *rests*: it transfers the leadership, sends no heartbeats, and does not campaign. A rest that the disk has caused
-//! ends as soon as the disk works again, because nodes on one host share a disk, and so all rest at the same time.
+//! A node is *sick* if a write to its journal takes too long, or if a quorum acknowledges its heartbeats but not the entry that it
+//! has proposed. A sick node *rests*: it transfers the leadership, sends no heartbeats, and does not campaign. If the disk was the
+//! cause, the rest ends as soon as the disk works again. The reason is that nodes on one host share a disk, so they may all rest at
+//! the same time.
 //!
 //! A long script or a long wait for the store does not make a node sick. But the store may be waiting for a hung disk, so the
 //! watchdog probes the disk with a write to the journal.
@@ -16,10 +17,11 @@ use tokio::time::Instant;
 use crate::context::CALL_TIMEOUT;
 use crate::journal::Journal;
 
-/// How long a sick node rests. This is long enough for the other voters to elect a primary.
+/// How long a node stays out of elections after its entry was not committed in time. This is long enough for the other voters to
+/// elect a primary.
 pub(crate) const REST: Duration = Duration::from_secs(3);
 const PROBE_AFTER: Duration = Duration::from_millis(500);
-/// The slowest link that does not count as broken.
+/// The lowest bandwidth that a working link is assumed to have. The timeout for a commit grows with the entry's size at this rate.
 const LINK_BYTES_PER_SECOND: f64 = (256 << 10) as f64;
 
 #[derive(Default)]
@@ -75,8 +77,9 @@ impl Watchdog {
         self.is_resting() || self.0.lock().is_deposed
     }
 
-    /// Checks whether this node is sick. If so, begins its rest and returns the reason. After a commit timeout, the node does not
-    /// rest if the other voters have no quorum without it; only its term ends.
+    /// Checks whether this node is sick: its disk fails or hangs, or its entry was not committed in time. If so, returns the
+    /// reason, and makes the node rest (send no heartbeats, and not campaign). There is one exception: after a commit timeout, the
+    /// node does not rest if the other voters have no quorum without it. It then only gives up its current term.
     pub(crate) fn check(
         &self,
         journal: &Journal,

@@ -36,7 +36,7 @@ pub struct Shard {
     pub slots: RangeInclusive<u16>,
 }
 
-/// Shards with distinct names and addresses, which own each slot once. They are in the order of their slots.
+/// All shards, sorted by their slots. Their names and addresses are distinct, and each slot belongs to exactly one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardMap(Vec<Shard>);
 
@@ -101,7 +101,7 @@ pub struct Sharding {
 }
 
 impl Sharding {
-    /// Returns `None` if the map lacks the cluster.
+    /// Returns `None` if no shard in `map` has the name `cluster`.
     pub fn new(map: ShardMap, cluster: &str) -> Option<Self> {
         let own = map.shards().iter().find(|shard| shard.name == cluster)?.clone();
         Some(Self { map, own })

@@ -1,14 +1,14 @@
 //! Admission: why a write or a push waits, and why it is rejected.
 //!
 //! Each request states its [`Demand`], and [`Admission::admit`] returns a [`Permit`] or an error. A rejected request changes
-//! nothing. The request first [waits](Admission::prepare) for these, in this order:
+//! nothing. The request first [waits](Admission::prepare) for the following, from top to bottom:
 //!
-//! | it waits for | who | at most | then |
+//! | it waits for | which request | longest wait | after that wait |
 //! |---|---|---|---|
 //! | the versions of the peers | a write that needs a newer protocol | 2 s after the start | it goes on |
 //! | capacity in the [caches](Caches) | a write or a push that adds to a cache | 10 s; a push 0.5 s | [`CacheFull`]; a push goes on |
-//! | the [read pool](DiskReads) | a write and ops, while reads are slow | until the disk counts as stalled | [`ReadPoolFull`] |
-//! | [memory](MemoryPool) | a large write, and the last chunk of a state | 2 s | it goes on |
+//! | the [read pool](DiskReads) | writes, pushes, committed ops, if reads are slow | until the disk counts as stalled | [`ReadPoolFull`] |
+//! | [memory](MemoryPool) | a large write, and the last chunk of a state transfer | 2 s | it goes on |
 //! | a slot in the [queue](RequestQueue) | a transaction | no limit | |
 //!
 //! It then [passes](Admission::grant) these checks, in this order:
@@ -71,7 +71,7 @@ pub enum SubmitError {
     Stopping,
 }
 
-/// What a request asks of the node.
+/// The kind and the size of a request, from which admission derives the resources that the request needs.
 #[derive(Clone, Copy)]
 pub(crate) struct Demand<'a> {
     pub(crate) kind: RequestKind<'a>,
@@ -83,20 +83,21 @@ pub(crate) struct Demand<'a> {
 pub(crate) enum RequestKind<'a> {
     /// A client's write whose body is not read yet.
     Announced,
-    /// A client's write that does not depend on current values.
+    /// A client's write whose changes are known in advance, unlike those of a transaction.
     Write(&'a Write),
     /// A transaction that has not run yet.
     Transaction,
-    /// The write of a transaction, whose permit was given for `expected` bytes. The write can be larger than that, because a short
-    /// command may rewrite a large value.
+    /// The write that a transaction has produced. The transaction was admitted with an estimate of `expected` bytes. The write can
+    /// be larger than that, because a short command may rewrite a large value.
     Decided { write: &'a Write, growth: Growth, expected: usize },
-    /// A write for the primary's tentative entry. It needs no slot, because only one entry is in flight.
+    /// A write that the primary adds to the Raft entry that it will propose next. The write needs no slot in the queue for the
+    /// disk, because only one entry is in flight.
     Proposed { write: &'a Write, growth: Growth },
     /// The ops of a peer. A push without ops only asks what this node has.
     Push(&'a [Arc<Op>]),
     /// Ops that the group has committed. The group limits how many are in flight.
     Committed(&'a [Arc<Op>]),
-    /// A chunk of a peer's state.
+    /// A chunk of an incoming state transfer.
     Chunk { is_last: bool },
 }
 
@@ -166,8 +167,8 @@ impl Admission {
         Ok(permit)
     }
 
-    /// Waits for what the request needs. The futures of the rare waits are boxed, because they would enlarge this future for every
-    /// request.
+    /// Waits for the resources that the request needs. The futures of the rare waits are boxed, because they would enlarge this
+    /// function's future for every request.
     pub(crate) async fn prepare(&self, demand: Demand<'_>, permit: &mut Permit) -> Result<(), SubmitError> {
         match demand.kind {
             RequestKind::Write(write) => {
@@ -219,8 +220,9 @@ impl Admission {
             _ => {}
         }
         if demand.is_new_write() {
-            // A drain waits until no write has a slot. The drain check in `check_writable` above keeps rejected writes from taking
-            // a slot. This second check ensures that no write is admitted after the drain has seen an empty queue.
+            // Check for a drain again, now that the write has its queue slot. A drain waits until the queue is empty, so this check
+            // ensures that no write is admitted after the drain has seen an empty queue. The first check, in `check_writable`, only
+            // keeps rejected writes from occupying a slot.
             self.check_not_draining()?;
         }
         // Takes the disk space last, because nothing would give the space back if a later check failed.
@@ -230,8 +232,8 @@ impl Admission {
         Ok(())
     }
 
-    /// Returns the reason why the node takes no write from clients at all, if there is one. The write may be a delete, so a part
-    /// of the disk reserve counts as free.
+    /// Fails if the node currently rejects all client writes, even deletes. Deletes may use a part of the disk reserve, so this
+    /// check counts that part as free space.
     pub(crate) fn check_writable(&self) -> Result<(), SubmitError> {
         self.check_not_draining()?;
         match &**self.views.latest() {

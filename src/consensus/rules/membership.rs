@@ -1,12 +1,18 @@
 //! How the primary changes the members of its group, one step at a time.
 //!
-//! 1. Each listed node that answers becomes a learner: it gets the log, and forwards its writes.
+//! A node's *list* has the ids of the nodes in its settings, as it reports them to its peers. A voter is *dead* if it can never
+//! vote in this group again, for example because its node was removed or wiped. A voter that is only unreachable is not dead. A
+//! node is [*fit*](super::transfer) if it would be a good primary.
+//!
+//! 1. Each configured node that responds becomes a learner: it receives Raft's log, and forwards its writes to the primary.
 //! 2. Once a learner has caught up, it replaces the voter with the same node id. That voter's node was wiped or restored.
-//! 3. The nodes of the primary's list become the voters when a majority of the current voters, and all nodes to be added, have
-//!    that list. Dead voters don't count. So a removed voter that has left is dropped before the next restart needs its vote.
+//! 3. The nodes in the primary's list become the voters once a majority of the current voters, and all nodes to be added, have the
+//!    same list. Dead voters don't count toward that majority. So the group drops a removed voter that has left, before the restart
+//!    of another voter could cost the group its quorum.
 //! 4. A learner is dropped if it is dead, or if no node lists it.
-//! 5. If no quorum is required, one of two voters becomes a learner before it stops. The other voter is then a quorum by itself,
-//!    and accepts writes without a pause. When the learner has returned and is fit, rule 3 makes it a voter again.
+//! 5. If the settings require no quorum, and one of only two voters is stopping, that voter first becomes a learner. The other voter
+//!    is then a quorum by itself, and accepts writes without a pause. When the learner has returned and is fit, rule 3 makes it a
+//!    voter again.
 //!
 //! ```text
 //! voters 0 1 2    lists: 0 has 01234, 1 and 2 have 012    nothing changes
@@ -31,7 +37,7 @@ pub(crate) fn holds_for_majority(voters: &[VoterId], holds: impl Fn(VoterId) -> 
     voters.iter().filter(|voter| holds(**voter)).count() >= majority(voters.len())
 }
 
-/// A group's members, and the reports about them.
+/// A group's members, with the latest reports that this node and its peers have made about themselves.
 pub(crate) struct Membership<'a> {
     pub(crate) group: u64,
     pub(crate) members: &'a GroupMembers,
@@ -56,7 +62,7 @@ impl Membership<'_> {
         self.all().filter(|member| !self.members.voters.iter().any(|voters| voters.contains(member)))
     }
 
-    /// Whether a member answers, and keeps up with this group.
+    /// Whether a member responds, and reports that it applies this group's entries without lag.
     pub(crate) fn is_current(&self, member: VoterId) -> bool {
         self.reports.report_of(member).is_some_and(|it| it.is_current && it.group.is_some_and(|at| at.id == self.group))
     }
@@ -80,12 +86,13 @@ impl Membership<'_> {
         self.voters().iter().filter(is_served).count()
     }
 
-    /// Whether a voter gets no response to its bundles for this term.
+    /// Whether any voter reports that the primary of `term` has not responded to a bundle (a request with forwarded writes).
     pub(crate) fn loses_bundles(&self, term: u64) -> bool {
         self.voter_reports().any(|report| report.unanswered_term == Some(term))
     }
 
-    /// Whether another voter reaches a majority without this node. A wiped node answers, but its voter is dead.
+    /// Whether the other voters have a quorum without this node: one of them reaches a majority of the voters. Dead voters don't
+    /// count, even if their node responds, as a wiped node does.
     pub(crate) fn has_other_majority(&self) -> bool {
         let own = self.reports.own.voter;
         let may_vote = |voter| voter != own && !self.reports.is_dead(voter, self.group);
@@ -93,8 +100,11 @@ impl Membership<'_> {
         others.any(|report| holds_for_majority(self.voters(), |voter| may_vote(voter) && may_reach(report, voter)))
     }
 
-    /// Whether this node's cluster time may decide expiries. It may if it is confirmed. Otherwise no peer may have a confirmed
-    /// time, and a majority of the voters must have reported; a voter that this node does not list counts as having reported.
+    /// Whether this node's cluster time is reliable enough to decide which values have expired. That is true in two cases:
+    ///
+    /// - This node's time is *confirmed*: the clocks of a majority have agreed on it.
+    /// - A majority of the voters have sent a report, and no peer reports a confirmed time. A voter that is missing from this
+    ///   node's list counts toward that majority.
     pub(crate) fn has_best_time(&self) -> bool {
         let reports = self.reports;
         let is_unlisted = |voter: VoterId| reports.own.list.is_some() && !reports.lists(voter.node);
@@ -103,7 +113,8 @@ impl Membership<'_> {
             || (!reports.lacks_confirmed_time() && holds_for_majority(self.voters(), has_told))
     }
 
-    /// Returns the voters that this node neither lists nor names as removed, if there is no quorum without them.
+    /// Returns the voters that this node's settings name neither as peers nor as removed. Returns none if the group can have a
+    /// quorum without these voters.
     pub(crate) fn forgotten_voters(&self) -> Vec<NodeId> {
         let reports = self.reports;
         let lives = |voter| !reports.is_dead(voter, self.group);
@@ -118,8 +129,8 @@ impl Membership<'_> {
         self.voters().iter().filter_map(|voter| self.reports.report_of(*voter))
     }
 
-    /// Whether so many voters are dead that the group can never have a quorum again. A member whose log goes beyond this node's
-    /// `last` entry may know of other voters. So the group is also doomed if such a member reports that it is.
+    /// Whether so many voters are dead that the group can never have a quorum again. `last` is this node's last entry. A member
+    /// with a later entry may know of a newer set of voters, so this is also true if such a member reports the group as doomed.
     pub(crate) fn is_doomed(&self, last: Option<GroupEntryId>) -> bool {
         let lacks_majority =
             |voters: &Vec<VoterId>| !holds_for_majority(voters, |voter| !self.reports.is_dead(voter, self.group));
@@ -128,14 +139,15 @@ impl Membership<'_> {
             || positions.any(|at| at.id == self.group && at.is_doomed && at.last > last)
     }
 
-    /// Iterates over the nodes that answer and may be members.
+    /// Iterates over the reports of the responding nodes that are in this group or could join it.
     fn candidates(&self) -> impl Iterator<Item = &VoterReport> {
         let may_join =
             |it: &&VoterReport| it.group.map_or(it.group_state != GroupState::Alone, |at| at.id == self.group);
         self.reports.all().filter(may_join)
     }
 
-    /// Returns the list that a majority of the living voters have, if it differs from the voters.
+    /// Returns the list of node ids that a majority of the living voters have in their settings. Returns `None` if there is no such
+    /// list, or if its nodes are the voters already.
     fn wanted_list(&self) -> Option<&[NodeId]> {
         let living = self.living_voters();
         let list_of = |voter| self.reports.report_of(voter)?.list.as_deref();
@@ -144,9 +156,11 @@ impl Membership<'_> {
         (list != self.voter_nodes()).then_some(list)
     }
 
-    /// Whether the reporting node's list is suitable for a primary. If there is a [wanted list](Self::wanted_list), the node must
-    /// have that list. Otherwise its list must contain all voters, because a primary does not serve a voter that it names as
-    /// removed. A list is also suitable if most voters may have it, as far as this node can tell.
+    /// Whether the list of node ids in `report` qualifies its node as the primary.
+    ///
+    /// If there is a [wanted list](Self::wanted_list), only that list qualifies. Otherwise the list must contain all voters,
+    /// because a primary does not serve a voter that its settings name as removed. A list that lacks a voter still qualifies if a
+    /// majority of the living voters are in it, and report no different list.
     pub(crate) fn has_suitable_list(&self, report: &VoterReport) -> bool {
         if let Some(wanted) = self.wanted_list() {
             return report.list.as_deref() == Some(wanted);
@@ -174,8 +188,8 @@ impl Membership<'_> {
         }
     }
 
-    /// Whether a learner may become a voter. If the group has only one voter, the learner must also be fit, because every write
-    /// would then wait for it.
+    /// Whether a learner may become a voter. If the group has only one voter, the learner must also be fit, because every commit
+    /// needs both of two voters.
     fn may_vote(&self, learner: VoterId) -> bool {
         let suits = |report: &VoterReport| report.is_fit || (self.voters().len() > 1 && !report.is_stopping);
         self.is_current(learner) && self.reports.report_of(learner).is_some_and(suits)
@@ -189,7 +203,8 @@ impl Membership<'_> {
         is_one_of_two && has_stopping_voter && !own.is_stopping && !options.needs_majority
     }
 
-    /// Returns the voter of each of these nodes; `None` if a node has neither a voter nor a learner that has caught up.
+    /// Returns the voter id under which each of these nodes should vote: that of its learner if the learner may be promoted, or
+    /// else that of its current voter. Returns `None` if a node has neither.
     fn voters_of(&self, nodes: &[NodeId]) -> Option<BTreeSet<VoterId>> {
         let voter_of = |node: &NodeId| {
             let ready = self.learners().filter(|learner| self.may_vote(*learner));
@@ -201,7 +216,7 @@ impl Membership<'_> {
     pub(crate) fn next_change(&self) -> Option<ChangeMembers<VoterId, String>> {
         let present: BTreeSet<_> = self.voters().iter().copied().collect();
         if self.members.voters.len() > 1 {
-            // An earlier primary has begun this change. Finish it.
+            // Two sets of voters mean joint consensus: an earlier primary has begun a membership change. Finish that change.
             return Some(ChangeMembers::ReplaceAllVoters(present));
         }
         if self.goes_on_alone() {
@@ -223,7 +238,8 @@ impl Membership<'_> {
     }
 }
 
-/// Whether the reporting node may reach `member`. A node that does not list the member can't tell, and counts as reaching it.
+/// Whether the node that sent `report` is assumed to reach `member`. If the member is missing from that node's list, the node can't
+/// tell, and counts as reaching the member.
 fn may_reach(report: &VoterReport, member: VoterId) -> bool {
     report.voter == member
         || report.reached.contains(&member.node)

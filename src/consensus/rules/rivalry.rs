@@ -1,4 +1,5 @@
-//! What a member does when a listed node reports a *rival*: another group that is not [doomed](super::forming).
+//! What a member does when a configured peer reports that it belongs to a *rival*: a second group that is not
+//! [doomed](super::forming), that is, a group that can still get a quorum.
 //!
 //! That happens when most voters were lost, the others formed a new group, and the lost hosts return:
 //!
@@ -7,9 +8,9 @@
 //! new group    voters 0 3 4    reported by 0, 3 and 4
 //! ```
 //!
-//! Node 0 is a voter of both groups, and it reports the later one. Group A is *superseded* by group B if, among the nodes that are
-//! voters of both, at least one reports B and none reports A. A voter of A that has only become a learner of B proves nothing,
-//! because a wiped node joins the first group that calls it.
+//! Node 0 is a voter of both groups, and reports that it belongs to the new one. Group A is *superseded* by group B if, among the
+//! nodes that are voters of both, at least one reports B and none reports A. A voter of A that has only become a learner of B
+//! proves nothing, because a wiped node joins the first group that calls it.
 //!
 //! A member that *yields* is suspended: it neither votes nor leads. A group is *active* if it has a primary, or if a majority of its
 //! voters answer and are not suspended. The first row that applies counts:
@@ -99,7 +100,7 @@ pub(super) fn is_in_living_group(report: &VoterReport) -> bool {
     report.group.is_some_and(|position| !position.is_doomed)
 }
 
-/// The group to which a member yields.
+/// The other group for whose sake a member suspends itself, so that it neither votes nor leads.
 #[derive(Debug)]
 pub(crate) struct RivalGroup {
     /// The rival's members that answer this node, in ascending order.
@@ -119,7 +120,7 @@ pub(crate) struct RivalryRule {
 }
 
 impl RivalryRule {
-    /// `awake` is how long the node has run since the last call.
+    /// Returns the rival group to which this node must yield, if any. `awake` is how long the node has run since the last call.
     pub(crate) fn update(&mut self, awake: Duration, reports: &VoterReports<'_>) -> Option<RivalGroup> {
         let own = reports.own.group.map(|position| ReportedGroup::of(position.id, reports));
         let voters = own.as_ref().map(|own| own.voters).unwrap_or_default();

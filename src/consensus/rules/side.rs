@@ -3,12 +3,13 @@
 //! A *side* is a set of nodes that reach each other and have no primary. The writer runs their ordered writes as its own ops,
 //! without Raft.
 //!
-//! When a node becomes partitioned, it reports the ops that it has at that moment. A node that has these ops of all its peers
-//! *claims* the role of the writer. Writes run once all nodes of the side support the same claim. A node supports the claim under
-//! which writes have run, or else the claim of the lowest node id.
+//! When a node becomes partitioned, it reports its version vector at that moment to the peers that it still reaches. A node that
+//! has all ops that its peers have reported *claims* the role of the writer. Writes run once all nodes of the side support the same
+//! claim. A node prefers a claim under which writes have already run, and otherwise supports the claimant with the lowest node id.
 //!
-//! When a node stops supporting a claim, it waits until its writes have ended, and then reports the ops that it has by then. So
-//! the next writer has the last ordered write, and need not catch up with the ongoing writes to other databases.
+//! When a node stops supporting a claim, it waits until its running writes have finished, and then reports its version vector
+//! again. The next writer needs only the reported ops. They include the last ordered write, so that writer need not catch up with
+//! the ongoing writes to other databases.
 //!
 //! The reported ops that a node still lacks are its *backlog*. If a node finds no writer, and receives no backlog, the
 //! [rule for the group state](super::group_state) lets it write by itself.
@@ -29,12 +30,12 @@ use causeway_protocol::replica::View;
 
 use crate::reports::{MAX_AGE, VoterReports};
 
-/// Whether the side has a writer for this node's writes.
+/// Whether the nodes that this node still reaches have chosen a writer: the node that runs their ordered writes without a quorum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum SideState {
     #[default]
     NoWriter,
-    /// The node has no writer yet, and its backlog is arriving.
+    /// No writer is usable yet, but the node is receiving its backlog: the ops that its peers have reported and that it lacks.
     Backlog,
     Writer(VoterId),
 }
@@ -42,7 +43,7 @@ pub(crate) enum SideState {
 /// The work that is in progress on this node.
 #[derive(Clone, Copy)]
 pub(crate) struct OwnActivity {
-    /// Whether all writes that took a route of an earlier tick have ended.
+    /// Whether this node has no ordered write in progress that runs without Raft, here or at a peer.
     pub(crate) is_idle: bool,
     pub(crate) is_receiving_state: bool,
 }
@@ -50,16 +51,17 @@ pub(crate) struct OwnActivity {
 #[derive(Default)]
 pub(crate) struct SideRule {
     pub(crate) report: Option<SideReport>,
-    /// The number of this node's next claim.
+    /// The number for this node's next claim to be the writer.
     next_number: u64,
-    /// The ops that the claimant had when this node began to support its claim. This node routes no write to the claimant until it
-    /// has these ops, because the reply would have to wait for them.
+    /// The ops that the candidate for writer had when this node began to support it. This node forwards no write to that candidate
+    /// until it has these ops itself, because the client's reply would have to wait for them.
     awaited: VersionVector,
     /// For how long the node has not been partitioned; `None` while it is partitioned.
     since_partitioned: Option<Duration>,
     /// For how long the node has had a primary.
     led_for: Duration,
-    /// The ops that the node had at the last tick, and for how much longer its backlog counts as arriving.
+    /// `last_vector` has the ops that the node had at the last tick. `backlog_arrives_for` is how much longer the node counts as
+    /// receiving its backlog, if no further op of the backlog arrives.
     last_vector: VersionVector,
     backlog_arrives_for: Duration,
 }
@@ -93,8 +95,8 @@ impl SideRule {
         }
     }
 
-    /// Whether the backlog has made progress since the last tick: ops have arrived from an origin node of which more ops are
-    /// awaited. The ops of other nodes do not count.
+    /// Whether the node has received a part of its backlog since the last tick. An op counts only if it comes from an origin node
+    /// of which this node still lacks reported ops.
     fn has_received_backlog(&self, durable: &View, reports: &VoterReports<'_>) -> bool {
         let has_advanced = |node: NodeId| !durable.vector.entries_of(node).eq(self.last_vector.entries_of(node));
         let mut wanted =
@@ -103,7 +105,7 @@ impl SideRule {
     }
 
     /// Whether this node, as a new primary, should wait for the last writes that it or its peers have run without a quorum. The
-    /// node waits for at most [`MAX_AGE`], because the quorum must not depend on nodes outside of it.
+    /// node waits for at most [`MAX_AGE`], because a group that has a quorum must not depend on any further node.
     pub(crate) fn awaits_last_writes(&self, durable: &View, reports: &VoterReports<'_>) -> bool {
         let is_open = |side: &SideReport| side.has_written || !durable.includes(&side.needed);
         !reports.options.needs_majority
@@ -111,8 +113,8 @@ impl SideRule {
             && side_reports(reports).chain(&self.report).any(is_open)
     }
 
-    /// Creates the side report when the node becomes partitioned, and drops it a while after the partition ends. Records in the
-    /// report the ops that a writer needs.
+    /// Maintains this node's [`SideReport`]: creates it when the node becomes partitioned, and drops it a while after the partition
+    /// ends. Also updates `needed` in the report: the ops that a node must have before it can become the writer.
     fn keep_report(&mut self, awake: Duration, durable: &View, is_idle: bool, group_state: GroupState) {
         if !matches!(group_state, GroupState::Partitioned | GroupState::WithoutQuorum) {
             let since = self.since_partitioned.unwrap_or_default() + awake;
@@ -176,7 +178,8 @@ fn peers_without_quorum<'a>(reports: &'a VoterReports<'_>) -> impl Iterator<Item
     linked_peers(reports).filter(|peer| peer.group_state == GroupState::WithoutQuorum)
 }
 
-/// Iterates over the side reports of the linked peers, including the peers that reject writes.
+/// Iterates over the [`SideReport`]s of all peers with a path in both directions. That includes peers that reject ordered writes
+/// because they require a quorum.
 fn side_reports<'a>(reports: &'a VoterReports<'_>) -> impl Iterator<Item = &'a SideReport> {
     linked_peers(reports).filter_map(|peer| peer.side.as_ref())
 }

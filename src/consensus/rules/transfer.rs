@@ -6,11 +6,12 @@
 //! | is stopping | is a voter that keeps up with the primary |
 //! | is not fit | as above, and is fit |
 //! | is not reached by a majority | as above, and is reached by a majority |
-//! | has a list that [does not suit](Membership::has_suitable_list) | as above, and has a suitable list |
+//! | has an [unsuitable](Membership::has_suitable_list) list of peers in its settings | as above, and has a suitable list |
 //! | has no path to some voter, not even through a relay | as above, and has paths to more voters |
 //!
-//! A node is *fit* if it has caught up, has free disk space, and is not being drained or stopped. It also must not rest after a
-//! sickness, or lack a peer's confirmed time. If all disks are full, the primary stays, and writes get `OOM` after a second.
+//! A node is *fit* if it has caught up, has free disk space, and is not being drained or stopped. A node is unfit while the
+//! [watchdog](crate::watchdog) makes it rest, or while a peer has a confirmed cluster time that the node has not adopted yet. If
+//! all disks are full, the primary stays, and writes get `OOM` after a second.
 //!
 //! A stopping voter is never a successor. But a report from before this term, such as that of the last primary, may not show yet
 //! that its node is stopping. So only a sick primary, which can't wait, relies on such a report.
@@ -45,7 +46,8 @@ impl TransferReason {
     }
 }
 
-/// Returns the successor that the primary of `term` should have, if any.
+/// Returns the voter to which this node, the primary of `term`, should transfer the leadership, and the reason. Returns `None` if
+/// this node should stay the primary.
 pub(crate) fn successor(
     membership: &Membership<'_>,
     term: u64,

@@ -92,8 +92,8 @@ pub(super) async fn return_keys(State(state): SharedAdminState, request: Request
     KeyAccess::of(request.extensions()).require(Scope::Write)?;
     query::params(request.uri().query(), [])?;
     state.node.health().until_loaded().await?;
-    // The client ends a page of a saved key only after the page has reached `FULL_WEIGHT`. The last element of the page can be as
-    // large as a whole request. So this body may exceed the usual limit.
+    // `causeway undo` sends a large key in pages, and ends a page only after it has reached `FULL_WEIGHT`. The last element of the
+    // page can be as large as a whole request. So this body may exceed the usual limit.
     let limit = state.options.limits.request_bytes + 2 * SavedKey::FULL_WEIGHT;
     let body = body::bytes(&state.options, request, body::BodyLimit::Request(limit)).await?;
     let keys = UndoRequest::decode(body.as_bytes()).map_err(|error| Problem::new(Kind::BadBody, error.to_string()))?;
@@ -112,8 +112,8 @@ impl From<KeyspaceError> for Problem {
     fn from(error: KeyspaceError) -> Self {
         match error {
             KeyspaceError::Unreadable(why) => Unreadable(why).into(),
-            // `put_back` uses a keyspace without limits and without a supervisor. So the only other error is that two elements
-            // have the same address.
+            // `put_back` runs without size limits, and nothing can interrupt it. So the only other error is that two elements would
+            // be stored under the same address.
             _ => Problem::new(Kind::BadBody, "two elements of a key have the same address"),
         }
     }

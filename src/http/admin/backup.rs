@@ -97,7 +97,7 @@ async fn check_caught_up(node: &NodeHandle) -> Result<(), Problem> {
     Err(Problem::new(Kind::CatchingUp, format!("{why}: take the backup later, or from another node")))
 }
 
-/// Returns a snapshot of the current state, and the head of its backup.
+/// Returns a snapshot of the current state, and the header for a backup file of that snapshot.
 async fn snapshot_and_head(node: &NodeHandle) -> Result<(Arc<dyn Snapshot>, BackupHead), Problem> {
     let snapshot = node.lasting_snapshot().await?;
     let Some(state) = node.state_head(&*snapshot).await else {

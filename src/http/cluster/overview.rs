@@ -39,7 +39,8 @@ const FIRST_REPORT_TIMEOUT: Duration = Duration::from_millis(200);
 /// The limit for concurrent streams of events.
 pub(super) const MAX_WATCHERS: usize = 64;
 
-/// The shortest and the longest interval between two events. An event is sent earlier only if a link fails or recovers.
+/// The shortest and the longest interval between two events. Only a link that fails or recovers causes an event before the shortest
+/// interval is over.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
@@ -239,7 +240,7 @@ async fn nodes(
 }
 
 fn other(link: &LinkReport, report: Option<PeerReport>, access: &KeyAccess) -> ClusterNodeView {
-    // The last report from this address may be about another node.
+    // The address may now belong to a different node. In that case, ignore the last report from the address.
     let report = report.filter(|report| link.to.is_none_or(|node| node == report.content.node));
     ClusterNodeView {
         node: link.to,

@@ -22,10 +22,10 @@ use super::problem::{Kind, Problem};
 /// Responses up to this size don't count against the budget.
 const SHORT_BYTES: usize = 64 << 10;
 
-/// How many responses about many keys are built concurrently.
+/// The maximum number of responses that are built concurrently for requests that read many keys.
 const MAX_RUNNING: usize = 8;
 
-/// How many more requests may wait for a permit, and for how long.
+/// How many requests may wait while [`MAX_RUNNING`] others run, and for how long.
 const MAX_WAITING: usize = 256;
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -33,7 +33,8 @@ const PERMIT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct AnswerMemory {
     budget: Arc<Budget>,
     making: Arc<Semaphore>,
-    /// Each request holds one of these permits while it waits, and while its response is built.
+    /// Limits the waiting and the running requests together. A request holds a permit from the start of its wait until its response
+    /// is built.
     places: Arc<Semaphore>,
     metrics: HttpMetrics,
 }

@@ -44,7 +44,7 @@ pub(crate) const REFUSALS: &[Kind] = &[
     Kind::Overloaded,
 ];
 
-/// Why a body that is a value can be rejected.
+/// Why a body that is the raw value of a key can be rejected.
 pub(crate) const OF_VALUE: &[Kind] = &[
     Kind::NotSupported,
     Kind::UnsupportedContentEncoding,
@@ -55,10 +55,10 @@ pub(crate) const OF_VALUE: &[Kind] = &[
     Kind::Overloaded,
 ];
 
-/// Why a body in one of the node's own formats can be rejected.
+/// Why a body that is read as plain bytes, such as that of `POST /backup/keys`, can be rejected.
 pub(crate) const OF_BYTES: &[Kind] = &[Kind::RequestTooLarge, Kind::BodyTooSlow, Kind::BadBody, Kind::Overloaded];
 
-/// Reserves memory for entries that were not parsed from a body. `bytes` is the total size of their keys.
+/// Reserves memory for the entries of a write that has no body, such as a delete. `bytes` is the total size of their keys.
 pub(crate) fn hold_entries(options: &HttpOptions, entries: usize, bytes: usize) -> Result<Reservation, Problem> {
     let mut held = options.bodies.new_reservation(0);
     grow(&mut held, bytes + entries * ENTRY_BYTES, options)?;

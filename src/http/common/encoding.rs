@@ -12,7 +12,7 @@ use super::query::bad_value;
 /// How a client wants values in a JSON response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Encoding {
-    /// As text, if they are text.
+    /// As text if the value is text, and otherwise as base64.
     Text,
     Base64,
 }

@@ -133,7 +133,7 @@ fn found(text: &str, line: usize, column: usize) -> String {
     format!(", found {:?}{hint}", found.to_string())
 }
 
-/// Collects the violations in a request body that is syntactically valid JSON.
+/// Collects the errors in a request body that are not errors of JSON syntax, such as unknown fields and values of a wrong type.
 #[derive(Default)]
 struct JsonFindings {
     first: RefCell<Option<Problem>>,
@@ -186,7 +186,7 @@ impl JsonFindings {
 /// Reads the names of a request's fields.
 struct Fields<'a> {
     known: &'a [&'static str],
-    /// One bit for each known field.
+    /// Bit `i` is set once the body has had the field `known[i]`.
     seen: u32,
     findings: &'a JsonFindings,
 }
@@ -196,8 +196,8 @@ impl<'a> Fields<'a> {
         Self { known, seen: 0, findings }
     }
 
-    /// Returns the name of the next field. The caller must then read the field's value. Records and skips unknown and duplicate
-    /// fields.
+    /// Returns the name of the next field. The caller must then read the field's value. Skips unknown and duplicate fields, and
+    /// records them as errors in `findings`.
     fn next<'de, A: MapAccess<'de>>(&mut self, map: &mut A) -> Result<Option<&'static str>, A::Error> {
         while let Some(name) = map.next_key_seed(AnyValue(&mut *self))? {
             if name.is_some() {

@@ -77,13 +77,13 @@ impl Problem {
         self.0.kind
     }
 
-    /// Adds a member such as `key` or `limit`.
+    /// Adds a JSON field, such as `key` or `limit`, to the error response.
     pub(crate) fn with(mut self, name: &str, value: impl Into<Value>) -> Self {
         self.0.members.insert(name.to_owned(), value.into());
         self
     }
 
-    /// Names the setting on which the rejection depends.
+    /// Adds the name of the setting that causes the rejection, such as a limit, to the error response.
     pub(crate) fn set_by(mut self, setting: &'static str) -> Self {
         self.0.setting = Some(setting);
         self
@@ -226,10 +226,10 @@ impl From<SubmitError> for Problem {
             SubmitError::Refused(WriteError::OpTooLarge { key, limit } | WriteError::ContextTooOld { key, limit }) => {
                 Self::new(Kind::CollectionTooLarge, detail).about(&key).with("limit", limit)
             }
-            // Only the reaping of expired values causes this error, and no HTTP request reaps.
+            // This error occurs only when the node deletes expired values by itself, never for an HTTP request.
             SubmitError::Refused(WriteError::NothingExpired) => Self::new(Kind::Internal, detail),
-            // A node that was removed from the cluster also returns `ReadOnly`. Released clients know that kind, and then write
-            // to another node.
+            // A node that was removed from the cluster also returns `ReadOnly`. The released client libraries already know that
+            // kind of error, and react by writing to another node.
             SubmitError::Refused(WriteError::ReadOnly) | SubmitError::Removed(_) => Self::new(Kind::ReadOnly, detail),
             SubmitError::Refused(WriteError::OutcomeUnknown) => Self::new(Kind::OutcomeUnknown, detail),
             SubmitError::Refused(WriteError::Unreadable(_)) => {

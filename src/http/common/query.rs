@@ -50,7 +50,8 @@ pub(crate) fn database(text: &str) -> Result<usize, Problem> {
 
 /// Parses the parameter `match`, and returns a valid Redis glob pattern.
 pub(crate) fn pattern(text: &str) -> Result<Vec<u8>, Problem> {
-    // Unescapes the pattern like a key of database 1. Database 0 has further escapes, which a pattern does not need.
+    // A pattern uses the same escapes as stored keys, so `name_of` decodes it. The pattern is passed as a key of database 1,
+    // because keys of database 0 have further escapes, which a pattern does not need.
     let pattern = name_of(&[DATABASES[1], text].concat()).into_owned();
     if Glob::new(&pattern).is_err() {
         let expected = format!("a pattern of at most {} bytes", Glob::MAX_BYTES);

@@ -114,7 +114,7 @@ fn schema(kind: Kind) -> Value {
         "detail": {"type": "string"},
     });
     let trace = status.is_server_error().then_some("trace_id");
-    // `Overloaded` has a setting for each of its limits.
+    // `Overloaded` has no fixed setting, but its responses name one, too: the setting of the limit that was reached.
     let setting = (kind == Kind::Overloaded || kind.setting().is_some()).then_some("setting");
     for member in members(kind).iter().copied().chain(setting).chain(trace) {
         properties[member] = member_schema(member);
@@ -127,7 +127,7 @@ fn schema(kind: Kind) -> Value {
     })
 }
 
-/// Returns the additional members of a problem of this kind.
+/// Returns the JSON fields that this kind of problem has in addition to the standard ones.
 pub(crate) const fn members(kind: Kind) -> &'static [&'static str] {
     match kind {
         Kind::BadParameter | Kind::TooManyAcks => &["parameter", "limit"],

@@ -94,7 +94,7 @@ pub(crate) fn traced<B: 'static>(mut inner: impl RouteService<B>, tracing: Arc<T
             return Either::Right(answered.instrument(span).boxed());
         }
         match parent {
-            // A write of this request still belongs to the client's trace.
+            // The request gets no span here, but a write that it makes must still carry the client's trace context.
             Some(parent) => Either::Right(inner.call(request).with_context(parent).boxed()),
             None => Either::Left(inner.call(request)),
         }

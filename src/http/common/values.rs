@@ -35,7 +35,8 @@ impl<'a> ValueReader<'a> {
         self.show(key, &self.snapshot.siblings(key)?)
     }
 
-    /// Like [`read`](Self::read), but does not load long strings: they may be [blank](Siblings::blanked).
+    /// Like [`read`](Self::read), but does not load long strings. An [empty string](Siblings::blanked) may stand in for each of
+    /// them.
     pub(crate) fn read_blanked(&self, key: &str) -> Result<Siblings<ShownValue>, Problem> {
         self.show(key, &self.snapshot.records().siblings_in_line(key)?.blanked())
     }

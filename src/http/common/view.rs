@@ -85,8 +85,8 @@ fn is_zero(count: &usize) -> bool {
 }
 
 impl<'a> KeySiblings<'a> {
-    /// `encode` returns `None` for a value that does not fit into the response. The result is `None` if there are siblings to
-    /// show, but none of them fits.
+    /// Builds the JSON form of a key's siblings. `encode` returns `None` for a value that does not fit into the response. This
+    /// function returns `None` if there are siblings to show, but none of them fits.
     pub(crate) fn new(
         key: Cow<'a, str>,
         siblings: &Siblings<ShownValue>,

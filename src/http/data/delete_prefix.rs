@@ -138,7 +138,8 @@ pub(super) async fn delete_prefix(State(state): SharedDataState, request: Reques
 /// The parameters `prefix` and `database`.
 struct DeleteScope {
     prefix: String,
-    /// The only database whose keys are deleted. The prefix `db` matches the keys of the databases 1 to 15, too.
+    /// The only database whose keys are deleted. The prefix alone is not enough: `db` also matches stored keys of the databases 1
+    /// to 15, such as `db1/cart`.
     database: usize,
     /// Whether the response names the other databases that have keys with the prefix.
     reports_others: bool,
@@ -186,14 +187,14 @@ struct DeleteBatch {
     /// How many of the keys have a live value.
     deleted: usize,
     more: bool,
-    /// The other databases whose keys were skipped.
+    /// The other databases that have keys with the prefix. The request does not delete those keys.
     spared: Vec<usize>,
 }
 
 impl DeleteBatch {
-    /// Selects only keys that will lose a sibling, so that a client that repeats the request eventually finishes. Expired
-    /// siblings count, because a touch on another node could revive them. A key of a session database is also selected if the
-    /// client has seen its creation dot.
+    /// Selects the keys for one request. Skips keys on which the delete would have no effect, so that a client that repeats the
+    /// request eventually finishes. A key with only expired siblings is selected, because a touch on another node could revive
+    /// them. A key of a session database is also selected if the client has seen the write that created the session.
     fn select(
         state: &DataState,
         snapshot: &dyn Snapshot,

@@ -174,7 +174,8 @@ struct ElementQuery {
 }
 
 impl ElementQuery {
-    /// Returns the addresses that can be on the page, in the order of the page.
+    /// Returns the range of element addresses (the names under which elements are stored) to scan for the page, in the page's
+    /// order.
     fn range(&self, kind: CollectionType) -> Result<NameRange, Problem> {
         let range = match (&self.pattern, kind) {
             (None, _) | (_, CollectionType::SortedSet) => NameRange::listed(kind),
@@ -305,8 +306,8 @@ fn type_of_parameter(text: &str) -> Result<CollectionType, Problem> {
     kind.ok_or_else(|| query::bad_value("type", text, "hash, set, zset, list or stream"))
 }
 
-/// Returns the cursor for the page after this element: the element's ranked address in base64. The cursor is short even for a
-/// long name, and it includes the type of the collection.
+/// Returns the cursor for the page after this element. The cursor is the base64 form of the element's address in the store; for a
+/// sorted set, that of its entry in the score index. It is short even for a long name, and includes the type of the collection.
 fn cursor(element: &Element) -> String {
     URL_SAFE_NO_PAD.encode(element.ranked_address().as_bytes())
 }

@@ -1,7 +1,7 @@
 //! Lists keys in byte order, a page at a time. `GET /keys` lists all keys. `GET /conflicts` lists the keys with several siblings.
 //!
-//! With `needs_choice`, `GET /conflicts` omits caches and equal values, and one request reads at most 1,000 keys. The number
-//! `conflicts` in `/status` also counts the omitted keys.
+//! With the parameter `needs_choice`, `GET /conflicts` omits the keys of cache databases, and keys whose siblings all have the same
+//! value. One request then reads at most 1,000 keys. The number `conflicts` in `/status` also counts the omitted keys.
 
 pub(super) mod search;
 mod shape;

@@ -164,8 +164,8 @@ pub(super) async fn answer(
 }
 
 /// Reads a key without blocking this thread on the disk. The caller has already asked the read pool to load the key into the
-/// caches. If the caches no longer have the key, the read pool reads it again. If the key is too large for the pool, a blocking
-/// thread reads it, with a permit for a read of many keys.
+/// store's memory caches. If the key was evicted from there, the read pool reads it again. If the key is too large for the pool, a
+/// blocking thread reads it, under the same concurrency limit as requests that read many keys.
 async fn loaded_siblings(state: &DataState, snapshot: &Arc<dyn Snapshot>, key: &str) -> Result<Siblings, Problem> {
     if let Ok(siblings) = snapshot.limited(0).siblings(key) {
         return Ok(siblings);

@@ -93,8 +93,8 @@ impl RequestSession {
     }
 }
 
-/// If disk reads are currently slow, loads the values of these keys into the caches on the read pool. Call this before the
-/// request takes its snapshot.
+/// If disk reads are currently slow, has the read pool load the values of these keys into the store's memory caches. Call this
+/// before the request takes its snapshot.
 pub(super) async fn load_values(node: &NodeHandle, keys: &[Key]) -> Result<(), Problem> {
     if !node.disk_reads().are_slow() {
         return Ok(());

@@ -43,7 +43,8 @@ use crate::common::refusals::refusals;
 use crate::common::sse::{self, EventName, EventSender, StreamEnd};
 use crate::common::{blocking, query};
 
-/// A watch batches changes for this long. So under load, it sends a hundred pieces a second instead of one for each commit.
+/// A watch collects changes for this long before it sends their events. So under load, it sends a hundred times a second, and not
+/// once for each commit.
 const GATHER_TIME: Duration = Duration::from_millis(10);
 
 /// Events are sent together in pieces of about this size.
@@ -195,7 +196,8 @@ struct WatchStream {
     detail: CollectionDetail,
     /// How far the watch has read the log.
     cursor: Cursor,
-    /// How many state transfers the node had installed when the watch began. A further one resets the watch.
+    /// How many state transfers the node had installed when the watch began. If the node installs another, the watch ends with the
+    /// event `reset`.
     installations: u64,
     /// When the last event was sent.
     last_sent: Instant,
@@ -243,8 +245,8 @@ impl WatchStream {
         Ok(())
     }
 
-    /// Removes changes from the front of the queue until their events fill a piece, and returns that piece. Collections are read
-    /// on a blocking thread.
+    /// Removes changes from the front of the queue, and returns their encoded events, up to about [`PIECE_BYTES`]. Collections are
+    /// read on a blocking thread.
     async fn next_piece(&self, changes: &mut VecDeque<Arc<LoggedChange>>) -> Result<Vec<u8>, Problem> {
         if !changes.iter().any(|change| change.needs_store(&self.keys)) {
             return piece(changes, |change| Ok(change.event(&self.keys)));
@@ -268,8 +270,8 @@ impl WatchStream {
 
     /// Returns why the log no longer contains the next op.
     fn lost(&self) -> StreamEnd {
-        // A gap of at least `LEAP` positions means that a state transfer has replaced the log. This reads the log's start,
-        // because the view that counts the transfer may not be published yet.
+        // A state transfer advances the log's positions by `LEAP`, so a gap that large means that a transfer has replaced the log.
+        // The view's count of transfers can't tell this reliably, because the new view may not be published yet.
         match self.state.node.disk().log_start().saturating_sub(self.cursor.position()) {
             LEAP.. => StreamEnd::Reset,
             _ => StreamEnd::TooSlow,
@@ -287,7 +289,7 @@ impl WatchStream {
     }
 }
 
-/// Removes changes from the front of the queue until their events fill a piece, and returns that piece.
+/// Removes changes from the front of the queue, and returns their encoded events, up to about [`PIECE_BYTES`].
 fn piece(
     changes: &mut VecDeque<Arc<LoggedChange>>,
     mut event: impl FnMut(&LoggedChange) -> Result<Option<Bytes>, Problem>,

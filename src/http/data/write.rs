@@ -42,7 +42,7 @@ const MAX_DOT_CHARS: usize = 48;
 
 const UNORDERED_WARNING: &str = "this write has bypassed the order of an ordered database, so it can take a held lock or repeat an id: use the Redis protocol";
 
-/// A write without its entries.
+/// The options of a write, from its headers and parameters. The keys and values are passed separately.
 pub(super) struct WriteRequest<'a> {
     state: &'a DataState,
     pub(super) idempotency_key: Option<Arc<str>>,
@@ -220,7 +220,7 @@ impl WriteOutcome {
     pub(super) fn answer(&self) -> Response {
         let results = self.results.as_deref();
         let sums = results.map(|results| &results.sums).filter(|sums| !sums.is_empty());
-        // `to_string` would grow its buffer twice.
+        // Allocates the string once. `to_string` would reallocate it twice.
         let mut dot = String::with_capacity(MAX_DOT_CHARS);
         write!(dot, "{}", self.dot).expect("writing to memory can't fail");
         self.answer_with(&WriteAnswer {

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use crate::common::options::HttpLimits;
 use crate::common::ttl;
 
-/// Returns these schemas by name.
+/// Returns all schemas of this module, by name.
 pub(super) fn schemas(limits: &HttpLimits, members: usize) -> Map<String, Value> {
     let HttpLimits { entries, page_keys, .. } = limits;
     let schemas = json!({

@@ -111,7 +111,7 @@ impl Document {
     }
 }
 
-/// Makes the document from the attributes, and adds what they can't express.
+/// Builds the OpenAPI document from the handlers' `utoipa` attributes, and adds what these attributes can't express.
 fn whole(bounds: Map<String, Value>) -> Value {
     let mut document = serde_json::to_value(Api::openapi()).expect("a document has text as keys");
     for path in document["paths"].as_object_mut().into_iter().flat_map(Map::values_mut) {
@@ -152,8 +152,8 @@ fn complete_key_route(paths: &mut Value) {
 /// Headers that only some responses have.
 const OPTIONAL_HEADERS: [&str; 3] = ["Causeway-Catching-Up", "Causeway-Expires", "Idempotency-Replayed"];
 
-/// Adds the headers and links that an operation's responses share with others. Marks a header as required, unless it already has
-/// that flag or is in [`OPTIONAL_HEADERS`].
+/// Adds the common headers and links to the responses of one OpenAPI operation. Marks each header as required, unless it already
+/// has a `required` flag or is in [`OPTIONAL_HEADERS`].
 fn complete(operation: &mut Value) {
     if let Some(body) = operation.get_mut("requestBody") {
         body["required"] = true.into();

@@ -19,7 +19,7 @@ impl Default for ListenerMetrics {
 }
 
 impl ListenerMetrics {
-    /// Registers the metrics. `listener` says who connects there.
+    /// Registers the metrics. `listener` is the value of the label that distinguishes this listener from the node's others.
     pub fn register(registry: &Registry, listener: &str) -> Self {
         const UNIQUE: &str = "these are valid, and each listener of a registry has a name of its own";
         let opts = |name, help| opts!(name, help).const_label("listener", listener);

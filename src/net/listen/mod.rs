@@ -160,8 +160,8 @@ pub async fn serve_protocol<P: WireProtocol>(
             }
         } else {
             options.metrics.refused.inc();
-            // On a TLS port, closes without a response. The response would need a handshake, which costs more than serving other
-            // connections.
+            // On a TLS port, closes the connection without a response. The response would need a TLS handshake, which is too
+            // expensive for a listener that is already at its limit.
             if options.tls.is_some() {
                 continue;
             }
@@ -173,7 +173,7 @@ pub async fn serve_protocol<P: WireProtocol>(
         }
     }
     drop(listener);
-    // Sending fails only if there is no connection.
+    // `send` fails only if no connection is open, and then there is nobody to notify.
     let _ = stop.send(true);
     let finished = timeout(options.stop_grace, async { while connections.join_next().await.is_some() {} }).await;
     let cut = if finished.is_ok() { 0 } else { connections.len() };
@@ -193,7 +193,8 @@ impl<P: WireProtocol> Server<P> {
         let Some(workers) = workers else { return drop(tasks.spawn(self.connection(stream))) };
         let Ok(stream) = stream.into_std() else { return };
         let connection = async move {
-            // This fails if there is no file descriptor left to wait with; then the connection is lost.
+            // Registers the socket with the worker's runtime. If that fails for lack of file descriptors, the connection is
+            // dropped.
             if let Ok(stream) = TcpStream::from_std(stream) {
                 self.connection(stream).await;
             }
@@ -201,7 +202,8 @@ impl<P: WireProtocol> Server<P> {
         tasks.spawn_on(connection, workers.next());
     }
 
-    /// Serves a connection on the express thread if its first packet has the mark, and otherwise on an ordinary thread.
+    /// Serves a connection on the [`ExpressThread`] if its first packet contains that thread's `mark`, and otherwise on an ordinary
+    /// thread.
     async fn sort(mut self, stream: TcpStream, express: ExpressThread) {
         let is_express = tokio::select! {
             is_express = express.takes(&stream) => is_express,

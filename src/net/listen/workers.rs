@@ -70,7 +70,7 @@ impl WorkerThread {
         let guard = PanicGuard::new(format!("the thread {name}"));
         thread::Builder::new().name(name.to_owned()).spawn(move || {
             let _guard = guard;
-            // `block_on` polls this future before any spawned task.
+            // `block_on` polls this future first, so `background` starts before any task that is spawned on the runtime.
             runtime.block_on(async {
                 tokio::select! {
                     // Nothing is ever sent: this ends when the sender is dropped.
@@ -85,7 +85,8 @@ impl WorkerThread {
 }
 
 const SEARCHED_BYTES: usize = 1024;
-/// A connection that sends nothing for this long is served by an ordinary thread.
+/// How long to wait for a connection's first bytes, which decide whether the [`ExpressThread`] serves it. After this time, an
+/// ordinary thread serves the connection.
 const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A separate thread for the few connections whose requests must not wait behind those of clients.

@@ -12,8 +12,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
 
-/// How many bytes must be sent before each deadline. The kernel reports a socket as writable only when much of its buffer is
-/// free.
+/// How many bytes must be sent before each deadline. The node sees progress only in large steps, because the kernel reports a
+/// socket as writable only when much of its buffer is free.
 const MIN_PROGRESS_BYTES: usize = 64 * 1024;
 
 /// A connection whose writes fail when they make too little progress.

@@ -34,7 +34,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(600);
 /// The beginning of the `WWW-Authenticate` header, before the reason.
 const SCHEME: &str = "Causeway-Peer reason=";
 
-/// Guards the calls of one node. Cheap to clone.
+/// The state of the middleware that authenticates the peers' requests to this node. Cheap to clone.
 #[derive(Clone)]
 pub struct PeerGuard(Arc<GuardInner>);
 
@@ -98,7 +98,8 @@ impl PeerGuard {
     }
 
     fn log(&self, RejectedRequest { from, why }: RejectedRequest) {
-        // After each restart of this node, peers first sign with the old challenge and then retry at once. That needs no log line.
+        // After each restart of this node, peers first sign their requests for its previous process. They retry at once with the
+        // new challenge, so this rejection needs no log line.
         if why == RejectReason::OtherChallenge {
             return;
         }
@@ -115,7 +116,7 @@ fn wanted(reason: &'static str) -> HeaderValue {
     HeaderValue::try_from(format!("{SCHEME}{reason}")).unwrap_or(HeaderValue::from_static("Causeway-Peer"))
 }
 
-/// The reason in a guard's `WWW-Authenticate` header.
+/// Extracts the reason for a rejection from the `WWW-Authenticate` header that a peer's guard has sent.
 pub fn reason_of(wanted: &str) -> Option<&str> {
     wanted.strip_prefix(SCHEME)
 }

@@ -122,8 +122,8 @@ fn bytes(path: &Path, max_bytes: u64) -> Result<Vec<u8>, SecretsError> {
 
 /// Prevents core dumps of this process, since they would contain the secrets.
 pub fn keep_out_of_core_dumps() -> io::Result<()> {
-    // Sets the limit to one byte, if the hard limit allows that. With a limit of 0, Linux still pipes the dump to a core dump
-    // handler, if the system has one.
+    // Sets the size limit for core dumps to one byte, if the hard limit allows that. With a limit of 0, Linux would still pipe the
+    // dump to a core dump handler, if the system has one.
     let least = getrlimit(Resource::Core).maximum.map_or(1, |maximum| maximum.min(1));
     Ok(setrlimit(Resource::Core, Rlimit { current: Some(least), maximum: Some(least) })?)
 }
@@ -277,12 +277,13 @@ impl FileWatch {
         tracing::error!(?paths, "the read of a file hangs: the node keeps the previous content");
         invalid_gauge.set(1);
         let mut watch = checked.await.ok()?;
-        // Makes the next check read the files even if they are unchanged, because only a read resets the gauge.
+        // Makes the next check read the files even if they are unchanged, because only a successful read resets `invalid_gauge`.
         watch.read.clear();
         Some(watch)
     }
 
-    /// Reads changed files, once two checks in a row have seen them in the same state.
+    /// Reloads the files if they have changed. Waits until two checks in a row see the same metadata, so that it does not read a
+    /// file that is being written.
     fn check(&mut self) {
         let now: Vec<FileStamp> = self.paths.iter().map(|path| stamp(path)).collect();
         if now == self.read || now != std::mem::replace(&mut self.seen, now.clone()) {

@@ -1,9 +1,10 @@
 //! The allowance: how many bytes this node's clients may add to caches that are above their hard limit.
 //!
 //! Caches can be far above the hard limit, for example after a partition. Writes don't wait until the whole excess is evicted.
-//! Instead, all members together may add half of the bytes that are freed. A write that exceeds the allowance leaves a debt, so the
-//! excess shrinks to zero even if writes are large. The size may still rise for a moment, because a node saves up allowance while
-//! no client writes, and can then spend it all at once.
+//! Instead, for every two bytes that are freed, all members together may add one byte. A write that is larger than the allowance
+//! makes the allowance negative, and later writes wait until that debt is paid. So the excess shrinks to zero even if writes are
+//! large. The size may still rise for a moment, because a node saves up allowance while no client writes, and can then spend it all
+//! at once.
 
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
@@ -11,7 +12,8 @@ use super::size::Turnover;
 
 pub(super) struct Allowance {
     members: i64,
-    /// Negative for a debt. Only commits change it, and they don't overlap.
+    /// The bytes that clients may still add; negative after a write has exceeded the allowance. Only commits change this value, and
+    /// commits never run concurrently.
     bytes: AtomicI64,
 }
 

@@ -1,7 +1,8 @@
 //! Estimates how many bytes of the caches belong to keys that have expired. Such keys stay in the store for a grace period.
 //!
-//! Keys are grouped by their *end*, the time of expiry. The bytes of a collection's elements are unknown when its end changes, so a
-//! group counts the element records instead of their bytes.
+//! Keys are grouped by their *end*, the time of expiry. When a collection gets a new expiry, it moves to another group, but the
+//! size of its elements is not known then. So a group counts element records, and the estimate multiplies that count by their
+//! average size.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
@@ -9,8 +10,8 @@ use std::ops::AddAssign;
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::types::Siblings;
 
-/// An end is rounded up to a multiple of an interval, so that there are few groups. The interval is about the time to live
-/// divided by this number.
+/// Expiry times are rounded up to a multiple of an interval, so that the keys fall into few groups. The interval is about the key's
+/// time to live divided by this number.
 const INTERVALS_PER_TTL: u64 = 32;
 const MIN_INTERVAL_MS: u64 = 32;
 
@@ -31,7 +32,7 @@ impl AddAssign for KeySizes {
 #[derive(Default)]
 pub(super) struct Endings {
     all: KeySizes,
-    /// The sizes of the keys that expire, by their rounded end.
+    /// The total sizes of the keys that have an expiry, grouped by their rounded time of expiry.
     by_end: BTreeMap<WallMs, KeySizes>,
 }
 
@@ -63,8 +64,8 @@ impl Endings {
         }
     }
 
-    /// Returns how many of the caches' `bytes` have expired. Also merges all expired groups into one, which keeps the number of
-    /// groups small.
+    /// Estimates how many bytes belong to expired keys. `bytes` is the total size of the caches. Also merges all expired groups
+    /// into one, which keeps the number of groups small.
     pub(super) fn expired_bytes(&mut self, now: WallMs, bytes: u64) -> u64 {
         let mut expired = KeySizes::default();
         while let Some(first) = self.by_end.first_entry().filter(|first| *first.key() <= now) {

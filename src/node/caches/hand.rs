@@ -1,9 +1,10 @@
-//! The hand chooses the keys to evict. It circles the keys of the caches in their order, as in the CLOCK algorithm.
+//! The *hand* chooses the keys to evict. Like the hand of the CLOCK algorithm, it is a cursor that cycles through all keys of the
+//! caches in key order. One full cycle is a *lap*, and a *victim* is a key that it chooses.
 //!
 //! A key's *last use* is its last write at any node, or its last read at this node. The last use is a position in this node's log,
 //! so a wrong clock can't change it. During each lap, the hand takes a random sample of the last uses of the keys that it does not
-//! evict. In the next lap, it evicts the keys that are as old as the oldest third of that sample. So a key's age decides its
-//! eviction, and its name does not.
+//! evict. In the next lap, it evicts each key whose last use falls into the oldest third of that sample, or is older. So a key's
+//! age decides its eviction, and its name does not.
 //!
 //! The hand always picks expired keys. While expired keys take up much of the caches, the hand picks no live keys.
 
@@ -17,7 +18,7 @@ use super::recent_reads::RecentReads;
 use super::size::estimated_bytes;
 
 const SAMPLE_SIZE: usize = 1_024;
-/// The limits of one round. Other writes wait while the owner deletes the round's victims.
+/// The limits of one call of [`Hand::round`]. They are low, because other writes wait while the owner deletes the chosen keys.
 const MAX_VISITS: usize = 4_096;
 const MAX_RECORDS: u64 = 256;
 const MAX_KEY_BYTES: usize = 256 << 10;
@@ -25,24 +26,25 @@ const MAX_KEY_BYTES: usize = 256 << 10;
 #[derive(Default)]
 pub(crate) struct Hand {
     database: usize,
-    /// The last key that the hand has passed in `database`.
+    /// The last key that the scan has visited in `database`.
     after: Option<Key>,
-    /// A key whose last use is at or before this position is a victim. In the first lap, only expired keys are victims.
+    /// The hand evicts a key whose last use is at or before this log position. In its first pass over the keys, it evicts only
+    /// expired ones.
     threshold: u64,
     sample: Vec<u64>,
     spared: usize,
-    /// How many laps have ended since the last victim.
+    /// How many passes over all keys have ended since the hand last chose a key to evict.
     pub(crate) idle_laps: u32,
 }
 
 pub(crate) struct Victim {
     pub(crate) key: Key,
-    /// The dots of the siblings that the hand saw. If the key is written afterwards, it is not evicted.
+    /// The dots of the key's siblings at the time when it was chosen. If the key is written afterwards, it is not evicted.
     pub(crate) dots: Vec<Dot>,
     pub(crate) has_expired: bool,
 }
 
-/// The inputs of one round of the hand.
+/// The inputs of [`Hand::round`].
 pub(crate) struct CacheKeys<'a> {
     pub(crate) snapshot: &'a dyn Snapshot,
     pub(crate) databases: DatabaseSet,
@@ -58,7 +60,8 @@ impl CacheKeys<'_> {
 }
 
 impl Hand {
-    /// Moves the hand and returns its victims. Stops at `wanted_bytes`, at a limit of the round, or at the end of the database.
+    /// Continues the scan, and returns the keys to evict. Stops when these keys add up to `wanted_bytes`, at a limit such as
+    /// [`MAX_VISITS`], or at the end of the current database.
     pub(crate) fn round(&mut self, keys: &CacheKeys<'_>, wanted_bytes: u64) -> Result<Vec<Victim>, Unreadable> {
         let mut victims = Vec::new();
         let mut bytes = 0;
@@ -95,7 +98,8 @@ impl Hand {
         Ok(victims)
     }
 
-    /// This is reservoir sampling: each spared key has the same chance to be in the sample.
+    /// Offers the last use of a key that is not evicted to the sample. This is reservoir sampling: each such key has the same
+    /// chance to be in the sample.
     fn record_spared(&mut self, last_use: u64) {
         self.spared += 1;
         if self.sample.len() < SAMPLE_SIZE {

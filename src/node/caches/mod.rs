@@ -10,9 +10,10 @@
 //! | above 1,040 | every node evicts, because the node with the lowest id may be slow, drained or read-only |
 //! | above 1,080 | writes that add data wait, unless evictions have left an [`allowance`] |
 //!
-//! Deleted keys give their disk space back only later, and a compaction takes space first. So caches keep a *headroom* free above the
-//! disk reserve. When the free space nears the headroom, the limit falls. Within the headroom, writes to caches wait, here and at
-//! the peers. The 4.5 GiB that the manual adds to a cache's disk are for the log, compactions, the disk reserve and the headroom.
+//! Deleted keys give their disk space back only after a compaction, which itself needs free space. So the caches keep a *headroom*
+//! of free space on top of the disk reserve. When the free space shrinks toward the headroom, the node lowers the size limit. Once
+//! the headroom is in use, writes to caches wait, at this node and at its peers. The manual tells operators to add 4.5 GiB to a
+//! cache's disk: that space is for the log, compactions, the disk reserve and the headroom.
 //!
 //! An eviction is an ordinary delete, so a concurrent write survives it. During a partition, each side evicts for itself. A node
 //! that [may be behind](causeway_protocol::replica::View::may_be_behind) would mistake hot keys for cold ones. It leaves eviction
@@ -68,7 +69,7 @@ pub struct Caches {
     pub(crate) reads: RecentReads,
     /// The position in the log that the next op gets.
     next_position: AtomicU64,
-    /// [`max_bytes`](Self::max_bytes), or less while the disk is nearly full.
+    /// The current size limit of the caches: [`max_bytes`](Self::max_bytes), or less while the disk is nearly full.
     pub(crate) limit: AtomicU64,
     allowance: Allowance,
     pub(crate) is_near_headroom: AtomicBool,
@@ -128,7 +129,7 @@ impl Caches {
         self.configured
     }
 
-    /// Returns the largest limit in the settings of the members.
+    /// Returns the configured size limit of the caches. If the members' settings differ, the largest limit applies.
     pub fn max_bytes(&self) -> u64 {
         self.views.latest().max_cache_bytes
     }
@@ -159,7 +160,7 @@ impl Caches {
         }
     }
 
-    /// Whether the write must [wait](Self::until_capacity) first.
+    /// Whether the write must [wait](Self::until_capacity) before it runs, because it adds data to a cache and the caches are full.
     pub fn holds_back(&self, write: &Write) -> bool {
         let adds = |(key, change): &(Key, Change)| {
             self.configured.has_key(key) && !change.only_removes() && !change.is_touch()
@@ -169,8 +170,8 @@ impl Caches {
 
     pub async fn until_capacity(&self) -> Result<(), CacheFull> {
         let is_hopeless = || self.least_capacity() == CacheCapacity::Exhausted || self.has_waited_in_vain.load(Relaxed);
-        // Returns the result of the check that ended the wait. A further check could fail, because another write may have used the
-        // capacity.
+        // Keeps the result of the check that ends the wait, and returns that result. A new check after the wait could fail, because
+        // another write may have used the capacity by then.
         let mut capacity = Ok(());
         let is_decided = || {
             capacity = self.check_capacity();
@@ -181,7 +182,8 @@ impl Caches {
         capacity.inspect_err(|_| self.has_waited_in_vain.store(true, Relaxed))
     }
 
-    /// Slows down a peer's writes to caches while this node frees space for them.
+    /// Delays a peer's push that adds data to a cache, while this node's disk has no free space for the caches. The delay is at
+    /// most [`PUSH_TIMEOUT`], and gives eviction time to free space.
     pub(crate) async fn pace(&self, ops: &[Arc<Op>]) {
         let is_freeing = || *self.capacity.lock() != CacheCapacity::Free && self.size.bytes() > 0;
         let adds = |op: &Arc<Op>| op.adding_entries().any(|entry| self.configured.has_key(&entry.key));
@@ -233,12 +235,13 @@ impl Caches {
         self.is_near_headroom.load(Relaxed)
     }
 
-    /// Whether the caches hold data while the disk is nearly full. The store then frees space even at a high cost.
+    /// Whether the caches hold data while the disk is nearly full. The store then reclaims disk space even if that takes much work.
     pub(crate) fn is_short_of_disk(&self) -> bool {
         self.is_limited_by_disk() && self.size.bytes() > 0
     }
 
-    /// Calls `commit`, which must store the batch, and counts what that changes in the caches.
+    /// Calls `commit`, which must store the batch. Then updates the size of the caches, the allowance and the count of evicted
+    /// keys.
     pub(crate) fn follow_commit(
         &self,
         batch: &CommitBatch,
@@ -252,14 +255,14 @@ impl Caches {
         let turnover = self.size.follow_commit(self.own, batch.appends(), storage, commit)?;
         self.allowance.record(turnover, self.above_hard_limit());
         for append in batch.appends() {
-            // A touch only changes a key's expiry, and its siblings keep their old log position. So the use of the key is recorded
-            // here.
+            // A touch only changes a key's expiry, and its siblings keep their old log position. Eviction would therefore not see
+            // the touch as a use of the key, so record the use here.
             for entry in append.op.entries.iter().filter(|entry| entry.is_touch()) {
                 self.record_use(&entry.key);
             }
             self.next_position.store(append.position + 1, Relaxed);
         }
-        // Several nodes can evict the same key. Only the first eviction finds a value.
+        // Several nodes can evict the same key. Count only the first eviction, which is the one that still finds a value.
         let evictions = batch.appends().iter().flat_map(|append| append.states.iter().take(append.op.evicted_keys()));
         let evicted = evictions.filter(|update| update.before.values > 0).count();
         self.evicted_keys.fetch_add(evicted as u64, Relaxed);

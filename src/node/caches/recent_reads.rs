@@ -1,4 +1,4 @@
-//! When keys of caches were last used at this node, as positions of its log.
+//! Records when each key of a cache was last used at this node. The time of a use is the position that the node's log had then.
 //!
 //! The table has a fixed size. A key's hash selects a bucket of a few slots, and a new key replaces the least recently used slot.
 //! The key that loses its slot counts as never read, until it is read again.
@@ -12,7 +12,8 @@ type Bucket = [AtomicU64; 8];
 const BYTES_PER_BUCKET: u64 = 2_048;
 /// Limits the table to 8 MiB.
 const MAX_BUCKETS: u64 = 1 << 17;
-/// The low 48 bits of a slot hold the position, which suffices for 40,000 state transfers. The high bits come from the key's hash.
+/// The low 48 bits of a slot hold the log position, and the high bits come from the key's hash. Each state transfer advances the
+/// position by about 2^32, and 48 bits suffice for 40,000 of these jumps.
 const POSITION_MASK: u64 = (1 << 48) - 1;
 
 pub(crate) struct RecentReads {

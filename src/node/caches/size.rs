@@ -1,10 +1,11 @@
 //! The bytes of the keys and values in the caches.
 //!
-//! A scan of a snapshot counts the bytes, and each later commit adds its difference. A commit can't read all elements of a large
-//! bulk delete, so it estimates their size. The size is then *in doubt*, and the node counts again soon.
+//! A scan of a snapshot counts the bytes, and each later commit adds the bytes by which it has grown or shrunk the caches. A commit
+//! can't read all elements of a large bulk delete, so it estimates their size. The size is then *in doubt*, and the node soon scans
+//! again.
 //!
-//! Readers see a commit before its difference is added. One lock covers both steps, so that a snapshot and a size can be taken
-//! together.
+//! Readers see a commit's keys before the size is updated. One lock covers the commit and that update, so that a caller can get a
+//! snapshot together with the matching size.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,7 +30,8 @@ pub(crate) struct CacheSize {
     bytes: AtomicI64,
     is_in_doubt: AtomicBool,
     endings: Mutex<Endings>,
-    /// During a count, the difference of all commits since its snapshot. A commit holds this lock.
+    /// While [`Self::count`] scans a snapshot, the change in size through all commits since that snapshot; otherwise `None`. Each
+    /// commit holds this lock.
     growth_since_count: Mutex<Option<SizeChange>>,
 }
 
@@ -46,12 +48,12 @@ impl SizeChange {
     }
 }
 
-/// The bytes by which a commit has changed the keys of the caches.
+/// How many bytes one commit has freed and added in the caches.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Turnover {
-    /// The bytes freed in the keys that have shrunk, through the ops of any node.
+    /// The total decrease in size of the keys that have shrunk, whichever node wrote them.
     pub(crate) freed: i64,
-    /// The bytes added to the keys that have grown, if this node has written them.
+    /// The total increase in size of the keys that have grown, counting only keys that this node's own ops wrote.
     pub(crate) added_here: i64,
 }
 
@@ -60,7 +62,8 @@ impl CacheSize {
         self.bytes.load(Relaxed).try_into().unwrap_or(0)
     }
 
-    /// Estimates the bytes of the expired keys. Call this regularly, because it also compacts the groups of [`Endings`].
+    /// Estimates the bytes of the expired keys. Call this regularly, because it also merges old entries of [`Endings`], which keeps
+    /// that map small.
     pub(crate) fn expired_bytes(&self, now: WallMs) -> u64 {
         self.endings.lock().expired_bytes(now, self.bytes())
     }
@@ -125,7 +128,7 @@ impl CacheSize {
         let written = self.written_keys(own, appends, storage.disk().snapshot()?.records(), &mut growth);
         commit()?;
         let after = storage.disk().snapshot()?;
-        // A damaged record leaves the size unchanged. The store reports the damage.
+        // If a record is damaged and can't be read, the size stays unchanged. The store itself reports the damage.
         let Ok(turnover) = written.and_then(|keys| add_new_states(keys, after.records(), &mut growth)) else {
             return Ok(Turnover::default());
         };
@@ -175,14 +178,15 @@ impl CacheSize {
     }
 }
 
-/// A key of a cache, before the commit that writes it.
+/// A key of a cache that a commit is about to write, with what is known of its size before the commit.
 struct WrittenKey<'a> {
     last: &'a KeyUpdate,
     is_written_here: bool,
     /// Whether the commit has a bulk delete of the key's elements, so that the size before and the size after the commit must be
     /// estimated.
     is_estimated: bool,
-    /// The part of the key's growth that is known before the commit. Its new size is added afterwards.
+    /// The part of the key's change in size that is known before the commit: its old size, negated, plus the growth of its elements
+    /// unless that is estimated. The key's new size is added after the commit.
     known_growth: i64,
 }
 
@@ -222,7 +226,7 @@ fn growth_of_elements(key: &str, updates: &[&KeyUpdate], before: &dyn KeyStates)
     Ok(growth)
 }
 
-/// Returns the bytes of a key with its elements, without reading many of these.
+/// Estimates the bytes of a key with its elements. Reads at most [`SAMPLED_ELEMENTS`] elements.
 pub(crate) fn estimated_bytes(key: &str, siblings: &Siblings, records: &dyn KeyStates) -> Result<i64, Unreadable> {
     whole_bytes(key, siblings, records, SAMPLED_ELEMENTS)
 }

@@ -4,8 +4,9 @@
 //! bytes of keys and values, does not bound this memory. Instead, the owner stages nothing more while the backlog has many records
 //! or a large op. That costs other writes little time, because they would have had to wait for the next commit anyway.
 //!
-//! The committer flushes the write buffers before and after a large op. While a state transfer replays an op of more than 2 MiB,
-//! or catches up with writes that have outrun it, the owner stages nothing either. All writes on this node then wait.
+//! The committer flushes the write buffers before and after a large op. At the end of a state transfer, the node replays its own
+//! log on the received state. The owner also stages nothing while that replay handles an op of more than 2 MiB, or has to catch up
+//! because new writes arrived faster than it could replay them. All writes on this node then wait.
 
 use std::collections::VecDeque;
 
@@ -39,7 +40,7 @@ impl Backlog {
         self.staged_records += if self.has_staged_large_op { FULL_RECORDS } else { records };
     }
 
-    /// Returns whether the commit has a large op.
+    /// Moves the staged records to the commit that is starting. Returns whether that commit has a large op.
     pub(crate) fn begin_commit(&mut self) -> bool {
         self.committing_records = std::mem::take(&mut self.staged_records);
         std::mem::take(&mut self.has_staged_large_op)
@@ -49,7 +50,7 @@ impl Backlog {
         self.committing_records = 0;
     }
 
-    /// Call this when the staged ops are dropped.
+    /// Forgets the staged ops. Call this when the node drops them after a failure.
     pub(crate) fn record_failure(&mut self) {
         (self.staged_records, self.has_staged_large_op) = (0, false);
     }
@@ -73,8 +74,8 @@ impl Backlog {
     }
 }
 
-/// Stops the staging of ops, so that the replay of a state transfer can use the memory of a large op. The backlog counts as full
-/// until this value is dropped.
+/// Stops the staging of ops until this value is dropped: the backlog counts as full. At the end of a state transfer, the node
+/// replays its log on the received state. The pause lets that replay use the memory that is set aside for one large op.
 pub(crate) struct StagingPause<'a> {
     inbox: &'a Inbox,
     _guard: OwnedMutexGuard<()>,

@@ -17,8 +17,8 @@ use crate::limits::permits::Permit;
 
 pub(crate) type WriteReply = Result<AcceptedWrite, WriteError>;
 
-/// Runs on a writer thread, and returns the write to stage, if any. After staging the write, the owner sends the current time
-/// through the returned channel.
+/// A transaction's code. It runs on a writer thread, and returns the write to stage, if any. After staging the write, the owner
+/// sends the current time through the returned channel.
 pub(crate) type Transaction =
     Box<dyn FnOnce(StagedState<'_>, &mut Permit) -> Option<(Write, oneshot::Sender<Instant>)> + Send>;
 
@@ -28,8 +28,8 @@ pub(crate) enum Command {
     /// The primary computes the next entry of its group.
     ComputeEntry(ReplicaTask),
     Push(Push, AdmittedRequest<Result<PushAnswer, Rejection>>),
-    /// Passes keys to the replica as [`Input::FoundSuspects`]. The reply is the log position of the last staged op after that
-    /// input.
+    /// Asks the replica to delete the stale cache values of these keys ([`Input::FoundSuspects`]). The reply is the log position of
+    /// the last op that is staged once the replica has handled that input.
     CleanUp(Vec<Key>, oneshot::Sender<u64>),
     /// An input that needs no reply. The owner passes it to the replica unchanged.
     Input(Input),
@@ -51,7 +51,7 @@ impl Command {
         matches!(self, Self::Write(..) | Self::Transaction(..))
     }
 
-    /// Whether the command reads or writes keys, or must wait for its turn like a write.
+    /// Whether the command reads or writes keys, or is a `Pause`. The owner holds such commands back while it can't stage ops.
     pub(crate) fn uses_keys(&self) -> bool {
         self.is_write()
             || matches!(
@@ -68,8 +68,8 @@ impl Command {
         matches!(self, Self::Push(push, _) if push.ops.is_empty())
     }
 
-    /// Whether the command may [wait for others](super::group_commit). A digest (a push without ops) may not, because it measures
-    /// the round trip.
+    /// Whether the command may be delayed so that it [shares a commit](super::group_commit) with others. A digest (a push without
+    /// ops) must not be delayed, because the peer uses it to measure the round-trip time.
     pub(crate) fn joins_group_commit(&self) -> bool {
         match self {
             Self::Push(..) => !self.is_digest(),
@@ -89,10 +89,10 @@ pub(crate) struct CommitEnd {
 /// The result of one piece of the committer's work.
 pub(crate) enum WorkOutcome {
     Commit(Result<CommitEnd, StorageError>),
-    /// The outcome of a trim, with the new log start.
+    /// The result of trimming the log: the version vector of the ops that the log no longer has.
     Trim(Result<VersionVector, StorageError>),
     Install(Result<Box<InstalledState>, StorageError>),
-    /// A change of the directory's identity file.
+    /// The result of updating the identity file in the data directory.
     Identity(Result<(), StorageError>),
     DirectoryCheck(Result<(), StorageError>),
 }

@@ -1,33 +1,34 @@
 //! Group commit: a short wait for more writes before a commit.
 //!
-//! A commit takes as much CPU time as several short writes. Clients that write in a loop split into two sets, whose commits
-//! alternate. To merge the sets, the node counts the *open* writes (those without a response yet) at the end of a commit. If there
-//! are several, the next commit waits until the same number is queued. PostgreSQL's `commit_delay` and `commit_siblings` do much
-//! the same.
+//! A commit takes as much CPU time as several short writes, so fewer commits are cheaper. Clients that write in a loop tend to
+//! split into two sets: one set's writes queue up while the other set's writes are committed. To merge the sets, the node counts
+//! the *open* writes (those without a response yet) at the end of a commit. If there are several, the next commit waits until that
+//! many writes are queued. PostgreSQL's `commit_delay` and `commit_siblings` do much the same.
 //!
 //! A *short* wait ends at eight writes, or after a millisecond. But a write that misses a commit must wait for a whole further
 //! sync. So if a sync takes long enough for all these clients to write again, the node uses a *long* wait. A long wait ends when as
 //! many writes are queued as were open, or after most of the time of a sync. Clients that write at their own pace don't write again
 //! right after a response, so the node backs off from long waits if they keep timing out.
 //!
-//! A node that uses group commit counts as *busy*. While it is busy, its peers' pushes and their responses to its own pushes wait
-//! like writes.
+//! A node that uses group commit counts as *busy*. A busy node delays two more inputs in the same way as writes: the pushes from
+//! its peers, and the peers' responses to its own pushes.
 
 use std::time::{Duration, Instant};
 
 use causeway_protocol::replica::{BEAT_MS, HURRY_MS};
 
-/// With fewer open writes than this, the next commit does not wait.
+/// If fewer writes than this await a response at the end of a commit, the next commit does not wait for more writes.
 const MIN_WRITES: usize = 5;
-/// A short wait ends at this number of writes. On a fast disk, a larger commit would save little, and leave the disk idle.
+/// A short wait for more writes ends once this many are queued. On a fast disk, a larger commit would save little, and the disk
+/// would be idle during the wait.
 const SHORT_WAIT_WRITES: usize = 8;
 const SHORT_WAIT: Duration = Duration::from_millis(1);
-/// The time that each further client needs to get its response and to write again.
+/// The estimated time per client to deliver its response and receive its next write. So a wait for `n` writes needs `n` times this.
 const WAIT_PER_WRITE: Duration = Duration::from_micros(64);
-/// The limit for a long wait, which also delays the peers' pushes.
+/// The longest time that a commit waits for more writes. The wait also delays the peers' pushes.
 const MAX_WAIT: Duration = Duration::from_millis(4);
 pub(crate) const MAX_WRITES: usize = MAX_WAIT.div_duration_f64(WAIT_PER_WRITE) as usize;
-/// When this number of long waits in a row have timed out, all waits are short for the time of [`BACKOFF`].
+/// After this many long waits in a row have ended with too few writes, the node uses only short waits for [`BACKOFF`].
 const MAX_TIMEOUTS: usize = 3;
 const BACKOFF: Duration = Duration::from_millis(100);
 const BEAT: Duration = Duration::from_millis(BEAT_MS);
@@ -57,7 +58,8 @@ impl GroupCommit {
     }
 
     fn long_wait(&self, now: Instant, open_writes: usize) -> Option<AwaitedWrites> {
-        // The shortest recent commit is the best estimate of a sync: it includes the fewest other delays, such as waits for a processor.
+        // The shortest recent commit is the best estimate of how long a sync takes: it includes the fewest other delays, such as
+        // waits for a processor.
         let sync_time = self.commit_times.into_iter().min()?;
         // The wait must be shorter than a sync, because a separate commit for the late writes would take only one sync.
         let wait = (sync_time * 3 / 4).min(MAX_WAIT);
@@ -67,8 +69,8 @@ impl GroupCommit {
         is_useful.then(|| AwaitedWrites { count: open_writes, deadline: now + wait, is_long: true })
     }
 
-    /// Begins a wait at the end of a commit, if enough writes are open. `open_writes` counts the writes of that commit, and those
-    /// that came meanwhile. A wait that is in progress is never extended.
+    /// Called at the end of a commit. Makes the next commit wait for more writes, if `open_writes` is high enough. `open_writes`
+    /// counts the writes of the finished commit, and those that arrived during it. A wait that is in progress is never extended.
     pub(crate) fn begin(&mut self, now: Instant, open_writes: usize) {
         if open_writes >= MIN_WRITES && self.suspended_until.is_none_or(|until| until <= now) {
             let count = open_writes.min(SHORT_WAIT_WRITES);
@@ -93,13 +95,13 @@ impl GroupCommit {
         }
     }
 
-    /// Ends a wait early.
+    /// Cancels the wait for more writes, without counting a timeout.
     pub(crate) fn end(&mut self) {
         self.awaited = None;
     }
 
-    /// Turns group commit off for `HURRY_MS`, because a client waits for the peers' acknowledgements. That client would not write
-    /// again before a wait ends, so the wait would only delay it.
+    /// Turns group commit off for `HURRY_MS`. Call this when a client waits for the peers' acknowledgements. That client can't
+    /// write again until it has them, so waiting for more writes would only delay it.
     pub(crate) fn suspend(&mut self, now: Instant) {
         *self = Self { suspended_until: Some(now + Duration::from_millis(HURRY_MS)), ..Self::default() };
     }

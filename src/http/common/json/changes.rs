@@ -197,7 +197,7 @@ impl JsonShape for OneChange<'_> {
     }
 
     fn number(self, amount: f64) -> Self::Out {
-        /// The limit for an amount that is written as a float. The parser may have rounded a larger number.
+        /// The largest increment that may be written as a float, such as `2.0`. The JSON parser may have rounded a larger number.
         const MAX_EXACT: f64 = 1e14;
         match self.kind {
             EntryKind::Text | EntryKind::Base64 => self.other("a number"),

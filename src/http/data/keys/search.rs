@@ -36,8 +36,8 @@ impl KeySearch {
         Ok(Some(Self { database, pattern: query::pattern(pattern.unwrap_or("*"))? }))
     }
 
-    /// Returns the prefix to scan. That is the literal start of the pattern, in the form of a stored key, if it begins with
-    /// `prefix`. Otherwise it is `prefix`.
+    /// Returns the prefix to scan. For the pattern `user:*` in database 1, that is `db1/user:`: the pattern's text before its first
+    /// wildcard, as a stored key. If that text does not begin with `prefix`, returns `prefix`.
     pub(super) fn narrow(&self, prefix: &str) -> String {
         let own = stored_prefix(self.database, &Glob::checked(&self.pattern).prefix());
         if own.starts_with(prefix) { own } else { prefix.to_owned() }
@@ -61,7 +61,8 @@ impl KeySearch {
     }
 }
 
-/// A scan of the stored keys with a prefix. If `search` is `None`, the scan returns all these keys, and has no limit of work.
+/// A scan of the stored keys with a prefix. With a `search`, the scan filters the keys, and stops at [`MAX_WORK`]. Without one, it
+/// returns all keys with the prefix.
 pub(super) struct SearchWalk<'a> {
     snapshot: &'a dyn Snapshot,
     prefix: &'a str,

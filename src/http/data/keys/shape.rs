@@ -38,7 +38,8 @@ pub(super) struct WalkedKey<'a> {
 }
 
 impl WalkedKey<'_> {
-    /// Describes one of the key's values, which may be [blank](Siblings::blanked).
+    /// Returns the type and the size of one of the key's values. `shown` may have an [empty placeholder](Siblings::blanked) in
+    /// place of a long string.
     pub(super) fn shape(&self, shown: &Sibling<ShownValue>, reader: &ValueReader) -> Result<ValueShape, Problem> {
         let (kind, bytes) = match &shown.value {
             ShownValue::Collection(collection) => {

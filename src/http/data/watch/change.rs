@@ -32,7 +32,7 @@ use crate::common::view::{ValueDetails, time, trace_id};
 #[derive(Clone)]
 pub(super) struct WatchedKeys {
     pub(super) prefix: Arc<str>,
-    /// Whether the prefix must be the whole key.
+    /// Whether the watch is for the single key `prefix`, and not for all keys that begin with it.
     pub(super) is_exact: bool,
     pub(super) access: KeyAccess,
 }
@@ -124,7 +124,7 @@ impl<'a> EntryView<'a> {
     }
 }
 
-/// The entries of an event for one entry of an op.
+/// The entries that an event gets for one key that its op changes. One entry of the op can lead to several entries of the event.
 struct KeyEntries<'a> {
     /// The value that the op wrote; `None` if the op only deletes.
     written: Option<EntryView<'a>>,
@@ -132,7 +132,7 @@ struct KeyEntries<'a> {
     rests: Vec<EntryView<'a>>,
     replaces: Vec<Dot>,
     is_ended: bool,
-    /// Whether the op makes values visible again that a stale write had hidden.
+    /// Whether the op deletes a stale sibling in a session database, so that the values that this sibling hid are visible again.
     reveals: bool,
 }
 
@@ -162,12 +162,12 @@ impl<'a> KeyEntries<'a> {
         entries
     }
 
-    /// Adds the string or the counter that the op's entry has written, or the part of a counter's sum that remains after it.
+    /// Adds the string or the counter that `entry` has written. If `entry` deletes a counter only in part, adds the remaining sum.
     fn add_value(&mut self, entry: &'a Entry, sum: Option<EntrySum>) {
         let key = &*entry.key;
         let mut written = match &entry.value {
-            // Clients see a counter's sum, never a single counter shard. An add has no sum if its counter had expired when the op
-            // arrived.
+            // Clients see a counter's sum, never a single counter shard. For an increment, `sum` is `None` if the counter had
+            // already expired when the op arrived.
             _ if entry.is_add() => sum.map(|sum| EntryView::of_sum(key, sum)),
             Some(Value::String(string)) => Some(EntryView::of_value(key, &ShownValue::String(string.clone()))),
             _ => None,
@@ -290,7 +290,8 @@ impl LoggedChange {
         }
     }
 
-    /// Like [`Self::event`], but the event may show collections and revealed values. Reading them from the store can take long.
+    /// Like [`Self::event`], but also for events that need data from the store: collections, and values that the op has made
+    /// visible again. Reading them can take long.
     pub(super) fn event_with(
         &self,
         keys: &WatchedKeys,

@@ -43,7 +43,7 @@ pub(super) struct CollectionReader<'a> {
     /// the whole collection.
     max_bytes: usize,
     max_event_bytes: usize,
-    /// The bytes that the collections of the current event may still take.
+    /// How many more bytes of collections the current event may contain.
     budget: ValueBudget,
     encoded: BTreeMap<(Key, CollectionType), EncodedValue>,
 }
@@ -68,7 +68,8 @@ impl<'a> CollectionReader<'a> {
         self.budget = ValueBudget::new(self.max_event_bytes);
     }
 
-    /// Returns the collection for the event of the op at `position` in the log.
+    /// Returns the key's collection of type `kind` as the snapshot has it. `position` is the log position of the op that the event
+    /// reports.
     pub(super) fn find(&self, key: &str, kind: CollectionType, position: u64) -> Result<CurrentCollection, Problem> {
         let stored = self.snapshot.records().siblings_in_line(key)?.blanked();
         let is_head =
@@ -82,7 +83,7 @@ impl<'a> CollectionReader<'a> {
         Ok(CurrentCollection { earlier_heads, shown: shown.filter(|_| !is_empty) })
     }
 
-    /// Returns the shown values of a key that arrived before `position` in the log.
+    /// Returns the key's visible values that were written by ops before `position` in the log.
     pub(super) fn earlier_values(&self, key: &str, position: u64) -> Result<Vec<Sibling<ShownValue>>, Problem> {
         let shown = self.snapshot.siblings(key)?.show(self.now);
         Ok(shown.iter().filter(|value| value.arrival < position).cloned().collect())
@@ -106,7 +107,8 @@ impl<'a> CollectionReader<'a> {
             self.encoded.insert(id.clone(), EncodedValue::of_collection(packed.as_deref()));
         }
         let value = &self.encoded[&id];
-        // The budget also bounds the time that an event takes. So a collection that turned out to be too large counts, too.
+        // The budget also bounds the time that it takes to build an event. Finding that a collection is too large takes time as
+        // well, so such a collection counts as `max_bytes`.
         let bytes = if value.too_large { self.max_bytes } else { value.base64.as_ref().map_or(0, String::len) };
         Ok(if self.budget.takes(bytes) { value.clone() } else { too_large })
     }

@@ -20,7 +20,7 @@ use crate::common::problem::{Kind, Problem, shown};
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
-/// Up to where a client has received changes.
+/// The position in the log up to which a client has received changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cursor {
     /// Before the first op of any log.

@@ -20,7 +20,7 @@ use super::cursor::Cursor;
 use crate::common::blocking;
 use crate::common::problem::{Kind, Problem};
 
-/// The size of one read.
+/// The limit for one read of the log.
 const BATCH: BatchLimit = BatchLimit { ops: 256, bytes: 256 << 10 };
 
 /// The limits of the cache: the number of ops, and their bytes in the log. The newest op always stays, whatever its size. The
@@ -62,8 +62,8 @@ impl Default for WatchedLog {
 }
 
 impl WatchedLog {
-    /// Returns the next ops after `position` for a watch of `prefix`; `None` if the log no longer has them. `end` is a later
-    /// position that readers already see.
+    /// Returns the next ops after `position` for a watch of `prefix`; `None` if the log no longer has them. The read stops at
+    /// `end`, which must be the position of an op that is already visible to readers.
     pub(super) async fn after(
         &self,
         node: &NodeHandle,

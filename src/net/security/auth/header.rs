@@ -66,7 +66,7 @@ const UNKNOWN: &str = "-";
 const VERSION: &str = "v1";
 const UNSIGNED: &str = "none";
 
-/// A parsed header whose claims are not verified yet.
+/// A parsed signature header. Nothing in it is verified yet.
 #[derive(Debug)]
 pub(super) enum PeerHeader<'a> {
     /// Sent by a node without a secret. If a request has no header at all, `from` is unknown.

@@ -8,8 +8,8 @@ use ring::{hkdf, hmac};
 
 use super::secrets::{self, Secrets};
 
-/// The salt of the key derivation. Each purpose below ends with a zero byte, which separates it from the cluster's name that
-/// follows.
+/// The salt of the key derivation. The constants below it are labels, one for each purpose of a derived key. Each label ends with a
+/// zero byte, which separates it from the cluster's name in the input of the derivation.
 const SALT: &[u8] = b"causeway peers v1";
 const REQUESTS: &[u8] = b"requests\0";
 const ANSWERS: &[u8] = b"answers\0";

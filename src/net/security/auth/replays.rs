@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use super::header::Challenge;
 use super::verifier::RejectReason;
 
-/// How many of the latest numbers of a series are remembered. Requests may arrive out of order within this window. Older requests
-/// are rejected.
+/// How many of a sender's latest request numbers the filter remembers for each series. Requests may arrive out of order within this
+/// window. Older requests are rejected.
 pub(crate) const WINDOW: u64 = 64;
 
-/// How many series are remembered. A peer uses one series for each of its concurrent requests, and new series after each start.
+/// How many series (sequences of request numbers) the filter remembers. A peer uses one series for each of its concurrent requests,
+/// and begins new series after each start.
 pub(crate) const MAX_SERIES: usize = 4096;
 
-/// The requests that a process has accepted under its current challenge.
+/// Remembers which requests this process has accepted under its current [`Challenge`], the value that each signature must include.
 ///
 /// When there are too many series, the filter forgets all of them and changes its challenge. All requests accepted so far
 /// name the old challenge, so they stay rejected.

@@ -11,7 +11,7 @@ const MIN_CHARACTERS: usize = 32;
 /// Rotating a secret needs only two, so this limit is generous.
 const MAX_SECRETS: usize = 16;
 
-/// The line that stands for unsigned requests.
+/// In the secrets file, this line allows unsigned requests.
 const NONE: &str = "none";
 
 /// The secrets of a cluster. The node signs with the first secret, and accepts all of them. `None` is the line `none`, which
@@ -85,8 +85,8 @@ impl Secrets {
     }
 }
 
-/// Returns all spellings of a secret that editors and shells produce: with a byte order mark, in quotes. Each node
-/// signs with the spelling in its own file, so every node accepts all of them.
+/// Returns a secret in all forms that editors and shells may write to a file: with and without quotes, and with and without a byte
+/// order mark. Each node signs with the form in its own file, so every node must accept all forms.
 pub(super) fn spellings(written: &str) -> impl Iterator<Item = String> {
     let without_bom = written.trim_start_matches(BOM).trim_start();
     let unquoted = |quote: char| without_bom.strip_prefix(quote)?.strip_suffix(quote);

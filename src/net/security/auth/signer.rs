@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::header::{self, Challenge, Digest, RequestClaims, RequestSignature};
 use super::keys::Keyring;
 
-/// Signs the requests to one peer. Each signer has a series of its own.
+/// Signs the requests to one peer. Each signer numbers its requests within its own *series*, a random id, so that the peer can
+/// detect replays.
 #[derive(Debug)]
 pub struct RequestSigner {
     from: u32,
@@ -14,7 +15,7 @@ pub struct RequestSigner {
     number: AtomicU64,
 }
 
-/// The signature of a request, which also verifies the response.
+/// The signature of a request. The sender keeps it to verify the response.
 #[derive(Debug)]
 pub struct SignedCall {
     header: String,

@@ -64,7 +64,8 @@ pub struct Grant {
 }
 
 impl Grant {
-    /// Returns the rights of a token that a peer has checked. Unknown scopes are left out.
+    /// Returns the rights that a peer has sent with a client's forwarded commands. That peer has already checked the client's
+    /// token. Unknown scopes are left out.
     pub fn of_peer(name: String, scopes: &[String], prefixes: Option<Vec<String>>) -> Self {
         let scopes = Scope::ALL.into_iter().filter(|scope| scopes.iter().any(|name| name == scope.name())).collect();
         Self { hash: TokenHash::default(), name, scopes, prefixes }
@@ -74,7 +75,7 @@ impl Grant {
         &self.scopes
     }
 
-    /// `None` stands for all keys.
+    /// Returns the key prefixes that the token covers; `None` if it covers all keys.
     pub fn prefixes(&self) -> Option<&[String]> {
         self.prefixes.as_deref()
     }
@@ -93,8 +94,8 @@ impl Grant {
         self.prefixes.is_none()
     }
 
-    /// Whether the token covers this key, and therefore all keys of its database that begin with it. A prefix applies to one
-    /// database: `db` covers `db_host`, but not `db1/cart`.
+    /// Whether the token covers this key. It then also covers all keys in the same database that begin with this key. A token's
+    /// prefix applies to only one database: `db` covers `db_host`, but not `db1/cart`.
     pub fn is_for(&self, key: &str) -> bool {
         let covers = |prefix: &String| key.starts_with(prefix) && database_of(prefix) == database_of(key);
         self.prefixes.as_ref().is_none_or(|prefixes| prefixes.iter().any(covers))
@@ -241,7 +242,7 @@ pub fn check_prefix(text: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// Decodes a prefix, in which `%` and two hexadecimal digits stand for a byte. It must not be empty or `*`.
+/// Percent-decodes a key prefix. Returns `None` if the text is empty, is `*`, has an invalid escape, or does not decode to UTF-8.
 fn decoded(text: &str) -> Option<String> {
     let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     let is_valid = !text.is_empty() && text != ALL && text.split('%').skip(1).all(is_escape);

@@ -38,7 +38,7 @@ pub enum RejectReason {
     /// The request is signed for another process. The sender reacts by asking for the current challenge.
     #[error("the request is signed for another process, or for this node before its restart")]
     OtherChallenge,
-    /// Also covers a request that is too old for the replay filter.
+    /// The request was accepted before, or its number is so old that the replay filter can no longer tell.
     #[error("the request is a replay")]
     Replayed,
     #[error("the body does not match the request signature")]
@@ -109,7 +109,8 @@ impl RequestVerifier {
         Ok(VerifiedRequest::Signed(VerifiedHead::new(&claim, key)))
     }
 
-    /// Verifies a hello and returns the challenge. A hello can be repeated, since it has no other effect.
+    /// Verifies a *hello*, the request with which a peer asks for this process's challenge, and returns the challenge. A hello has
+    /// no other effect, so it needs no replay protection.
     pub(crate) fn admit_hello(
         &self,
         method: &str,

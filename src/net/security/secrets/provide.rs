@@ -80,7 +80,7 @@ pub fn write_atomically(
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
     let published = file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).and_then(|()| publish(&new));
     match fs::remove_file(&new) {
-        // `publish` has renamed the file.
+        // The temporary file is already gone if `publish` has renamed it.
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         removed => removed?,
     }

@@ -125,7 +125,7 @@ impl ExpiryMetrics {
         metrics
     }
 
-    /// Returns the time until the first certificate expires; `None` without a certificate.
+    /// Returns the time until the earliest expiry of any certificate; `None` without a certificate.
     pub fn seconds_left(&self) -> Option<i64> {
         Some(self.time.get()).filter(|expires| *expires > 0).map(|expires| expires - unix_time())
     }

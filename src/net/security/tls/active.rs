@@ -54,8 +54,8 @@ impl ActiveTls {
         self.0.borrow().material.clone()
     }
 
-    /// Returns the acceptor for a port that clients use; `None` if the node has no certificate. A node that has a certificate
-    /// always has one, because the configured paths don't change while it runs.
+    /// Returns the acceptor for a port that clients use; `None` if the node has no certificate. A reload never adds or removes the
+    /// certificate, because the configured paths don't change while the node runs.
     pub fn clients(&self) -> Option<Acceptor> {
         self.acceptor(false)
     }

@@ -27,7 +27,7 @@ fn tls_cause<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a Err
         return Some(found);
     }
     match error.downcast_ref::<io::Error>() {
-        // The `source` of an I/O error skips the error that it wraps.
+        // Uses `get_ref`, because `io::Error::source` skips the wrapped error and returns that error's source.
         Some(wrapper) => tls_cause(wrapper.get_ref()?),
         None => tls_cause(error.source()?),
     }

@@ -10,7 +10,7 @@ const WARNING_SECONDS: i64 = 7 * 24 * 60 * 60;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DatedCertificate {
-    /// Says which certificate it is, as the subject of a sentence.
+    /// A phrase that identifies the certificate in a message, such as "the issuer 'X' in this node's chain".
     pub(crate) name: String,
     pub(crate) validity: Validity,
     /// What to do about its expiry.
@@ -22,8 +22,8 @@ impl TlsMaterial {
         self.dated_certificates().min_by_key(|certificate| certificate.validity.not_after)
     }
 
-    /// Fails if this material has a chain that is expired or not valid yet, while the chain in `current` is valid. `now` is in
-    /// seconds since 1970.
+    /// Checks whether these certificates may replace those in `current`. Fails if the new chain is expired or not valid yet, while
+    /// the current chain is valid. `now` is in seconds since 1970.
     pub(crate) fn check_replaces(&self, current: &Self, now: i64) -> Result<(), InvalidTlsFile> {
         match self.dates_that_exclude(now) {
             Some(dates) if current.dates_that_exclude(now).is_none() => Err(InvalidTlsFile::OutOfDate(dates)),
