@@ -20,7 +20,7 @@ impl<'a> Glob<'a> {
         Ok(Self(pattern))
     }
 
-    /// Takes a pattern that [`new`](Self::new) has accepted.
+    /// Wraps a pattern without checking it. [`new`](Self::new) must have accepted the pattern before.
     pub fn checked(pattern: &'a [u8]) -> Self {
         Self(pattern)
     }
@@ -40,7 +40,7 @@ impl<'a> Glob<'a> {
 
     pub fn matches(self, mut text: &[u8]) -> bool {
         let mut pattern = self.0;
-        // After a mismatch, only the last star needs to take another byte.
+        // After a mismatch, the match backtracks only to the last `*`, which then consumes one more byte of the text.
         let mut last_star = None;
         loop {
             match (pattern, text) {

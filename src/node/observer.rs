@@ -9,7 +9,8 @@ use causeway_protocol::replica::{LinkId, OpRange, PeerChange, View, Visible};
 use causeway_protocol::types::Key;
 use tracing::Span;
 
-/// By default, a method ignores its event. [`ObserverPair`] must pass each one on.
+/// Receives the events of a node. By default, each method ignores its event. When you add a method, forward it in [`ObserverPair`],
+/// too.
 pub trait Observer: Send + Sync + 'static {
     /// An op became visible on this node.
     fn visible(&self, _visible: &Visible) {}
@@ -17,9 +18,9 @@ pub trait Observer: Send + Sync + 'static {
     /// The ops after the log position `after`, up to and including `through`, are about to become visible.
     fn advancing(&self, _after: u64, _through: u64) {}
 
-    /// A peer's state message shows that the peer now has these ops of this node. `by_state` is set if the ops arrived in a state
-    /// transfer. Each pair in `latencies` has a number of ops, and the time since this node accepted them. Ops whose time this
-    /// process does not know are left out.
+    /// A peer state shows that the peer now has these ops of this node. `by_state` is set if the peer got them in a state transfer.
+    /// Each pair in `latencies` has a number of ops, and the time since this node accepted them. The pairs leave out ops whose
+    /// acceptance time this process does not know.
     fn acknowledged(&self, _peer: NodeId, _ops: &[OpRange], _by_state: bool, _latencies: &[(u64, Duration)]) {}
 
     /// A peer became unreachable, or is back.
@@ -39,7 +40,7 @@ pub trait Observer: Send + Sync + 'static {
     /// A commit of `ops` ops has succeeded. `took` is its duration.
     fn committed(&self, _ops: usize, _took: Duration) {}
 
-    /// The delivery buffer is full ([`View::buffer_full`]) or has capacity again.
+    /// The delivery buffer, where received ops wait for their dependencies, is full ([`View::buffer_full`]) or has capacity again.
     fn delivery_buffer(&self, _view: &View) {}
 
     /// A node that is not a configured peer has sent a push, for the first time since the start.

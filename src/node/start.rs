@@ -57,7 +57,7 @@ pub struct NodeOptions {
 }
 
 impl NodeOptions {
-    /// Returns options without addresses, a disk reserve or a limit of memory, for a log of 1 GiB.
+    /// Returns default options: no peer addresses, no disk reserve, no memory limit, and a log of at most 1 GiB.
     pub fn new(replica: ReplicaOptions, seed: Seed, admission: AdmissionLimit) -> Self {
         let memory_pool = MemoryPool::unlimited();
         Self { replica, seed, admission, memory_pool, addresses: Vec::new(), min_free_bytes: 0, max_log_bytes: 1 << 30 }
@@ -248,7 +248,7 @@ fn disk_reserve(
     }))
 }
 
-/// Logs when this node's id has few incarnations left, or none: then the node takes no writes.
+/// Logs when this node's id has used nearly all, or all, of its [`MAX_INCARNATIONS`]. With none left, the node accepts no writes.
 fn warn_of_incarnations(view: &View, own: NodeId) {
     let had = view.ancestry.incarnations(&view.vector, own);
     if view.out_of_incarnations {

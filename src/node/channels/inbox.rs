@@ -53,7 +53,8 @@ impl InboxState {
         (self.sleepers.len() == WRITERS && self.group_commit_delay().is_none()) || self.bytes >= GROUP_BYTES
     }
 
-    /// Counts the queued writes of clients, including joins. Counts at most `MAX_WRITES` commands, because no wait needs more.
+    /// Counts the queued writes of clients, including those that have joined another client's transaction. Stops counting commands
+    /// at `MAX_WRITES`, because a group commit never waits for more writes than that.
     fn writes(&self) -> usize {
         self.commands.iter().filter(|(command, _)| command.is_write()).take(MAX_WRITES).count() + self.queued_joins
     }
@@ -162,8 +163,8 @@ impl Inbox {
         taken
     }
 
-    /// Puts back commands that a writer had no time for. All waiting transactions keep their order, but let the other
-    /// commands go first.
+    /// Puts back commands that a writer had no time for. Then moves all queued transactions behind the other commands; the
+    /// transactions keep their order among themselves.
     pub(crate) fn put_back(&self, commands: Vec<QueuedCommand>) -> Result<(), InboxClosed> {
         self.change(|state| {
             state.group_commit.end();

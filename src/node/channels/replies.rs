@@ -84,7 +84,8 @@ impl ReplyBatches {
         self.single.drain(..).for_each(|deliver| deliver());
         for (thread, batch) in self.batches.drain(..) {
             if let Err(mpsc::error::SendError(batch)) = thread.send(batch) {
-                // The thread's delivery task has ended, but requests may still wait there.
+                // The thread's delivery task has ended, but requests may still wait on that thread. So this sends their replies one
+                // by one.
                 batch.into_iter().for_each(|deliver| deliver());
             }
         }

@@ -14,13 +14,13 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::inbox::Inbox;
 
-/// A task that waits for a condition on the view checks the condition after each of this many commits, and then at most once in
-/// [`CHECK_INTERVAL`]. Thousands of tasks whose condition never comes true must not slow down every commit.
+/// A task that waits for a condition on the view first checks it after every commit. After this many checks, it checks at most once
+/// in [`CHECK_INTERVAL`]. Thousands of tasks whose condition never comes true must not slow down every commit.
 const MAX_EAGER_CHECKS: u32 = 64;
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The backoff of a request that asks peers whether they have an op. After the last pause, the request relies on the regular
-/// digests.
+/// The pauses between a request's attempts to ask the peers whether they have an op. After the last pause, the request stops
+/// asking, and learns it from the periodic pushes without ops (*digests*).
 const ASK_PAUSES_MS: [u64; 8] = [2, 4, 8, 16, 32, 64, 128, 256];
 
 /// Requests may wait for the first contact with the peers only during this time after the node's start.
@@ -52,7 +52,8 @@ pub struct Views {
     inbox: Arc<Inbox>,
     /// The zero of the replica's monotonic time.
     epoch: std::time::Instant,
-    /// The number of the beat in which the replica last got [`Input::Hurry`].
+    /// The number of the *beat*, a timer interval of [`BEAT_MS`], in which the replica last got [`Input::Hurry`]. One such input in
+    /// each beat is enough.
     hurried_beat: AtomicU64,
     /// Wakes the worker that syncs the log.
     pub(crate) sync_requests: Arc<Notify>,
@@ -128,7 +129,7 @@ impl Views {
         Err(ContextNotReached { lacking: lacking.map(gap).collect() })
     }
 
-    /// Waits until the view has the op at this position. The store shows it a moment earlier.
+    /// Waits until the published view includes the op at this log position. Snapshots of the store include the op a moment earlier.
     pub async fn until_published(&self, position: u64) {
         if self.latest().position < position {
             // An error means that the node has ended.
@@ -248,8 +249,8 @@ fn holders(view: &View, own: NodeId, dot: Dot) -> BTreeSet<NodeId> {
 }
 
 /// Whether some member may still supply the op. `asked` is the view from when the request began. A peer is known to lack the op
-/// only if this node has heard from it since then, because older information may predate the op. A peer that has ops of an
-/// incarnation that this node lacks may also have the op, as an ancestor of those.
+/// only if this node has heard from the peer since then, because older information may predate the op. A peer may also have the op
+/// if it has other ops of the same node that this node lacks, because those ops may depend on it.
 fn obtainable(asked: &View, view: &View, dot: Dot) -> bool {
     asked.links.iter().zip(&view.links).any(|(before, link)| match &link.vector {
         Some(vector) => {

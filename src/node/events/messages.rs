@@ -8,15 +8,18 @@ use std::sync::{Arc, OnceLock};
 use causeway_protocol::causality::Dot;
 use causeway_protocol::types::{Key, Message};
 
-/// Takes the messages for a node's subscribers. The owner and the committer call it, so its methods must return at once.
+/// Delivers pub/sub messages and invalidations to a node's clients. The owner and the committer call it, so its methods must return
+/// at once.
 pub trait MessageSink: Send + Sync + 'static {
-    /// Takes the messages of an op. Readers see the op already, and the client that wrote it has no response yet.
+    /// Delivers the pub/sub messages of an op. At this point the op is visible to readers, but the client that wrote it has not got
+    /// its response yet.
     fn deliver(&self, messages: &[Message]);
 
-    /// Takes messages that have arrived too late to be delivered. Their subscribers must learn of the gap.
+    /// Reports messages that have arrived too late to be delivered. The sink must let their subscribers know that they missed
+    /// messages.
     fn skip(&self, messages: &[Message]);
 
-    /// Signals that messages may be missing, because the node has installed a state or a commit has failed.
+    /// Signals that subscribers may have missed messages, because the node has installed a state transfer or a commit has failed.
     fn lose(&self);
 
     /// Whether a subscription may match a keyspace notification.
@@ -25,7 +28,8 @@ pub trait MessageSink: Send + Sync + 'static {
     /// Whether a client tracks keys for client-side caching, and so needs invalidations.
     fn has_trackers(&self) -> bool;
 
-    /// Takes keys whose values have changed. For a commit, this call returns before the published view includes the commit's ops.
+    /// Reports changed keys, so that client-side caches can drop them. For a commit, this call returns before the published view
+    /// includes the commit's ops.
     fn invalidate(&self, changes: KeyChanges<'_>);
 }
 

@@ -8,7 +8,8 @@ use causeway_protocol::causality::{Ancestry, Dot, VersionVector};
 use causeway_protocol::replica::Append;
 use parking_lot::Mutex;
 
-/// The most deletes that are remembered. If more follow the `WATCH` of a key without a value, the transaction aborts.
+/// The most deletes that are remembered. If a client watches a missing key and more deletes than this follow, the node can't tell
+/// whether that key was written and deleted meanwhile, so the client's transaction aborts.
 const MAX_DELETES: usize = 65_536;
 
 pub(crate) struct RecentDeletes(Mutex<Deletes>);
@@ -17,14 +18,14 @@ pub(crate) struct RecentDeletes(Mutex<Deletes>);
 struct Deletes {
     /// The last delete of each key, by the key's hash.
     last: HashMap<u64, Dot>,
-    /// The oldest delete is first.
+    /// The key's hash and the op of each remembered delete, the oldest first.
     order: VecDeque<(u64, Dot)>,
-    /// Includes each op that may have deleted a key, and is not in `order`.
+    /// Covers the ops whose deletes are not remembered in `order`. Any of these ops may have deleted any key.
     forgotten: VersionVector,
 }
 
 impl RecentDeletes {
-    /// `stored` has the ops that the node has at its start.
+    /// `stored` is the node's version vector at its start. The deletes of these ops are unknown, so they may have deleted any key.
     pub(crate) fn new(stored: VersionVector) -> Self {
         Self(Mutex::new(Deletes { forgotten: stored, ..Deletes::default() }))
     }

@@ -23,7 +23,7 @@ struct QueuedTombstones {
     /// The address of each tombstone with the op that wrote it, in the order of the log.
     addresses: VecDeque<(Dot, Address)>,
     bytes: usize,
-    /// The last op with tombstones that are not in the queue.
+    /// The last op whose tombstones are missing from the queue, for example because the queue was full.
     missed: Option<Dot>,
 }
 
@@ -56,7 +56,8 @@ impl TombstoneQueue {
         }
     }
 
-    /// Dequeues tombstones that stable ops have written, as many as one op may reap. Also returns the op that wrote the last one.
+    /// Dequeues the next tombstones whose ops are [stable](StableOps), at most as many as one op may reap. Returns the op that
+    /// wrote the last of these tombstones, and their addresses.
     pub(crate) fn take(&self, stable: &StableOps) -> Option<(Dot, Vec<Address>)> {
         let mut queue = self.0.lock();
         let mut batch = TombstoneBatch::default();
@@ -74,7 +75,7 @@ impl TombstoneQueue {
         Some((last?, batch.addresses))
     }
 
-    /// Returns the last op whose tombstones are not in the queue, once that op is stable.
+    /// Returns and forgets the last op whose tombstones are missing from the queue, once that op is [stable](StableOps).
     pub(crate) fn take_missed(&self, stable: &StableOps) -> Option<Dot> {
         self.0.lock().missed.take_if(|op| stable.has(*op))
     }

@@ -4,8 +4,8 @@
 //! A waiter enters its queues, and takes its element, inside a transaction. So the waiter misses no write: it has read the effect
 //! of each earlier write, and each later write wakes it.
 //!
-//! In an ordered database, a waiter *fetches* its element from the primary. Meanwhile it is the next waiter's turn, but that waiter
-//! may only take a further element.
+//! In an ordered database, a waiter *fetches* its element: it asks the primary to pop it. Meanwhile the next waiter gets the turn,
+//! but may take an element only if the key has more elements than the waiters ahead of it are fetching.
 //!
 //! A key expires without a write, so its expiry wakes no waiter. But a consumer in a consumer group must get an error when its
 //! stream expires. So such a waiter sets an alarm.
@@ -27,9 +27,9 @@ use tokio::time::{Instant, timeout_at};
 pub enum WaitTarget {
     /// An element of a collection of this type, which the waiter pops.
     Element(CollectionType),
-    /// An entry of a stream, from this consumer group.
+    /// An entry of a stream that is delivered to a consumer of this consumer group, as in `XREADGROUP`.
     Delivery(Arc<[u8]>),
-    /// An entry of a stream, only to read it.
+    /// An entry of a stream that the waiter reads without consuming it, as in `XREAD`.
     Entry,
 }
 
@@ -55,7 +55,7 @@ pub struct Waiter {
     ticket: u64,
     keys: Vec<Key>,
     signal: Arc<Notify>,
-    /// When the first of its streams expires.
+    /// For a consumer in a consumer group: the earliest time at which one of the streams that it waits for expires.
     alarm: Mutex<Option<Instant>>,
 }
 
@@ -78,18 +78,19 @@ fn wake_readers(queues: &KeyQueues) {
 }
 
 impl KeyWaiters {
-    /// Wakes the first waiters of the keys of a staged op.
+    /// For each key that a staged op changes, wakes the first waiter of each queue, except in the queue of plain stream readers.
     pub(crate) fn changed(&self, entries: &[Entry]) {
         self.wake(entries, ElementEntry::is_pop, wake_takers);
     }
 
-    /// Wakes the readers of the keys of a visible op.
+    /// For each key that a visible op has changed, wakes all plain stream readers ([`WaitTarget::Entry`]).
     pub(crate) fn visible(&self, entries: &[Entry]) {
         self.wake(entries, |element| element.name.is_note(), wake_readers);
     }
 
-    /// Calls `wake` with the queues of each entry's key. Skips an entry only if it has elements, and all of them are irrelevant.
-    /// Even a delete matters, because it can uncover a collection that a concurrent value had hidden.
+    /// Calls `wake` with the queues of each entry's key. Skips an entry only if it changes elements, and `is_irrelevant` holds for
+    /// all of them. Even the delete of a key can unblock a waiter, because it can uncover a collection that a concurrent value had
+    /// hidden.
     fn wake(&self, entries: &[Entry], is_irrelevant: fn(&ElementEntry) -> bool, wake: fn(&KeyQueues)) {
         let queues = self.queues.lock();
         let matters = |entry: &&Entry| entry.elements.is_empty() || !entry.elements.iter().all(is_irrelevant);
@@ -127,14 +128,16 @@ impl Waiter {
         &self.awaited
     }
 
-    /// Returns how many waiters ahead of this one are fetching an element of the key; `None` if one of them is still waiting.
+    /// Returns how many waiters ahead of this one are fetching an element of the key from the primary. Returns `None` if some
+    /// waiter ahead of this one is not fetching yet.
     pub fn fetchers_before(&self, key: &str) -> Option<usize> {
         let queues = self.waiters.queues.lock();
         let before = queues.get(key)?.get(&self.awaited)?.range(..self.ticket);
         before.map(|(_, waiter)| waiter.is_fetching.then_some(1)).sum()
     }
 
-    /// Enters the queues, marked as fetching or as waiting. Then wakes the first waiter of each queue that is not fetching.
+    /// Puts the waiter into its queues, and records whether it is fetching an element from the primary. Then wakes, in each queue,
+    /// the first waiter that is not fetching.
     pub fn set_fetching(&self, is_fetching: bool) {
         self.enter_as(is_fetching, wake_first);
     }
@@ -153,7 +156,7 @@ impl Waiter {
         }
     }
 
-    /// Removes the waiter from its queues, and wakes the waiters whose turn it is then.
+    /// Removes the waiter from its queues. In each queue where the turn passes on, wakes the next waiter.
     pub fn leave(&self) {
         let mut queues = self.waiters.queues.lock();
         for key in &self.keys {
@@ -178,8 +181,8 @@ impl Waiter {
         self.signal.notify_one();
     }
 
-    /// Sets the alarm of a group's consumer to the time at which the first of its streams expires. A change of an expiry also wakes
-    /// the consumer, which then sets the alarm again.
+    /// If the waiter is a consumer in a consumer group, sets its alarm to the earliest time at which one of its streams expires. A
+    /// change of a stream's expiry also wakes the consumer, which then sets the alarm again.
     pub fn set_alarm(&self, keys: &Keyspace) -> Result<(), KeyspaceError> {
         let WaitTarget::Delivery(_) = self.awaited else { return Ok(()) };
         let now = keys.now();

@@ -35,8 +35,8 @@ impl NodeHandle {
             let own = shared.members.own;
             let storage = &*shared.storage;
             if shared.transfer_receiver.declines(&chunk, space, &view, storage) {
-                // This response ends the transfer. After an error, the peer would instead keep its snapshot, and the disk space
-                // that the snapshot pins.
+                // Responds with `Busy`, which makes the peer end the transfer. If this returned an error, the peer would keep its
+                // snapshot, and the disk space that the snapshot pins.
                 return Ok(ReceiveAction::Answer(ChunkOutcome::Busy { with: own }));
             }
             let node = ReceivingNode { own, storage, inbox: &shared.inbox, memory_pool: &shared.admission.memory_pool };

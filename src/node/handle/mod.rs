@@ -245,7 +245,8 @@ impl NodeHandle {
         self.shared.admission.disk_reserve.has_capacity_for_backlogs()
     }
 
-    /// Reports that a push or a chunk has been in flight for a while, so that its sender does not count as stalled.
+    /// Reports that a push or a chunk from some peer has been arriving for a while, so that this node does not count the peer as
+    /// stalled.
     pub fn record_slow_push(&self) {
         self.shared.inbox.feed(Input::SlowPush);
     }
@@ -261,8 +262,8 @@ impl NodeHandle {
         self.shared.drain.progress(&self.shared.admission, &self.members().addresses, self.contacts())
     }
 
-    /// Returns the names of the peers that have delayed the reaping of expired values for at least `expiry_wait_ms`. If its disk is
-    /// low, a node waits no longer than that.
+    /// Returns the names of the peers that have delayed the reaping of expired values for at least `expiry_wait_ms`. If this node's
+    /// disk is low, it stops waiting for a peer after that time.
     pub fn peers_that_delay_reaping(&self, view: &View) -> Vec<String> {
         let now = self.views().mono_time();
         let is_overdue = |link: &LinkView| now.since(link.contact.shared.unwrap_or_default()) >= view.expiry_wait_ms;
@@ -338,7 +339,8 @@ impl NodeHandle {
         taking.await.map_err(|error| StorageError::Engine(error.to_string()))?
     }
 
-    /// Returns the head of a snapshot's state, for a backup or a state transfer. `None` if its commit is not published in time.
+    /// Returns the [`StateHead`] that describes a snapshot in a backup or a state transfer. Returns `None` if the owner does not
+    /// publish a view with the snapshot's last commit in time.
     pub async fn state_head(&self, snapshot: &dyn Snapshot) -> Option<StateHead> {
         // A snapshot can include a commit a moment before the published view does. The head needs the ancestry of the
         // incarnations that began in that commit, so this waits for the view.

@@ -48,8 +48,9 @@ impl NodeHandle {
         Ok(())
     }
 
-    /// Removes the journal. Call this at a start without ordered databases: the peers then count this node's voter as dead, so
-    /// that voter must never return. `has_setting` says whether `CAUSEWAY_REDIS_ORDERED` is set, even if only to `none`.
+    /// Deletes the Raft journal. Call this when the node starts without ordered databases. The peers then consider this node's
+    /// voter id permanently gone, so the node must never vote under that id again. `has_setting` says whether
+    /// `CAUSEWAY_REDIS_ORDERED` is set, even if only to `none`.
     pub fn disable_ordering(&self, has_setting: bool) -> io::Result<()> {
         let journal = self.disk().journal();
         let was_ordered = journal.remove()?;
@@ -60,8 +61,8 @@ impl NodeHandle {
     }
 
     /// Returns whether `CAUSEWAY_REDIS_ORDERED` is missing, although the node's ordered writes may have required a quorum before.
-    /// The node then reports a finding, and leaves the marks in its data directory unchanged, so that the next start detects the
-    /// same problem.
+    /// In that case the node reports a finding. It also keeps the marker file which says that it once had a journal, so that the
+    /// next start detects the same problem.
     fn check_setting(&self, journal: &JournalFile, has_setting: bool) -> io::Result<bool> {
         let lacks_setting = !has_setting && journal.may_have_needed_majority()?;
         self.ordering().lacks_setting.store(lacks_setting, Ordering::Relaxed);

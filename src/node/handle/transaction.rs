@@ -44,13 +44,14 @@ pub struct KeyReader<'a> {
     pub snapshot: Arc<dyn Snapshot>,
     /// In a transaction, the writes that wait for the disk.
     staged: Option<StagedState<'a>>,
-    /// In a proposed batch, the earlier ops of the tentative entry.
+    /// In a batch that runs at the primary: the ops that were already added to the *tentative entry*, the Raft entry that
+    /// the primary is still computing.
     tentative: Option<StagedState<'a>>,
     /// The sorted keys of `staged` and `tentative`. They are computed only once, because a script may begin thousands of walks.
     staged_keys: OnceCell<BTreeSet<Key>>,
     /// Cluster time.
     pub now: WallMs,
-    /// The number of the snapshot's keys, if the reader was [made with it](NodeHandle::counted_reader).
+    /// The number of keys in the snapshot. Set only if the reader comes from [`NodeHandle::counted_reader`].
     pub counted: Option<Arc<CountedKeys>>,
 }
 
@@ -81,7 +82,8 @@ impl KeyReader<'_> {
 }
 
 impl NodeHandle {
-    /// Whether a key that has no value for this reader may have had one since the ops of `seen`.
+    /// Whether a key that has no value for `reader` may have had one at some time after the version vector `seen`. `WATCH` needs
+    /// this to detect a key that was written and then deleted.
     pub fn may_have_had_value(
         &self,
         reader: &KeyReader<'_>,
@@ -104,8 +106,8 @@ impl NodeHandle {
         Ok(KeyReader::new(self.snapshot()?.limited(file_bytes), self.cluster_time()))
     }
 
-    /// Like [`reader`](Self::reader), with the number of the keys. May read all keys, unless they
-    /// [were just counted](super::key_counts::KeyCounter::until_counted).
+    /// Like [`reader`](Self::reader), but also counts the keys. That may read all keys, unless they [were just
+    /// counted](super::key_counts::KeyCounter::until_counted).
     pub fn counted_reader(&self) -> Result<KeyReader<'static>, StorageError> {
         let now = self.cluster_time();
         let counted = Arc::new(self.disk().count_keys(now)?);
@@ -147,7 +149,8 @@ impl NodeHandle {
             Some((write?, report_staged))
         });
         let permit = self.shared.admission.admit(Demand { kind: RequestKind::Transaction, bytes }).await?;
-        // Without a write, the owner drops the request.
+        // If the transaction writes nothing, the owner drops the request without a reply. So `written` matters only if there is a
+        // write.
         let written = self.submit(bytes, permit, |request| Command::Transaction(transaction, request))?.await;
         let (result, has_write, position) = decision.try_recv().map_err(|_| SubmitError::Stopping)?;
         let result = result?;
@@ -166,7 +169,7 @@ impl NodeHandle {
         self.shared.inbox.record_join();
     }
 
-    /// Like [`transact`](Self::transact), but adds one op to the tentative entry.
+    /// Like [`transact`](Self::transact), but adds the op to the *tentative entry*: the Raft entry that the primary is computing.
     pub fn transact_on<T, W, E>(
         &self,
         entry: &mut TentativeEntry<'_>,

@@ -20,7 +20,8 @@ use std::time::Duration;
 use causeway_protocol::replica::{DiskShortage, Op, Write};
 use causeway_util::background::PanicGuard;
 
-/// Even deletes must leave a quarter of the reserve free for flushes and compactions, but no more than this number of bytes.
+/// Even deletes must leave some space free for flushes and compactions: a quarter of the reserve, or this many bytes if that is
+/// less.
 const MAX_LAST_SHARE_BYTES: u64 = 256 << 20;
 
 /// The approximate disk space of a key, besides its name and value.
@@ -33,7 +34,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("too little room on the disk: {free} bytes are free, and {min_free} have to stay free")]
 pub struct DiskReserveReached {
-    /// Free bytes, less those on their way to the disk.
+    /// The free bytes of the disk, less the bytes of accepted writes that are not on the disk yet.
     pub free: u64,
     /// The bytes of the disk reserve that this write must leave free.
     pub min_free: u64,
@@ -44,16 +45,16 @@ pub struct DiskReserveReached {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Spender {
     ClientWrite,
-    /// A peer's write. Rejecting it would also keep space from being freed: the peer's later deletes can't overtake it, and a node
-    /// reaps expired values only once it has the peers' earlier writes.
+    /// A peer's write. It may use part of the reserve, because rejecting it would keep the node from freeing space: the peer's
+    /// later deletes can't overtake the write, and a node reaps expired values only once it has the peers' earlier writes.
     PeerWrite,
-    /// A client's change of an expiry. It may free space later, but ranks below deletes, because session stores renew an expiry
-    /// at every page view.
+    /// A client's change of an expiry. It may free space later. But it may use less of the reserve than a delete, because session
+    /// stores renew an expiry at every page view.
     Touch,
     /// A state transfer from a peer. The state omits the keys that the peer has deleted, so it may fit where the peer's ops don't.
     TransferredState,
-    /// A delete from a client or a peer, or the reaping of expired values. Also a peer's new expiry, which must not hold up the
-    /// deletes after it.
+    /// A delete from a client or a peer, or the reaping of expired values. A peer's change of an expiry counts as a delete, too,
+    /// because rejecting it would hold up that peer's later deletes.
     Delete,
 }
 
@@ -95,12 +96,13 @@ pub enum Growth {
 pub(crate) struct SpaceDemand {
     bytes: usize,
     spender: Spender,
-    /// Set if the write or push is exempt: the bytes of new data that stay after the log is trimmed.
+    /// Set if the write or push is *exempt*: it may use the reserve, as the comment at the top of this file describes. The value is
+    /// the bytes of new data that it adds to the keys, and that trimming the log does not free.
     exempt_growth: Option<usize>,
 }
 
 impl SpaceDemand {
-    /// Returns a demand that is not exempt.
+    /// Returns a demand that is not exempt: it may use only the share of the reserve that `spender` has.
     pub(crate) fn new(bytes: usize, spender: Spender) -> Self {
         Self { bytes, spender, exempt_growth: None }
     }
@@ -117,8 +119,9 @@ impl SpaceDemand {
         Self { bytes, spender: Spender::of_write(write), exempt_growth }
     }
 
-    /// Returns the demand of a peer's ops. A write that was exempt at the peer should be exempt here, or it would hold up the
-    /// deletes after it. An op does not name its commands, so it counts as exempt if it deletes something or adds nothing.
+    /// Returns the demand of a peer's ops. If a write was exempt at the peer, and so could use the reserve there, it should be
+    /// exempt here, too. Otherwise it would hold up that peer's later deletes. An op does not say which commands made it, so it
+    /// counts as exempt if it deletes something or adds nothing.
     pub(crate) fn of_ops(ops: &[Arc<Op>], bytes: usize) -> Self {
         if ops.iter().all(|op| op.only_removes_or_touches()) {
             return Self::new(bytes, Spender::Delete);
@@ -142,7 +145,8 @@ pub(crate) struct DiskReserve {
     exempt_bytes: AtomicU64,
     /// Whether a peer's write or state was rejected, and none was accepted since.
     refuses_peers: AtomicBool,
-    /// Whether the last shortage was [`DiskShortage::PeerOps`], and no state was installed since.
+    /// Whether the node asks its peers for a state transfer, because the disk had no space for their ops at the last check
+    /// ([`DiskShortage::PeerOps`]). The installation of a state clears this.
     asks_for_state: AtomicBool,
 }
 
@@ -199,8 +203,8 @@ impl DiskReserve {
         self.free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left).map(drop)
     }
 
-    /// Takes space for an exempt write, and returns whether there was enough space. Concurrent callers may exceed the limit of
-    /// growth by one write each.
+    /// Takes space for an exempt write, and returns whether there was enough space. The check of the limit on new data is not
+    /// atomic, so concurrent callers may exceed that limit by one write each.
     fn take_exempt(&self, bytes: u64, growth: u64) -> bool {
         let may_grow = growth == 0 || self.exempt_bytes.load(Ordering::Relaxed) + growth <= self.min_free / 16;
         let is_taken = may_grow && self.subtract(bytes, Spender::Delete.must_leave(self.min_free) * 3 / 2).is_ok();

@@ -14,7 +14,8 @@ use causeway_util::budget::{Budget, LargeReservation, Reservation};
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 
-/// The number of slots while all responses are late. This is enough to keep a disk busy.
+/// The number of slots that a queue shrinks to while every request takes longer than [`AdmissionLimit::wait`]. This many requests
+/// are enough to keep a disk busy.
 const FEW: usize = 64;
 
 /// How long all responses must be late before the number of slots drops. One stalled commit is no overload.
@@ -106,7 +107,8 @@ impl RequestQueue {
             let fits = requests == 1 || (requests <= self.may_wait() && all_bytes <= self.limit.bytes);
             if fits { Ok(()) } else { Err(Overloaded { requests, bytes: all_bytes, own_bytes: bytes }) }
         };
-        // Check before a slot exists. A dropped slot wakes the first waiter, which would otherwise wake itself in a loop.
+        // Checks before it creates a slot, because dropping a slot wakes the first waiter. If that waiter created and dropped a
+        // slot at each failed attempt, it would wake itself in a loop.
         check(self.requests() + 1, self.bytes() + self.counted(bytes))?;
         let requests = self.requests.fetch_add(1, SeqCst) + 1;
         // If another thread took the capacity first, the check below fails, and dropping the slot undoes both additions.

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use causeway_protocol::causality::Origin;
 use causeway_protocol::replica::OpRange;
 
-/// The most groups, each of which begins as one commit. Beyond this number, groups merge, and the measured latency of the oldest
-/// ops becomes too high.
+/// The most groups of ops whose acceptance time is remembered. Each commit adds one group. Beyond this number, neighboring groups
+/// are merged, so the measured latency of the oldest ops is higher than the real one.
 const MAX_GROUPS: usize = 16_384;
 
 /// When the ops of this node's current origin were accepted.
@@ -28,7 +28,7 @@ struct AcceptedGroup {
 }
 
 impl AcceptTimes {
-    /// Records when the next writes were accepted.
+    /// Records that this node accepted `ops`, its newest writes, at the time `at`.
     pub(crate) fn record(&mut self, ops: OpRange, at: Instant) {
         if self.origin != Some(ops.origin) {
             *self = Self { origin: Some(ops.origin), ..Self::default() };

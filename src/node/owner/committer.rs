@@ -39,9 +39,9 @@ pub(crate) enum Work {
 pub(crate) enum IdentityChange {
     /// The protocol versions that the peers last reported.
     PeerVersions(BTreeMap<String, u32>),
-    /// What the peers last reported of their caches.
+    /// The settings for cache databases that each peer last reported, by the peer's address.
     PeerCaches(BTreeMap<String, CacheSettings>),
-    /// The session databases that the peers last named.
+    /// The session databases that each peer last reported, by the peer's address.
     PeerSessions(BTreeMap<String, DatabaseSet>),
     AgreedRemovals(StoredRemovals),
     ClusterId(ClusterId),

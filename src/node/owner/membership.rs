@@ -1,4 +1,5 @@
-//! Stores the end of the node's loading, and its cluster id. The replica has the rules for both.
+//! Decides when to write to the identity file that the node has finished loading, and which cluster id it has. The replica has the
+//! rules for both.
 
 use causeway_protocol::replica::{ClusterId, View};
 use causeway_storage::DiskStorage;

@@ -96,7 +96,7 @@ pub(crate) struct OwnerState {
 }
 
 struct Installation {
-    /// `None` once the committer has it.
+    /// The received state; `None` once the owner has passed it to the committer.
     builder: Option<Box<StateBuilder>>,
     reply: oneshot::Sender<Result<(), StorageError>>,
 }
@@ -331,7 +331,7 @@ impl Owner {
     }
 
     fn feed_at(&mut self, now: Now, input: Input) {
-        // These inputs change the view only if they change the list of duplicate node ids.
+        // The inputs in this list don't need a new view, unless they change the list of duplicate node ids.
         let publish = !matches!(
             input,
             Input::Write { .. }

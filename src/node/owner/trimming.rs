@@ -13,8 +13,8 @@ use causeway_storage::LogSection;
 
 use crate::peers::peer_backlogs::PeerBacklogs;
 
-/// Ops that every node has stay for this long, or until this many bytes follow them, so that interrupted watches can
-/// resume.
+/// Even if every node has an op, the log keeps it for `KEEP_MS`, or until `KEEP_BYTES` of newer ops follow it. So a client whose
+/// watch was interrupted can resume it.
 const KEEP_MS: u64 = 10 * 60 * 1_000;
 const KEEP_BYTES: u64 = 64 << 20;
 
@@ -25,9 +25,10 @@ pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct TrimPolicy {
     max_bytes: u64,
-    /// Whether ops that a peer lacks stay even beyond the size limit. If keys are damaged, only the log may have these ops.
+    /// Whether the log keeps the ops that a peer lacks even beyond its size limit. That is needed while this node's keys are
+    /// damaged, because the log may then be the only intact copy of these writes.
     pub(crate) keeps_what_peers_lack: bool,
-    /// The size of the keys, if the disk is low on space.
+    /// Set while the disk is low on space: the total bytes of the stored keys, to which the log is then limited.
     pub(crate) low_on_space: Option<u64>,
     /// Whether the disk has enough free space for a log beyond its size limit.
     pub(crate) has_capacity_for_backlogs: bool,
@@ -75,7 +76,8 @@ impl TrimPolicy {
         is_due
     }
 
-    /// Records the outcome of a trim. Returns whether to log it: only the first of several failures in a row.
+    /// Records the outcome of a trim. Returns `true` if the caller should log a failure, which is only for the first of several
+    /// failures in a row.
     pub(crate) fn is_news(&mut self, failed: bool) -> bool {
         let failed_before = std::mem::replace(&mut self.failed, failed);
         failed && !failed_before

@@ -47,7 +47,8 @@ impl Writers {
             if second.join().is_err() {
                 tracing::error!("a writer thread had panicked");
             }
-            // The store must be closed before the end is reported. After a panic, the sender is dropped as well.
+            // Drops `first` before `ended`, so that the store is closed before the node learns that the threads have ended. A panic
+            // drops `ended`, too.
             drop((first, ended));
         })
     }

@@ -18,8 +18,9 @@ use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::replica::{LinkView, MonoMs, PeerContact, PeerFlow, SILENCE_MS};
 use tokio::sync::watch;
 
-/// In a busy cluster, each response names a few ops that are still in flight. So a node that already serves goes on serving for
-/// this long after a peer's late first response. It sends its clients away only if ops are still missing then.
+/// A peer may respond for the first time when this node already serves clients. In a busy cluster, that response always includes a
+/// few ops that are still in flight to this node. So the node goes on serving for this long, and sends its clients away only if it
+/// still lacks these ops then.
 const IN_FLIGHT_MS: u64 = 500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,8 +30,8 @@ pub enum CatchUp {
     /// This peer responds, but does not send the ops that this node missed. The peer can't reach this node, or does not list it as
     /// a peer. This node serves the data that it has, unless it is new.
     Stalled(NodeId),
-    /// The node has caught up with no peer, and no peer responds, except empty peers that a new node ignores. The node serves the
-    /// data that it has.
+    /// The node has caught up with no peer, and no peer responds. A new node ignores responses from peers without data. The node
+    /// serves the data that it has.
     Partitioned,
     /// The node has caught up with a peer, and with all others that respond. Or it has no peers.
     Done,
@@ -131,8 +132,8 @@ impl CatchUpTracker {
             if before.state == CatchUp::Done && awaits_since.is_none_or(|since| now.since(since) < IN_FLIGHT_MS) {
                 continue;
             }
-            // A new node stays stalled for a while after the peer's last response, because the peer may be restarting with this
-            // node in its list of peers.
+            // A new node stays in the state `Stalled` for a while after the peer's last response. The peer may be restarting,
+            // because an operator has just added this node to its list of peers.
             let may_return = is_new && answered.is_some_and(|answered| now.since(answered) < SILENCE_MS);
             match link.contact.flow(now) {
                 PeerFlow::Sending => return CatchUp::UnderWay,

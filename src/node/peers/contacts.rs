@@ -135,7 +135,8 @@ impl Contacts {
         self.own_boot
     }
 
-    /// Returns the boot of each peer in the configured order, if the peer has responded since this node's start.
+    /// Returns the [`BootId`] of each peer's process, in the configured order; `None` for a peer that has not responded since this
+    /// node's start.
     pub fn peer_boots(&self) -> Vec<Option<BootId>> {
         self.peers.iter().map(|peer| peer.lock().boot).collect()
     }

@@ -11,7 +11,8 @@ use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::{LinkView, View};
 use causeway_storage::LogSection;
 
-/// A peer that makes no progress for this long loses its backlog. The timeout outlasts a short partition or a restart.
+/// If a peer makes no progress for this long, the log no longer keeps the ops that the peer lacks beyond its size limit. The
+/// timeout outlasts a short partition or a restart.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The backlog of each peer, in the configured order.
@@ -25,7 +26,8 @@ struct PeerBacklog {
 }
 
 impl PeerBacklogs {
-    /// Follows the peers' progress. A backlog ends when it has at most `small_bytes` in the closed `sections`.
+    /// Updates the backlogs from the peers' progress. `sections` are the closed sections of the log. A backlog ends once the
+    /// sections with ops that the peer lacks have at most `small_bytes` in total.
     pub(crate) fn update(&mut self, view: &View, sections: &[LogSection], small_bytes: u64, now: Instant) {
         self.0.resize_with(view.links.len(), || None);
         for (backlog, link) in self.0.iter_mut().zip(&view.links) {

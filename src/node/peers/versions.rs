@@ -36,7 +36,8 @@ pub(crate) struct VersionCheck {
     storage: Arc<dyn Storage>,
     views: Arc<Views>,
     addresses: Arc<[String]>,
-    /// Writes up to this version need no check, which saves a lock. It rises with [`StoredVersions::held`].
+    /// A write that needs at most this protocol version passes without a check of the peers, which saves taking a lock. The value
+    /// rises with [`StoredVersions::held`].
     allowed: AtomicU32,
 }
 
@@ -71,7 +72,8 @@ impl VersionCheck {
     }
 }
 
-/// The check passes if this node already holds an op of the needed version: an older peer can't get past that op anyway.
+/// Fails if a peer last spoke a protocol version below `needed`. The check always passes if this node already holds an op of that
+/// version, because an older peer can't replicate past that op anyway.
 fn check(needed: u32, stored: StoredVersions, addresses: &[String], links: &[LinkView]) -> Result<(), OlderPeer> {
     if needed <= stored.held as u32 {
         return Ok(());
@@ -89,7 +91,8 @@ fn known_at_start(stored: StoredVersions) -> KnownVersions {
     stored.peers.into_iter().filter(|(_, newest)| *newest >= Protocol::OWN.oldest).collect()
 }
 
-/// Returns the version that each configured peer last spoke, since the start or else before it.
+/// Returns the protocol version that each configured peer last spoke. For a peer that has not responded since this node's start,
+/// returns the stored version from `before`.
 fn last_spoken(before: &KnownVersions, addresses: &[String], links: &[LinkView]) -> KnownVersions {
     let version = |address, link: &LinkView| link.protocol.map(|spoken| spoken.newest).or(before.get(address).copied());
     addresses.iter().zip(links).filter_map(|(address, link)| Some((address.clone(), version(address, link)?))).collect()
@@ -127,8 +130,8 @@ impl PeerVersions {
         }
     }
 
-    /// Returns the newest version of the protocol that this node may use for a write that an older version could express, too. A
-    /// peer that has never responded is assumed to speak the oldest supported version. `held` returns [`StoredVersions::held`].
+    /// Returns the newest protocol version that this node may use for a write that it could also encode in an older version. A peer
+    /// that has never responded is assumed to speak the oldest supported version. `held` returns [`StoredVersions::held`].
     pub(crate) fn writable(&self, held: impl FnOnce() -> MinProtocol) -> u32 {
         self.writable_within(Protocol::OWN, held)
     }

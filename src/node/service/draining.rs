@@ -18,23 +18,25 @@ use crate::peers::contacts::Contacts;
 #[derive(Clone, Debug)]
 pub struct DrainProgress {
     pub since: WallMs,
-    /// Writes that were accepted before the drain and have no response yet. The clean-up of the caches counts as one.
+    /// The number of writes that were accepted before the drain and have no response yet. While the drain waits for the clean-up of
+    /// stale values in cache databases, that clean-up counts as one more write.
     pub writes_under_way: usize,
     /// The configured peers that are unreachable, or that lack ops which they must get before the drain ends.
     pub behind: Vec<PeerBehind>,
-    /// Whether there are other configured nodes, and all of them are known to have everything.
+    /// Whether the drain has ended: no write is under way, the node has peers, and all of them are known to have the ops that they
+    /// must get.
     pub done: bool,
 }
 
-/// A peer that is not known to have everything.
+/// A peer that is not known to have all ops that it must get before the drain ends.
 #[derive(Clone, Debug)]
 pub struct PeerBehind {
     /// The peer's id, if known.
     pub node: Option<NodeId>,
     /// The peer's configured address.
     pub address: String,
-    /// How many ops the peer lacks, according to its last peer state; `None` if it has never sent one. Can be 0 if the peer is
-    /// unreachable.
+    /// How many ops the peer lacks, according to its last peer state; `None` if it has never sent one. An unreachable peer counts
+    /// as behind even if this is 0.
     pub ops: Option<u64>,
     /// The time since which the peer has been unreachable.
     pub unreachable_since: Option<WallMs>,
@@ -56,11 +58,13 @@ struct DrainStart {
 enum DrainStage {
     /// Some writes from before the drain are still in flight.
     Writing,
-    /// The peers must get these ops, and a clean-up follows.
+    /// Only with cache databases: the node waits until the peers have these ops, which include all its writes. `CleaningUp`
+    /// follows.
     Sending(VersionVector),
-    /// This node must get the ops of these version vectors, and clean up after them.
+    /// The node waits until it has all ops in these version vectors of its peers, and has deleted the cache values that these ops
+    /// make stale.
     CleaningUp(Vec<VersionVector>),
-    /// The peers must get these ops.
+    /// The last stage: the drain ends once the peers have these ops.
     Ending(VersionVector),
 }
 
@@ -104,7 +108,7 @@ impl Drain {
         let mut began = self.0.lock();
         let DrainStart { since, stage } = began.as_mut()?;
         let mut writes_under_way = writes.requests();
-        // The view is read after the count, so it includes all writes that were acknowledged by then.
+        // Reads the view after counting the writes. So a write that was already acknowledged, and is not counted, is in the view.
         let view = views.latest().clone();
         if !view.cache_agreement.undisputed.is_empty() {
             // Asks the peers to sync their last writes to caches at once, so that the drain need not wait for their timers.

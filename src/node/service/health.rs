@@ -16,17 +16,17 @@ use crate::limits::disk_reserve::{DiskReserveReached, Spender};
 use crate::peers::catch_up::{CatchUp, CatchUpStatus, StalledJoin};
 use crate::peers::state_transfer::Transfers;
 
-/// The longest time for which a request waits for the end of the loading, right after the start.
+/// Right after the start, a request waits at most this long for the node to finish loading.
 const LOADING_WAIT: Duration = Duration::from_millis(400);
 
-/// What a node can do for clients. If several states apply, the one that is listed last here counts.
+/// What a node can do for clients. If several states apply, the node reports the one that comes last in this enum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServiceState {
     /// The node accepts writes, and has caught up or is unable to catch up.
     Serving,
     /// The disk hangs. Writes wait for it, and reads go on.
     Stalled,
-    /// The node is loading, may lack writes from before its start, or does not vote for its ordered databases yet.
+    /// The node is loading, may lack writes from before its start, or has ordered databases and is not a voter in their group yet.
     CatchingUp,
     Draining,
     /// A commit failed, the node's id has no incarnation left, the disk reserve is reached, or the node is removed.
@@ -120,7 +120,8 @@ impl NodeHealth {
         self.admission.disk_reserve.take(0, Spender::ClientWrite)
     }
 
-    /// Fails if the disk is too full to take ops from peers. The ops of a forwarded write could then not come back to this node.
+    /// Fails if the disk is too full to store ops from peers. A write that this node forwards to the primary returns as such an op,
+    /// so the node could not apply it.
     pub(crate) fn check_takes_ops(&self) -> Result<(), SubmitError> {
         if self.admission.disk_reserve.refuses_peers() { Ok(self.has_capacity()?) } else { Ok(()) }
     }
@@ -167,7 +168,8 @@ impl NodeHealth {
         Err(Loading::of(&self.views.latest(), &self.addresses, catch_up))
     }
 
-    /// Like [`check_loaded`](Self::check_loaded), but waits briefly during the first 2 s. A new cluster then rejects no request.
+    /// Like [`check_loaded`](Self::check_loaded), but during the first 2 s after the start, waits briefly for the loading to end.
+    /// So a new cluster whose nodes start together rejects no request.
     pub async fn until_loaded(&self) -> Result<(), Loading> {
         if let Some(left) = self.views.start_wait_left().filter(|_| self.is_loading()) {
             Box::pin(self.views.until(left.min(LOADING_WAIT), |view| !view.is_loading)).await;
@@ -175,8 +177,8 @@ impl NodeHealth {
         self.check_loaded()
     }
 
-    /// Whether the node has never caught up on its directory, and a peer belongs to another cluster. The node's own data is then
-    /// likely the wrong one.
+    /// Whether a peer belongs to another cluster, and this node has never caught up with a peer since its data directory was
+    /// created. It is then likely this node that has the wrong cluster's data.
     pub fn is_foreign(&self) -> bool {
         self.catch_up.borrow().is_new && self.views.latest().links.iter().any(|link| link.foreign.is_some())
     }
@@ -194,7 +196,8 @@ impl NodeHealth {
         }
     }
 
-    /// Whether reads may lack older writes of a peer: after the start, or during any state transfer to this node.
+    /// Whether reads may miss writes that a peer made some time ago: while the node loads or catches up after its start, and during
+    /// any state transfer to this node.
     pub fn expects_older_writes(&self) -> bool {
         self.catch_up().is_behind() || self.is_receiving_state() || self.is_loading()
     }
@@ -204,7 +207,7 @@ impl NodeHealth {
         let Ok(()) = self.until_loaded().await else { return };
         let Some(left) = self.views.start_wait_left() else { return };
         let mut status = self.catch_up.clone();
-        // After the timeout, and on a node that has ended, the request goes on with what the node has.
+        // After the timeout, or if the node has stopped, the request goes on with the data that the node has.
         let _ = timeout(left, status.wait_for(|status| status.state != CatchUp::UnderWay)).await;
     }
 }

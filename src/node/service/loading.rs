@@ -19,7 +19,8 @@ pub struct Loading {
 }
 
 impl Loading {
-    /// Returns an error that names the peers with which this node has not caught up. The other peers are still loading, too.
+    /// Returns an error that names the peers with which this node has not caught up. It leaves out the other peers: they are still
+    /// loading, too, and so can't supply the data.
     pub(crate) fn of(view: &View, addresses: &[String], catch_up: CatchUp) -> Self {
         let peers = || view.links.iter().zip(addresses);
         let is_awaited = |link: &LinkView| {

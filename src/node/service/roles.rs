@@ -74,7 +74,8 @@ impl Roles {
         self.choose(RoleChoice::set_http_only);
     }
 
-    /// Passes on a peer's report and how long it took; `None` if the peer does not respond.
+    /// Passes a peer's role report to the consensus group and to the choice of roles. `answer` has the report and the duration of
+    /// the call; it is `None` if the peer did not respond.
     pub fn hear(&self, link: LinkId, answer: Option<(RoleReport, Duration)>) {
         if let Some(ordered) = self.ordered() {
             let news = answer.as_ref().and_then(|(report, took)| Some((self.news_in(report, link)?, *took)));
@@ -83,9 +84,9 @@ impl Roles {
         self.choose(|choice| choice.hear(link, answer));
     }
 
-    /// Returns what a role report tells the group. A report without a voter report comes from a peer that has no ordered databases,
-    /// or from one whose release is too old. So the peer counts as an outsider only once it has responded to a push in this node's
-    /// protocol.
+    /// Returns what the consensus group learns from a peer's role report. If the report contains no voter report, the peer either
+    /// has no ordered databases (it is an *outsider*), or runs a release that is too old. To rule out the second case, the peer
+    /// counts as an outsider only once it has responded to a push in this node's protocol.
     fn news_in(&self, report: &RoleReport, link: LinkId) -> Option<PeerNews> {
         if report.node == self.own.0 {
             return None;
@@ -105,14 +106,14 @@ impl Roles {
         self.choose(|_| {})
     }
 
-    /// Returns the directory for a client that asks for these names.
+    /// Returns the [`Directory`], which says which node has each role. Also records which Sentinel names a client has asked for.
     pub fn directory(&self, demand: SentinelDemand) -> Directory {
         self.choose(|choice| choice.record_demand(demand));
         self.directory.borrow().clone()
     }
 
-    /// Subscribes to changes of the directory. A change of the node's [health](NodeHealth) shows there only after the next call
-    /// that chooses the roles again, such as [`Self::report`].
+    /// Subscribes to changes of the [`Directory`] of roles. A change of the node's [health](NodeHealth) reaches the directory only
+    /// at the next call that chooses the roles again, such as [`Self::report`].
     pub fn watch_directory(&self) -> watch::Receiver<Directory> {
         self.directory.subscribe()
     }

@@ -26,7 +26,8 @@ use causeway_storage::{BatchLimit, DiskStorage};
 const INCIDENT_GAP_MS: u64 = 60_000;
 /// The most keys that the node remembers. They take about 4 MiB.
 const MAX_KEYS: usize = 100_000;
-/// At its start, the node reads at most this much of its own last ops.
+/// At its start, the node reads at most this many of its own latest ops and bytes from the log, to find its writes without a
+/// quorum.
 const RECOVERY_LIMIT: BatchLimit = BatchLimit { ops: 4_096, bytes: 8 << 20 };
 
 #[derive(Default)]
@@ -37,11 +38,13 @@ pub(crate) struct WithoutQuorumTracker {
     keys: HashMap<u64, Dot>,
     /// This node's ops that may have run without a quorum, and whose keys are unknown.
     forgotten: VersionVector,
-    /// The ops of `keys` and of `forgotten`.
+    /// All of this node's ops that may have run without a quorum: those in `keys`, and those in `forgotten`.
     all: VersionVector,
-    /// The number of writes without a quorum since the last op of the group that depended on `all`.
+    /// The number of writes without a quorum that have not *merged* yet. The writes merge when an op of the Raft group depends on
+    /// all of them.
     unmerged: u64,
-    /// An origin whose ops depend on `all`. Its further ops need no comparison.
+    /// An origin that has sent an op which depends on all ops in `all`. Its later ops can't be concurrent with these, so they need
+    /// no comparison.
     informed: Option<Origin>,
 }
 
@@ -73,8 +76,8 @@ impl WithoutQuorumTracker {
         tracker.all = tracker.forgotten.clone();
         ops.iter().for_each(|op| tracker.remember(op));
         if !ops.is_empty() {
-            // Compares the group's last ops only to learn whether the writes have merged. The previous process has reported their
-            // overlap.
+            // Compares the group's last ops only to learn whether the group already depends on the recovered writes. The result is
+            // ignored, because the previous process has already reported the keys that both sides wrote.
             for op in view.vector.entries_of(NodeId::GROUP).flat_map(|last| last_ops(last, 1, view, disk)) {
                 tracker.compare(&op, &view.ancestry);
             }
@@ -115,12 +118,13 @@ impl WithoutQuorumTracker {
         self.forgotten = self.all.clone();
     }
 
-    /// Compares an ordered op that has come from a peer or from the group.
+    /// Compares an ordered op from a peer or from the group with this node's writes without a quorum, to find keys that both have
+    /// written concurrently.
     pub(crate) fn compare<'a>(&mut self, op: &'a Op, ancestry: &Ancestry) -> Overlap<'a> {
         if self.all.is_empty() || self.informed == Some(op.dot.origin) {
             return Overlap::None;
         }
-        // An ordered op names its writer's whole version vector.
+        // The dependencies of an ordered op are the whole version vector of the node that wrote it.
         let of_writer: VersionVector = op.deps.iter().copied().chain([op.dot]).collect();
         if ancestry.includes(&of_writer, &self.all) {
             self.informed = Some(op.dot.origin);
@@ -140,7 +144,8 @@ impl WithoutQuorumTracker {
         }
     }
 
-    /// Whether a peer may have ordered ops that are concurrent with a write without a quorum, and that this node has not compared.
+    /// Whether the other side of a partition may still send ordered ops that are concurrent with this node's writes without a
+    /// quorum.
     pub(crate) fn awaits_other_side(&self, view: &View) -> bool {
         let is_stable = |dot| view.stable_ops.as_ref().is_some_and(|stable| stable.has(dot));
         self.unmerged > 0 && !self.all.entries().all(is_stable)

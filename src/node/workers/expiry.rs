@@ -23,14 +23,14 @@ use crate::observer::{NodeIncident, Observer};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The limits of one op. Client writes wait while the owner reads the op's keys.
+/// The limits of one op that reaps expired values. Client writes wait while the owner reads the op's keys.
 const MAX_KEYS: usize = 256;
 const MAX_ELEMENTS: usize = 2_048;
 const MAX_BYTES: usize = 256 << 10;
 /// The most bytes of values that the owner reads for one op.
 const MAX_READ_BYTES: usize = 16 << 20;
 
-/// The percentage of the stored keys that forced reaping handles in one second.
+/// When a low disk forces reaping, the worker reaps about this percentage of the stored keys in one second.
 const FORCED_PERCENT: u64 = 2;
 
 /// A search through keys that have expired values to reap. Reaping them may take several ops.
@@ -41,11 +41,11 @@ struct GarbageSearch {
     node: NodeHandle,
     horizon: ReapHorizon,
     keys: VecDeque<Key>,
-    /// Whether more keys may be due.
+    /// Whether the search has hit its limit of keys, so that further keys may be due for reaping.
     is_full: bool,
-    /// Set if the first of `keys` needs a further op: the garbage that was due when its search began, and the range of elements
-    /// that is not searched yet. The garbage is not computed again, because a later clearing of the collection would need a search
-    /// from the first element on.
+    /// Set if the first of `keys` has too many elements for one op: what was due for reaping when the search of that key began, and
+    /// the range of its elements that is not searched yet. The next op does not compute again what is due. A marker that hides
+    /// cleared elements may have become due meanwhile, and reaping it would need a search from the first element on.
     begun: Option<(DueGarbage, NameRange)>,
 }
 
@@ -128,10 +128,10 @@ async fn force_reaping(node: &NodeHandle, observer: &dyn Observer) {
     }
 }
 
-/// The databases from which a batch reaps.
+/// The databases whose expired values one batch reaps.
 #[derive(Clone, Copy)]
 enum Databases<'a> {
-    /// Those whose values the primary reaps, through its group.
+    /// The ordered databases. This node is their primary, and proposes the deletes to its Raft group.
     Ordered(&'a Proposal),
     Unordered,
     All,
@@ -188,7 +188,8 @@ fn begin_search(node: &NodeHandle, wanted: DatabaseSet, is_ordered: bool) -> Res
     let snapshot = node.snapshot()?;
     let mut keys = Vec::new();
     let mut is_full = false;
-    // Each range of the index has its own limit, so that ended sessions, which can't be reaped yet, delay no other keys.
+    // The reap index has one range for each node that wrote values. Each range gets its own limit of keys, so that ended sessions
+    // that can't be reaped yet don't delay the keys of other ranges.
     for through in if is_ordered { view.all_due_reap_times() } else { view.due_reap_times(node.members().own) } {
         let due = snapshot.keys_to_reap(through, MAX_KEYS, &|key| wanted.has_key(key))?;
         is_full |= due.len() == MAX_KEYS;

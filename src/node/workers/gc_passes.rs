@@ -1,5 +1,6 @@
-//! The worker that lets the store free the space of bulk deletes, and migrate the elements of format 8. It writes no ops, so it
-//! also runs on a node that is partitioned or draining.
+//! The worker that runs the store's *GC passes*. A GC pass rewrites element records in rounds, to free the space of a bulk delete,
+//! or to migrate the records from directory format 8. The worker writes no ops, so it also runs on a node that is partitioned or
+//! draining.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
-//! The worker that reaps tombstones as soon as their resets are [spent](StableOps). Otherwise [`expiry`](super::expiry) reaps them
-//! after a week.
+//! The worker that reaps the tombstones of counters as soon as they are *spent*: no increment that needs their resets can still
+//! arrive (see [`StableOps`]). Otherwise [`expiry`](super::expiry) reaps them after a week.
 //!
 //! Each node [queues](crate::events::tombstone_queue) the tombstones that it writes. If the queue has overflowed, for example while
 //! a member is unreachable, the node walks over all keys once the peers have caught up. The replica checks each tombstone again, so
@@ -67,7 +67,8 @@ async fn remove_all_spent(node: &NodeHandle, stable: &StableOps) -> Result<(), S
     }
 }
 
-/// Returns the next spent tombstones, and the record after which the next call goes on; `None` at the end of the store.
+/// Scans the records that follow `after` for tombstones that no node needs any more. Returns their addresses, and the value of
+/// `after` for the next call, which is `None` at the end of the store.
 fn walk(
     node: &NodeHandle,
     stable: &StableOps,
@@ -106,7 +107,7 @@ fn walk(
     Ok((batch.addresses, None))
 }
 
-/// Reaps the spent tombstones at these addresses. Skips those of ordered databases, where only the primary reaps.
+/// Reaps the tombstones at these addresses, if no node needs them any more. Skips ordered databases, where only the primary reaps.
 async fn remove_spent(node: &NodeHandle, mut addresses: Vec<Address>) -> Result<(), SubmitError> {
     addresses.sort_unstable();
     addresses.dedup();

@@ -1,4 +1,5 @@
-//! Detects the symptoms that take several checks to appear, and those of components without a `NodeHandle`, such as TLS.
+//! Detects *symptoms*: the faults at one node from which findings are made. This module covers the symptoms that show only over
+//! several checks, and those of components that have no `NodeHandle` to report them, such as TLS.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -73,7 +74,8 @@ impl SymptomRules {
             }
         };
         for (reason, count) in counts_by_label(&sources.peer_refusals) {
-            // Each peer signs with an outdated challenge once after this node's restart. That rejection is no fault.
+            // After this node's restart, each peer signs one request with the challenge of this node's previous process. The
+            // rejection of that request is no fault.
             if reason != RejectReason::OtherChallenge.reason() {
                 let text = format!("requests to the port for peers had no valid signature ({reason})");
                 record(FindingKind::PeersRefused, &text, count);

@@ -12,7 +12,7 @@ use super::NodeMetrics;
 
 /// How often the clock is checked.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Time synchronization may set a clock back by this much without a warning.
+/// The tolerance for small steps back of the clock, such as those of time synchronization. They cause no warning.
 const NOISE_MS: u64 = 1_000;
 
 pub struct ClockWorker {

@@ -15,7 +15,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// How many attempts are remembered for each peer. That covers the last half hour if the peer stays unreachable.
 const MAX_REMEMBERED: usize = 4096;
 
-/// A span shows this many of the first failed attempts in its period, and this many of the last.
+/// A span has events for this many of the first failed attempts during its time, and for this many of the last.
 const MAX_SHOWN: usize = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,11 +32,11 @@ pub(super) struct FailedAttempt {
 pub(super) struct FailedAttempts {
     /// The first attempts since the last success.
     first: Vec<FailedAttempt>,
-    /// The latest attempts, also from before the last success.
+    /// The latest failed attempts, including those from before the last success.
     last: VecDeque<FailedAttempt>,
     failed: u64,
     failing: bool,
-    /// When the latest spans were made, at most [`MAX_FAILED_PUSHES_A_MINUTE`].
+    /// The times of the latest exported spans for failed attempts. Holds at most [`MAX_FAILED_PUSHES_A_MINUTE`] times.
     shown: VecDeque<SystemTime>,
 }
 

@@ -93,7 +93,7 @@ impl Variables<'_> {
         options.sampler = self.sampler().unwrap_or(options.sampler);
         self.batch(&mut options);
         options.resource = self.resource();
-        // The SDK reads these, but does not warn.
+        // The SDK reads these variables itself, but does not warn of an invalid value. They are parsed here only for that warning.
         for limit in ["OTEL_SPAN_EVENT_COUNT_LIMIT", "OTEL_SPAN_LINK_COUNT_LIMIT", "OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT"] {
             self.number(limit, 0, u32::MAX);
         }
@@ -128,7 +128,7 @@ impl Variables<'_> {
         self.value(name, &format!("a whole number from {least} to {most}"), parse)
     }
 
-    /// Returns the shorter of two timeouts: that of an export, and that of its batch.
+    /// Returns the timeout for one export: the shorter of the OTLP exporter's timeout and the batch span processor's timeout.
     fn timeout(&mut self) -> Duration {
         // 0 means no timeout.
         let duration = |ms| Duration::from_millis(if ms == 0 { u32::MAX } else { ms }.into());

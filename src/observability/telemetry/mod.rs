@@ -224,7 +224,7 @@ fn provider(resource: Resource, traces: &TraceOptions, exporter: impl SpanExport
 /// A sampler that records every server span. A request gets such a span only if [`Telemetry::sampler`] has already sampled it.
 #[derive(Clone, Debug)]
 struct SampleAll {
-    /// Decides about all other spans.
+    /// The sampler for all spans that are not server spans.
     others: Sampler,
 }
 

@@ -48,9 +48,9 @@ pub(super) struct TelemetryObserver {
     /// Links whose peer lists this node as removed, and for which that was logged.
     removed: Mutex<BTreeSet<LinkId>>,
     started: Instant,
-    /// The links whose peer has responded at least once, or has already caused a warning because it has not.
+    /// The links that need no warning about a missing first response: the peer has responded, or the warning was already logged.
     known: Mutex<BTreeSet<LinkId>>,
-    /// Since when the delivery buffer is full.
+    /// Since when the delivery buffer, where received ops wait for their dependencies, has been full.
     full_since: Mutex<Option<Instant>>,
 }
 

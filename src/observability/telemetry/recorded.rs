@@ -55,7 +55,8 @@ const MAX_BATCH: usize = 256;
 /// How many ops are read from the log at a time.
 const READ: BatchLimit = BatchLimit { ops: 256, bytes: 1 << 20 };
 
-/// How many ops of a push are searched for sampled ones, and how many of the sampled ones the push's span refers to.
+/// To make the span of a push, at most `MAX_SEARCHED` of its ops are searched for sampled ones. The span refers to at most
+/// `MAX_LINKED` of the sampled ops.
 const MAX_SEARCHED: u64 = 256;
 const MAX_LINKED: usize = 33;
 

@@ -22,8 +22,9 @@ pub(super) struct Spans {
 }
 
 impl Spans {
-    /// Makes the span of an op that became visible on this node. `is_late` means that the op came too late for its pub/sub
-    /// messages to be delivered. At the primary, `from` is this node for an op of the Raft group.
+    /// Makes the span of an op that became visible on this node. `is_late` means that the op came too late for its pub/sub messages
+    /// to be delivered. `from` is the node that sent the op; if this node is the primary, it is this node itself for the ops of the
+    /// Raft group.
     pub(super) fn apply(&self, op: &SampledOp, from: NodeId, received: WallMs, is_late: bool, at: SystemTime) {
         let mut attributes = self.attributes(op);
         attributes.push(KeyValue::new("causeway.from", i64::from(from.0)));

@@ -16,10 +16,11 @@ use super::{Dot, NodeId, Origin, VersionVector};
 /// disk per incarnation: at most 23 MB and 16 MB for the incarnations of one node.
 pub const MAX_INCARNATIONS: usize = 262_144;
 
-/// The parents of one incarnation, each as the last op that is implied. All are of the same node.
+/// The parents of one incarnation: earlier incarnations of the same node. Each dot is the last op of a parent that the
+/// incarnation's first op depends on.
 pub type Parents = Vec<Dot>;
 
-/// The parents of every incarnation whose first op is known, including folded ones.
+/// The parents of every incarnation whose first op is known, even if version vectors no longer have an entry for that incarnation.
 ///
 /// An ancestry may know incarnations that a given vector does not include. They don't affect queries about that vector.
 ///
@@ -29,7 +30,8 @@ pub type Parents = Vec<Dot>;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ancestry(BTreeMap<NodeId, Arc<Lineage>>);
 
-/// All ops that a vector includes: the last one of each origin, including folded origins.
+/// All ops that a version vector includes, as the last counter of each origin. Unlike the vector, it also lists the earlier
+/// incarnations that the vector's entries only imply.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage(BTreeMap<Origin, u64>);
 
@@ -64,7 +66,8 @@ impl Ancestry {
         })
     }
 
-    /// For each node, at most `limit` incarnations that have parents: those nearest to the entries of `vector`.
+    /// Returns the newest part of the ancestry: for each node, at most `limit` incarnations with their parents. The search begins
+    /// at the entries of `vector`, and follows the parents breadth-first. Incarnations without parents are left out.
     pub fn nearest(&self, vector: &VersionVector, limit: usize) -> BTreeMap<Origin, &[Dot]> {
         let mut nearest = BTreeMap::new();
         for (node, lineage) in &self.0 {
@@ -81,8 +84,8 @@ impl Ancestry {
         nearest
     }
 
-    /// Returns the first op of each incarnation without parents. Two copies of one cluster's data have such an op in common, and
-    /// two different clusters don't.
+    /// Returns the first op of each incarnation that has no parents. Two copies of one cluster's data have such an op in common,
+    /// and two different clusters don't.
     pub fn first_ops(&self, vector: &VersionVector) -> BTreeSet<Dot> {
         let named = self.iter().flat_map(|(_, parents)| parents).copied().chain(vector.entries());
         named.filter(|dot| self.parents(dot.origin).is_empty()).map(|dot| dot.origin.dot(1)).collect()
@@ -97,7 +100,8 @@ impl Ancestry {
 
     /// The last op of `origin` that `vector` includes, by an entry or by implication; 0 if there is none.
     pub fn covered_up_to(&self, vector: &VersionVector, origin: Origin) -> u64 {
-        // In normal form, an entry is higher than anything that other entries imply.
+        // A vector in normal form (see `fold`) keeps an entry only if it is higher than what the other entries imply. So an
+        // existing entry is the answer.
         match vector.get(origin) {
             0 => self.implied_up_to(vector, origin),
             counter => counter,

@@ -6,7 +6,8 @@ use super::{Ancestry, Dot, VersionVector};
 /// that its client has seen, but never replaces one that the client has not seen.
 pub const MAX_SEEN_DOTS: usize = 8;
 
-/// The ops that a client has seen. There are two fields, because a client may wait for ops whose values it must not replace.
+/// The ops that a client has seen. `wait` and `seen` can differ, because a read must sometimes wait for an op whose value the
+/// client has never read, and so must not replace with its next write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CausalContext {
     /// The ops that a state must include before it answers this client.
@@ -37,8 +38,8 @@ impl CausalContext {
     /// The result does not include the node's whole vector, because that vector covers siblings that the client never saw, and the
     /// client's next write would replace them unread.
     pub fn after_write(mut self, dot: Dot, ancestry: &Ancestry) -> Self {
-        // Use `join` and not `advance`. `advance` folds only at the first op of an incarnation, which this context may never have
-        // included.
+        // Uses `join` and not `advance`. `advance` drops the entries of earlier incarnations only when it adds the first op of an
+        // incarnation, and this context may never have included that op.
         ancestry.join(&mut self.wait, &VersionVector::from_iter([dot]));
         self.seen.add(dot);
         self
@@ -52,8 +53,8 @@ impl SeenOps {
     }
 
     fn add(&mut self, dot: Dot) {
-        // If the vector's entry ends just before this op, raise the entry. An origin's first op must stay a dot: an
-        // entry would imply its parents, and the client has not seen all of them.
+        // If the vector's entry ends just before this op, raise the entry. But an origin's first op must go into `dots`: an entry
+        // in the vector would also cover the ops of the origin's parent incarnations, and the client has not seen all of those.
         let entry = self.vector.get(dot.origin);
         if entry > 0 && entry + 1 == dot.counter {
             self.vector.raise(dot);

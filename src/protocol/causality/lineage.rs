@@ -1,8 +1,9 @@
 //! The incarnations of one node, indexed so that a query does not walk through all of them.
 //!
-//! The index consists of *chains*. An incarnation continues the chain that ended with one of its parents, so a node
-//! that was only ever restarted has one chain. An incarnation implies all earlier ones in its chain and, through
-//! *crossings*, the beginnings of other chains. A query therefore walks through chains, not incarnations.
+//! An incarnation *implies* its parents: a state that includes its first op also includes the parents' ops that this op depends on.
+//! The index consists of *chains*. An incarnation continues the chain that ended with one of its parents, so a node that was only
+//! ever restarted has one chain. An incarnation implies all earlier ones in its chain. A *crossing* records that it also implies
+//! another chain up to some place, because it has a parent there. A query therefore walks through chains, not incarnations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
@@ -15,8 +16,8 @@ use super::{Dot, Incarnation};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lineage {
     notes: ChunkedMap<Incarnation, ParentList>,
-    /// Derived from `notes`. An insert out of causal order drops the index, and the next query builds it again. Loading
-    /// many incarnations in order of their names therefore builds it once.
+    /// Derived from `notes`. An insert out of causal order drops the index, and the next query builds it again. So loading many
+    /// incarnations in the order of their random ids builds the index only once.
     index: OnceLock<ChainIndex>,
 }
 
@@ -78,7 +79,7 @@ impl Lineage {
         self.index().places.len()
     }
 
-    /// Whether `own` is known, if only as a parent.
+    /// Whether the lineage knows the incarnation `own`, even if only as the parent of another one.
     pub(super) fn knows(&self, own: Incarnation) -> bool {
         self.index().spot(own).is_some()
     }
@@ -107,7 +108,8 @@ struct ChainPosition {
     place: u32,
 }
 
-/// The position of an incarnation, and its last op that the next incarnation in the chain names as a parent.
+/// The position of an incarnation in the index. `named` is the counter of the last of its ops that the next incarnation in the
+/// chain depends on; 0 if there is no next one.
 #[derive(Clone, Copy, Debug)]
 struct ChainEntry {
     spot: ChainPosition,
@@ -119,11 +121,11 @@ struct ChainIndex {
     places: ChunkedMap<Incarnation, ChainEntry>,
     /// The last incarnation of each chain.
     ends: ChunkedMap<u32, Incarnation>,
-    /// `(chain, other chain, place)` → `other place`: an incarnation at `place` of `chain`, or later, implies the other
-    /// chain up to `other place`. For a pair of chains, both places only rise.
+    /// `(chain, other chain, place)` → `other place`: an incarnation at `place` of `chain`, or later, implies the other chain up to
+    /// `other place`. For a given pair of chains, a greater `place` always maps to a greater `other place`.
     crossings: ChunkedMap<(u32, u32, u32), u32>,
-    /// `(parent, position of a child)` → the last op of the parent that the child names. The child that follows the parent in its
-    /// own chain is not listed.
+    /// `(parent, position of a child)` → the counter of the parent's last op that the child depends on. The child that continues
+    /// the parent's own chain is not listed here, but in `ChainEntry::named`.
     forks: ChunkedMap<(Incarnation, ChainPosition), u64>,
 }
 
@@ -132,7 +134,8 @@ impl ChainIndex {
         let mut index = Self::default();
         let mut entered = BTreeSet::new();
         for (own, _) in lineage.iter() {
-            // Parents first: when an incarnation is on top of the stack again, its parents have been added.
+            // A depth-first search that adds parents before their children. The first visit of an incarnation pushes its parents;
+            // the second visit adds the incarnation itself.
             let mut open = vec![own];
             while let Some(next) = open.last().copied() {
                 let parents = lineage.parents(next);

@@ -1,5 +1,5 @@
-//! A sorted map whose clones share unchanged chunks of entries. A change copies one chunk, so a start or a commit with
-//! one new entry costs the same however many entries there are.
+//! A sorted map whose clones share unchanged chunks of entries. A change copies only one chunk. So adding one entry to a clone, as
+//! a node does for a new incarnation, costs the same however many entries there are.
 
 use std::sync::Arc;
 

@@ -18,8 +18,8 @@ const VERSION: u8 = 1;
 
 /// The longest pause between two ops of one `FLUSHDB` or `FLUSHALL`. An op after a longer pause counts as another flush.
 const MAX_FLUSH_PAUSE_MS: u64 = 10_000;
-/// The longest pause between two ops of one flush that have no database in common. It is shorter, because an op of a `FLUSHALL`
-/// rarely ends exactly with the last key of a database.
+/// The longest pause between two ops of one flush, if they delete from different databases. It is shorter than the pause above,
+/// because such a pair is rare within one `FLUSHALL`: an op rarely ends exactly with the last key of a database.
 const MAX_PAUSE_BETWEEN_DATABASES_MS: u64 = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -58,7 +58,7 @@ pub struct ArchivedMoment {
     /// The cluster time at which a node sent the last op of `vector`, or responded that it had no further op.
     #[n(1)]
     pub time: WallMs,
-    /// The vector has all ops that a majority of the members had at this time; 0 if no such time is known.
+    /// The *horizon*: `vector` includes all ops that a majority of the members had at this time. 0 if no such time is known.
     #[n(2)]
     pub horizon: WallMs,
 }
@@ -73,7 +73,7 @@ pub struct ArchivedBatch {
     /// For each origin, the first op and the counter of the last.
     #[n(1)]
     pub ranges: Vec<(Dot, u64)>,
-    /// The deletes of each op that belongs to a flush.
+    /// A summary of the deleted keys for each op that belongs to a `FLUSHDB` or `FLUSHALL`.
     #[n(2)]
     pub flushes: Vec<KeyDeletes>,
     /// [`EncodedOps`](super::fetched_ops::EncodedOps), compressed as one Zstandard frame.
@@ -98,7 +98,7 @@ pub struct KeyDeletes {
     /// The times of the first and the last op, by their writer's clock.
     #[n(1)]
     pub times: (WallMs, WallMs),
-    /// A bit for each database.
+    /// The databases of the deleted keys, with a bit for each database.
     #[n(2)]
     pub databases: u16,
     #[n(3)]
@@ -109,7 +109,7 @@ pub struct KeyDeletes {
 }
 
 impl KeyDeletes {
-    /// Describes those of an op's deletes that the filter accepts, if there are any.
+    /// Returns a summary of the keys that the op deletes in the entries that `filter` accepts; `None` if there are no such keys.
     pub fn of(op: &Op, filter: impl Fn(&Entry) -> bool) -> Option<Self> {
         let keys = op.entries.iter().filter(|entry| filter(entry) && entry.deletes_key()).map(|entry| &*entry.key);
         Some(Self {

@@ -150,7 +150,7 @@ impl BackupWriter {
         Ok(bytes)
     }
 
-    /// Returns the last bytes.
+    /// Ends the backup, and returns its last bytes: the end frame with its length.
     pub fn end(self) -> Vec<u8> {
         behind_length(encode_frame(&BackupFrame::End(BackupEnd { keys: self.keys, hash: self.hash.digest128() })))
     }

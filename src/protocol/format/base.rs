@@ -1,4 +1,5 @@
-//! The first record of an op log file: the state before the file, and the generation of keys that belongs to the log.
+//! The first record of an op log file. It describes the node's state before the file's first op, and names the current
+//! *generation*: the complete copy of the keys, in its own directory, to which the log's ops apply.
 
 use minicbor::{Decode, Encode};
 
@@ -8,23 +9,24 @@ use crate::causality::{Hlc, VersionVector};
 const WHAT: &str = "base record";
 const VERSION: u8 = 1;
 
-/// The state at the position before an op log file.
+/// The node's state before the first op of a log file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Base {
-    /// The generation of keys that belongs to the log.
+    /// The number of the copy of the keys to which the log's ops apply.
     #[n(0)]
     pub generation: u64,
-    /// All ops before the file.
+    /// The node's version vector before the file's first op.
     #[n(1)]
     pub vector: VersionVector,
     /// The ops that the log no longer contained when the file was created.
     #[n(2)]
     pub log_start_vector: VersionVector,
-    /// The highest clock reading before the file.
+    /// The highest reading of the hybrid logical clock before the file's first op.
     #[n(3)]
     pub hlc: Hlc,
-    /// Whether the file follows a state transfer: the positions before it belong to the received state, not to ops.
+    /// Whether the file follows a state transfer. The log positions before the file then stand for the received state, and
+    /// have no ops in the log.
     #[n(4)]
     pub leaped: bool,
 }

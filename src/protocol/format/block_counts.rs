@@ -10,7 +10,8 @@ use crate::types::{BlockCounts, BlockCut, MixedMembers, Name};
 const WHAT: &str = "block counts";
 const VERSION: u8 = 1;
 
-/// The type of the collection, the fences between its blocks, the count of each block, and the fields of [`MixedMembers`].
+/// The type of the collection, the element names that separate its blocks (*fences*), the count of each block, and the fields of
+/// [`MixedMembers`].
 type BlockCountsDto = (u8, Vec<ByteVec>, Vec<Option<u32>>, Option<(u64, u64)>);
 
 pub fn encode(counts: &BlockCounts) -> Vec<u8> {

@@ -16,7 +16,7 @@ use crate::types::{BulkDelete, Name};
 const WHAT: &str = "GC pass";
 const VERSION: u8 = 1;
 
-/// The type of the collection, the seen vector, the further seen dots, and the fields `spared` and `is_total` of [`BulkDelete`].
+/// The encoding of a [`BulkDelete`]: `kind`, `seen.vector`, `seen.dots`, `spared` and `is_total`.
 type BulkDeleteDto<'a> = (u8, List<'a, Dot>, List<'a, Dot>, Option<(Name, Name)>, bool);
 
 impl<C> Encode<C> for BulkDelete {

@@ -8,7 +8,7 @@ use crate::causality::{Dot, Incarnation, NodeId, Origin};
 /// The error is boxed, so that a result fits into registers.
 pub(super) type Result<T> = std::result::Result<T, Box<decode::Error>>;
 
-/// The major types of RFC 8949 that records have.
+/// The CBOR major types (RFC 8949) that occur in records.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum MajorType {
     Number = 0,

@@ -48,7 +48,7 @@ struct SharingWriter {
     /// The byte strings that the encoder has not reached yet.
     shared: VecDeque<Bytes>,
     pieces: Vec<Bytes>,
-    /// The bytes since the last piece.
+    /// The bytes that were written since the last piece ended. They become the next piece.
     copied: BytesMut,
 }
 
@@ -143,7 +143,7 @@ impl Write for Expected<'_> {
     }
 }
 
-/// A CBOR array: borrowed to be encoded, owned after decoding.
+/// A CBOR array. It borrows its items for encoding, which saves a copy, and owns them after decoding.
 pub(super) enum List<'a, T> {
     Borrowed(&'a [T]),
     Owned(Vec<T>),

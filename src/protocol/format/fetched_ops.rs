@@ -23,7 +23,8 @@ pub struct FetchedOps {
     pub time: WallMs,
     #[n(3)]
     pub supply: OpSupply,
-    /// The version vector for the client's next request. If `supply` is `Trimmed` or `Behind`, it has all of the node's synced ops.
+    /// The version vector for the client's next request. If `supply` is `Trimmed` or `Behind`, it is instead the vector of all ops
+    /// that the node has synced.
     #[n(4)]
     pub vector: VersionVector,
     /// In causal order.
@@ -44,7 +45,7 @@ pub struct FetchedOps {
     pub ordered_databases: Vec<usize>,
 }
 
-/// How far a node can supply the ops that the client's version vector lacks.
+/// Whether a node can supply all, some or none of the ops that the client's version vector lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum OpSupply {
@@ -57,7 +58,7 @@ pub enum OpSupply {
     /// The log no longer has all ops that the vector lacks, so a retry at this node can't succeed.
     #[n(2)]
     Trimmed,
-    /// The vector has ops that the node has not synced. These may still arrive.
+    /// The client's vector includes ops that the node has not synced. The node may still receive or sync them.
     #[n(3)]
     Behind,
 }

@@ -1,5 +1,5 @@
-//! The fields of a sibling's fingerprint. Nodes of different releases compare hashes of them, so a sibling has only the fields
-//! of the oldest protocol that can carry it.
+//! The fields of a sibling that go into its *fingerprint*, a hash with which nodes compare their data. Nodes of different releases
+//! must compute the same hash. So a sibling contributes only the fields of the oldest protocol version that can express it.
 
 use crate::types::{CreationDots, Expiry, LegacyValue, Meta, MinProtocol, Reset, Sibling, Value};
 
@@ -9,7 +9,7 @@ impl Sibling {
         field(self.dot.to_string().as_bytes());
         field(&self.value.bytes());
         if let Value::Legacy(LegacyValue::Map(map)) = &self.value {
-            // The bytes of a legacy map include neither the stamps of its fields nor its deleted fields.
+            // The bytes of a legacy map include neither the timestamps of its fields nor its deleted fields, so this adds them.
             for (name, stored) in map.stored() {
                 field(name);
                 field(&stored.stamp.0.to_be_bytes());
@@ -44,8 +44,8 @@ fn of_meta(meta: &Meta, field: &mut impl FnMut(&[u8])) {
 }
 
 impl CreationDots {
-    /// Calls `field` for each creation dot. `role` distinguishes the creation dots of a record from those that its last sibling
-    /// names.
+    /// Calls `field` for each creation dot. Both a record and a sibling can have creation dots; the prefix `role` keeps the two
+    /// lists apart in the hash.
     pub fn fingerprint(&self, role: &str, field: &mut impl FnMut(&[u8])) {
         for creation_dot in self.iter() {
             field(format!("{role} {creation_dot}").as_bytes());

@@ -17,7 +17,7 @@ pub struct ForwardedBatch {
     pub database: u8,
     #[n(2)]
     pub speaks_resp3: bool,
-    /// `None` if the client's node has no tokens.
+    /// What the client's token allows; `None` if the client's node does not use tokens.
     #[n(3)]
     pub rights: Option<ForwardedRights>,
     #[n(4)]
@@ -28,7 +28,8 @@ pub struct ForwardedBatch {
     /// How many bytes of replies the client's node has reserved memory for.
     #[n(6)]
     pub reply_bytes: usize,
-    /// Always true. Release 0.8.0 ignores the value, but can't decode the null that a removed field leaves in the array.
+    /// Always true. The field must stay for release 0.8.0: that release ignores the value, but could not decode the null that
+    /// removing the field would leave in the CBOR array.
     #[cbor(n(7), default)]
     pub may_wait: bool,
     #[n(8)]
@@ -40,7 +41,7 @@ pub struct ForwardedBatch {
     pub absent: Option<Vec<AbsentKeys>>,
 }
 
-/// The keys that had no value at one `WATCH`.
+/// The keys of one `WATCH` command that had no value when the client sent it.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct AbsentKeys {
     #[n(0)]
@@ -113,12 +114,12 @@ pub struct ForwardedRights {
     pub name: String,
     #[n(1)]
     pub scopes: Vec<String>,
-    /// `None` stands for all keys.
+    /// The prefixes of the keys that the client may use; `None` stands for all keys.
     #[n(2)]
     pub prefixes: Option<Vec<String>>,
 }
 
-/// The primary's response to a batch. Except for `Ran` and `InDoubt`, no command of the batch has run.
+/// The primary's response to a batch. Unless the outcome is `Ran` or `InDoubt`, no command of the batch has run.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum BatchOutcome {
     #[n(0)]
@@ -162,7 +163,7 @@ pub struct BatchReplies {
     /// Whether the client still watches its keys.
     #[n(5)]
     pub watches: bool,
-    /// Set if the next step is a blocking command that has found nothing.
+    /// Set if the first step that has not finished is a blocking command that found no element: the keys that it waits for.
     #[n(6)]
     pub awaited: Option<AwaitedKeys>,
 }

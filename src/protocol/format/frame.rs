@@ -34,7 +34,7 @@ pub(super) fn checksum<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> [u8; C
     hasher.finalize().to_le_bytes()
 }
 
-/// Checks a frame and returns its payload. `known` is its only readable version; `what` names the record in errors.
+/// Checks a frame and returns its payload. The frame must have the version `known`. `what` names the record in errors.
 pub fn open<'a>(what: &'static str, known: u8, bytes: &'a [u8]) -> Result<&'a [u8], FormatError> {
     open_any(what, known..=known, bytes).map(|(_, payload)| payload)
 }

@@ -47,13 +47,13 @@ pub struct StoredIdentity {
     /// Whether the directory was restored from a backup, and no node has started with it.
     #[cbor(n(13), default, skip_if = "std::ops::Not::not")]
     pub awaits_first_start: bool,
-    /// Whether the node has created the directory, and has not loaded its cluster's data yet. Release 0.8.0 drops this field, and
-    /// the following ones.
+    /// Whether the node has created the directory, and has not loaded its cluster's data yet. Release 0.8.0 does not know this
+    /// field and the following ones, and drops them when it writes the file.
     #[cbor(n(14), default, skip_if = "std::ops::Not::not")]
     pub is_loading: bool,
     #[n(15)]
     pub cluster_id: Option<ClusterId>,
-    /// Whether the directory was restored from a backup without a cluster id, and has not got one since.
+    /// Whether the directory was restored from a backup that had no cluster id, and the directory has not got a cluster id since.
     #[cbor(n(16), default, skip_if = "std::ops::Not::not")]
     pub is_restored: bool,
     /// A bit for each session database in the node's last setting.

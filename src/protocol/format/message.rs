@@ -66,7 +66,7 @@ struct PeerStateDto {
     is_full: bool,
     #[n(12)]
     synced: Option<Vec<Dot>>,
-    /// A bit for each database.
+    /// The sender's cache databases, with a bit for each database.
     #[n(13)]
     caches: Option<u16>,
     #[cbor(n(14), skip_if = "std::ops::Not::not")]
@@ -79,12 +79,12 @@ struct PeerStateDto {
     removed: BTreeSet<NodeId>,
     #[n(18)]
     max_cache_bytes: Option<u64>,
-    /// Set only together with `holds_cache_writes`.
+    /// Whether the sender's capacity for cache writes is exhausted. If this is set, `holds_cache_writes` is set, too.
     #[cbor(n(19), skip_if = "std::ops::Not::not")]
     refuses_cache_writes: bool,
     #[n(20)]
     incarnation: Option<u64>,
-    /// A bit for each database.
+    /// The sender's session databases, with a bit for each database.
     #[n(21)]
     sessions: Option<u16>,
     #[cbor(n(22), skip_if = "std::ops::Not::not")]

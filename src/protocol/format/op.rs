@@ -23,7 +23,8 @@ use crate::types::{
 
 const WHAT: &str = "op";
 const VERSION: u8 = 1;
-/// An op has the oldest version that can hold it: see [`Op::min_protocol`].
+/// The format versions of an op, each named after the protocol version that needs it. An op is encoded in the oldest version that
+/// can express it: see [`Op::min_protocol`].
 const VERSION_OF_PROTOCOL_3: u8 = 2;
 const VERSION_OF_PROTOCOL_4: u8 = 3;
 const VERSION_OF_PROTOCOL_5: u8 = 4;
@@ -218,11 +219,11 @@ impl<'b, C> Decode<'b, C> for Entry {
     }
 }
 
-/// An op stores the cause of an element as its index in this array.
+/// An op encodes the [`Cause`] of an element's change, the kind of command that made it, as an index into this array.
 const CAUSES: [Cause; 5] =
     [Cause::Push(End::First), Cause::Push(End::Last), Cause::Pop(End::First), Cause::Pop(End::Last), Cause::Trim];
 
-/// The encoding of an [`ElementEntry`]. Without a cause, the array has four items.
+/// The encoding of an [`ElementEntry`], as a CBOR array. If the entry has no [`Cause`], the array has only four items.
 #[derive(Decode)]
 struct ElementDto<'a>(
     #[n(0)] Name,
@@ -309,14 +310,14 @@ impl From<OpDto<'_>> for Op {
 pub fn encode(op: &Op) -> Vec<u8> {
     /// The approximate encoded size of an entry without its key and value.
     const ENTRY_BYTES: usize = 32;
-    /// The usual capacity of a frame leaves this many bytes for entries.
+    /// This many bytes of entries fit into the default capacity of a frame's buffer. Only a larger op needs more capacity.
     const USUAL_BYTES: usize = 128;
     let bytes = op.entries.len() * ENTRY_BYTES + op.size();
     dto::seal_with_capacity(version_of(op), bytes.saturating_sub(USUAL_BYTES), &OpDto::from(op))
 }
 
-/// Returns for each entry the offset at which its value ends in the bytes of [`encode()`]. The encoding of a text or of a binary
-/// value ends with the value's own bytes, so the caller can locate these from their length.
+/// Returns, for each entry, the offset in the bytes of [`encode()`] at which the entry's value ends. The encoding of a text or a
+/// binary value ends with the raw bytes of the value. So the caller finds their start by subtracting the value's length.
 pub fn value_ends(op: &Op) -> impl Iterator<Item = usize> {
     let through_entries =
         OpDto { trace: None, idempotency_key: None, request: None, publication: None, is_ordered: false, ..op.into() };

@@ -160,7 +160,7 @@ pub struct BackupReport {
     /// If the backup is older than this, the node reports a finding. `None` if no backup is expected.
     #[n(1)]
     pub max_age_ms: Option<u64>,
-    /// How long the node has run, and so could hear from a backup agent.
+    /// How long the node has been running. A backup agent has had only this much time to contact it.
     #[n(2)]
     pub uptime_ms: u64,
 }
@@ -172,7 +172,7 @@ pub struct BackupProgress {
     /// The archive has all ops that a majority of the members had at this cluster time.
     #[n(0)]
     pub horizon_ms: u64,
-    /// How long ago that was.
+    /// The time since `horizon_ms`.
     #[n(1)]
     pub age_ms: u64,
 }
@@ -194,7 +194,7 @@ pub struct Symptom {
     pub text: String,
     #[n(4)]
     pub keys: Vec<String>,
-    /// The number of events, if the fault is an incident.
+    /// The number of events, if the fault is an *incident*: something that happens at single moments, not a lasting state.
     #[n(5)]
     pub count: Option<u64>,
     #[n(6)]
@@ -260,7 +260,7 @@ pub struct TwoPrimariesReport {
     pub last_written_ms: u64,
     #[n(4)]
     pub noticed_ms: u64,
-    /// Up to five keys that the latest incident has written, in their stored form. Each has at most 1 KiB.
+    /// Up to five keys that the concurrent ops of the latest incident wrote, as the store names them. Each has at most 1 KiB.
     #[n(5)]
     #[cbor(default)]
     #[cbor(skip_if = "Vec::is_empty")]
@@ -284,10 +284,10 @@ impl From<&TwoPrimaries> for TwoPrimariesReport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct DamageReport {
-    /// Among the key records.
+    /// Whether records of keys are damaged.
     #[n(0)]
     pub keys: bool,
-    /// In the op log.
+    /// Whether the op log is damaged.
     #[n(1)]
     pub log: bool,
 }
@@ -310,13 +310,13 @@ pub struct MembersReport {
     pub is_removed: bool,
 }
 
-/// A node that pushed to another one whose configuration does not name it.
+/// A node that has pushed to the reporting node, but is not in that node's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct UnknownMember {
     #[n(0)]
     pub node: u32,
-    /// When the last push from it arrived.
+    /// When the last push from the unknown node arrived.
     #[n(1)]
     pub heard_ms: u64,
 }
@@ -410,7 +410,7 @@ pub struct WriteReceipt {
     /// Since when the write is visible, if the node still knows.
     #[n(2)]
     pub visible_ms: Option<u64>,
-    /// The missing ops that received ops wait for; empty if the write is visible.
+    /// If the write is not visible yet: the first missing ops that block other ops which the node has received. Otherwise empty.
     #[n(3)]
     pub waits_for: Vec<Dot>,
 }

@@ -11,10 +11,10 @@ use super::schedule::ExpirySchedule;
 pub(super) struct CommitEvents<'a> {
     pub(super) before: &'a dyn KeyStates,
     pub(super) after: &'a dyn KeyStates,
-    /// Cluster time, or the schedule's time if that is later.
+    /// Cluster time, or the time that the expiry schedule has reached, if that is later.
     pub(super) now: WallMs,
-    /// Equal to `now`, but earlier if the node may be behind. An op that is still in flight may renew a key that expired between
-    /// the two times.
+    /// The time up to which expiries may be announced. It equals `now`, unless the node may be behind: then it is earlier, because
+    /// an op that is still in flight may renew a key that expired between the two times.
     pub(super) present: WallMs,
     pub(super) schedule: &'a mut ExpirySchedule,
     /// The keys that earlier entries of the commit have written.
@@ -24,9 +24,9 @@ pub(super) struct CommitEvents<'a> {
 impl<'a> CommitEvents<'a> {
     /// Returns the events of the next entry, and corrects the schedule.
     ///
-    /// Subscribers get one event for each expiry (*end*). Normally the schedule sends that event. This function sends it instead if
-    /// the entry replaces an expired value that is not announced yet, or if the entry arrives after both the schedule and `present`
-    /// have passed its end.
+    /// Subscribers get one `expired` event each time a key expires. Normally the expiry schedule causes that event. This function
+    /// returns it instead in two cases: the entry replaces an expired value that is not announced yet, or the entry's own value
+    /// expires at a time that both the schedule and `present` have already passed.
     pub(super) fn of_entry(
         &mut self,
         op: &Op,

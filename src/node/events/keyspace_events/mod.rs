@@ -41,8 +41,8 @@ const BATCH_PAUSE: Duration = Duration::from_millis(1);
 /// If cluster time goes back by more than this, the schedule is rebuilt: expired keys are visible again, so their expiry must be
 /// announced again.
 const MAX_CLOCK_STEP_BACK_MS: u64 = 1_000;
-/// A node that may be behind delays its `expired` events, although reads already hide the keys. Meanwhile, it invalidates all
-/// tracked keys at this interval.
+/// A node that may be behind delays its `expired` events, although reads already hide the expired keys. So that client-side caches
+/// don't keep these keys meanwhile, the node invalidates all keys that clients track, at this interval.
 const FLUSH_INTERVAL_MS: u64 = 1_000;
 
 pub struct KeyspaceEvents {
@@ -184,13 +184,14 @@ impl KeyspaceEvents {
         state.schedule.begin_walk(self.views.cluster_time()).then_some(snapshot)
     }
 
-    /// Fills the schedule. Commits go on meanwhile.
+    /// Scans all keys of the snapshot, and adds their expiry times to the schedule. Commits go on meanwhile.
     fn walk(&self, snapshot: &dyn Snapshot) {
         let deadline = |record: Result<(Key, Siblings), StorageError>| -> Result<Deadline, Unreadable> {
             let (key, siblings) = record?;
             Ok((siblings.last_end(&key, snapshot.records())?, key))
         };
-        // The store logs a damaged record. The keys after it are announced only if they are written again.
+        // The scan stops at a damaged record, which the store logs. The keys after that record get an `expired` event only if they
+        // are written again.
         let mut deadlines = snapshot.walk("", None).map_while(|record| deadline(record).ok());
         loop {
             let batch = Vec::from_iter(deadlines.by_ref().take(BATCH_KEYS));
@@ -205,7 +206,7 @@ impl KeyspaceEvents {
 
 struct ExpiryAnnouncer {
     events: Arc<KeyspaceEvents>,
-    /// The last walk that fills the schedule.
+    /// The task of the latest walk: the scan of all keys that fills the schedule.
     walk: Option<JoinHandle<()>>,
 }
 

@@ -1,4 +1,5 @@
-//! The schedule: the keys that expire next, kept in a bounded amount of memory.
+//! The schedule: the keys that expire next, kept in a bounded amount of memory. A worker *takes* each expired key out of the
+//! schedule, and announces it: it sends the event `expired` to the subscribers.
 //!
 //! A walk over all keys fills the schedule, and each commit corrects it. If not all keys fit, the schedule keeps those that expire
 //! first, and another walk finds the next ones before they are due.
@@ -12,39 +13,41 @@ use causeway_protocol::types::Key;
 pub(super) const MAX_BYTES: usize = 8 << 20;
 /// The memory of an entry, besides the bytes of its key.
 const ENTRY_BYTES: usize = 96;
-/// A walk begins at most this long before the schedule runs out.
+/// A walk to refill the schedule begins only when the bound `complete` is at most this far in the future.
 const WALK_LEAD_MS: u64 = 120_000;
 
 /// The time at which a key expires (its *end*), and the key. Many keys may expire at the same time, so a bound between them must
 /// include the key.
 pub(super) type Deadline = (WallMs, Key);
 
-/// Returns the bound between the keys that have ended at `now`, and the others.
+/// Returns the bound that separates the keys that have expired at `now` from those that expire later.
 fn bound_after(now: WallMs) -> Deadline {
     (WallMs(now.0.saturating_add(1)), Key::default())
 }
 
 /// Invariant: `taken <= complete <= known`, and all entries of `counts` lie between `taken` and `known`.
 pub(super) struct ExpirySchedule {
-    /// The count is 1 for each scheduled key. During a walk, it is -1 for a deadline that a commit has cancelled before the walk
-    /// found it.
+    /// The scheduled keys, each with the count 1. During a walk, the count is -1 if a commit has cancelled the deadline before the
+    /// walk has found it. The walk then adds 1, which removes the entry.
     counts: BTreeMap<Deadline, i8>,
     bytes: usize,
     max_bytes: usize,
-    /// The keys before this bound were taken for their announcement, or expired while no client listened.
+    /// The schedule has passed this bound. Except for the keys in `late`, a key that expired before it needs no further `expired`
+    /// event: the key was already handed out to be announced, or it expired while no client was subscribed.
     taken: Deadline,
     /// The schedule has all keys that expire before this bound.
     complete: Deadline,
     /// Once the current walk has ended, the schedule has all keys that expire before this bound.
     known: Deadline,
     is_walking: bool,
-    /// The keys that end before `taken`, but were not taken, because their ops arrived after the schedule had passed their ends.
+    /// Keys that expire before the bound `taken`, but still need an `expired` event. Their ops arrived after the schedule had
+    /// passed their expiry times.
     late: BTreeSet<Deadline>,
     late_bytes: usize,
 }
 
 impl ExpirySchedule {
-    /// Returns a schedule for the keys that end after `now`. It needs a walk.
+    /// Returns an empty schedule for the keys that expire after `now`. A walk over all keys must fill it.
     pub(super) fn new(now: WallMs, max_bytes: usize) -> Self {
         let [taken, complete, known] = [now; 3].map(bound_after);
         Self {
@@ -60,7 +63,7 @@ impl ExpirySchedule {
         }
     }
 
-    /// Forgets all keys, and ends a walk.
+    /// Forgets all keys, and aborts the current walk, if there is one.
     pub(super) fn clear(&mut self) {
         if self.known != self.taken {
             self.counts.clear();
@@ -71,7 +74,7 @@ impl ExpirySchedule {
         self.late_bytes = 0;
     }
 
-    /// Returns the time up to which all keys were taken.
+    /// Returns the time that the schedule has reached: it has handed out all keys that expire up to then, except the late ones.
     pub(super) fn time(&self) -> WallMs {
         WallMs(self.taken.0.0 - 1)
     }
@@ -81,12 +84,12 @@ impl ExpirySchedule {
         (end, key) < (self.taken.0, &*self.taken.1) && !is_late()
     }
 
-    /// Whether a key has ended, and was not taken yet.
+    /// Whether a scheduled key has expired at `now`, and still waits for its `expired` event.
     pub(super) fn has_ended(&self, now: WallMs) -> bool {
         self.counts.first_key_value().is_some_and(|((end, _), _)| *end <= now)
     }
 
-    /// Adds a key whose end the schedule has already passed.
+    /// Adds a late key: one whose op arrived after the schedule had passed the key's expiry time.
     pub(super) fn add_late(&mut self, deadline: Deadline) {
         let bytes = size_of(&deadline);
         if self.late.insert(deadline) {
@@ -131,7 +134,7 @@ impl ExpirySchedule {
         }
     }
 
-    /// Takes at most `limit` keys that have ended, the earliest first.
+    /// Removes and returns at most `limit` keys that have expired at `now`, the earliest first. The caller must announce them.
     pub(super) fn take_ended(&mut self, now: WallMs, limit: usize) -> Vec<Key> {
         debug_assert!(self.taken <= self.complete && self.complete <= self.known);
         let bound = bound_after(now).clamp(self.taken.clone(), self.complete.clone());
@@ -143,15 +146,17 @@ impl ExpirySchedule {
             }
             let (deadline, count) = first.remove_entry();
             self.bytes -= size_of(&deadline);
-            // A walk that met a damaged record has left some negative counts.
+            // Skips negative counts. They remain if a walk has stopped at a damaged record, before it found the cancelled
+            // deadlines.
             keys.extend((count > 0).then_some(deadline.1));
         }
         self.taken = bound;
         keys
     }
 
-    /// Takes the late keys that end by `now`. If the remaining late keys need too much memory, also takes those among them that end
-    /// first. A backlog arrives roughly in the order of time, so these are the least likely to be renewed.
+    /// Removes and returns the late keys that have expired at `now`. If the remaining late keys need too much memory, also returns
+    /// the earliest of those, ahead of time. The ops that this node has missed arrive roughly in the order of time, so an op that
+    /// is still in flight is least likely to renew the earliest keys.
     fn take_late(&mut self, now: WallMs, limit: usize) -> Vec<Key> {
         let mut keys = Vec::new();
         while keys.len() < limit

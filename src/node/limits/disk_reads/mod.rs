@@ -36,8 +36,8 @@ pub const POOL_READ_BYTES: usize = 256 << 10;
 /// Limits the loads for one request. More records might not fit into the caches.
 pub const MAX_LOADED_RECORDS: usize = 4_096;
 
-/// The most requests that may load more than [`FEW_RECORDS`] at once. No budget counts the memory for their lists of records, so
-/// the number must be small. Half this number is enough to keep all threads of the pool busy.
+/// At most this many requests at a time may each load more than [`FEW_RECORDS`] records. No budget counts the memory for their
+/// lists of records, so the number must be small. Half this number is enough to keep all threads of the pool busy.
 const LARGE_LOADS: usize = 8;
 const FEW_RECORDS: usize = 64;
 
@@ -45,8 +45,8 @@ const FEW_RECORDS: usize = 64;
 const CLIENT_THREADS: usize = POOL_THREADS / 4;
 /// A thread loads this many records in a row, and then goes to the request that has waited longest.
 const MAX_JOB_RECORDS: usize = 8;
-/// A serving thread checks for at most this many records of a request whether they are in memory. It passes further records to the
-/// pool unchecked.
+/// A serving thread first checks whether a request's records are already in memory, but only for this many records. It passes the
+/// others to the pool unchecked.
 const MAX_CHECKED_RECORDS: usize = 1_024;
 
 /// No thread of the read pool became free in time. Nothing changed.

@@ -28,7 +28,7 @@ pub enum KeyPart {
 }
 
 impl WantedRecord {
-    /// Iterates over the keys of a write that names no elements.
+    /// Iterates over the record of each key that the write changes. Use it for a write that names no elements of collections.
     pub(super) fn of_write(write: &Write) -> impl Iterator<Item = Self> {
         write.entries.iter().map(|(key, _)| Self { key: key.clone(), part: KeyPart::Nothing })
     }

@@ -14,7 +14,7 @@ pub struct TransferProgress {
     pub began: WallMs,
     /// The keys transferred so far.
     pub keys: u64,
-    /// The bytes of their chunks.
+    /// The bytes of the chunks transferred so far.
     pub bytes: u64,
     /// About how many keys the whole state has.
     pub all_keys: u64,
@@ -23,7 +23,7 @@ pub struct TransferProgress {
 impl TransferProgress {
     /// The estimated remaining time in milliseconds; `None` before the first key.
     pub fn left_ms(&self, now: WallMs) -> Option<u64> {
-        // The first chunk can take less than the clock's resolution.
+        // Counts at least 1 ms, because the first chunk can take less time than the clock resolves.
         let spent = now.0.saturating_sub(self.began.0).max(1);
         let left = self.all_keys.saturating_sub(self.keys);
         (self.keys > 0).then(|| (u128::from(spent) * u128::from(left)).div_ceil(self.keys.into()) as u64)
@@ -35,11 +35,11 @@ impl TransferProgress {
 pub struct TransferTotals {
     /// The keys in the chunks that peers have accepted.
     pub sent_keys: u64,
-    /// Bytes of these chunks.
+    /// The bytes of the chunks that peers have accepted.
     pub sent_bytes: u64,
     /// The keys in the chunks that this node has accepted.
     pub received_keys: u64,
-    /// Bytes of these chunks.
+    /// The bytes of the chunks that this node has accepted.
     pub received_bytes: u64,
 }
 

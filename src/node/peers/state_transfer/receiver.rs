@@ -34,16 +34,17 @@ const ABANDONED: Duration = Duration::from_secs(60);
 /// A node that is short of disk space asks for state transfers until one fits. It pauses this long between two transfers.
 const LOW_DISK_PAUSE: Duration = Duration::from_secs(10);
 
-/// The new state is ready when one round has replayed at most this many ops and bytes from the node's log onto it. The installation
-/// then replays the ops that arrived during that round, and blocks all commits meanwhile.
+/// Before it installs a received state, the node replays the ops of its own log onto that state, in rounds. The state is ready once
+/// a round has needed at most this many ops and bytes. The installation then replays the ops that arrived during that round, and
+/// blocks all commits meanwhile.
 const FEW_OPS: ReplayedOps = ReplayedOps { count: 1_000, bytes: 4 << 20 };
 
 /// The most rounds of replay before the installation. The limit is needed because new ops may arrive faster than a round replays
 /// them.
 const MAX_ROUNDS: usize = 32;
 
-/// A new state has write buffers, caches and compactions of its own. They count as the size of the memory pool divided by this
-/// number. So during a transfer, a large write leaves less memory to the other budgets.
+/// The state that is being received has write buffers, caches and compactions of its own. For them, the node reserves the size of
+/// the memory pool divided by this number. So during a transfer, a large write leaves less memory to the other budgets.
 const POOL_DIVISOR: usize = 6;
 
 /// Receives one state transfer at a time.
@@ -60,11 +61,11 @@ pub(crate) struct TransferReceiver {
     unfit: Mutex<BTreeSet<NodeId>>,
     /// When a chunk last used the disk reserve.
     used_reserve: Mutex<Option<Instant>>,
-    /// Counts the memory of the new state, for as long as there is one.
+    /// The reservation for the memory of the state that is being received. It is empty between transfers.
     memory: Mutex<Reservation>,
 }
 
-/// The parts of the node that a chunk needs.
+/// The components of the node that are needed to process a chunk.
 pub(crate) struct ReceivingNode<'a> {
     pub(crate) own: NodeId,
     pub(crate) storage: &'a dyn Storage,
@@ -110,7 +111,7 @@ impl TransferReceiver {
         self.transfers.is_receiving_state()
     }
 
-    /// Whether the node works on a transfer, or its sender has been silent only briefly.
+    /// Whether a transfer is making progress: the node is processing it, or its last chunk ended less than [`SILENT`] ago.
     pub(crate) fn is_advancing(&self) -> bool {
         self.is_receiving() && self.idle_time() < SILENT
     }
@@ -119,8 +120,8 @@ impl TransferReceiver {
         self.idle_since.lock().map(|since| since.elapsed()).unwrap_or_default()
     }
 
-    /// Whether the node declines a chunk, which is mostly for lack of disk space. Drops the open transfer if it does not fit on the
-    /// disk.
+    /// Whether the node declines a chunk. The usual reason is a lack of disk space. Also drops the open transfer if it does not fit
+    /// on the disk.
     pub(crate) fn declines(
         &self,
         chunk: &TransferChunk,
@@ -128,8 +129,8 @@ impl TransferReceiver {
         view: &View,
         storage: &dyn Storage,
     ) -> bool {
-        // Declines a state that has nothing new. If this node responded that it has the whole state, but still wants a transfer,
-        // the peer would send the same state again at once.
+        // Declines a state that contains no op that this node lacks. Otherwise the node would respond that it has the whole state
+        // while it still asks for a transfer, and the peer would send the same state again at once.
         let is_useless =
             |head: &StateHead| !storage.damage().keys && view.ancestry.includes(&view.vector, &head.vector);
         match space {
@@ -262,7 +263,8 @@ impl TransferReceiver {
         let builder = match begun {
             Err(StorageError::Unfit(why)) => {
                 self.log_unfit(sender, &why);
-                // Another peer may have the ops that this peer lacks, or this peer may get them later.
+                // The sender's state lacks ops that this node needs to replace its damaged keys. Another peer may have these ops,
+                // or the sender may get them later.
                 return Ok(Some(ChunkOutcome::Busy { with: own }));
             }
             other => other?,

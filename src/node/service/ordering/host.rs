@@ -69,7 +69,8 @@ impl GroupHost for NodeHost {
     }
 
     fn load(&self, ops: Vec<Arc<Op>>) -> BoxFuture<'_, ()> {
-        // Committed ops can't be rejected. Without a load, the owner reads their records itself.
+        // Ignores a rejection by admission, because the node must apply committed ops anyway. If the read pool has not loaded their
+        // records, the owner reads them from the disk itself.
         async move { _ = self.admission.prepare(Demand::of_committed(&ops), &mut Permit::default()).await }.boxed()
     }
 

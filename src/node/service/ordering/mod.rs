@@ -139,7 +139,7 @@ impl OrderedWrites {
         self.group().is_some_and(|group| group.views().borrow().is_unavailable)
     }
 
-    /// Whether the disk is full, and a peer with free space may become the primary in a moment.
+    /// Whether this node's disk is full, and a peer with free space may soon take over as the primary.
     pub fn gives_way_for_capacity(&self) -> bool {
         self.health.has_capacity().is_err() && self.group().is_some_and(ConsensusGroup::may_have_successor)
     }
@@ -226,7 +226,7 @@ impl OrderedWrites {
         std::mem::forget(timeout_at(deadline, self.gate.write()).await);
     }
 
-    /// Waits until no node needs this one, and the peers have its ops.
+    /// Waits until the clients of other nodes no longer depend on this node, and the reachable peers have all ops that it wrote.
     async fn until_replaced(&self, group: &ConsensusGroup) {
         let has_successor = || self.views.latest().links.iter().any(|link| link.unreachable_since.is_none());
         while group.is_needed() && has_successor() {
@@ -244,8 +244,8 @@ impl OrderedWrite<'_> {
         self.is_forwarded
     }
 
-    /// Runs a batch at the primary, and waits until the client may have the replies.
-    /// If `unwanted` resolves while the batch still waits for a bundle, the outcome is `Declined`.
+    /// Runs a batch at the primary, and waits until the replies may be sent to the client. Batches travel to the primary in
+    /// *bundles*. If the future `unwanted` resolves before the batch is in a bundle, the outcome is `Declined`.
     pub async fn run(self, batch: ForwardedBatch, unwanted: impl Future<Output = ()>) -> BatchOutcome {
         let Self { group, route, _gate: gate, .. } = self;
         let outcome = group.submit(route, batch, unwanted).await;

@@ -48,7 +48,8 @@ impl Worker for CleanUpWorker {
     }
 }
 
-/// Returns `None` if the node stops.
+/// Searches the databases for values that may be stale, and passes their keys to the owner to clean up. Returns `None` if the node
+/// stops.
 async fn search(node: &NodeHandle, view: &Arc<View>, databases: Vec<usize>) -> Option<()> {
     for database in databases {
         let mut after = None;
@@ -56,8 +57,8 @@ async fn search(node: &NodeHandle, view: &Arc<View>, databases: Vec<usize>) -> O
             let searching = node.clone();
             let view = view.clone();
             let page = spawn_blocking(move || search_page(&searching, &view, database, after)).await.ok()?;
-            // Ignores a read error, because the store records a damaged record. The state transfer that repairs the damage begins
-            // another search.
+            // Ignores a read error, because the store itself reports the damaged record. The state transfer that repairs the damage
+            // causes another search.
             let SearchPage { found, after: passed } = page.unwrap_or_default();
             if !found.is_empty() {
                 let (reply, staged) = oneshot::channel();

@@ -1,4 +1,5 @@
-//! The worker that evicts keys while the caches are above their limit.
+//! The worker that evicts keys while the caches are above their limit. The [`Hand`] chooses these keys, the *victims*: it circles
+//! over all keys, as in the CLOCK algorithm.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -21,8 +22,8 @@ use crate::limits::disk_reserve::Growth;
 use crate::observer::Observer;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// While expired keys take more than the limit divided by this number, the hand evicts no live keys. With fewer expired keys, the
-/// hand would take too long to find them.
+/// While the bytes of expired keys exceed the caches' limit divided by this number, the [`Hand`] picks only expired keys. If
+/// expired keys are rarer, the hand would take too long to find them, so it also picks live keys.
 const EXPIRED_DIVISOR: u64 = 32;
 
 pub(super) struct EvictionWorker {
@@ -55,7 +56,8 @@ impl Worker for EvictionWorker {
         }
         let searching = node.clone();
         let mut hand = std::mem::take(&mut self.hand);
-        // If the hand has found no expired key in two laps, cluster time has gone back. The hand must then evict live keys.
+        // If the hand has passed all keys twice without finding an expired one, cluster time has gone back. The hand must then pick
+        // live keys.
         let spares_live_keys = expired_bytes > limit / EXPIRED_DIVISOR && hand.idle_laps < 2;
         let round = move || (find_victims(&searching, &mut hand, own_limit, spares_live_keys), hand);
         let Ok((victims, hand)) = spawn_blocking(round).await else { return WorkerState::Failed };
@@ -86,15 +88,15 @@ fn own_limit(node: &NodeHandle, limit: u64) -> u64 {
     }
 }
 
-/// Whether this node reaches no member with a lower id.
+/// Whether this node is the first to evict, because it has the lowest id among the members that it reaches.
 fn evicts_first(node: &NodeHandle) -> bool {
     let view = node.views().latest();
     let own = node.members().own;
     !view.links.iter().any(|link| link.unreachable_since.is_none() && link.node.is_some_and(|peer| peer < own))
 }
 
-/// Returns the next keys to evict. Moves the hand only if the caches are above the limit in the snapshot that the hand reads. After
-/// a large delete, the hand would otherwise take the few keys that are left, however new they are.
+/// Returns the next keys to evict. Searches only if the caches are above the limit in the very snapshot that the search reads.
+/// Otherwise, after a large delete, the [`Hand`] would pick the few keys that are left, however new they are.
 fn find_victims(
     node: &NodeHandle,
     hand: &mut Hand,
@@ -117,9 +119,10 @@ fn find_victims(
     hand.round(&keys, bytes - limit + limit / 128)
 }
 
-/// Deletes the victims that were not written meanwhile.
+/// Deletes the keys that were chosen for eviction, except those that were written since they were chosen.
 async fn evict(node: &NodeHandle, mut victims: Vec<Victim>) -> Result<(), EvictionFailure> {
-    // Evictions must come first in an op. Deleting an expired key does not count as an eviction.
+    // In an op, the evictions must come before all other entries. The delete of an expired key is no eviction, so these keys go
+    // last.
     victims.sort_by_key(|victim| victim.has_expired);
     let keys = victims.iter().map(|victim| victim.key.clone()).collect();
     node.disk_reads().load_for_delete(keys).await.map_err(SubmitError::from)?;

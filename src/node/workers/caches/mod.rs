@@ -25,10 +25,12 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// After a count, the next count waits for this multiple of the time that the count took.
 const COUNT_PAUSE_FACTOR: u32 = 10;
 
-/// The headroom is the disk space that a compaction may need, plus some space for the writes in flight.
+/// The *headroom* is the disk space that the caches must leave free above the disk reserve. It is the space that a compaction may
+/// need, at most `MAX_COMPACTION_BYTES`, plus `UNDER_WAY_BYTES` for the writes in flight.
 const MAX_COMPACTION_BYTES: u64 = 1_280 << 20;
 const UNDER_WAY_BYTES: u64 = 64 << 20;
-/// Near the headroom, the limit falls by an eighth in each such interval. The store needs that time to give space back.
+/// While the free disk space is near the headroom, the limit of the caches falls by an eighth once in this interval. The store
+/// needs that time to give the space of evicted keys back.
 const SHRINK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts the workers of the caches, if the node has any caches.
@@ -57,7 +59,7 @@ impl Worker for LogSyncWorker {
     async fn work(&mut self) -> WorkerState {
         let view = self.node.view();
         let syncing = self.node.clone();
-        // After a failure, the store's next check makes the node read-only.
+        // A failed sync needs no handling here: the store's next check makes the node read-only.
         if view.synced.is_some() && matches!(spawn_blocking(move || syncing.disk().sync_log()).await, Ok(Ok(()))) {
             self.node.shared.inbox.feed(Input::Synced(view.after_sync()));
         }
@@ -69,7 +71,8 @@ impl Worker for LogSyncWorker {
     }
 }
 
-/// Lowers the limit of the caches while the free space of the disk is near the headroom.
+/// Lowers the limit of the caches while the disk has little more free space than compactions and writes in flight need (the
+/// *headroom*).
 struct HeadroomWorker {
     node: NodeHandle,
     next_shrink: Instant,
@@ -113,7 +116,8 @@ impl Worker for HeadroomWorker {
     }
 }
 
-/// Counts the bytes of the caches when their databases have changed, or their size is in doubt.
+/// Recounts the bytes in the cache databases when the set of these databases has changed, or when the tracked size may be wrong, as
+/// after a state transfer.
 struct CacheSizeWorker {
     node: NodeHandle,
     next_count: Instant,

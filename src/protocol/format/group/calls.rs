@@ -1,4 +1,5 @@
-//! The calls between the members of a consensus group, and their answers. The first five are those of Raft.
+//! The calls between the members of a consensus group, and their answers. The first five variants of [`GroupCall`] belong to Raft
+//! itself.
 
 use bytes::Bytes;
 use minicbor::bytes::ByteVec;
@@ -43,13 +44,14 @@ pub enum GroupCall {
     HandOver(#[n(0)] HandOverCall),
     #[n(5)]
     Propose(#[n(0)] ProposalBundle),
-    /// Asks for replies that were too large for the log.
+    /// Asks for the replies to a batch that were too large to be stored in the Raft log.
     #[n(6)]
     FetchReplies(#[n(0)] BatchId),
-    /// Asks a node that writes without a quorum to run a batch, once it has the sender's ops.
+    /// Asks a node that writes without a quorum to run a batch. The receiver first waits until it has all ops in the sender's
+    /// version vector.
     #[n(7)]
     RunWithoutQuorum(#[n(0)] VersionVector, #[n(1)] Box<ForwardedBatch>),
-    /// Says that the fetched replies have arrived.
+    /// Says that the replies from `FetchReplies` have arrived, so the receiver can drop its copy.
     #[n(8)]
     DropReplies(#[n(0)] BatchId),
     /// Asks whether the receiver is still in the group.
@@ -59,8 +61,8 @@ pub enum GroupCall {
     Relay(#[n(0)] RelayCall),
 }
 
-/// Asks the receiver to pass a request on to one of its peers, once, and to return that peer's answer. The call is between nodes
-/// and not voters, so the voter ids of the enclosing request have no `identity`.
+/// Asks the receiver to pass a request on to one of its peers, and to return that peer's answer. A request is relayed only once.
+/// This call addresses a node and not a voter, so `from` and `to` of the enclosing [`GroupRequest`] have no `identity`.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct RelayCall {
     #[n(0)]
@@ -83,7 +85,7 @@ pub struct AppendCall {
     pub entries: Vec<GroupEntry>,
     #[n(3)]
     pub committed: Option<GroupEntryId>,
-    /// Whether the call that brings `previous` may still be in flight.
+    /// Whether this call may overtake the call that carries the entry `previous`. If so, the receiver waits briefly for that entry.
     #[n(4)]
     pub may_overtake: bool,
 }
@@ -102,7 +104,8 @@ pub struct VoteCall {
     pub padding: Padding,
 }
 
-/// Padding, encoded as this many zero bytes.
+/// This many zero bytes. They make a vote request or its answer larger than an Ethernet frame, so that no node is elected over a
+/// link that loses large packets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Padding(pub usize);
 
@@ -129,18 +132,19 @@ pub struct HandOverCall {
     pub last: Option<GroupEntryId>,
 }
 
-/// Batches for the primary of one term. Their outcomes come through the log.
+/// A *bundle*: batches of clients that a node sends to the primary of `term`. The sender reads their outcomes from the Raft log,
+/// not from the answer to this call.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct ProposalBundle {
     #[n(0)]
     pub term: u64,
-    /// The id of the first batch; the others have the following numbers. It also names the bundle, which may be sent again.
+    /// The id of the first batch; the other batches have the next numbers. This id also identifies the bundle if it is sent again.
     #[n(1)]
     pub first: BatchId,
-    /// The sender has got an answer for, or has abandoned, each of its bundles with a lower number than this.
+    /// The sender no longer waits for any of its bundles with a number below this one: each was answered or abandoned.
     #[n(2)]
     pub settled_before: u64,
-    /// The ops of the sender. The primary waits for them.
+    /// The sender's version vector. The primary runs the batches only once it has all these ops.
     #[n(3)]
     pub vector: VersionVector,
     #[n(4)]
@@ -154,13 +158,13 @@ pub enum GroupAnswer {
     Declined,
     #[n(1)]
     Accepted,
-    /// The receiver's log equals the sender's up to this entry, which may not be the last of the call.
+    /// The receiver's log equals the sender's up to this entry. It can be an earlier entry than the last one in the call.
     #[n(2)]
     Appended(#[n(0)] Option<GroupEntryId>),
     /// The receiver lacks the previous entry. It may add the ids of some of its own entries, as a hint for the sender.
     #[n(3)]
     Conflict(#[n(0)] GroupEntryId, #[n(1)] Option<Vec<GroupEntryId>>),
-    /// The receiver's ballot. It is the answer to a snapshot, and to entries from a deposed primary.
+    /// The receiver's current vote. It is the answer to a snapshot, and to entries from a primary that has been replaced.
     #[n(4)]
     Ballot(#[n(0)] Ballot),
     #[n(5)]

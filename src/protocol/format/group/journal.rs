@@ -17,22 +17,22 @@ const HEADER_BYTES: usize = 8;
 /// The group id in the record of a node that is in no group. Only the voter id of such a record is used.
 pub const NO_GROUP: u64 = 0;
 
-/// The whole state of a member, except for the entries that earlier records have.
+/// One record of the journal. It has a member's whole Raft state, but omits the entries that earlier records already contain.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct JournalRecord {
     #[n(0)]
     pub group: u64,
     #[n(1)]
     pub own: VoterId,
-    /// The member whose call made this node join.
+    /// The member whose call made this node join the group.
     #[n(2)]
     pub inviter: VoterId,
     #[n(3)]
     pub ballot: Option<Ballot>,
-    /// The entries whose ops are durable in the store.
+    /// A snapshot that stands for the entries whose ops are durable in this node's store.
     #[n(4)]
     pub applied: GroupSnapshot,
-    /// The index from which `entries` replace those of earlier records.
+    /// The index of the first of `entries`. They replace all entries of earlier records from this index on.
     #[n(5)]
     pub first: u64,
     #[n(6)]
@@ -50,7 +50,7 @@ pub fn encode(record: &JournalRecord) -> Vec<Bytes> {
 }
 
 /// Returns the last record of the file, with the entries of all records merged into it. Fails if a record before the last one can't
-/// be read, because the node has then forgotten what it has promised.
+/// be read, because the node may then have lost a vote or an entry that it has acknowledged.
 pub fn decode(mut file: &[u8]) -> Result<JournalRecord, FormatError> {
     let mut state: Option<JournalRecord> = None;
     while !file.is_empty() {

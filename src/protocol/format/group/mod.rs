@@ -30,7 +30,7 @@ pub struct VoterId {
     pub identity: u64,
 }
 
-/// The test suite of the Raft library identifies its voters by numbers.
+/// Exists for the test suite of the Raft library, which identifies its voters by numbers.
 impl From<u64> for VoterId {
     fn from(identity: u64) -> Self {
         Self { identity, ..Self::default() }
@@ -110,7 +110,7 @@ pub enum GroupPayload {
 pub struct EntryWrites {
     #[n(0)]
     pub primary: NodeId,
-    /// The ops that the batches could read.
+    /// The ops whose effects the batches could read when the primary ran them.
     #[n(1)]
     pub vector: VersionVector,
     /// The ops of the batches, each in the format of [`op`](super::op).
@@ -212,7 +212,7 @@ impl LoggedOutcome {
 pub struct GroupSnapshot {
     #[n(0)]
     pub last: Option<GroupEntryId>,
-    /// The entry that has set the members.
+    /// The id of the entry that last changed the members.
     #[n(1)]
     pub members_since: Option<GroupEntryId>,
     #[n(2)]

@@ -64,7 +64,8 @@ pub struct VoterReport {
     /// address of a peer.
     #[n(2)]
     pub list: Option<Vec<NodeId>>,
-    /// The peers that answer the node directly, except for a primary that leaves the node's bundles without an answer.
+    /// The peers that answer the node directly. The primary is left out if it fails to answer the calls that carry this node's
+    /// writes.
     #[n(3)]
     pub reached: Vec<NodeId>,
     #[n(4)]
@@ -80,8 +81,8 @@ pub struct VoterReport {
     /// Whether the node is in a group, or has been in one since it got ordered databases.
     #[n(8)]
     pub was_member: bool,
-    /// The node's ops, with which a new group begins. Set only if the node has no primary and may form a group. Unless the node
-    /// writes without a quorum, its writes outside of a group must also have ended.
+    /// The node's version vector, from which a new group would begin. Set only if the node has no primary and may form a group.
+    /// Also, all writes that the node runs outside of a group must have ended, unless it is writing without a quorum.
     #[n(9)]
     pub vector: Option<VersionVector>,
     /// The [weight](crate::types::OpSize::weight) of the largest write that the node has the memory for.
@@ -92,7 +93,7 @@ pub struct VoterReport {
     /// Whether the node's [cluster time](crate::replica::ClusterTime) is confirmed.
     #[cbor(n(12), skip_if = "std::ops::Not::not")]
     pub has_confirmed_time: bool,
-    /// The term whose primary has just failed to answer a bundle of this node.
+    /// Set if the primary has just failed to answer a call with this node's writes (a bundle): the term of that primary.
     #[n(13)]
     pub unanswered_term: Option<u64>,
     /// Set while the node is partitioned, and for a few seconds afterwards.
@@ -110,7 +111,8 @@ pub struct VoterReport {
     /// The peers that the node reaches only through a relay.
     #[cbor(n(18), default, skip_if = "Vec::is_empty")]
     pub reached_by_relay: Vec<NodeId>,
-    /// The reports of peers that some other peer can't reach directly. These reports contain no relayed reports themselves.
+    /// The voter reports that this node passes on, from peers that some other peer can't reach directly. These reports contain no
+    /// relayed reports themselves.
     #[cbor(n(19), default, skip_if = "Vec::is_empty")]
     pub relayed_reports: Vec<RelayedReport>,
     /// The peers that have told the node that they have no Redis port.
@@ -128,7 +130,7 @@ impl VoterReport {
 /// A peer's report that a node passes on.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct RelayedReport {
-    /// The time since the relay asked for the report.
+    /// The time since the relaying node asked the peer for this report.
     #[n(0)]
     pub age_ms: u64,
     /// The encoded [`VoterReport`]. It is stored as bytes, because with a nested type, a deeply nested report could overflow the
@@ -149,16 +151,18 @@ impl RelayedReport {
     }
 }
 
-/// What a node reports for the choice of the *writer*: the node that runs the writes of a side without a primary.
+/// The part of a report with which the nodes on one side of a partition choose their *writer*: the node that runs their ordered
+/// writes while they have no primary.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct SideReport {
-    /// The ops that a writer must have. They include all ordered writes that the node has, except for those of the present writer.
+    /// The ops that a node must have before it acts as the writer. They include all ordered writes that the reporting node has,
+    /// except those that the present writer has run.
     #[n(0)]
     pub needed: VersionVector,
-    /// The claim that the node supports. It may be its own.
+    /// The offer to be the writer that the reporting node supports. It may be the node's own offer.
     #[n(1)]
     pub supported: Option<WriterClaim>,
-    /// Whether writes may have run whose ops are not in `needed`.
+    /// Whether the side's writer may already have run writes whose ops are not in `needed`.
     #[n(2)]
     pub has_written: bool,
 }
@@ -168,7 +172,7 @@ pub struct SideReport {
 pub struct WriterClaim {
     #[n(0)]
     pub voter: VoterId,
-    /// New for each offer, so that the support of an earlier one does not count.
+    /// A new number for each offer, so that a peer's support for an earlier offer does not count for this one.
     #[n(1)]
     pub number: u64,
 }
