@@ -24,7 +24,7 @@ pub(crate) struct Leadership {
     pub(crate) term: u64,
     /// Whether the primary accepts batches: a quorum responds, and no leadership transfer has begun. At other times, an accepted
     /// batch could only end in doubt, so the primary declines it.
-    pub(crate) is_open: Arc<AtomicBool>,
+    pub(crate) is_open: AtomicBool,
     context: Arc<GroupContext>,
     jobs: mpsc::UnboundedSender<EntryJob>,
     /// The bundles that the primary has accepted in this term, by sender.
@@ -52,7 +52,7 @@ impl Leadership {
         let ProposalBundle { first, settled_before, vector, batches, .. } = bundle;
         // Wait for the ops that the clients may have read: a client's write must not run on a state that lacks them.
         if timeout(DEPENDENCY_TIMEOUT, self.context.until_has(&vector)).await.is_err()
-            || self.running_bytes.load(Ordering::Relaxed) >= self.context.options.memory_pool.size() / 4
+            || (self.is_full() && !self.has_taken(first))
         {
             return GroupAnswer::Declined;
         }
@@ -62,6 +62,15 @@ impl Leadership {
             }
         }
         GroupAnswer::Accepted
+    }
+
+    fn is_full(&self) -> bool {
+        self.running_bytes.load(Ordering::Relaxed) >= self.context.options.memory_pool.size() / 4
+    }
+
+    /// Whether the bundle has arrived before. Its sender has then missed the answer, and would take a refusal for an unknown outcome.
+    fn has_taken(&self, bundle: BatchId) -> bool {
+        self.taken.lock().get(&bundle.sender).is_some_and(|taken| taken.numbers.contains(&bundle.number))
     }
 
     fn is_new(&self, bundle: BatchId, settled_before: u64) -> bool {
@@ -86,7 +95,7 @@ impl Leadership {
     }
 
     pub(crate) fn proposal(&self, batch: Option<BatchId>) -> Proposal {
-        Proposal::new(batch, self.jobs.clone(), self.is_open.clone())
+        Proposal::new(batch, self.jobs.clone())
     }
 }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format::group::{EntryWrites, GroupEntry, GroupPayload, SharedWrites};
 use causeway_protocol::format::{FormatError, op};
-use causeway_protocol::replica::Op;
+use causeway_protocol::replica::{Op, View};
 use futures_util::{Stream, TryStreamExt};
 use openraft::RaftSnapshotBuilder;
 use openraft::storage::{EntryResponder, RaftStateMachine};
@@ -53,7 +53,7 @@ async fn deliver(
     let durable = context.durable();
     for entry in entries {
         if let GroupPayload::Writes(SharedWrites(writes)) = &entry.payload
-            && writes.last_op.is_some_and(|last| !durable.is_visible(last))
+            && lacks_ops(&durable, writes)
         {
             let shared = writes.clone();
             lacking.push((writes.primary, compute(writes.size(), move || decode_ops(&shared)).await?));
@@ -74,12 +74,17 @@ async fn deliver(
     }
 }
 
-/// Returns the encoded size of the largest op that another node has proposed. Skips the entries that this node has proposed,
-/// because their batches already hold the memory pool's `large_work_lock` until the entries are applied.
+/// Returns the encoded size of the largest op that this node still lacks. Skips the entries that this node has proposed, because
+/// their batches already hold the lock for large work.
 fn longest_op_of_peers(context: &GroupContext, entries: &[GroupEntry]) -> Option<usize> {
+    let durable = context.durable();
     let of_peers =
         entries.iter().filter_map(GroupEntry::writes).filter(|writes| writes.primary != context.options.node);
-    of_peers.flat_map(|writes| &writes.ops).map(|op| op.len()).max()
+    of_peers.filter(|writes| lacks_ops(&durable, writes)).flat_map(|writes| &writes.ops).map(|op| op.len()).max()
+}
+
+fn lacks_ops(view: &View, writes: &EntryWrites) -> bool {
+    writes.last_op.is_some_and(|last| !view.is_visible(last))
 }
 
 /// Applies the remaining entries of a [doomed](crate::rules::forming) group's log, although they may be uncommitted. Stops at the

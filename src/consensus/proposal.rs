@@ -24,22 +24,11 @@ pub struct Proposal {
     batch: Option<BatchId>,
     jobs: mpsc::UnboundedSender<EntryJob>,
     has_outcome: Arc<AtomicBool>,
-    is_term_open: Arc<AtomicBool>,
 }
 
 impl Proposal {
-    pub(crate) fn new(
-        batch: Option<BatchId>,
-        jobs: mpsc::UnboundedSender<EntryJob>,
-        is_term_open: Arc<AtomicBool>,
-    ) -> Self {
-        Self { batch, jobs, has_outcome: Arc::default(), is_term_open }
-    }
-
-    /// Whether the primary still accepts batches. If it does not, a job that is submitted now may wait for as long as a partition
-    /// lasts.
-    pub fn is_term_open(&self) -> bool {
-        self.is_term_open.load(Ordering::Relaxed)
+    pub(crate) fn new(batch: Option<BatchId>, jobs: mpsc::UnboundedSender<EntryJob>) -> Self {
+        Self { batch, jobs, has_outcome: Arc::default() }
     }
 
     /// Runs `work` as a job on the tentative entry, and waits until the entry is applied. Returns `None` if the term ends first.

@@ -30,15 +30,22 @@ use crate::limits::memory::{ALLOWANCE_BYTES, ReplyMemory};
 use crate::limits::permit::LargePermit;
 use crate::retry::RetryReason;
 
-/// How often a batch checks whether it must release its large permit.
-const LARGE_PERMIT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a batch keeps its large permit while it waits to run.
+const KEPT_UNTIL_RUN: Duration = Duration::from_secs(1);
+/// How long a batch keeps its large permit after its run. The permit then covers the memory that applying the entry takes.
+const KEPT_UNTIL_APPLIED: Duration = Duration::from_secs(10);
 
-/// Holds a batch's large permit while the batch waits for its Raft entry. Other work needs that permit, and the wait can last as
-/// long as a partition. So a batch that does not get to run soon releases the permit. Once the batch has run, the permit covers the
-/// memory of the entry. The batch then releases it early only if the primary stops accepting batches.
+/// The large permit of a batch that waits for its entry. That wait can last as long as a partition, and other large work needs the
+/// permit. So the batch releases the permit at a deadline.
 struct ParkedPermit {
     large: LargePermit,
-    has_run: bool,
+    deadline: Instant,
+}
+
+impl ParkedPermit {
+    fn new(large: LargePermit, kept_for: Duration) -> Self {
+        Self { large, deadline: Instant::now() + kept_for }
+    }
 }
 
 /// Runs the batch on the next tentative entry, and returns when that entry is applied. If the entry carries the replies, the
@@ -49,15 +56,14 @@ pub(crate) async fn write_to_entry(
     plan: Plan,
 ) -> Result<Box<CommandBatch>> {
     let parent = plan.trace.filter(|_| batch.server.options.sampler.is_some());
-    let parked = Arc::new(Mutex::new(ParkedPermit { large: take(&mut batch.permit.large), has_run: false }));
+    let parked = Arc::new(Mutex::new(ParkedPermit::new(take(&mut batch.permit.large), KEPT_UNTIL_RUN)));
     let shared = parked.clone();
     let mut proposing = pin!(proposal.run(move |entry| {
         batch.permit.large = take(&mut shared.lock().large);
         match run(entry, &mut batch, &plan) {
             Ok(outcome) => {
-                // Keep only the large permit. Release the others now, so that writes to active-active databases don't wait for
-                // Raft's commit.
-                *shared.lock() = ParkedPermit { large: take(&mut batch.permit).large, has_run: true };
+                // The other permits end here, because active-active databases must not wait for the commit.
+                *shared.lock() = ParkedPermit::new(take(&mut batch.permit).large, KEPT_UNTIL_APPLIED);
                 let needs_entry = outcome.is_some() || batch.result.dot.is_some();
                 let commit = parent.filter(|_| needs_entry).map(|parent| CommitSpan::begin(parent, batch.result.dot));
                 (Ok((batch, commit)), outcome)
@@ -66,11 +72,11 @@ pub(crate) async fn write_to_entry(
         }
     }));
     let applied = loop {
-        if let Ok(applied) = timeout(LARGE_PERMIT_TIMEOUT, &mut proposing).await {
+        if let Ok(applied) = timeout(KEPT_UNTIL_RUN, &mut proposing).await {
             break applied;
         }
         let mut parked = parked.lock();
-        if !(parked.has_run && proposal.is_term_open()) {
+        if parked.deadline <= Instant::now() {
             parked.large.take();
         }
     };
@@ -90,9 +96,13 @@ fn run(entry: &mut TentativeEntry<'_>, first: &mut CommandBatch, plan: &Plan) ->
     }
     while let Some(mut next) = next_batch(first, plan, began) {
         match write(entry, &mut next, plan).map_err(|error| Attempt::failed(error, 1)) {
-            Ok(()) => first.result.append(next.end()),
-            // A transaction has exceeded its time limit. Stay in the loop, so that it gets its error now. If the client's node sent
-            // it again, it would run up to the same limit a second time.
+            Ok(()) => {
+                if let Some(large) = next.permit.large.take() {
+                    first.permit.large = large.into();
+                }
+                first.result.append(next.end());
+            }
+            // Answer a transaction that has timed out now. The next batch would run it again, up to the same time limit.
             Err(Attempt::Retry(RetryReason::Split(Some(end)))) if first.steps[end.get() - 1].has_timed_out() => {}
             Err(_) => break,
         }
