@@ -202,9 +202,9 @@ async fn start_and_stop(
     spawn_check_for_findings(&components, files, &telemetry, log);
     let servers = serve(&config, listeners, components, roles.as_ref());
     let urls = running.handle.members().addresses.clone();
-    // The senders start after the servers. If they asked the peers for role reports while this node could not yet respond to the
-    // peers, the node would conclude that it is partitioned. The senders stop when this function drops `_senders`, or when the node
-    // stops.
+    // The tasks that send requests to peers start after the servers. If they asked the peers who the primary is while this node
+    // could not yet respond to the peers, the node would conclude that it is partitioned. The tasks stop when this function drops
+    // `_senders`, or when the node stops.
     let _senders = causeway_replication::spawn(&urls, &mut running, inspector, observer, options);
     start.in_scope(|| banner(&config));
     tokio::spawn(name_the_console(config.clone(), running.handle.clone()));
@@ -231,8 +231,8 @@ fn spawn_check_for_findings(
     findings::spawn_workers(components.inspector, sources);
 }
 
-/// Starts the thread for role reports and for the consensus group. If their messages queued behind client requests, a busy node
-/// would seem partitioned.
+/// Starts the thread for the consensus group and for role reports, in which nodes tell each other their state and their primary. If
+/// these messages queued behind client requests, a busy node would seem partitioned.
 fn start_role_thread() -> Result<ExpressThread, StartError> {
     let workers = Workers::start("roles", 1, || async {}).map_err(system("can't start the thread for role reports"))?;
     Ok(ExpressThread { mark: causeway_replication::ROLE_MARK, workers: workers.into() })

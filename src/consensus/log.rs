@@ -40,9 +40,9 @@ pub(crate) struct GroupLog {
     offsets: VecDeque<usize>,
     /// The bytes of the entries that were appended since the last snapshot.
     pub(crate) new_bytes: usize,
-    /// The journal has the entries before this index.
+    /// The entries before this index were already passed to the journal file.
     written_before: u64,
-    /// The entries before this index have dropped their ops.
+    /// The entries before this index no longer contain their ops, to save memory. See [`Self::drop_old_ops`].
     has_ops_from: u64,
 }
 

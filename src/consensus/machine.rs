@@ -32,7 +32,7 @@ const REDELIVERY: Duration = Duration::from_millis(500);
 pub(crate) struct StateMachine(pub(crate) Arc<MemberState>);
 
 /// Hands the ops of the entries to the replica, and retries until the replica has applied them. After each attempt, calls
-/// `record_taken` with whether the host has accepted the ops.
+/// `record_taken` with whether the node has queued the ops for its replica.
 async fn deliver(
     context: &GroupContext,
     entries: &[GroupEntry],
@@ -68,14 +68,14 @@ async fn deliver(
         if timeout(REDELIVERY, context.until_has(&wanted)).await.is_ok() {
             return Ok(());
         }
-        // The ops may be waiting for disk space or for a state transfer, which can take long. Release the lock once its deadline
-        // has passed, so that other large commands and pushes can run meanwhile.
+        // The ops may be waiting for disk space or for a state transfer, which can take long. Release the lock for large work once
+        // its deadline has passed, so that other large commands and pushes can run meanwhile.
         lock.take_if(|(_, deadline)| *deadline < Instant::now());
     }
 }
 
 /// Returns the encoded size of the largest op that this node still lacks. Skips the entries that this node has proposed, because
-/// their batches already hold the lock for large work.
+/// the batches that produced their ops already hold the lock that allows one large command or op at a time.
 fn longest_op_of_peers(context: &GroupContext, entries: &[GroupEntry]) -> Option<usize> {
     let durable = context.durable();
     let of_peers =
@@ -87,9 +87,9 @@ fn lacks_ops(view: &View, writes: &EntryWrites) -> bool {
     writes.last_op.is_some_and(|last| !view.is_visible(last))
 }
 
-/// Applies the remaining entries of a [doomed](crate::rules::forming) group's log, although they may be uncommitted. Stops at the
-/// first entry that does not fit the store: either the store lacks the entry's dependencies, or the store has ops of the group that
-/// the primary had not seen when it computed the entry.
+/// Applies the remaining entries of a group that [can never have a quorum again](crate::rules::forming), although they may be
+/// uncommitted. Stops at the first entry that does not fit the store: either the store lacks the entry's dependencies, or the store
+/// has ops of the group that the primary had not seen when it computed the entry.
 pub(crate) async fn apply_rest(context: &GroupContext, entries: Vec<GroupEntry>) {
     for entry in entries {
         let view = context.durable();

@@ -98,7 +98,7 @@ impl RaftMember {
         }
     }
 
-    /// Returns this node's leadership, if this node is the primary of `term` and accepts batches.
+    /// Returns the state with which the primary runs batches, if this node is the primary of `term` and accepts batches.
     pub(crate) fn leadership(&self, term: u64) -> Option<Arc<Leadership>> {
         self.leading.lock().clone().filter(|it| it.term == term && it.is_open.load(Ordering::Relaxed))
     }

@@ -18,13 +18,14 @@ use causeway_protocol::format::group::{BatchId, LoggedOutcome};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
-/// Sends the final outcome of a batch to the waiting client. If the sender is dropped, the batch is in doubt.
+/// Sends the final outcome of a batch to the waiting client. If the sender is dropped, the batch is *in doubt*: the client can't
+/// know whether it has run.
 pub(crate) type OutcomeSender = oneshot::Sender<(BatchId, LoggedOutcome)>;
 
 pub(crate) struct OpenBatches {
     sender: u64,
     table: Mutex<BatchTable>,
-    /// Notifies its subscribers each time all open batches are resolved at once.
+    /// Notifies its subscribers each time this node resolves all open batches together, for example because a new term has begun.
     pub(crate) cleared: watch::Sender<()>,
 }
 
@@ -47,8 +48,8 @@ impl OpenBatches {
         Self { sender, table, cleared: watch::Sender::default() }
     }
 
-    /// Opens one batch for each of `outcomes`, with consecutive numbers, and returns the first id. If `term` is not the term of
-    /// the last applied entry, declines the batches and returns `None`.
+    /// Starts to track one batch for each of `outcomes`, with consecutive numbers, and returns the first id. If `term` is not the
+    /// term of the last applied entry, resolves the batches as `Declined` (not run), and returns `None`.
     pub(crate) fn open(&self, term: u64, outcomes: impl IntoIterator<Item = OutcomeSender>) -> Option<BatchId> {
         let mut table = self.table.lock();
         let first = table.next_number;
@@ -76,7 +77,7 @@ impl OpenBatches {
     }
 
     /// Resolves the open batches among `numbers` with an outcome that does not come from the Raft log. If some ops of a batch are
-    /// already committed (it is half done), that batch ends in doubt instead.
+    /// already committed, that batch gets the outcome `InDoubt` instead.
     pub(crate) fn settle(&self, numbers: Range<u64>, outcome: &BatchOutcome) {
         self.settle_in(&mut self.table.lock(), numbers, outcome);
     }
@@ -114,14 +115,16 @@ impl OpenBatches {
         outcomes.iter().any(|(id, outcome)| is_open(id) && *outcome != LoggedOutcome::HalfDone)
     }
 
-    /// Records that this node has installed a snapshot that ends in `term`. All open batches end in doubt.
+    /// Records that this node has installed a snapshot that ends in `term`. The snapshot may have skipped the entries with the
+    /// outcomes of open batches, so all of them get the outcome `InDoubt`.
     pub(crate) fn skip_to(&self, term: u64) {
         let mut table = self.table.lock();
         table.term = term;
         self.clear(&mut table, &BatchOutcome::InDoubt);
     }
 
-    /// Ends all open batches in doubt. Call this when this node can no longer learn their outcomes from the log.
+    /// Resolves all open batches as `InDoubt`: they may or may not have run. Call this when this node can no longer learn their
+    /// outcomes from the log.
     pub(crate) fn give_up(&self) {
         self.clear(&mut self.table.lock(), &BatchOutcome::InDoubt);
     }

@@ -1,10 +1,11 @@
 //! Chooses the path of each call to another node: direct, or through one peer that *relays* it.
 //!
 //! A relay forwards the call once, and returns the response. So a relayed call is like a direct one: it arrives at most once, and
-//! its caller may not learn whether it has arrived. Raft and the bundles of writes need nothing more, and know nothing of relays.
+//! its caller may not learn whether it has arrived. Raft and the forwarding of writes to the primary need no stronger guarantee,
+//! and know nothing of relays.
 //!
-//! A call takes the direct path if the target answers this node's requests for its report. After a failure, the next calls avoid
-//! that path, because a link can carry small reports and still lose large packets.
+//! A call takes the direct path if the target answers the requests for its [status report](crate::reports), which this node sends
+//! regularly. After a failure, the next calls avoid that path, because a link can carry small reports and still lose large packets.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,7 +28,7 @@ pub(crate) enum CallPath {
 pub(crate) struct FailedPaths(BTreeMap<(NodeId, CallPath), Instant>);
 
 impl FailedPaths {
-    /// Returns the first of `paths` that has not failed lately, or else the one whose failure is the oldest.
+    /// Returns the first of `paths` that has not failed within [`AVOIDED_FOR`], or else the one whose failure is the oldest.
     pub(crate) fn choose(&self, target: NodeId, paths: impl Iterator<Item = CallPath>) -> CallPath {
         let last_failure = |path: &CallPath| self.0.get(&(target, *path)).filter(|at| at.elapsed() < AVOIDED_FOR);
         paths.min_by_key(last_failure).unwrap_or(CallPath::Direct)

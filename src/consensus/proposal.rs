@@ -1,4 +1,5 @@
-//! [`Proposal`]: the handle through which a batch at the primary passes its jobs to the [proposer](crate::proposer).
+//! [`Proposal`]: the handle through which a batch at the primary passes its jobs to the [proposer](crate::proposer). A *job* is a
+//! closure that reads and writes keys in the tentative entry, the Raft entry that the primary will propose next.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,7 +9,7 @@ use causeway_protocol::format::group::BatchId;
 use causeway_protocol::replica::TentativeEntry;
 use tokio::sync::{mpsc, oneshot};
 
-/// A callback that passes the result of a job to the caller of [`Proposal::run`].
+/// A callback that passes the return value of the closure `work` to the caller of [`Proposal::run`].
 pub(crate) type JobCompletion = Box<dyn FnOnce() + Send>;
 type EntryWork = Box<dyn FnOnce(&mut TentativeEntry<'_>) -> (Option<BatchOutcome>, JobCompletion) + Send>;
 
@@ -31,7 +32,8 @@ impl Proposal {
         Self { batch, jobs, has_outcome: Arc::default() }
     }
 
-    /// Runs `work` as a job on the tentative entry, and waits until the entry is applied. Returns `None` if the term ends first.
+    /// Queues `work` as a *job*: the proposer runs it on the tentative entry. Then waits until the entry is applied. Returns `None`
+    /// if the term ends first.
     ///
     /// If this is the batch's last job, `work` should also return the batch's outcome, which is then committed together with the
     /// ops. If no job returns an outcome, the primary commits the one that [`GroupHost::run`](crate::GroupHost::run) returns. If

@@ -31,7 +31,8 @@ const ENTRY_TIME: Duration = Duration::from_millis(10);
 const MAX_LOGGED_REPLY_BYTES: usize = 64 << 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Proposes entries for the jobs of `queue`. Returns only when the node stops or the term has ended.
+/// Proposes entries for the jobs of `queue`, the closures with which batches read and write keys. Returns only when the node stops
+/// or the term has ended.
 pub(crate) async fn keep_proposing(
     member: &RaftMember,
     term: u64,
@@ -109,7 +110,7 @@ fn fill_entry(
 /// Proposes an entry, and returns when this node has applied it. Returns `None` if the term has ended.
 async fn commit(member: &RaftMember, term: u64, writes: EntryWrites) -> Option<()> {
     let context = &member.state.context;
-    // The primary counts towards the quorum, so it must have the dependencies on its disk, too.
+    // The primary counts towards the quorum, so it must have the entry's dependencies on its disk, too.
     context.until_on_disk(&writes.vector).await;
     context.host.hurry();
     member.state.watchdog.record_proposed(writes.size());

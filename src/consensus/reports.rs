@@ -14,8 +14,8 @@ use tokio::time::Instant;
 use crate::options::GroupOptions;
 use crate::paths::{CallPath, FailedPaths};
 
-/// A peer's response is valid for this long, measured from the request. So responses from before a long freeze of this node don't
-/// count.
+/// A peer's report is valid for this long, measured from when this node sent the request for it. So if this node's process is
+/// paused for long, it does not take the responses to its earlier requests as current.
 pub(crate) const MAX_AGE: Duration = Duration::from_secs(2);
 
 /// The longest round trip for which the timeouts of elections and heartbeats work.
@@ -108,7 +108,8 @@ impl HeardPeers {
 
     /// Returns the path for the next call to a node.
     pub(crate) fn path_to(&self, target: NodeId) -> CallPath {
-        // This node requests no reports from a member that it does not list, so it can't know whether that member is reachable.
+        // This node requests reports only from its configured peers. It can't know whether any other member is reachable, so it
+        // tries the direct path.
         let may_answer = self.link_to(target).is_none_or(|link| self.peers[link.0].answer().is_some());
         let relays = self.answering().filter(|peer| peer.relays_to.contains(&target));
         let relayed = relays.map(|relay| CallPath::Through(relay.voter.node));
@@ -219,11 +220,11 @@ pub(crate) struct VoterReports<'a> {
     pub(crate) peers: Vec<Arc<VoterReport>>,
     /// The peers that answer, but have no ordered databases or no Redis port.
     pub(crate) non_voters: Vec<NodeId>,
-    /// The peers that were [outsiders](PeerNews::Outsider) when they last answered.
+    /// The peers that had no ordered databases, but may have had Redis clients, when they last answered ([`PeerNews::Outsider`]).
     pub(crate) outsiders: Vec<NodeId>,
     /// The peers that don't answer, and may have a Redis port: the id if it is known, and the URL.
     pub(crate) silent: Vec<(Option<NodeId>, &'a str)>,
-    /// The peers whose id is known.
+    /// The ids of the configured peers, as far as they are known.
     pub(crate) listed: Vec<NodeId>,
     /// The peers whose round trip is above [`MAX_ROUND_TRIP`].
     pub(crate) distant: Vec<NodeId>,
@@ -243,7 +244,7 @@ impl VoterReports<'_> {
         self.all().find(|report| report.voter == voter)
     }
 
-    /// Whether all listed nodes with a Redis port answer, and have ordered databases.
+    /// Whether all configured peers with a Redis port answer, and have ordered databases.
     pub(crate) fn is_complete(&self) -> bool {
         self.silent.is_empty() && self.outsiders.is_empty()
     }
@@ -258,8 +259,9 @@ impl VoterReports<'_> {
         node == self.options.node || self.listed.contains(&node)
     }
 
-    /// Whether a peer's [cluster time](causeway_protocol::replica::ClusterTime) is confirmed, and this node's is not yet. A node
-    /// adopts the confirmed time before it runs ordered writes, so it can be the primary even if its own clock is wrong.
+    /// Whether a peer's [cluster time](causeway_protocol::replica::ClusterTime) (the time by which values expire) is confirmed by
+    /// the clocks of a majority, and this node's is not yet. A node adopts the confirmed time before it runs ordered writes, so it
+    /// can be the primary even if its own clock is wrong.
     pub(crate) fn lacks_confirmed_time(&self) -> bool {
         !self.own.has_confirmed_time && self.peers().any(|peer| peer.has_confirmed_time)
     }

@@ -194,8 +194,8 @@ async fn send_until_taken(member: &RaftMember, leader: LeaderId, request: Vec<By
             Ok(_) | Err(CallFailure::NotDelivered) if attempt == 0 => return Err(BatchOutcome::Declined),
             Ok(_) | Err(_) => sleep(RETRY_PAUSE).await,
         }
-        // Retry only while the node is still routing writes to this primary. If the primary is gone, this waits until an entry of
-        // the next term decides the outcome of the batches.
+        // Retry only while the node is still routing writes to this primary. If the primary is gone, this wait never completes. The
+        // caller cancels it when an entry of the next term decides the outcome of the batches.
         let _ = context.view.subscribe().wait_for(|view| view.route == WriteRoute::Primary(leader)).await;
     }
     tracing::warn!("commands are in doubt, because node {} does not answer them", leader.voter.node);

@@ -1,6 +1,6 @@
-//! Starts and stops the tasks of a [member](crate::member), and does its periodic work. At each tick of the driver, the member does
-//! the work of a [leader](crate::term) or of a [follower](crate::follower), and [compacts](crate::compaction) Raft's log. A tick
-//! never waits for `openraft`.
+//! Starts and stops the tasks of a [member](crate::member), and does its periodic work. Ten times a second (a *tick* of the
+//! [driver](crate::driver)), the member does the work of a [leader](crate::term) or of a [follower](crate::follower), and
+//! [compacts](crate::compaction) Raft's log. A tick never waits for `openraft`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +27,8 @@ use crate::term::{LedTerm, UNREACHED_FOR};
 use crate::view::LeaderId;
 use crate::watchdog::REST;
 
-/// The member's status, which the driver gets at each tick.
+/// The state of this node in its group. The [driver](crate::driver), the task that applies the group's rules, gets it ten times a
+/// second.
 #[derive(Default)]
 pub(crate) struct MemberStatus {
     pub(crate) position: Option<GroupPosition>,
@@ -42,7 +43,8 @@ pub(crate) struct MemberStatus {
     /// A primary that has recently failed to respond when this node sent it a bundle of forwarded writes.
     pub(crate) unanswered: Option<LeaderId>,
     pub(crate) forgotten_voters: Vec<NodeId>,
-    /// Only the primary, the term and the members are set. The driver adds the other fields.
+    /// The status that operators see. Only the primary, the term and the members are set; the [driver](crate::driver) adds the
+    /// other fields.
     pub(crate) group: GroupStatus,
 }
 
@@ -166,7 +168,7 @@ impl MemberTasks {
         let last = log.last().max(log.applied.last);
         let is_doomed = if last.is_none() {
             // The inviter is the member that called this node into the group. Just after the join, the inviter's last report may
-            // predate the invitation, so wait until that report has expired.
+            // predate the invitation, and wrongly show the inviter in no group. So wait until that report has expired.
             self.began.elapsed() > MAX_AGE && forming::is_inviter_lost(membership.reports, log.inviter, state.group)
         } else {
             membership.is_doomed(last)

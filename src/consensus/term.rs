@@ -64,8 +64,8 @@ impl LedTerm {
     pub(crate) fn start_proposer(&mut self) {
         let state = &self.member.state;
         let has_begun = state.journal.log.lock().applied.last.is_some_and(|last| last.term == self.term);
-        // The store can lack ops of applied entries, because it drops a damaged last commit at startup. Replication brings these
-        // ops again.
+        // The store can lack ops of applied entries: if its last commit to disk is damaged, it drops that commit at startup.
+        // Replication brings these ops again.
         let has_ops = || state.context.durable().includes(&state.journal.log.lock().applied.vector);
         if !self.proposer.is_empty() || !has_begun || !has_ops() {
             return;
@@ -119,8 +119,8 @@ impl LedTerm {
         self.member_change.try_join_next();
         if !is_busy && let Some(change) = membership.next_change() {
             let raft = self.member.raft.clone();
-            // When the second of two voters stops, it stays in the group as a learner. Its clients still wait for the outcomes of
-            // their writes, which arrive in Raft's log.
+            // When one of only two voters stops, the other becomes the only voter. The stopping node stays in the group as a
+            // learner, because its clients still wait for the outcomes of their writes, which arrive in Raft's log.
             let keeps_learner = membership.goes_on_alone();
             // After a failure, the next tick decides again.
             self.member_change.spawn(async move { drop(raft.change_membership(change, keeps_learner).await) });

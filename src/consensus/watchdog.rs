@@ -72,7 +72,7 @@ impl Watchdog {
         self.0.lock().is_deposed = is_deposed;
     }
 
-    /// Whether this node must not call its followers.
+    /// Whether this node must send no heartbeats or entries to its followers, so that they can elect another primary.
     pub(crate) fn is_silent(&self) -> bool {
         self.is_resting() || self.0.lock().is_deposed
     }

@@ -33,8 +33,9 @@ pub(crate) fn rivalry(rival: &RivalGroup) -> String {
     )
 }
 
-/// Returns why this node would stay without a primary even on a healthy network, if the reports show a reason.
-/// `forgotten` are the [forgotten voters](super::membership::Membership::forgotten_voters) of its group.
+/// Returns why this node would stay without a primary even on a healthy network, if the reports show a reason. `forgotten` are the
+/// voters that the group needs for a quorum, but that this node's settings [don't
+/// name](super::membership::Membership::forgotten_voters).
 pub(crate) fn obstacle(reports: &VoterReports<'_>, forgotten: &[NodeId]) -> Option<String> {
     let own = &reports.own;
     if !matches!(own.group_state, GroupState::Partitioned | GroupState::WithoutQuorum) {

@@ -28,7 +28,7 @@ use crate::reports::VoterReports;
 pub(crate) enum FormingAction {
     Leave,
     /// Apply the log's unapplied entries, and then leave the group: step 2 in the module's comment. The node first waits until it
-    /// has all ops of the other nodes, as it does for [`Found`](Self::Found).
+    /// has all ops of the other nodes, as it does before it [founds a new group](Self::Found).
     ApplyRestAndLeave,
     Found,
 }
@@ -42,7 +42,7 @@ pub(crate) fn next_action(reports: &VoterReports<'_>) -> Option<FormingAction> {
     if own.group.is_some()
         && reports.peers().any(|peer| peer.group_state == GroupState::Led && group_of(peer) != group_of(own))
     {
-        // The others have formed a group without this node.
+        // A peer has a primary in another group, so the other nodes have formed a new group without this node.
         return Some(FormingAction::Leave);
     }
     let agrees =
@@ -77,8 +77,9 @@ pub(crate) fn is_inviter_lost(reports: &VoterReports<'_>, inviter: VoterId, grou
     has_lost_group || is_unlisted || reports.is_dead(inviter, group)
 }
 
-/// The ops that a node must receive before it applies the rest of its log, or founds a group. The set is fixed when the wait
-/// begins. If later reports added to it, the node would wait for ever while clients keep writing.
+/// The ops that a node must receive from its peers before it founds a group, or before it applies the unapplied entries of a group
+/// that has lost its quorum permanently. The set is fixed when the wait begins. If the peers' later reports added to it, the node
+/// would wait for ever while clients keep writing.
 pub(crate) struct AwaitedOps {
     /// The voters that reported these ops. If they change, the wait begins anew: a node with a new voter id may have lost its ops.
     voters: Vec<VoterId>,

@@ -32,12 +32,12 @@ use crate::reports::VoterReports;
 use crate::view::{LeaderId, WriteRoute};
 
 const PARTITIONED_AFTER: Duration = Duration::from_secs(5);
-/// How long a node waits for a route for its writes before it is overdue. That is twice the duration of a search for a primary: a
-/// peer may begin its search just when this node's search has ended, and a [side](super::side) chooses no writer while one of its
-/// nodes searches.
+/// How long a node waits for some node to run its ordered writes. After that, it is *overdue*, and may run them itself. This is
+/// twice the duration of a search for a primary: a peer may begin its search just when this node's search has ended, and the nodes
+/// of a [side](super::side) choose no node to run their writes while one of them still searches.
 const OVERDUE_AFTER: Duration = PARTITIONED_AFTER.saturating_mul(2);
 
-/// The facts about this node that its report does not contain.
+/// The facts about this node that the rule needs, besides those in the report that the node sends to its peers.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct OwnCondition {
     pub(crate) has_primary: bool,
@@ -46,7 +46,7 @@ pub(crate) struct OwnCondition {
     pub(crate) is_removed: bool,
     /// Whether the disk is too full to take the ops of peers.
     pub(crate) refuses_ops: bool,
-    /// Whether the node's [side](super::side) had a writer at the driver's last tick.
+    /// Whether the node's [side](super::side) has chosen a node to run its writes without a quorum, as of the previous update.
     pub(crate) side: SideState,
 }
 
@@ -54,8 +54,8 @@ pub(crate) struct OwnCondition {
 pub(crate) struct GroupStateRule {
     group_state: GroupState,
     without_primary: Duration,
-    /// For how long no node has been available to run this node's writes. Stays at zero while the node receives the ops that it
-    /// lacks of its [side](super::side).
+    /// For how long no node has been available to run this node's writes. Stays at zero while the node is catching up with the
+    /// other nodes of its [side](super::side).
     without_route: Duration,
     behind: Duration,
 }
@@ -71,16 +71,17 @@ impl GroupStateRule {
     ) -> GroupState {
         let knows_group = reports.all().any(|report| report.was_member);
         let reaches_order = reports.peers().any(|peer| matches!(peer.group_state, GroupState::Led | GroupState::Alone));
-        // A peer has a primary, so this node lacks one because its disk is full, not because of the network. The node must not
-        // write without a quorum: a queue pop is small enough to fit on its disk, and could return an element that the primary also
-        // delivers.
+        // If a peer has a primary and this node's disk is too full for ops, the disk is why this node has no primary, not the
+        // network. The node must then not write without a quorum. A pop from a queue is small enough to fit on its disk, and could
+        // return an element that the primary also delivers.
         let is_full_follower = condition.refuses_ops && reaches_order;
         self.without_primary += awake;
         self.without_route = match condition.side {
             _ if is_full_follower => Duration::ZERO,
             SideState::Backlog => Duration::ZERO,
-            // The side's writer resets the timer only if no peer has a primary. If a peer has one, this node uses that writer only
-            // while it is overdue. A reset would end that state, and the node's writes would wait again.
+            // The side has chosen a node to run its writes. That resets the timer only if no peer has a primary. If a peer has one,
+            // this node uses the chosen node only while the timer is past `OVERDUE_AFTER`, so a reset would make its writes wait
+            // again.
             SideState::Writer(_) if !reaches_order => Duration::ZERO,
             SideState::Writer(_) | SideState::NoWriter => self.without_route + awake,
         };

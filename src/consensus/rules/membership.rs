@@ -91,8 +91,9 @@ impl Membership<'_> {
         self.voter_reports().any(|report| report.unanswered_term == Some(term))
     }
 
-    /// Whether the other voters have a quorum without this node: one of them reaches a majority of the voters. Dead voters don't
-    /// count, even if their node responds, as a wiped node does.
+    /// Whether the other voters have a quorum without this node: one of them reaches a majority of the voters. A voter that can
+    /// never vote again does not count, even if its node responds. For example, a node whose disk was wiped responds, but has lost
+    /// its voter id.
     pub(crate) fn has_other_majority(&self) -> bool {
         let own = self.reports.own.voter;
         let may_vote = |voter| voter != own && !self.reports.is_dead(voter, self.group);
@@ -113,8 +114,8 @@ impl Membership<'_> {
             || (!reports.lacks_confirmed_time() && holds_for_majority(self.voters(), has_told))
     }
 
-    /// Returns the voters that this node's settings name neither as peers nor as removed. Returns none if the group can have a
-    /// quorum without these voters.
+    /// Returns the voters that this node's settings name neither as peers nor as removed, if the group has no quorum without them.
+    /// Otherwise returns an empty list.
     pub(crate) fn forgotten_voters(&self) -> Vec<NodeId> {
         let reports = self.reports;
         let lives = |voter| !reports.is_dead(voter, self.group);
@@ -129,8 +130,9 @@ impl Membership<'_> {
         self.voters().iter().filter_map(|voter| self.reports.report_of(*voter))
     }
 
-    /// Whether so many voters are dead that the group can never have a quorum again. `last` is this node's last entry. A member
-    /// with a later entry may know of a newer set of voters, so this is also true if such a member reports the group as doomed.
+    /// Whether the group is *doomed*: so many voters are permanently gone that it can never have a quorum again. `last` is this
+    /// node's last entry. A member with a later entry may know of a newer set of voters, so this is also true if such a member
+    /// reports the group as doomed.
     pub(crate) fn is_doomed(&self, last: Option<GroupEntryId>) -> bool {
         let lacks_majority =
             |voters: &Vec<VoterId>| !holds_for_majority(voters, |voter| !self.reports.is_dead(voter, self.group));
@@ -146,8 +148,8 @@ impl Membership<'_> {
         self.reports.all().filter(may_join)
     }
 
-    /// Returns the list of node ids that a majority of the living voters have in their settings. Returns `None` if there is no such
-    /// list, or if its nodes are the voters already.
+    /// Returns the list of configured nodes on which a majority of the voters agree, not counting the voters that are permanently
+    /// gone. Returns `None` if there is no such list, or if its nodes are the voters already.
     fn wanted_list(&self) -> Option<&[NodeId]> {
         let living = self.living_voters();
         let list_of = |voter| self.reports.report_of(voter)?.list.as_deref();
@@ -156,11 +158,12 @@ impl Membership<'_> {
         (list != self.voter_nodes()).then_some(list)
     }
 
-    /// Whether the list of node ids in `report` qualifies its node as the primary.
+    /// Whether the node that sent `report` may be the primary, judged by its list of configured nodes.
     ///
-    /// If there is a [wanted list](Self::wanted_list), only that list qualifies. Otherwise the list must contain all voters,
-    /// because a primary does not serve a voter that its settings name as removed. A list that lacks a voter still qualifies if a
-    /// majority of the living voters are in it, and report no different list.
+    /// If most voters [agree on a new list](Self::wanted_list), only that list qualifies. Otherwise the list must contain all
+    /// voters, because a primary does not serve a voter that its settings name as removed. A list that lacks a voter still
+    /// qualifies if a majority of the voters are in it, and report no different list. Voters that are permanently gone don't count
+    /// here.
     pub(crate) fn has_suitable_list(&self, report: &VoterReport) -> bool {
         if let Some(wanted) = self.wanted_list() {
             return report.list.as_deref() == Some(wanted);
@@ -177,7 +180,8 @@ impl Membership<'_> {
             || holds_for_majority(&self.living_voters(), may_have_it)
     }
 
-    /// Returns the nodes that are to be the voters, by rule 3 in the module's comment.
+    /// Returns the nodes that should be the voters. These are this node's configured nodes, once a majority of the voters and all
+    /// nodes to be added have the same list (rule 3 in the module's comment). Until then, they are the current voters.
     pub(crate) fn goal(&self) -> Vec<NodeId> {
         let present = self.voter_nodes();
         let has_list =
@@ -188,14 +192,15 @@ impl Membership<'_> {
         }
     }
 
-    /// Whether a learner may become a voter. If the group has only one voter, the learner must also be fit, because every commit
-    /// needs both of two voters.
+    /// Whether a learner may become a voter. If the group has only one voter, the learner must also be healthy enough to be a
+    /// primary (`is_fit`), because every commit will then need both voters.
     fn may_vote(&self, learner: VoterId) -> bool {
         let suits = |report: &VoterReport| report.is_fit || (self.voters().len() > 1 && !report.is_stopping);
         self.is_current(learner) && self.reports.report_of(learner).is_some_and(suits)
     }
 
-    /// Whether this node should become the only voter, by rule 5 in the module's comment.
+    /// Whether this node should become the only voter, because the other of two voters is stopping and the settings require no
+    /// quorum (rule 5 in the module's comment).
     pub(crate) fn goes_on_alone(&self) -> bool {
         let VoterReports { own, options, .. } = self.reports;
         let is_one_of_two = self.voters().len() == 2 && self.voters().contains(&own.voter);
@@ -238,8 +243,8 @@ impl Membership<'_> {
     }
 }
 
-/// Whether the node that sent `report` is assumed to reach `member`. If the member is missing from that node's list, the node can't
-/// tell, and counts as reaching the member.
+/// Whether the node that sent `report` is assumed to reach `member`. If the member is not among that node's configured peers, the
+/// node can't tell, and counts as reaching the member.
 fn may_reach(report: &VoterReport, member: VoterId) -> bool {
     report.voter == member
         || report.reached.contains(&member.node)

@@ -100,7 +100,7 @@ pub(super) fn is_in_living_group(report: &VoterReport) -> bool {
     report.group.is_some_and(|position| !position.is_doomed)
 }
 
-/// The other group for whose sake a member suspends itself, so that it neither votes nor leads.
+/// A second group in the same cluster, to which this node gives way: the node neither votes nor leads in its own group.
 #[derive(Debug)]
 pub(crate) struct RivalGroup {
     /// The rival's members that answer this node, in ascending order.
@@ -115,12 +115,14 @@ pub(crate) struct RivalryRule {
     /// The voters of this node's group at the last call of `update`; `None` before the first call.
     voters: Option<Vec<Vec<VoterId>>>,
     /// For how much longer the peers' reports may predate the last change of `voters`. The node does not leave its group during
-    /// that time, because a stale report can show a new voter as still in its former group, which then seems to supersede this one.
+    /// that time, because a stale report can show a new voter as still in its former group, and it would then seem that this group
+    /// has lost the voter to that group.
     stale_for: Duration,
 }
 
 impl RivalryRule {
-    /// Returns the rival group to which this node must yield, if any. `awake` is how long the node has run since the last call.
+    /// Returns the second group in the cluster to which this node must give way, if any: the node must then neither vote nor lead.
+    /// `awake` is how long the node has run since the last call.
     pub(crate) fn update(&mut self, awake: Duration, reports: &VoterReports<'_>) -> Option<RivalGroup> {
         let own = reports.own.group.map(|position| ReportedGroup::of(position.id, reports));
         let voters = own.as_ref().map(|own| own.voters).unwrap_or_default();

@@ -35,7 +35,7 @@ use crate::reports::{MAX_AGE, VoterReports};
 pub(crate) enum SideState {
     #[default]
     NoWriter,
-    /// No writer is usable yet, but the node is receiving its backlog: the ops that its peers have reported and that it lacks.
+    /// This node can't use a writer yet, but is catching up: it is receiving ops that its peers have reported and that it lacks.
     Backlog,
     Writer(VoterId),
 }
@@ -51,17 +51,19 @@ pub(crate) struct OwnActivity {
 #[derive(Default)]
 pub(crate) struct SideRule {
     pub(crate) report: Option<SideReport>,
-    /// The number for this node's next claim to be the writer.
+    /// The number for this node's next offer to be the side's writer. Each offer has a new number, so that a peer's support for an
+    /// earlier offer does not count for a later one.
     next_number: u64,
-    /// The ops that the candidate for writer had when this node began to support it. This node forwards no write to that candidate
-    /// until it has these ops itself, because the client's reply would have to wait for them.
+    /// The ops that the chosen writer had when this node accepted its offer to be the writer. This node forwards no write to that
+    /// writer until it has these ops itself, because the client's reply would have to wait for them.
     awaited: VersionVector,
     /// For how long the node has not been partitioned; `None` while it is partitioned.
     since_partitioned: Option<Duration>,
     /// For how long the node has had a primary.
     led_for: Duration,
-    /// `last_vector` has the ops that the node had at the last tick. `backlog_arrives_for` is how much longer the node counts as
-    /// receiving its backlog, if no further op of the backlog arrives.
+    /// `last_vector` has the ops that the node had at the last call of `update`. The node's *backlog* is the ops that its peers
+    /// have reported and that it lacks. `backlog_arrives_for` is how much longer the node counts as receiving these ops, if no
+    /// further one arrives.
     last_vector: VersionVector,
     backlog_arrives_for: Duration,
 }
@@ -86,7 +88,7 @@ impl SideRule {
         if !is_without_quorum {
             return SideState::NoWriter;
         }
-        // A peer that still searches for a primary may complete a quorum, so choose no writer yet.
+        // While a peer is still searching for a primary, an election with that peer may succeed. So choose no writer yet.
         let has_searching_peer = reports.peers().any(|peer| peer.group_state == GroupState::Searching);
         match (!has_searching_peer).then(|| self.writer(durable, reports)).flatten() {
             Some(writer) => SideState::Writer(writer),
@@ -95,8 +97,8 @@ impl SideRule {
         }
     }
 
-    /// Whether the node has received a part of its backlog since the last tick. An op counts only if it comes from an origin node
-    /// of which this node still lacks reported ops.
+    /// Whether the node is making progress on its backlog: the ops that its peers have reported and that it lacks. That is the case
+    /// if, since the last call of `update`, it has received an op written by a node of which it still lacks a reported op.
     fn has_received_backlog(&self, durable: &View, reports: &VoterReports<'_>) -> bool {
         let has_advanced = |node: NodeId| !durable.vector.entries_of(node).eq(self.last_vector.entries_of(node));
         let mut wanted =
@@ -114,7 +116,8 @@ impl SideRule {
     }
 
     /// Maintains this node's [`SideReport`]: creates it when the node becomes partitioned, and drops it a while after the partition
-    /// ends. Also updates `needed` in the report: the ops that a node must have before it can become the writer.
+    /// ends. Also updates `needed` in the report: the ops that a node must have before it can become the writer, which runs the
+    /// side's ordered writes without a quorum.
     fn keep_report(&mut self, awake: Duration, durable: &View, is_idle: bool, group_state: GroupState) {
         if !matches!(group_state, GroupState::Partitioned | GroupState::WithoutQuorum) {
             let since = self.since_partitioned.unwrap_or_default() + awake;

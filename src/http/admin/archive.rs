@@ -47,8 +47,9 @@ pub(super) async fn fetch_ops(State(state): SharedAdminState, request: Request) 
     let inspector = state.inspector.clone();
     let fetch = move || {
         let fetched = inspector.node().fetch_ops(after)?;
-        // Ignores the horizon if the archive has ops that this node lacks. Such an archive may belong to another cluster, or to
-        // this cluster as it was before a restore.
+        // The backup agent reports its horizon: the time up to which its archive has the writes. Ignores that time if the archive
+        // has ops that this node lacks. Such an archive may belong to another cluster, or to this cluster as it was before a
+        // restore.
         if let Some(horizon) = horizon.filter(|_| fetched.supply != OpSupply::Behind) {
             inspector.record_backup_horizon(horizon);
         }
@@ -92,8 +93,8 @@ pub(super) async fn return_keys(State(state): SharedAdminState, request: Request
     KeyAccess::of(request.extensions()).require(Scope::Write)?;
     query::params(request.uri().query(), [])?;
     state.node.health().until_loaded().await?;
-    // `causeway undo` sends a large key in pages, and ends a page only after it has reached `FULL_WEIGHT`. The last element of the
-    // page can be as large as a whole request. So this body may exceed the usual limit.
+    // `causeway undo` sends a large key in pages, and ends a page only after its size has reached `FULL_WEIGHT`. The last element
+    // of the page can be as large as a whole request. So this body may exceed the usual limit.
     let limit = state.options.limits.request_bytes + 2 * SavedKey::FULL_WEIGHT;
     let body = body::bytes(&state.options, request, body::BodyLimit::Request(limit)).await?;
     let keys = UndoRequest::decode(body.as_bytes()).map_err(|error| Problem::new(Kind::BadBody, error.to_string()))?;
@@ -112,8 +113,8 @@ impl From<KeyspaceError> for Problem {
     fn from(error: KeyspaceError) -> Self {
         match error {
             KeyspaceError::Unreadable(why) => Unreadable(why).into(),
-            // `put_back` runs without size limits, and nothing can interrupt it. So the only other error is that two elements would
-            // be stored under the same address.
+            // `put_back`, which restores the keys, runs without size limits, and nothing can interrupt it. So the only other error
+            // is that two elements would be stored under the same name in the store (their *address*).
             _ => Problem::new(Kind::BadBody, "two elements of a key have the same address"),
         }
     }

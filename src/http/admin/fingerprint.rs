@@ -188,7 +188,7 @@ impl FingerprintWalk<'_> {
         })
     }
 
-    /// Returns the fingerprint of a key. It also covers the records of the key's elements, including hidden ones.
+    /// Returns the fingerprint of a key. It also covers the records of the key's elements, including those that reads don't show.
     fn fingerprint(&self, key: &str, siblings: &Siblings) -> Result<u128, Problem> {
         let records =
             (!siblings.element_counts.is_empty()).then(|| self.snapshot.records().elements(key, &NameRange::all()));

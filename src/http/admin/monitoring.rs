@@ -119,8 +119,9 @@ pub(super) async fn strictly_ready(state: SharedAdminState, RawQuery(query): Raw
     }
     health.check_join().map_err(|stalled| Problem::new(Kind::CatchingUp, stalled.to_string()))?;
     health.check_loaded()?;
-    // Chooses the message before it checks the state. The wait for peers and the wait for the Raft group can end at any moment. A
-    // message that was chosen after the check could name the wrong wait.
+    // The node may be waiting to catch up with its peers, or waiting for its Raft group, and the error message says which. Either
+    // wait can end at any moment. So this chooses the message before it checks the state: a message that was chosen afterwards
+    // could name the wrong wait.
     let detail = if health.catch_up() != CatchUp::UnderWay && health.awaits_group() {
         "this node waits for the group of its ordered databases: it has no primary yet, does not vote yet, or lags"
     } else {

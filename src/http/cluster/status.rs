@@ -22,7 +22,7 @@ use crate::common::refusals::refusals;
 use crate::common::view::{self, time, vector};
 use crate::common::{blocking, query};
 
-/// How many incarnations of each node `ancestry` shows.
+/// How many incarnations of each node the JSON field `ancestry` shows.
 const SHOWN_INCARNATIONS: usize = 256;
 
 /// This node's view of itself and its peers.
@@ -280,8 +280,8 @@ pub(super) async fn status(State(state): SharedClusterState, request: Request) -
 
 fn report(inspector: &Inspector, revision: Option<&'static str>, access: &KeyAccess) -> Result<StatusView, Problem> {
     let node = inspector.node();
-    // Reads the service state before the view. So a response that says "caught up" also shows the ops with which the node caught
-    // up.
+    // Reads whether the node has caught up before it reads the view, which has the version vector. So a response that says "caught
+    // up" also shows the ops with which the node caught up.
     let state = node.health().state().name();
     let loading = node.health().is_loading();
     let caught_up = !node.health().catch_up().is_behind() && !loading;

@@ -88,7 +88,7 @@ impl AnswerMemory {
         .await
     }
 
-    /// Reserves memory for a piece of an event stream. Returns `None` if the budget has no capacity within `max_wait`.
+    /// Reserves memory for a chunk of server-sent events. Returns `None` if the budget has no capacity within `max_wait`.
     pub(crate) async fn hold_in(&self, max_wait: Duration, piece: Bytes) -> Option<Bytes> {
         if piece.len() <= SHORT_BYTES {
             return Some(piece);

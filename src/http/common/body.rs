@@ -18,7 +18,8 @@ use super::problem::{Kind, Problem, shown};
 /// The memory overhead of one parsed entry (a key, or a key with its value), in addition to its bytes.
 const ENTRY_BYTES: usize = 96;
 
-/// Bodies up to this size need no admission before they are read, because most of such a body arrives together with the headers.
+/// For a body up to this size, the node does not check before the read whether it has capacity for the write. An early rejection
+/// would save little, because most of such a body arrives together with the headers.
 const SHORT_BYTES: usize = 32 << 10;
 
 /// While more than half of the budget for bodies is in use, at least `MIN_PROGRESS_BYTES` of each body must arrive in this time.
@@ -26,8 +27,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 const MIN_PROGRESS_BYTES: usize = 64 << 10;
 
 impl HttpLimits {
-    /// Returns the memory that the largest allowed request needs. The budget for bodies must be at least this large. Otherwise
-    /// the node would always reject that request, and still ask the client to retry.
+    /// Returns the memory that the largest allowed request needs. The budget for bodies must be at least this large. Otherwise the
+    /// node would always reject that request, as a temporary overload, and the client would retry in vain.
     pub fn largest_request_bytes(&self) -> usize {
         self.request_bytes + self.entries * ENTRY_BYTES
     }

@@ -18,7 +18,7 @@ use super::problem::{Kind, Problem};
 pub(crate) const CAUSAL_CONTEXT: HeaderName = HeaderName::from_static("causal-context");
 pub(crate) const CAUSEWAY_SIBLINGS: HeaderName = HeaderName::from_static("causeway-siblings");
 pub(crate) const CAUSEWAY_EXPIRES: HeaderName = HeaderName::from_static("causeway-expires");
-/// Says that a response may lack older writes, because a state transfer to this node is in progress.
+/// Says that a response may lack older writes, because this node is catching up after its start, or is receiving a state transfer.
 pub(crate) const CAUSEWAY_CATCHING_UP: HeaderName = HeaderName::from_static("causeway-catching-up");
 const BACKUP_HORIZON: HeaderName = HeaderName::from_static("causeway-backup-horizon");
 pub(crate) const MAX_HORIZON_DIGITS: usize = 15;

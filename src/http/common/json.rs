@@ -85,7 +85,7 @@ fn field<S: JsonShape + Copy>(
     content.ok_or_else(missing)
 }
 
-/// Parses a request body with `shape`. `fields` lists the known fields, for the error about an unknown field.
+/// Parses a request body with the visitor `shape`. `fields` lists the known fields, for the error about an unknown field.
 fn parse<S: JsonShape>(text: &str, shape: S, fields: &[&str], findings: &JsonFindings) -> Result<S::Out, Problem> {
     let mut parser = serde_json::Deserializer::from_str(text);
     let parsed = AnyValue(shape).deserialize(&mut parser);

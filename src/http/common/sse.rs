@@ -100,7 +100,7 @@ pub(crate) struct EventSender {
 impl EventSender {
     /// Sends a piece: one or more whole events. Waits until the connection has taken the previous piece from the queue.
     pub(crate) async fn send(&self, piece: Bytes) -> Result<(), StreamEnd> {
-        // A large piece waits until the budget for large responses has capacity.
+        // A large chunk of events waits until the budget for large responses has capacity.
         let piece = self.answers.hold_in(self.max_wait, piece).await.ok_or(StreamEnd::TooSlow)?;
         match timeout(self.max_wait, self.pieces.send(piece)).await {
             Ok(Ok(())) => Ok(()),
@@ -182,7 +182,7 @@ impl<H: Unpin> Stream for EventBody<H> {
         let last = |name: EventName, data: &str| Some(Ok(Bytes::from(format!("event: {name}\ndata: {{{data}}}\n\n"))));
         let closed = |reason: &str| last(EventName::Closed, &format!("\"reason\":\"{reason}\""));
         let piece = ready!(self.from.poll_recv(context));
-        // Checks the token here, because it may have been revoked while the piece waited for a slow client.
+        // Checks the token here, because it may have been revoked while these events waited for a slow client.
         let stands = self.access.stands(&self.options.clients);
         if let (Some(piece), true) = (piece, stands) {
             return Poll::Ready(Some(Ok(piece)));

@@ -16,7 +16,7 @@ use super::view::{KeySiblings, Resolve, ValueBudget};
 /// blocking thread.
 pub(crate) struct ValueReader<'a> {
     snapshot: &'a dyn Snapshot,
-    /// Cluster time.
+    /// The time that decides which values have expired. It follows the clocks of a majority of the members.
     now: WallMs,
     max_bytes: usize,
     budget: ValueBudget,

@@ -193,8 +193,9 @@ struct DeleteBatch {
 
 impl DeleteBatch {
     /// Selects the keys for one request. Skips keys on which the delete would have no effect, so that a client that repeats the
-    /// request eventually finishes. A key with only expired siblings is selected, because a touch on another node could revive
-    /// them. A key of a session database is also selected if the client has seen the write that created the session.
+    /// request eventually finishes. A key with only expired siblings is selected, because another node could concurrently extend
+    /// their expiry, and so revive them. A key of a session database is also selected if the client has seen the write that created
+    /// the session.
     fn select(
         state: &DataState,
         snapshot: &dyn Snapshot,

@@ -163,7 +163,8 @@ impl ElementView {
 /// The page that a client asks for.
 struct ElementQuery {
     key: String,
-    /// `None` selects the newest collection of the key.
+    /// The type of the collection to read. Concurrent writes can give one key collections of several types; `None` selects the
+    /// newest.
     kind: Option<CollectionType>,
     after: Option<Name>,
     limit: usize,

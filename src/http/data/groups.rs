@@ -20,7 +20,7 @@ use crate::common::query;
 use crate::common::refusals::refusals;
 use crate::common::view::{self, ValueBudget};
 
-/// All limits are 0, because the limits of a keyspace apply only to writes.
+/// The size limits for the `Keyspace` through which this route reads. They apply only to writes, so all are 0.
 const READ_ONLY: KeyspaceLimits = KeyspaceLimits { key_bytes: 0, value_bytes: 0, op_keys: 0, op_bytes: 0 };
 
 /// The consumer groups of a stream, by name.

@@ -58,8 +58,8 @@ impl KeyRange {
         Ok(Self { prefix, after, limit, session, access })
     }
 
-    /// Returns the value of `next` for a scan that has stopped at `key`. If the token may not read `key`, returns the end of the
-    /// key's database instead, so that the response does not reveal the key.
+    /// Returns the page's cursor (the JSON field `next`) for a scan that has stopped at `key`. If the token may not read `key`,
+    /// returns the end of the key's database instead, so that the response does not reveal the key.
     fn next_after(&self, key: &str) -> String {
         skip_database(key).filter(|_| !self.access.may_read(key)).unwrap_or_else(|| key.to_owned())
     }
@@ -164,7 +164,7 @@ pub(super) async fn keys(State(state): SharedDataState, request: Request) -> Res
     let columns = KeyColumns::of(&state, [values, resolve, details])?;
     let search = KeySearch::of(database.as_deref(), pattern.as_deref())?;
     if let Some(search) = &search {
-        // The token must cover all keys that the search reads, because `next` can name any of them.
+        // The token must cover all keys that the search reads, because the cursor in the response (`next`) can name any of them.
         prefix = Some(search.narrow(prefix.as_deref().unwrap_or_default()).into());
     }
     let wanted = KeyRange::of(&state, [prefix, after, limit], request.headers(), access).await?;

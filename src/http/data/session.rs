@@ -113,7 +113,7 @@ pub(super) enum ReadScope<'a> {
 
 impl ReadScope<'_> {
     /// Rejects a read at a node that is still loading the cluster's data. The read is allowed if each of its keys is in a cache
-    /// database, or already holds a string.
+    /// database, or already holds a string on this node.
     pub(super) async fn check_loaded(self, node: &NodeHandle) -> Result<(), Problem> {
         if node.health().is_loading() && !self.is_held(node)? {
             node.health().until_loaded().await?;

@@ -157,7 +157,7 @@ async fn current(node: &NodeHandle) -> Result<Arc<View>, Problem> {
     }
 }
 
-/// Returns the cursor for a position in the log. Readers must already see that position.
+/// Returns the cursor for a position in the log. The ops up to that position must already be visible to readers.
 async fn cursor_at(state: &DataState, position: u64) -> Result<Cursor, Problem> {
     let log = state.node.disk().log_id();
     Ok(match op_at(&state.node, position).await? {

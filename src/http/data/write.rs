@@ -155,8 +155,9 @@ fn trace_url(options: &HttpOptions, trace: Option<TraceContext>) -> Option<Strin
     Some(url.replace("{trace_id}", &view::trace_id(trace)?))
 }
 
-/// Returns the first key that the entries write in each ordered database that requires a quorum. An HTTP write to such a database
-/// causes a warning. Ordered databases that require no quorum accept concurrent writes anyway, so they cause no warning.
+/// Returns the first key that the entries write in each ordered database that requires a quorum. An HTTP write bypasses Raft, so a
+/// write to such a database causes a warning. Ordered databases that require no quorum accept concurrent writes anyway, so they
+/// cause no warning.
 fn ordered_keys(node: &NodeHandle, entries: &[(Key, Change)]) -> BTreeMap<usize, Key> {
     let mut keys = BTreeMap::new();
     if let Some(ordered) = node.ordering().settings().filter(|ordered| ordered.needs_majority) {

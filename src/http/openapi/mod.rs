@@ -134,7 +134,7 @@ fn whole(bounds: Map<String, Value>) -> Value {
     document
 }
 
-/// Copies the responses of `GET /read` and `PATCH /set` to `/keys/{key}`, except for the problems.
+/// Copies the responses of `GET /read` and `PATCH /set` to `/keys/{key}`, except for the error responses.
 fn complete_key_route(paths: &mut Value) {
     let read = paths[routes::READ]["get"]["responses"].clone();
     let set = paths[routes::SET]["patch"]["responses"].clone();

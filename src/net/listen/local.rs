@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 pub enum LocalFilter {
     /// The addresses in one network.
     Subnet(IpNet),
-    /// The addresses that a host name currently resolves to (`node0.replication`).
+    /// The addresses that a host name, such as `node0.replication`, currently resolves to.
     Name(NameFilter),
 }
 

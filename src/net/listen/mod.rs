@@ -51,8 +51,8 @@ pub struct ListenOptions {
     pub idle_timeout: Duration,
     /// How long the TLS handshake may take.
     pub handshake_timeout: Duration,
-    /// How long a client may read nothing, or almost nothing, of a response. This is longer than the timeout of a watch for a
-    /// slow client, so that the watch can still tell the client why it ends.
+    /// How long a client may read nothing, or almost nothing, of a response. This is longer than the time after which `GET /watch`
+    /// gives up on a slow client, so that its event stream can still tell the client why it ends.
     pub write_timeout: Duration,
     /// How long requests in flight may take to finish after the listener stops.
     pub stop_grace: Duration,

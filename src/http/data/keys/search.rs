@@ -27,7 +27,7 @@ pub(super) struct KeySearch {
 }
 
 impl KeySearch {
-    /// Returns `None` if the request has neither parameter.
+    /// Returns `None` if the request has neither `database` nor `match`.
     pub(super) fn of(database: Option<&str>, pattern: Option<&str>) -> Result<Option<Self>, Problem> {
         if database.is_none() && pattern.is_none() {
             return Ok(None);
@@ -101,7 +101,7 @@ impl<'a> SearchWalk<'a> {
         Ok(None)
     }
 
-    /// Returns the last key that the walk has read, if the walk has reached its limit of work.
+    /// Returns the last key that the scan has read, if the scan has stopped early because it has reached [`MAX_WORK`].
     pub(super) fn stopped_at(&self) -> Option<String> {
         self.last_read.as_deref().filter(|_| self.work >= MAX_WORK).map(str::to_owned)
     }

@@ -68,7 +68,8 @@ struct ChangeView<'a> {
 #[derive(Default, Serialize)]
 struct EntryView<'a> {
     key: &'a str,
-    /// The dot under which the client must keep the value; `None` if that is the dot of the op.
+    /// The id (a dot) under which the watching client must store the value, so that later events can name it in `replaces`. `None`
+    /// if that id is the dot of the op.
     #[serde(skip_serializing_if = "Option::is_none")]
     dot: Option<String>,
     value: Option<Arc<str>>,
@@ -124,7 +125,8 @@ impl<'a> EntryView<'a> {
     }
 }
 
-/// The entries that an event gets for one key that its op changes. One entry of the op can lead to several entries of the event.
+/// Collects the items of an event's JSON field `entries` for one key that the op changes. One changed key can lead to several
+/// items, such as the written value and the remainder of a partly deleted counter.
 struct KeyEntries<'a> {
     /// The value that the op wrote; `None` if the op only deletes.
     written: Option<EntryView<'a>>,
@@ -186,8 +188,8 @@ impl<'a> KeyEntries<'a> {
         self.rests.extend(rest);
     }
 
-    /// Adds the values that the op has made visible again. Skips a value that the op also changes, because the event already has
-    /// an entry for it.
+    /// Adds the values of a session that are visible again, because the op has deleted the stale sibling that hid them. Skips a
+    /// value that the op also changes, because the event already has an entry for it.
     fn add_revealed(&mut self, entry: &'a Entry, position: u64, reader: &mut CollectionReader) -> Result<(), Problem> {
         for value in reader.earlier_values(&entry.key, position)? {
             let dot = Some(value.dot.to_string());
@@ -231,7 +233,8 @@ impl<'a> KeyEntries<'a> {
         Ok(())
     }
 
-    /// Appends the entries to `views`, the written value last. Appends nothing if the op only deletes hidden elements.
+    /// Appends the entries to `views`, the written value last. Appends nothing if the op only deletes elements that readers could
+    /// not see anyway, such as those left from an expired collection.
     fn finish(self, entry: &'a Entry, views: &mut Vec<EntryView<'a>>) {
         let Self { written, rests, replaces, is_ended, reveals: _ } = self;
         let is_delete = rests.is_empty() && (is_ended || !entry.changes_elements() || !replaces.is_empty());
@@ -310,7 +313,8 @@ impl LoggedChange {
         Ok((!views.is_empty()).then(|| self.encode(views)))
     }
 
-    /// Iterates over the entries that may change a value, each with its index in the op.
+    /// Iterates over the op's entries (its changes to single keys), each with its index in the op. Skips the entries that only
+    /// change an expiry or only remove tombstones.
     fn changes(&self) -> impl Iterator<Item = (u32, &Entry)> {
         (0..).zip(&self.op.entries).filter(|(_, entry)| !entry.is_touch() && !entry.removes_only_tombstones())
     }

@@ -50,7 +50,8 @@ pub(super) struct CollectionReader<'a> {
 
 /// The current state of a key's collection of one type.
 pub(super) struct CurrentCollection {
-    /// The dots under which a client may have stored the collection before the op, in order of arrival.
+    /// The dots of the siblings that represented the collection in its key's record before the op, in order of arrival. A watching
+    /// client may have stored the collection under any of these dots.
     pub(super) earlier_heads: Vec<Dot>,
     /// The collection and its expiry; `None` if readers see none.
     pub(super) shown: Option<(Collection, Option<WallMs>)>,

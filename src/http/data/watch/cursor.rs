@@ -25,9 +25,10 @@ const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 pub(super) enum Cursor {
     /// Before the first op of any log.
     Start,
-    /// After this op of this log.
+    /// After the op `dot`, which is at `position` in the log `log`.
     AfterOp { position: u64, dot: Dot, log: LogId },
-    /// After a position of this log that has no op. Valid only in this process of the node.
+    /// After a position at which the log has no op, as happens directly after a state transfer or after the log was trimmed
+    /// completely. Valid only until the node restarts.
     AfterPosition { position: u64, process: ProcessId, log: LogId },
 }
 

@@ -156,8 +156,8 @@ fn decode(log: LogId, stored: &StoredOp) -> Result<Arc<LoggedChange>, Problem> {
         tracing::error!(%dot, %error, "an op of the log can't be read");
         Problem::new(Kind::StorageUnreadable, format!("op {dot}: {error}"))
     })?;
-    // Drops the op's pub/sub messages. Watches don't show them, and many short messages take far more memory than the cache
-    // counts.
+    // Drops the op's pub/sub messages. Watches don't show them, and the cache counts only an op's encoded size, while many short
+    // messages take far more memory once decoded.
     let op = Op { publication: None, ..op };
     Ok(Arc::new(LoggedChange::new(log, *position, op, notes.clone(), bytes.len())))
 }

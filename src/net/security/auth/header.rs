@@ -35,8 +35,9 @@ pub fn digest_of_pieces(body: &[impl AsRef<[u8]>]) -> Digest {
     Digest(hasher.finalize().into())
 }
 
-/// Identifies a receiving process. `boot` is a random number of the process, and `epoch` counts how often the process has changed
-/// its challenge.
+/// A value that the receiver of requests chooses, and that each signature must cover. So a recorded request can't be replayed to
+/// another process. `boot` is a random number of the receiving process, and `epoch` counts how often that process has changed its
+/// challenge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Challenge {
     pub(super) boot: u64,
@@ -61,7 +62,8 @@ impl FromStr for Challenge {
     }
 }
 
-/// Takes the place of the challenge in a hello request, whose sender does not know the challenge yet.
+/// Takes the place of the [`Challenge`] in the header of a *hello*: the request with which a sender asks for the receiver's
+/// challenge.
 const UNKNOWN: &str = "-";
 const VERSION: &str = "v1";
 const UNSIGNED: &str = "none";
@@ -84,7 +86,7 @@ pub(super) struct SignedHeader<'a> {
     signed: &'a str,
     pub(super) from: u32,
     pub(super) key: KeyId,
-    /// `None` in a hello, which asks for the challenge.
+    /// `None` in a *hello*: the request with which a sender asks for the receiver's [`Challenge`].
     pub(super) challenge: Option<Challenge>,
     pub(super) series: u64,
     pub(super) number: u64,

@@ -83,7 +83,7 @@ impl Keyring {
         let derive = |secret: &str| Arc::new(SigningKey::derive(secret, cluster));
         let accepted: Vec<Arc<SigningKey>> = secrets.all().map(derive).collect();
         let spellings = secrets.all().flat_map(secrets::spellings).map(|secret| derive(&secret)).collect();
-        // If the first line is `none`, this node signs nothing.
+        // If the first line of the file of secrets is `none`, this node signs nothing.
         let signing = secrets.first().and_then(|_| accepted.first().cloned());
         Self { signing, accepted, spellings, accepts_unsigned: secrets.accept_none() }
     }
