@@ -1,5 +1,6 @@
-//! Notes that the log stores beside an op, for watches. They record those effects of the op's entries that depend on the order in
-//! which ops arrived at this node, and so can't be derived from the op alone.
+//! Notes that the log stores beside an op, for clients that watch keys. An *entry* is here the part of an op that writes one key. The
+//! notes record those effects of an entry that depend on the order in which ops arrived at this node, and so can't be derived from
+//! the op alone.
 
 use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::{KeyEnding, KeyUpdate};
@@ -7,7 +8,7 @@ use causeway_protocol::types::Number;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryNote {
-    /// The index of the entry in its op. An entry can have several notes.
+    /// The index of the op's entry (its write to one key) that this note describes. An entry can have several notes.
     pub entry: u32,
     pub fact: EntryFact,
 }
@@ -15,20 +16,22 @@ pub struct EntryNote {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EntryFact {
     Sum(EntrySum),
-    /// See [`KeyEnding::Ended`]. Each hidden sibling has a note of its own.
+    /// After the write, the key is hidden because it continues a deleted session ([`KeyEnding::Ended`]). Each sibling that the write
+    /// has hidden has a note of its own.
     Ended {
         hidden: Option<Dot>,
     },
-    /// See [`KeyEnding::Revealed`].
+    /// The write has replaced a session's last stale sibling, so older siblings are visible again ([`KeyEnding::Revealed`]).
     Revealed,
 }
 
-/// The [sum](KeyUpdate::sum) of a counter that this node showed after it had applied one entry of an op.
+/// The [sum](KeyUpdate::sum) of a counter at this node, directly after an op has written to the counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntrySum {
     pub sum: Number,
-    /// The two dots by which a client may know the counter's previous sum. Both name counter shards that this op did not write: the
-    /// shard that arrived last (whose dot a watch reports), and the newest shard by the clock (whose dot a read reports).
+    /// A client gets a counter's sum together with a dot. These are the two dots that may have come with the previous sum. Both name
+    /// counter shards that this op did not write: the shard that arrived last (whose dot a watch reports), and the newest shard by
+    /// the clock (whose dot a read reports).
     pub previous: Option<[Dot; 2]>,
 }
 

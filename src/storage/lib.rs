@@ -65,9 +65,9 @@ pub trait Storage: KeyStates + Send + Sync + 'static {
     /// Returns the whole state as of the last commit.
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError>;
 
-    /// Drops the sections of the log that end at or before `through`, except those that a pin or a state transfer still needs. Also
-    /// drops some [garbage](DiskStorage::has_garbage). Call only between commits. Returns the *log start vector*: the version vector
-    /// of the ops that the state includes but the log no longer has.
+    /// Drops the [sections](LogSection) of the log that end at or before `through`, except those that a [pin](DiskStorage::pin_log)
+    /// or a state transfer still needs. Also drops some [garbage](DiskStorage::has_garbage). Call only between commits. Returns the
+    /// *log start vector*: the version vector of the ops that the state includes but the log no longer has.
     fn trim(&self, through: u64) -> Result<VersionVector, StorageError>;
 
     /// Returns the damage found so far. The call is very cheap.
@@ -135,7 +135,7 @@ pub trait Snapshot: Send + Sync {
     /// The version vector of all ops that the state includes.
     fn vector(&self) -> &VersionVector;
 
-    /// The position of the last op that the state includes.
+    /// The log position of the last op that the state includes.
     fn position(&self) -> u64;
 
     /// Returns the version vector of the last synced commit, if commits that skipped their sync have followed it. Returns `None` if
@@ -234,12 +234,13 @@ impl<T> LimitedBatch<T> {
 /// An op of the log, encoded as it is sent to peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredOp {
-    /// Its position in this node's log.
+    /// The op's position: its number in this node's log, in order of arrival.
     pub position: u64,
     pub dot: Dot,
     /// `format::op` bytes.
     pub bytes: Bytes,
-    /// The notes for the op's entries, in the order of the entries. Notes are not sent to peers.
+    /// What the op did to its keys at this node, for clients that watch keys, in the order of the op's entries. Notes are not sent to
+    /// peers.
     pub notes: Vec<EntryNote>,
 }
 

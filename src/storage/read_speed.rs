@@ -16,7 +16,8 @@ use super::DiskWaits;
 
 /// The longest time that a lookup takes if it does not reach the disk.
 pub(crate) const USUAL_LOOKUP: Duration = Duration::from_micros(50);
-/// The most that one read adds to the delay. A single long read proves little, because its thread may have been preempted.
+/// The most that one read adds to the accumulated delay, which decides whether reads count as slow. A single long read proves little,
+/// because its thread may have been preempted.
 const MAX_ADDED_MICROS: u64 = 1_000;
 /// How much each quick read subtracts from the accumulated delay. This is about the cost of moving a read to another thread.
 const TAKEN_OFF_MICROS: u64 = 25;
@@ -26,7 +27,8 @@ const SLOW_FOR: Duration = Duration::from_secs(10);
 /// The maximum number of slow reads that clients may have in flight. Each kind of background work gets the same number, so that it
 /// keeps up with the clients.
 pub const PARALLEL_READS: usize = 32;
-/// How many old records a commit reads in parallel at one time. This bounds the memory that these records take.
+/// A commit may have to read the records that it replaces. It reads this many of them in parallel at one time. This bounds the memory
+/// that these records take.
 pub(crate) const KEYS_READ_AT_ONCE: usize = 256;
 
 #[derive(Debug)]
@@ -36,7 +38,7 @@ pub struct ReadSpeed {
     delay_micros: AtomicU64,
     is_slow: AtomicBool,
     is_assumed_slow: AtomicBool,
-    /// When the delay last reached its limit.
+    /// When the accumulated delay of slow reads last reached its limit.
     last_delayed: Mutex<Instant>,
 }
 

@@ -15,8 +15,8 @@ pub const MAX_DISK_WAIT: Duration = Duration::from_secs(10);
 
 /// A wait that lasts longer than this is a *long wait*. A peer's push times out after the same time.
 const LONG_WAIT: Duration = Duration::from_secs(2);
-/// The disk counts as slow while two consecutive long waits have both ended within this time. A single long wait proves little,
-/// because the process may have been frozen.
+/// The disk counts as slow while two consecutive waits of more than `LONG_WAIT` have both ended within this time. A single long wait
+/// proves little, because the process may have been frozen.
 const SLOW_FOR: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Default)]
@@ -52,7 +52,7 @@ impl DiskWaits {
         self.stall_at(Instant::now())
     }
 
-    /// Returns how long the last long wait took, if the disk is slow.
+    /// If the disk is slow, returns the duration of the last wait that took more than two seconds.
     pub fn slowness(&self) -> Option<Duration> {
         self.slowness_at(Instant::now())
     }

@@ -17,8 +17,8 @@ use super::{DiskOptions, migration, record};
 use crate::oplog::{Appender, OpLog};
 use crate::{CommitBatch, StorageError};
 
-/// Normally, trims of the log collect the garbage of value files. If they fall behind, each commit helps: it reads this many
-/// bytes of value files for each byte that it appends.
+/// Normally, each trim of the log also frees some [value files](value_files). If the trims fall behind, each commit helps: it scans
+/// this many bytes of value files for each byte that it appends.
 const GC_READ_PER_BYTE: usize = 2;
 const GC_READ_PER_TRIM_BYTES: usize = 16 << 20;
 
@@ -73,9 +73,9 @@ impl CommitState {
         }
         change(keys, batch, checkpoint, pointers)?;
         if checkpoint.suspects.postponed != before.suspects.postponed {
-            // The checkpoint no longer lists the clean-up of some cache database as postponed, and a flush makes that durable.
-            // Otherwise the node would find the old checkpoint after a crash and repeat the clean-up. That would delete the values
-            // that the node has written to the cache since.
+            // The clean-up of some cache database was postponed, and no longer is. Flush the checkpoint that says so. Otherwise the
+            // node would find the old checkpoint after a crash and repeat the clean-up. That would delete the values that the node
+            // has written to the cache since.
             flush_if_it_fits(engine, checkpoint)?;
         }
         if engine.is_full() {
@@ -87,9 +87,10 @@ impl CommitState {
         appender.publish(durable)
     }
 
-    /// Marks the clean-up of stale values in the cache databases `caches` as postponed. If that is new for one of them, flushes a
-    /// checkpoint with this mark. Call before appending the ops that caused the postponement to the log, because a replay can't
-    /// derive the mark from these ops. Skips the flush if the disk is too full: the node is then emptying its caches anyway.
+    /// Marks the clean-up of stale values in the databases `caches` as postponed until all members have reported them as caches. If
+    /// that is new for one of them, flushes a checkpoint with this mark. Call before the log gets the ops that made the clean-up
+    /// necessary, because a replay can't derive the mark from these ops. Skips the flush if the disk is too full: the node is then
+    /// emptying its caches anyway.
     fn store_postponed(&mut self, caches: DatabaseSet) -> Result<(), StorageError> {
         let stored = self.checkpoint.suspects.postponed;
         self.checkpoint.suspects.postponed = stored.union(caches);
@@ -99,7 +100,7 @@ impl CommitState {
         Ok(())
     }
 
-    /// Runs one round of the garbage collection of value files.
+    /// Runs one round of the garbage collection of [value files](value_files).
     pub(super) fn free_value_files(&mut self, log: &OpLog, remover: &FileRemover) -> Result<(), StorageError> {
         let engine = self.keys.engine();
         engine.wait_for_capacity()?;
@@ -122,7 +123,8 @@ impl CommitState {
         outcome
     }
 
-    /// Drops the sections of the log up to a position. Returns the new log start vector.
+    /// Drops the [sections](crate::LogSection) of the log up to a position. Returns the version vector of the ops that the state
+    /// includes but the log no longer has.
     pub(super) fn drop_log(&mut self, log: &OpLog, through: u64) -> Result<VersionVector, StorageError> {
         let before = self.log_start_vector.clone();
         let _wait = self.keys.engine().directory.waits.begin();

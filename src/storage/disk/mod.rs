@@ -241,7 +241,7 @@ impl DiskStorage {
         self.shared.log.start()
     }
 
-    /// The sections of the log that can be dropped, oldest first: all but the one that ops are appended to.
+    /// The [sections](LogSection) of the log that can be dropped, oldest first: all but the one that ops are appended to.
     pub fn log_sections(&self) -> Vec<LogSection> {
         self.shared.log.sections()
     }
@@ -252,9 +252,9 @@ impl DiskStorage {
         self.is_partitioned.store(is_partitioned, Relaxed);
     }
 
-    /// Drops the damaged section of the log and everything before it, even if a peer still needs it. Peers can then get
-    /// these ops only by state transfer, so this method first writes the keys to disk. Call only between commits.
-    /// Returns the same version vector as [`trim`](Storage::trim).
+    /// Drops the damaged [section](LogSection) of the log and everything before it, even if a peer still needs it. Peers can then get
+    /// these ops only by state transfer, so this method first writes the keys to disk. Call only between commits. Returns the same
+    /// version vector as [`trim`](Storage::trim).
     ///
     /// If the damaged section is the active one, this call only closes it, and the next call drops it. Peers can fetch the newest ops
     /// meanwhile, which matters if the keys are damaged, too.
@@ -299,10 +299,9 @@ impl DiskStorage {
         self.shared.pins.pin(|| self.shared.published.load().position())
     }
 
-    /// Brings a built state up to the end of the log and replaces the current state with it. The change is atomic, also
-    /// on disk: a restart finds the old state or the new one. Call only between commits. After an error, the store
-    /// continues with the old state. If the error also broke the log, all later commits fail, and a restart may find
-    /// either state.
+    /// Replays the rest of the log into the state that a state transfer has built, and replaces the current state with it. The change
+    /// is atomic, also on disk: a restart finds the old state or the new one. Call only between commits. After an error, the store
+    /// continues with the old state. If the error also broke the log, all later commits fail, and a restart may find either state.
     pub fn install(&self, builder: Box<StateBuilder>) -> Result<InstalledState, StorageError> {
         let mut commits = self.lock_commits()?;
         builder.check(&self.shared)?;
@@ -439,7 +438,8 @@ impl Storage for DiskStorage {
         peer: TransferredState,
         basis: MergeBase,
     ) -> Result<Box<StateBuilder>, StorageError> {
-        // The lock waits for any installation in progress. The builder must not begin from a state that is about to be replaced.
+        // Taking the lock waits for any earlier state transfer that is installing its state. The builder must not begin from a state
+        // that is about to be replaced.
         let commits = self.lock_commits()?;
         // The builder holds the published snapshot for a long time, so publish one that holds no sealed write buffers.
         self.publish_flushed(&commits)?;

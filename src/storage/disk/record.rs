@@ -21,7 +21,8 @@ pub(crate) enum RecordKey<'a> {
     Element(&'a str, &'a [u8]),
     /// Marks a client's key that has more than one value. The record's value is empty.
     Conflict(&'a str),
-    /// Holds the *parents* of an incarnation: the last ops of the same node's earlier incarnations that it had before its first op.
+    /// Holds the *parents* of an incarnation. These are the last ops of the same node's earlier incarnations that the node had when
+    /// this incarnation wrote its first op.
     Ancestry(Origin),
     /// Names the commit whose state the tables hold.
     Checkpoint,
@@ -31,10 +32,11 @@ pub(crate) enum RecordKey<'a> {
     Layout,
     /// Holds the position of the checkpoint with which the block counts were saved.
     CountsPosition,
-    /// Holds the [counts](super::elements::counts) of a collection, by the prefix of its elements.
+    /// Holds the [block counts](super::elements::counts) of a collection. The bytes are the prefix that the engine keys of its
+    /// elements share.
     Counts(CollectionType, &'a [u8]),
-    /// A record of the reap index. The engine key has only a hash of the client's key, which may be too long for it. The record's
-    /// value is the client's key.
+    /// A record of the [reap index](super::indexes), which orders keys by the time at which they may be reaped. The engine key has
+    /// only a hash of the client's key, which may be too long for it. The record's value is the client's key.
     ReapTime(ReapTime, &'a str),
     /// Holds an unfinished [GC pass](super::elements::gc), by its id.
     GcPass(u64),
@@ -114,7 +116,8 @@ pub(super) fn pair(node: NodeId, number: u64) -> [u8; PAIR_BYTES] {
     bytes
 }
 
-/// A range of engine keys. No listing crosses from one section into another, and each section is sorted and flushed separately.
+/// One of three ranges of engine keys: clients' keys, elements, and all other records. No range scan crosses from one section into
+/// another, and each section is sorted and flushed separately.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Section {
     Keys,
@@ -182,8 +185,8 @@ pub(super) fn gc_passes_range() -> RecordRange {
     GC_PASS_TAG.into()..RecordKey::GcPass(u64::MAX).encode().into()
 }
 
-/// Returns the range of the reap index whose entries have the same `kind` and `writer` as `through`, and a time up to and including
-/// `through.at`.
+/// Returns the range of the [reap index](super::indexes) whose entries have the same `kind` and `writer` as `through`, and a time up
+/// to and including `through.at`.
 pub(super) fn reap_range(through: ReapTime) -> RecordRange {
     let bound = |at: WallMs| [RecordKey::ReapTime(through, "").tag(), &pair(through.writer, at.0)].concat();
     bound(WallMs(0))..bound(WallMs(through.at.0.saturating_add(1)))

@@ -96,7 +96,7 @@ impl DiskSnapshot {
         Box::new(self.holding(self.engine().elements_with(&self.version, need, key, kind)).map(|record| Ok(record?)))
     }
 
-    /// Keeps the files of this generation for as long as an iterator reads them.
+    /// Keeps the files of this copy of the keys, which a state transfer may replace, for as long as an iterator reads them.
     fn holding<I: Iterator>(&self, records: I) -> impl Iterator<Item = I::Item> + use<I> {
         let keys = self.keys.clone();
         records.inspect(move |_| {

@@ -17,8 +17,8 @@ impl DiskStorage {
         published.reads_old_tables() || engine.wants_flush() || !engine.sparse_files(self.log_start()).is_empty()
     }
 
-    /// Returns how many GC passes are unfinished: one for each bulk delete whose space is not freed yet, one for a migration, and one
-    /// for each collection whose block counts need a walk.
+    /// Returns how many GC passes are unfinished: one for each bulk delete whose space is not freed yet, one while elements are
+    /// migrated from an older format, and one for each collection whose block counts must be recounted.
     pub fn gc_passes(&self) -> usize {
         let published = self.shared.published.load();
         let queued = published.engine().gc_passes.lock().len();
@@ -26,8 +26,8 @@ impl DiskStorage {
     }
 
     /// Does one round of background work on collections: recounts some blocks whose counts are unfinished, and runs one round of a GC
-    /// pass if maintenance is allowed now. Returns `false` if it did neither. Commits don't wait while the round searches for
-    /// records. Calls must not overlap.
+    /// pass unless flushes or compactions are too far behind, or the disk is too full. Returns `false` if it did neither. Commits
+    /// don't wait while the round searches for records. Calls must not overlap.
     pub fn run_gc_round(&self) -> Result<bool, StorageError> {
         let commits = self.lock_commits()?;
         let keys = commits.keys.clone();
@@ -87,13 +87,14 @@ impl DiskStorage {
         self.shared.published.load().engine().bytes()
     }
 
-    /// Returns the size of the log's active section, to which ops are appended.
+    /// Returns the size of the commits in the log file to which ops are appended.
     pub fn open_section_bytes(&self) -> u64 {
         self.shared.log.open_bytes()
     }
 
-    /// Closes the log's active section, so that a trim can drop it. Does nothing while maintenance is not allowed. Call only between
-    /// commits. Returns the log start vector, as a trim does.
+    /// Begins a new log file, so that a trim can drop the file to which ops were appended so far. Does nothing while flushes or
+    /// compactions are too far behind, or the disk is too full. Call only between commits. Returns the same version vector as a
+    /// [trim](crate::Storage::trim).
     pub fn close_log_section(&self) -> Result<VersionVector, StorageError> {
         let mut commits = self.lock_commits()?;
         if self.open_section_bytes() > 0 {

@@ -30,7 +30,7 @@ pub(super) struct Anchor {
     pub(super) before: u64,
 }
 
-/// The index of one origin. The log has all ops of the origin from the first anchor up to `last`, without a gap.
+/// The index of one origin. The log has all ops of the origin from that of the first [`Anchor`] up to `last`, without a gap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct OriginIndex {
     pub(super) anchors: Vec<Anchor>,
@@ -88,7 +88,7 @@ impl LogIndex {
         Ok(())
     }
 
-    /// Returns the index of an op's origin, to which the caller then adds the op. If the op follows a gap that an installed state has
+    /// Returns the index of an op's origin, to which the caller then adds the op. If the op follows a gap that a state transfer has
     /// left, the returned index is empty.
     fn continued_by(&mut self, dot: Dot, segment: u64) -> Result<&mut OriginIndex, StorageError> {
         let known = self.origins.entry(dot.origin).or_default();
@@ -109,7 +109,7 @@ impl LogIndex {
         Self { origins: self.origins.iter().filter_map(of_segment).collect(), leap: None }
     }
 
-    /// Removes the anchors of all segments before `segment`.
+    /// Removes the index entries of all segments before `segment`.
     pub(super) fn forget_before(&mut self, segment: u64) {
         self.origins.retain(|_, of_origin| {
             let gone = of_origin.anchors.partition_point(|anchor| anchor.place.segment < segment);
@@ -129,14 +129,14 @@ impl LogIndex {
         (first <= last).then_some(OpRange { first, last, ..*range })
     }
 
-    /// Returns the anchor at which a scan for the op `dot` must begin.
+    /// Returns the index entry at which a scan for the op `dot` must begin.
     pub(super) fn anchor(&self, dot: Dot) -> Option<Anchor> {
         let anchors = &self.origins.get(&dot.origin)?.anchors;
         let behind = anchors.partition_point(|anchor| anchor.counter <= dot.counter);
         anchors.get(behind.checked_sub(1)?).copied()
     }
 
-    /// The last anchor at or before a position.
+    /// The last index entry at or before a position.
     pub(super) fn anchor_before(&self, position: u64) -> Option<Anchor> {
         let of_origin = |of_origin: &OriginIndex| {
             let behind = of_origin.anchors.partition_point(|anchor| anchor.position <= position);
@@ -173,8 +173,8 @@ fn goes_on(leap: Option<&StateLeap>, known: &OriginIndex, dot: Dot, segment: u64
     let is_between = |leap: &&StateLeap| {
         leap.segment <= segment && known.anchors.last().is_some_and(|anchor| anchor.place.segment < leap.segment)
     };
-    // The installed state must end just before this op. Its counter for the origin may also be 0, because a version vector leaves out
-    // the origins that its other entries imply.
+    // The transferred state must include the origin's ops up to the one just before this op. Its counter for the origin may also be
+    // 0, because a version vector leaves out the earlier incarnations of a node that a later incarnation implies.
     let goes_on = |leap: &StateLeap| [0, dot.counter - 1].contains(&leap.vector.get(dot.origin));
     if leap.filter(is_between).is_some_and(goes_on) { Ok(true) } else { Err(missing(dot.origin.dot(last + 1))) }
 }

@@ -1,4 +1,5 @@
-//! The op log: every op this node has, in order of arrival, in files that are only appended to.
+//! The op log: every op this node has, in order of arrival, in files that are only appended to. An op's *position* is its number in
+//! that order.
 //!
 //! Promises: a commit is atomic. It is durable once [`Appender::append`] returns, unless it skips its sync. A read returns what was
 //! written, or an error. The log is also the store's write-ahead log: each start replays the ops that the stored keys lack
@@ -181,7 +182,8 @@ impl OpLog {
                 Some(base) => Some(base.hlc),
                 None => first_reading(file)?,
             };
-            // The clock readings of commits never decrease.
+            // The hybrid logical clock never decreases from commit to commit. So once a segment began at or before `recent`, all
+            // earlier segments did, too.
             if bytes >= max_bytes || began.is_some_and(|began| began <= recent) {
                 break;
             }
@@ -208,7 +210,7 @@ impl OpLog {
         self.committed.read().start()
     }
 
-    /// The base of the last segment.
+    /// Returns the [`Base`] of the last segment, which describes the store's state before that segment.
     pub(super) fn last_base(&self) -> Base {
         let committed = self.committed.read();
         committed.segments.values().next_back().and_then(|file| file.segment.base.clone()).unwrap_or_default()
@@ -272,8 +274,8 @@ impl Appender {
         self.end
     }
 
-    /// Appends ops to the log, with the clock reading and the totals of the checkpoint. If a new segment begins, calls
-    /// `base` for the state before the ops. After an error, the caller must not append again: the content of the disk
+    /// Appends ops to the log, together with the checkpoint's hybrid logical clock and totals. If this begins a new segment, calls
+    /// `base` to describe the store's state before the ops. After an error, the caller must not append again: the content of the disk
     /// is unknown until the log is reopened.
     pub(super) fn append<'a>(
         &mut self,

@@ -76,7 +76,8 @@ fn open_segments(directory: &Path) -> Result<Vec<Arc<Segment>>, StorageError> {
     for (first, path) in segment::list(directory)? {
         segments.push(Arc::new(open_segment(&path, first)?));
     }
-    // The log must begin with a segment that has a base, or with the very first segment. Otherwise the state before it is unknown.
+    // The log must begin with a segment that has a base (a description of the state before the segment), or with the very first
+    // segment. Otherwise the state before the log is unknown.
     if segments.first().is_some_and(|segment| segment.base.is_none() && segment.first > 1) {
         let based = segments.iter().position(|segment| segment.base.is_some());
         let problem = format!("its beginning is missing before {}", segments[0].path.display());

@@ -52,8 +52,8 @@ impl OpLog {
         self.retained_ops_after(position.max(self.start()), limit)
     }
 
-    /// Like [`ops_after`](Self::ops_after), but also returns ops before the start of the log. A gap ends a batch, and
-    /// the next batch continues after it.
+    /// Like [`ops_after`](Self::ops_after), but also returns the ops that the log still has from before its last state transfer. Such
+    /// a transfer leaves a gap in the positions. A batch ends at a gap, and the next batch continues after it.
     pub(crate) fn retained_ops_after(&self, position: u64, limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
         let mut batch = OpBatch::new(limit);
         let walk = {
@@ -219,8 +219,8 @@ impl Committed {
     }
 }
 
-/// A plan for summing the sizes of an origin's ops before the op `to`. `before` is the sum up to the nearest anchor of the index, and
-/// `walk` reads the log from that anchor to the op. Without a walk, `before` is already the result.
+/// A plan for summing the sizes of an origin's ops before the op `to`. `before` is the sum up to the nearest entry of the log's
+/// sparse index, and `walk` reads the log from that entry to the op. Without a walk, `before` is already the result.
 struct PathToOp {
     to: Dot,
     before: u64,

@@ -15,7 +15,8 @@ use crate::files::{self, FileResult};
 
 /// The first bytes of a segment that begins with a [`Base`], the description of the state before it.
 const MAGIC: &[u8; 16] = b"causeway oplog 2";
-/// The first bytes of a segment without a base. Data directories of format 3 have such segments.
+/// The first bytes of a segment without a [`Base`], the description of the state before it. Data directories of format 3 have such
+/// segments.
 const BASELESS_MAGIC: &[u8; 16] = b"causeway oplog 1";
 
 const HEADER_BYTES: usize = 32;
@@ -128,7 +129,7 @@ pub(super) fn list(directory: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     Ok(found)
 }
 
-/// Reads the base of a segment, and returns it with the offset of its end. Returns `None` if the base is invalid.
+/// Reads the [`Base`] of a segment, and returns it with the offset of its end. Returns `None` if the base is invalid.
 fn read_base(file: &File, salt: u32) -> io::Result<Option<(Base, u64)>> {
     let Some(bytes) = read_some(file, HEADER_BYTES, record::HEADER_BYTES)? else { return Ok(None) };
     let length = bytes.first_chunk().map_or(0, record::length);

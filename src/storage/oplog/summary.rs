@@ -11,7 +11,7 @@ use super::index::{Anchor, LogIndex, LogPlace, OriginIndex};
 use super::segment::Segment;
 use crate::files::FileResult;
 
-/// The version of the summary's format. Version 1 has anchors without positions, and is ignored.
+/// The version of the summary's format. Version 1 has index entries without log positions, and is ignored.
 const VERSION: u8 = 2;
 
 #[derive(Debug, PartialEq, Eq)]

@@ -65,7 +65,7 @@ impl LogTail {
         self.ops.get(self.index(*of_origin.positions.get(index)?)?)
     }
 
-    /// Whether the tail has all ops of these ranges that the log has.
+    /// Whether the tail (the log's newest ops, in memory) has all ops of these ranges that the log has.
     pub(super) fn has(&self, ranges: &[OpRange]) -> bool {
         ranges.iter().all(|range| self.get(range.origin.dot(range.first)).is_some())
     }

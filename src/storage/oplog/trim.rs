@@ -1,8 +1,9 @@
 //! Trimming: dropping sections from the front of the log.
 //!
-//! A section ends before a segment that has a base. Usually a section is one segment. Segments of format 3 have no base, so
-//! they form one section together. Files are deleted one by one, each durably before the next, so that no power cut leaves
-//! a gap.
+//! After a trim, the log must begin with a segment that has a *base*, the record that describes the store's state before the segment.
+//! So a *section*, the unit of trimming, ends before such a segment. Usually a section is one segment. Segments of format 3 have no
+//! base, so they form one section together. Files are deleted one by one, each durably before the next, so that no power cut leaves a
+//! gap.
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use super::{Committed, OpLog};
 use crate::{LogSection, StorageError};
 
 impl OpLog {
-    /// The sections that can be dropped, oldest first.
+    /// The [sections](LogSection) that can be dropped, oldest first.
     pub(crate) fn sections(&self) -> Vec<LogSection> {
         self.committed.read().sections().into_iter().map(|(section, _)| section).collect()
     }
@@ -21,7 +22,7 @@ impl OpLog {
         self.committed.read().segments.values().next_back().map_or(0, |file| file.end - file.segment.start)
     }
 
-    /// Drops the sections that end at or before `through`. After an error, some of them may be gone. Call only between
+    /// Drops the [sections](LogSection) that end at or before `through`. After an error, some of them may be gone. Call only between
     /// commits.
     pub(crate) fn trim(&self, through: u64) -> Result<(), StorageError> {
         let sections = self.committed.read().sections();
@@ -42,7 +43,7 @@ impl OpLog {
 }
 
 impl Committed {
-    /// The sections, each with its segments.
+    /// The [sections](LogSection), each with its segments.
     pub(super) fn sections(&self) -> Vec<(LogSection, Vec<Arc<Segment>>)> {
         let mut sections = Vec::new();
         let mut bytes = 0;

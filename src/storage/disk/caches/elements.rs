@@ -31,7 +31,7 @@ use crate::disk::engine::SeqNo;
 const SHARD_BYTES: usize = 128 << 10;
 /// The maximum number of cached ranges for one key. The ranges lie in a sorted vector, so this limit bounds the time of an insert.
 const MAX_CACHED_RANGES: usize = 4_096;
-/// The memory that a cached range takes in the tables of a shard, besides its key.
+/// The memory that a cached range takes in the maps of a cache shard, besides its key.
 const ENTRY_BYTES: usize = 256;
 
 pub(crate) struct ElementCache {
@@ -44,7 +44,7 @@ pub(crate) struct ElementCache {
 
 #[derive(Default)]
 struct ElementShard {
-    /// The first read version that includes the last write to any key of this shard, whether that key is cached or not.
+    /// The first read version that includes the last write to any key of this cache shard, whether that key is cached or not.
     changed: SeqNo,
     /// The cached ranges of each key. A key's ranges are sorted, and don't overlap.
     keys: HashMap<ElementPrefix, Vec<CachedRangeSlot>, RandomState>,
@@ -116,8 +116,8 @@ impl ElementCache {
         if *start < range.end && range.start < *end { cached.read_at(version) } else { None }
     }
 
-    /// Caches a range that was read at `version`. Does nothing if a later write has changed the shard, or if another walk has already
-    /// cached an overlapping range.
+    /// Caches a range that was read at `version`. Does nothing if a later write has changed any key in the same cache shard, or if
+    /// another walk has already cached an overlapping range.
     pub(crate) fn keep(&self, prefix: &ElementPrefix, cached_range: CachedRange, version: SeqNo) {
         let mut shard = self.shard(prefix).lock();
         if shard.changed > version || cached_range.addresses.is_empty() {
@@ -206,8 +206,8 @@ impl ElementCache {
     }
 
     fn evict(&self) {
-        // The hand goes around at most twice: the first pass clears `is_used`, and the second drops each cached range
-        // that was not used since.
+        // CLOCK eviction. The hand visits all cache shards at most twice: the first pass clears `is_used`, and the second drops each
+        // cached range that was not used since.
         for _ in (0..2 * self.shards.len()).take_while(|_| self.bytes.load(Relaxed) > self.max_bytes) {
             let keys = &mut self.shards[self.hand.fetch_add(1, Relaxed) % self.shards.len()].lock().keys;
             keys.retain(|prefix, all| {

@@ -17,11 +17,12 @@ use causeway_protocol::causality::WallMs;
 pub(crate) use hidden::ShownListing;
 use parking_lot::Mutex;
 
-/// A listing records a range if crossing it took at least this long: the time to read about a hundred tombstones.
+/// A range scan caches an empty range if crossing it took at least this long: the time to read about a hundred tombstones.
 const MIN_SCAN: Duration = Duration::from_micros(100);
 
-/// If a listing needs at least this long to cross a range, it records the range with one deleted record for each microsecond. The
-/// cache then keeps that range as it would keep the range of a large bulk delete.
+/// If a range scan needs at least this long to cross an empty range, it caches the range, and estimates that the range has one
+/// deleted record for each microsecond. The cache prefers ranges with many deleted records, so it keeps this one like the range of a
+/// large bulk delete.
 const LONG_SCAN: Duration = Duration::from_millis(50);
 
 /// The default limit for the number of ranges. At the limit, the less useful half is dropped: first the ranges with the fewest
@@ -37,8 +38,8 @@ const MIN_REMOVED: u64 = 64;
 const PIECES_KEPT: Duration = Duration::from_secs(300);
 const SMALL_PIECE_RECORDS: u64 = 65_536;
 
-/// A listing stops looking for new empty ranges once it has reached this many keys quickly and without skipping a known range. So a
-/// long listing does not read the clock for every key.
+/// A range scan stops looking for new empty ranges once it has reached this many keys quickly and without skipping a known range. So
+/// a long scan does not read the clock for every key.
 const RECORDING_KEYS: usize = 128;
 
 type Keys = Range<Vec<u8>>;
@@ -58,7 +59,7 @@ struct RangeState {
     position: u64,
     /// The empty ranges, keyed by their first key. They don't overlap.
     ranges: BTreeMap<Vec<u8>, EmptyRange>,
-    /// The listings that may record a range, by id.
+    /// The running range scans that may add an empty range to the cache, by id.
     listings: BTreeMap<u64, RecordingListing>,
     next_listing: u64,
     forgets_pieces_at: Option<Instant>,
@@ -90,7 +91,7 @@ enum KeptSide {
 
 struct RecordingListing {
     keys: Keys,
-    /// The smallest range that covers all writes into `keys` since the listing began.
+    /// The smallest range that covers all writes into `keys` since the range scan began.
     written: Option<Keys>,
 }
 
@@ -130,7 +131,8 @@ impl RangeState {
                 removed += other.removed;
             }
         }
-        // Starts the `PIECES_KEPT` timer, but not for a run of hidden records, because no compaction drops those records.
+        // Starts the timer after which small ranges are dropped (`PIECES_KEPT`). A range of hidden elements (from before their
+        // collection's expiry) does not start it, because no compaction drops those records.
         if removed > 0 && life.is_none() {
             self.forgets_pieces_at.get_or_insert_with(|| Instant::now() + PIECES_KEPT);
         }
@@ -265,13 +267,14 @@ pub(crate) struct Listing<R, I> {
     subrange: Option<I>,
     /// The range that remains to be read after `subrange`.
     rest: Keys,
-    /// `None` if the listing records no more ranges, or if its snapshot was outdated when it began.
+    /// The scan's search for new empty ranges. `None` once that search has ended, or if the scan's snapshot was outdated when it
+    /// began.
     recording: Option<Recording>,
 }
 
 struct Recording {
     id: u64,
-    /// The range that remains after the last key that the listing has found.
+    /// The range that remains after the last key that the scan has found.
     ahead: Keys,
     found: usize,
     min_scan: Duration,
@@ -293,7 +296,8 @@ impl<R, I> Listing<R, I> {
         Self { ranges, read, is_reverse, position, life: None, subrange: None, rest: keys, recording }
     }
 
-    /// Returns the range between the last key that was found and `next`. If `next` is `None`, the range extends to the listing's end.
+    /// Returns the range between the last key that was found and `next`. If `next` is `None`, the range extends to the end of the
+    /// scan.
     fn crossed(&self, next: Option<&[u8]>) -> Option<Keys> {
         let Range { start, end } = self.recording.as_ref()?.ahead.clone();
         let crossed = match next {
@@ -317,8 +321,9 @@ impl<R, I> Listing<R, I> {
         }
     }
 
-    /// Notes that the listing has reached `key`, so that the next empty range can only begin beyond it. `None` stands for the end of
-    /// the listing. If `is_sparse` is set, the key does not count towards `RECORDING_KEYS`.
+    /// Records that the scan has reached `key`, so that the next empty range can only begin beyond it. `None` stands for the end of
+    /// the scan. `is_sparse` says that the scan reached the key slowly, or by skipping an empty range; such a key does not count
+    /// towards `RECORDING_KEYS`.
     fn found(&mut self, key: Option<&[u8]>, is_sparse: bool) {
         let Some(Recording { ahead, found, .. }) = &mut self.recording else { return };
         *found += usize::from(!is_sparse);

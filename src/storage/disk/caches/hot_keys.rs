@@ -1,4 +1,5 @@
-//! A versioned cache for the siblings of frequently read keys. Only reads add entries.
+//! A versioned cache for the siblings of frequently read keys. Only reads add entries. The cache is split into *shards*, each with
+//! its own lock.
 //!
 //! Promises: readers find what the engine holds at their read version; memory is bounded. Commits and readers hold a
 //! shard's lock only for one look-up.
@@ -16,7 +17,7 @@ use parking_lot::{Mutex, MutexGuard};
 use quick_cache::Weighter;
 use quick_cache::unsync::{Cache, DefaultLifecycle};
 
-/// The number of shards. It is low enough that, with the default settings, the largest value fits into one shard.
+/// The number of cache shards. It is low enough that, with the default settings, the largest value fits into one shard.
 const SHARDS: u64 = 32;
 /// The memory overhead of an entry besides its key and values: a slot of the cache, allocations, and fields of siblings.
 const ENTRY_BYTES: usize = 128;
@@ -33,7 +34,7 @@ pub(crate) struct HotKeyCache {
 }
 
 struct CacheShard {
-    /// The position of the last commit that wrote a key of this shard, cached or not.
+    /// The position of the last commit that wrote a key of this cache shard, cached or not.
     changed: u64,
     entries: Cache<Key, VersionedEntry, StateWeighter, RandomState>,
 }
@@ -67,7 +68,7 @@ impl HotKeyCache {
         self.shard(key).entries.get(key).filter(|entry| entry.position <= position).map(|entry| entry.value.clone())
     }
 
-    /// Caches a value that was read from the state at `position`, unless a later commit wrote to the shard.
+    /// Caches a value that was read from the state at `position`, unless a later commit wrote any key in the same cache shard.
     pub(crate) fn keep(&self, key: &str, position: u64, value: &Siblings) {
         let mut shard = self.shard(key);
         if shard.changed <= position {

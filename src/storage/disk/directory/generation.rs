@@ -24,7 +24,7 @@ use crate::disk::migration::reap_index::StaleReapKeys;
 use crate::disk::values::pages::PageCache;
 use crate::files::{self, FileResult};
 
-/// The directory of the first generation.
+/// The name of the directory that holds the first [generation](self) of the keys.
 pub(crate) const KEYS: &str = "keys";
 
 pub(crate) struct Generation {
@@ -37,7 +37,7 @@ pub(crate) struct Generation {
     remover: Arc<FileRemover>,
 }
 
-/// A generation that serves reads and writes, together with its caches.
+/// The [generation](self) of the keys that serves reads and writes, together with its caches.
 pub(crate) struct KeyStore {
     pub(crate) generation: Generation,
     pub(crate) hot: HotKeyCache,
@@ -50,7 +50,7 @@ pub(crate) struct KeyStore {
 #[derive(Default)]
 pub(crate) struct FileRemover(Mutex<Vec<JoinHandle<()>>>);
 
-/// Opens and creates the generations in the directory `store`, and holds what their engines share.
+/// Opens and creates the [generations](self) of the keys in the directory `store`, and holds what their engines share.
 pub(crate) struct Generations {
     pub(crate) store: PathBuf,
     pub(crate) directory: Arc<LockedDirectory>,
@@ -60,7 +60,8 @@ pub(crate) struct Generations {
 }
 
 impl Generations {
-    /// Opens the generation that the log names. If that is generation 0 and it does not exist, creates it.
+    /// Opens the copy of the keys (the generation) that the op log names as the current one. If that is generation 0 and it does not
+    /// exist, creates it.
     pub(crate) fn open(&self, number: u64) -> Result<Generation, StorageError> {
         let path = path(&self.store, number);
         if number > 0 && !path.try_exists().at(&path)? {
@@ -69,7 +70,7 @@ impl Generations {
         self.generation(number, path, true)
     }
 
-    /// Creates an empty generation. Dropping it removes its files, unless the log names it by then.
+    /// Creates an empty [generation](self). Dropping it removes its files, unless the op log has named it as the current one by then.
     pub(crate) fn create(&self, number: u64) -> Result<Generation, StorageError> {
         let path = path(&self.store, number);
         files::remove_dir(&path)?;
@@ -106,7 +107,7 @@ impl Generation {
         files::check_exists(&self.path)
     }
 
-    /// Sets whether the op log names this generation, and so whether its files stay when it is dropped.
+    /// Sets whether the op log names this copy of the keys as the current one. Only then do its files stay when it is dropped.
     pub(crate) fn stays(&self, stays: bool) {
         self.stays.store(stays, Ordering::SeqCst);
     }

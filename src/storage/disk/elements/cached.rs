@@ -21,12 +21,12 @@ pub(crate) struct CachedWalk<'a> {
     prefix: ElementPrefix,
     is_reverse: bool,
     subrange: Option<WalkedRange<'a>>,
-    /// The addresses that remain to be walked after `subrange`.
+    /// The element names (as bytes) that remain to be walked after `subrange`.
     rest: Addresses,
     /// The records that this walk has read from the engine, and not yet given to the cache.
     passed: CachedRange,
-    /// The addresses that this walk has yet to add to the cache: from the beginning of `passed` to the end of `subrange`. `None` if
-    /// the walk caches nothing more of this subrange.
+    /// The range of element names that this walk has yet to add to the cache: from the beginning of `passed` to the end of
+    /// `subrange`. `None` if the walk caches nothing more of this subrange.
     uncached: Option<Addresses>,
 }
 

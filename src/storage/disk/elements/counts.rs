@@ -48,7 +48,8 @@ pub(crate) struct CountsMaintenance {
     unsaved: Mutex<BTreeSet<CountsId>>,
     /// The counts that still have blocks to walk over, because these blocks are too large or unknown.
     unfinished: Mutex<BTreeSet<CountsId>>,
-    /// The counts that readers have [requested](Self::request), each with the time at which the collection's current life began.
+    /// The counts that readers have [requested](Self::request). Each comes with the time of the collection's first write since it
+    /// last expired.
     requested: Mutex<BTreeMap<CountsId, WallMs>>,
     /// Whether a reader has requested the counts of any set or hash. Until then, writes to sets and hashes skip the lookup of counts.
     counts_unranked: AtomicBool,
@@ -70,8 +71,8 @@ impl CountsMaintenance {
         requested + self.unfinished.lock().len()
     }
 
-    /// Asks the background task to count a collection. `since` is the time at which the collection's current life began. The counts
-    /// will leave out the hidden elements of its earlier, expired lives.
+    /// Asks the background task to compute the block counts of a collection. `since` is the time of the collection's first write
+    /// since it last expired. The counts will leave out the elements from before that expiry, which are still stored but hidden.
     pub(crate) fn request(&self, key: &str, kind: CollectionType, since: WallMs) {
         self.counts_unranked.fetch_or(!kind.is_ranked(), Relaxed);
         self.requested.lock().insert((ElementPrefix::new(key), kind), since);
@@ -201,8 +202,8 @@ impl Engine {
     }
 
     fn store_counts(&self, id: CountsId, counts: BlockCounts) {
-        // A small collection loses its counts, unless they cover only its current life. Without such counts, the next write would
-        // count the hidden elements of earlier lives again.
+        // A small collection needs no block counts, so drop them. The exception is counts that leave out the elements from before the
+        // collection's last expiry: without them, the next write would count all these hidden elements again.
         let few = if counts.life().is_some() { 0 } else { counts.capacity() };
         self.versions.change_elements(|state| {
             if counts.total() <= few && counts.next_to_walk().is_none() {
@@ -256,7 +257,8 @@ impl Engine {
         }
         counts.split(block, &cuts);
         // If the walk has stopped early in the first block and counted nothing, the part that it has passed stays a separate, empty
-        // block. If that part were joined to the remainder, the next walk would read the same hidden records again.
+        // block. If that part were joined to the remainder, the next walk would read the same hidden records (those from before the
+        // collection's expiry) again.
         if is_at_end || block > 0 || before > 0 {
             counts.join_if_small(block);
         }

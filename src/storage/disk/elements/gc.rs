@@ -39,7 +39,7 @@ pub(crate) struct GcPassRound {
     gc_pass: GcPass,
     version: ReadVersion,
     /// The engine keys of the records that must be rewritten. An element's record comes with its rewrites, computed as of `version`.
-    /// A record of the reset index comes with `None`.
+    /// A record of the [reset index](super::layout) comes with `None`.
     found: Vec<(UserKey, Option<Rewrites>)>,
     /// The key at which the next round continues. `None` if the range is done.
     next: Option<Vec<u8>>,
@@ -76,8 +76,8 @@ impl Engine {
         self.find_gaps()
     }
 
-    /// Finds the *gaps* at both ends of each masked collection: the ranges of deleted records that reads skip. Gaps are not stored,
-    /// so the first write after a start would otherwise have to walk over these records.
+    /// Finds the *gaps* at both ends of each collection with an unfinished bulk delete. A gap is a range of deleted records that
+    /// reads skip. Gaps are only in memory, so the first write after a start would otherwise have to walk over these records.
     fn find_gaps(&self) -> Result<(), StorageError> {
         let version = self.now();
         for (_, GcPass { delete, ranges }) in &*self.gc_passes.lock() {
@@ -120,8 +120,8 @@ impl GcPassRound {
             bytes += value.len();
             let rewrites = self.rewrites(engine, &self.version, &key, &value)?;
             if !rewrites.is_empty() {
-                // A record without a value belongs to the reset index. Its rewrites depend on another record, that of its element, so
-                // `finish` computes them again.
+                // A record without a value belongs to the index of the elements that need resets (see `layout`). Its rewrites depend
+                // on another record, that of its element, so `finish` computes them again.
                 self.found.push((key, (!value.is_empty()).then_some(rewrites)));
             }
         }
@@ -145,8 +145,9 @@ impl GcPassRound {
         for (key, value) in all {
             write.put(&key, value.as_deref());
         }
-        // A migration also creates the block counts of large collections. It checks only the collection in which a round ends.
-        // That finds every collection that has more records than one round reads.
+        // The GC pass that migrates elements from an older format (it has no `delete`) also creates the block counts of large
+        // collections. It checks only the collection in which a round ends. That finds every collection that has more records than
+        // one round reads.
         if let (None, Some(next)) = (&self.gc_pass.delete, &self.next) {
             engine.begin_counts_of(next);
         }

@@ -1,4 +1,5 @@
-//! The layout of elements in the engine. The engine keys of all elements of one client's key begin with the same prefix.
+//! The layout of elements in the engine. The engine keys of all elements of one client's key begin with the same prefix. An element's
+//! *address* is its [`Name`] as bytes.
 //!
 //! | after the prefix | holds |
 //! |---|---|
@@ -7,8 +8,8 @@
 //! | `0x91`, type, address | no value: says that the element [carries resets](ResetNeed::Carried) |
 //! | `0x92`, type, origin, address | no value: says that the element has a counter shard of this origin |
 //!
-//! The last two rows are the *reset index*. Elements that await their [migration](crate::disk::migration::elements) use
-//! only the first row.
+//! The last two rows are the *reset index*: it lets a bulk delete find the elements for which it must leave resets, without a scan.
+//! Elements that await their [migration](crate::disk::migration::elements) use only the first row.
 
 use std::borrow::Cow;
 use std::ops::{Bound, Range};
@@ -36,20 +37,21 @@ pub(super) enum ElementPlace {
     ResetIndex(Name),
 }
 
-/// Whether the record with this name can consist of only tombstones, or be listed in the reset index. Both occur only for elements
-/// that clients can increment, and never in the score index.
+/// Whether the record with this name can consist of only tombstones, or be listed in the [reset index](self). Both occur only for
+/// elements that clients can increment, and never in the score index.
 pub(super) fn may_have_resets(name: &Name) -> bool {
     name.element_type().is_some_and(CollectionType::has_increments) && !name.is_by_score()
 }
 
-/// Why the reset index lists an element.
+/// Why the [reset index](self) lists an element: its record has older resets or tombstones that a delete must keep, or a counter
+/// shard of this origin.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum ResetListing {
     Carried,
     CounterShard(Origin),
 }
 
-/// Returns the reasons for which the reset index lists a record, sorted and without duplicates.
+/// Returns the reasons for which the [reset index](self) lists a record, sorted and without duplicates.
 fn listings(record: &Siblings) -> impl Iterator<Item = ResetListing> {
     let mut all = Vec::from_iter(record.shards().map(|shard| ResetListing::CounterShard(shard.dot.origin)));
     all.extend(ResetNeed::Carried.applies_to(record).then_some(ResetListing::Carried));
@@ -115,7 +117,8 @@ impl ElementPrefix {
         self.range(&[], names)
     }
 
-    /// Returns the range of addresses that `names` covers. This is the range of [`values`](Self::values) without the key's prefix.
+    /// Returns the range of encoded element names (addresses) that `names` covers. This is the range of [`values`](Self::values)
+    /// without the key's prefix.
     pub(super) fn addresses(names: &NameRange) -> Addresses {
         Self(Vec::new()).values(names)
     }
@@ -152,8 +155,8 @@ impl ElementPrefix {
         self.with(&[CARRIED], &[])..self.with(&[SHARDS + 1], &[])
     }
 
-    /// Returns the key ranges of the reset index that list the elements for which a bulk delete must leave resets, for the reason
-    /// `need`.
+    /// Returns the key ranges of the [reset index](self) that list the elements for which a bulk delete must leave resets, for the
+    /// reason `need`.
     pub(super) fn listed_for(&self, need: ResetNeed, kind: CollectionType) -> Vec<Range<Vec<u8>>> {
         let area = if let ResetNeed::Carried = need { CARRIED } else { SHARDS };
         let all = self.with(&[area, kind as u8], &[])..self.with(&[area, kind as u8 + 1], &[]);
@@ -169,7 +172,7 @@ impl ElementPrefix {
         [&self.0[..], &[SHARDS, kind as u8], &record::pair(origin.node, origin.incarnation.0), name].concat()
     }
 
-    /// Returns the keys that a record has in the reset index.
+    /// Returns the engine keys under which the [reset index](self) lists an element's record.
     pub(super) fn listings(&self, name: &Name, record: &Siblings) -> Vec<Vec<u8>> {
         listings(&record.unpacked()).map(|listing| self.listing(name, listing)).collect()
     }
@@ -206,8 +209,8 @@ impl ElementPrefix {
         if !is_listed(before) && !is_listed(after) {
             return;
         }
-        // Most increments don't change the element's packed counter shards. The reset index then keeps the same entries for these
-        // shards, so there is no need to unpack them.
+        // Most increments don't change the element's packed counter shards. The index of the elements that need resets then keeps the
+        // same entries for these shards, so there is no need to unpack them.
         let [before, after] = match before.all_packed_shards().eq(after.all_packed_shards()) {
             true => [before, after].map(Cow::Borrowed),
             false => [before, after].map(Siblings::unpacked),

@@ -12,7 +12,8 @@ use super::layout::ElementPrefix;
 /// The state of the elements as of one read version. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct ElementState {
-    /// Whether some elements still await their [migration](crate::disk::migration::elements). The reset index is then incomplete.
+    /// Whether some elements still await their [migration](crate::disk::migration::elements). The [reset index](super::layout) is
+    /// then incomplete.
     pub(crate) is_migrating: bool,
     masks: RedBlackTreeMapSync<ElementPrefix, KeyMasks>,
     pub(super) counts: RedBlackTreeMapSync<CountsId, Arc<BlockCounts>>,

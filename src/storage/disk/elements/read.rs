@@ -57,8 +57,10 @@ impl Engine {
     ) -> StoredElements {
         let walk = ElementWalk::new(self, version, prefix);
         let is_reverse = names.is_reverse;
-        // A *gap* is a range that is known to have no values, so reads normally skip it. But it may contain tombstones until a GC
-        // pass has moved them. So a reader of tombstones must not skip the gaps of a key that has masks or awaits its migration.
+        // Reads normally skip the *gaps*, the ranges that are known to have no values. Elements that have only tombstones belong in a
+        // separate range of engine keys, which is read below. But after a bulk delete, or in the layout of an older release, they lie
+        // among the values until a GC pass moves them to that range. Until then, a reader that needs tombstones must not skip the
+        // gaps.
         let values: StoredElements = if names.has_tombstones && !version.elements.is_settled(&walk.prefix) {
             let values = walk.prefix.values(names);
             Box::new(walk.read(&*values.start..&*values.end, is_reverse, true).map_ok(|(_, element)| element))
@@ -157,8 +159,9 @@ impl ElementWalk {
         !self.masks.is_empty()
     }
 
-    /// Iterates in ascending order over the undecoded records in a range. Skips the known gaps and the known runs of hidden records,
-    /// but returns any other masked or hidden record.
+    /// Iterates in ascending order over the undecoded records in a range. Skips the subranges that are known to have no visible
+    /// values. Outside of these, it also returns records that a bulk delete has masked, or that date from before the collection
+    /// expired.
     pub(super) fn undecoded<'a>(
         &'a self,
         engine: &Engine,

@@ -33,8 +33,8 @@ impl Engine {
         });
     }
 
-    /// Writes the changed elements. Call after [`put_bulk_deletes`](Self::put_bulk_deletes): a written element may lie in a gap (an
-    /// empty range) that a bulk delete records, and the write must then cut that gap.
+    /// Writes the changed elements. Call after [`put_bulk_deletes`](Self::put_bulk_deletes), which caches the deleted ranges as
+    /// empty. If a written element lies in such a range, this write must split the range, or reads would skip the element.
     pub(crate) fn put_elements(&self, write: &EngineWrite, elements: &[(&str, &[RecordChange])]) {
         for (key, changes) in elements {
             let prefix = ElementPrefix::new(key);

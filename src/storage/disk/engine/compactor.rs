@@ -48,10 +48,11 @@ const L0_TABLES: u8 = 16;
 /// Writers wait when level 0 reaches this *depth*, which is its number of sorted runs. A read may search one table of each run, and
 /// one table of each other level.
 const MAX_L0_DEPTH: usize = 20;
-/// Maintenance pauses while level 0 has at least this depth and a compaction is due.
+/// Work that only frees space (*maintenance*) pauses while level 0 has at least this many sorted runs and a compaction is due.
 const MAX_L0_DEPTH_FOR_MAINTENANCE: usize = MAX_L0_DEPTH / 2;
 
-/// Level 0 keeps growing while no compaction can run. From this depth on, a write buffer is flushed only when it is full.
+/// Level 0 keeps growing while no compaction can run. Once it has this many sorted runs, a write buffer is flushed only when it is
+/// full.
 const MAX_L0_DEPTH_FOR_EARLY_FLUSH: usize = 150;
 /// Commits fail when level 0 reaches this depth. The engine stores the depth in one byte, and could not open a much deeper tree.
 const MAX_L0_DEPTH_WITHOUT_COMPACTION: usize = 200;
@@ -218,7 +219,8 @@ impl Compactor {
         ((frees_space && buffer.record_count() > 0) || drops_tombstones) && !self.shared.awaits_end_of_deletion()
     }
 
-    /// Whether maintenance may run, which requires that writers are far from the limits at which they wait.
+    /// Whether work that only frees space (*maintenance*) may run. That requires that flushes and compactions are far from the
+    /// backlog at which commits must wait.
     pub(crate) fn allows_maintenance(&self) -> bool {
         let tree = &self.shared.tree;
         let is_deep = tree.l0_run_count() >= MAX_L0_DEPTH_FOR_MAINTENANCE;
@@ -451,8 +453,8 @@ impl CompactorShared {
 
     fn capacity(&self) -> DiskCapacity {
         let CompactorState { is_low_on_space, awaits_space, .. } = *self.state.lock();
-        // Level 0 counts as full if it is very deep, or if its compaction waits for disk space. The second rule applies only to a
-        // large tree, because level 0 could hold all tables of a small tree.
+        // Level 0 counts as full if it has very many sorted runs, or if its compaction waits for disk space. The second rule applies
+        // only to a large tree: all tables of a small tree fit into level 0, so garbage collection may keep adding tables there.
         let is_level_0_full = (awaits_space && self.tree.disk_space() > MAX_FULL_COMPACTION_BYTES)
             || self.tree.l0_run_count() >= MAX_L0_DEPTH_FOR_EARLY_FLUSH;
         DiskCapacity { free: self.free_bytes(), is_low: is_low_on_space, is_level_0_full }

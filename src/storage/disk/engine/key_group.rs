@@ -1,6 +1,6 @@
-//! The groups of keys that a write buffer sorts separately, so that a listing does not pay for sorting the keys of another group. For
-//! example, the node lists the reap index every second, and that must not sort the clients' keys. A commit lists a score index to
-//! split its blocks, and that must not sort the members by name.
+//! The groups of keys that a write buffer sorts separately, so that a range scan does not pay for sorting the keys of another group.
+//! For example, the node scans the index of expiring keys (the reap index) every second, and that must not sort the clients' keys. A
+//! commit scans a score index to update its block counts, and that must not sort the set's members by name.
 
 use std::hash::BuildHasher;
 
@@ -8,7 +8,8 @@ use lsm_tree::UserKey;
 
 use crate::disk::record::{REAP_TAG, Section, element_prefix};
 
-/// The bounds of the addresses in a score index: all of them begin with `SCORES_START`, and sort before `SCORES_END`.
+/// The bounds of a score index within its collection: after the collection's prefix, all its engine keys begin with `SCORES_START`,
+/// and sort before `SCORES_END`.
 const SCORES_START: &[u8] = &[0x80];
 const SCORES_END: &[u8] = &[0x81];
 
@@ -19,7 +20,7 @@ pub(super) enum KeyGroup {
     Scores,
     /// All other records of elements, ordered in the same way as `Scores`.
     Names,
-    /// The reap index, without the entries for collections and sessions.
+    /// The [reap index](crate::disk::indexes), without the entries for collections and sessions.
     ReapIndex,
 }
 
@@ -34,7 +35,8 @@ pub(super) struct GroupedKey {
     pub(super) key: UserKey,
 }
 
-/// Splits the engine key of an element into its collection's prefix and the element's address. Returns `None` for any other key.
+/// Splits the engine key of an element into its collection's prefix and the element's encoded name (its address). Returns `None` for
+/// any other key.
 fn split(key: &[u8]) -> Option<(&[u8], &[u8])> {
     if Section::of(key) != Section::Elements {
         return None;

@@ -79,7 +79,7 @@ pub(crate) struct Engine {
     /// The ranges of element records that are known to have no values, which reads skip. The "positions" in this cache are sequence
     /// numbers of the engine, not positions of the log.
     pub(super) element_gaps: Arc<EmptyRanges>,
-    /// The ranges of elements that have only hidden values.
+    /// The ranges in which all elements date from before their collection's last expiry, and so are hidden. Reads skip these ranges.
     pub(super) hidden_runs: Arc<EmptyRanges>,
     pub(super) element_cache: ElementCache,
     pub(super) gc_passes: GcPassQueue,
@@ -269,7 +269,8 @@ impl Engine {
         self.compactor.has_capacity_for(&self.buffer()).then(|| self.seal(checkpoint)).is_some()
     }
 
-    /// Seals the buffer in order to free space, if [maintenance](compactor) is allowed now. Returns whether it sealed the buffer.
+    /// Seals the buffer in order to free space, unless flushes or compactions are too far behind for [such work](compactor), or the
+    /// disk is too full. Returns whether it sealed the buffer.
     pub(super) fn seal_for_maintenance(&self, checkpoint: &Checkpoint) -> bool {
         self.allows_maintenance().then(|| self.seal(checkpoint)).is_some()
     }
@@ -297,7 +298,8 @@ impl Engine {
         self.compactor.wants_flush(&self.buffer())
     }
 
-    /// Returns the value files that are worth freeing, given that the log starts after the position `log_start`.
+    /// Returns the [value files](super::values::value_files) that are worth freeing, given that the log starts after the position
+    /// `log_start`.
     pub(super) fn sparse_files(&self, log_start: u64) -> Vec<(u64, FileUsage)> {
         self.files.sparse(log_start, self.compactor.spare_bytes())
     }
@@ -352,7 +354,8 @@ impl Engine {
         self.reader.damage.first_key()
     }
 
-    /// The records of a range of keys, in order. The range must lie in one [section](record::Section).
+    /// The records of a range of keys, in order. The range must lie in one [section](record::Section): clients' keys, elements, or
+    /// other records.
     pub(super) fn range(&self, version: &ReadVersion, range: Range<impl AsRef<[u8]>>) -> Records {
         self.reader.range(version, range.start.as_ref()..range.end.as_ref(), false)
     }
@@ -370,7 +373,7 @@ impl Engine {
         format::checkpoint::decode(&bytes).map_err(|error| StorageError::damaged("the checkpoint", error))
     }
 
-    /// The parents of all incarnations.
+    /// Reads the [`Ancestry`]: for each incarnation, the last ops of the node's earlier incarnations that precede its first op.
     pub(super) fn ancestry(&self, version: &ReadVersion) -> Result<Ancestry, StorageError> {
         let mut ancestry = Ancestry::new();
         for record in self.range(version, record::ancestry_range()) {

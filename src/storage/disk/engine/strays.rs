@@ -10,10 +10,11 @@ use std::{fs, io};
 use super::tables::{self, TABLES};
 use crate::files::{self, FileResult};
 
-/// The prefix of a hidden name.
+/// The prefix that a foreign file's name gets while lsm-tree opens its directory, so that lsm-tree skips the file.
 const HIDDEN: &str = "._causeway-hid-";
 
-/// A guard that restores the names of the hidden files when it is dropped, including files that a killed process left hidden.
+/// A guard that gives foreign files their original names back when it is dropped. They were renamed to hide them from lsm-tree. This
+/// includes files that a killed process left renamed.
 pub(crate) struct HiddenStrays([PathBuf; 2]);
 
 impl HiddenStrays {

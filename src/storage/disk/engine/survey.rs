@@ -15,7 +15,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::table_runs::{TableRuns, first_record};
 use super::write_buffer::WriteBuffer;
 
-/// The survey takes one sample from each segment of this size in a table. A smaller table has no sample, and counts as live.
+/// To estimate a table's garbage, one record is sampled for each this many bytes of the table. A smaller table has no sample, and
+/// counts as live.
 const BYTES_PER_SAMPLE: u64 = 512 << 10;
 
 /// The size of some tables, and the estimated garbage in them, in bytes.
@@ -53,7 +54,7 @@ pub(super) struct GarbageSurvey(HashMap<TableId, SurveyedTable>);
 
 struct SurveyedTable {
     usage: TableUsage,
-    /// The samples that are still live.
+    /// The sampled records that are not known to be garbage.
     live: Vec<RecordSample>,
 }
 
@@ -65,7 +66,8 @@ struct RecordSample {
 }
 
 impl GarbageSurvey {
-    /// Updates the survey for the tree's current tables. Reads only from the new tables, and from the tables above them.
+    /// Updates the estimates of garbage for the tree's current tables. Reads only from the new tables, and from the tables above
+    /// them.
     pub(super) fn update(&mut self, runs: &TableRuns) -> lsm_tree::Result<()> {
         let mut known = std::mem::take(&mut self.0);
         let new: HashSet<TableId> = runs.all().map(Table::id).filter(|id| !known.contains_key(id)).collect();

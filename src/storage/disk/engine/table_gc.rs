@@ -19,13 +19,14 @@ use super::write_buffer::WriteBuffer;
 /// to wait.
 pub(super) const MAX_FULL_COMPACTION_BYTES: u64 = 1 << 30;
 
-/// The maximum input and output of one rewrite. They are small, because flushes wait for a rewrite, and because lsm-tree begins a
-/// second table at 64 MiB.
+/// The maximum input and output of one [`rewrite`] of tables. They are small, because flushes wait for a rewrite, and because
+/// lsm-tree begins a second table at 64 MiB.
 const MAX_REWRITE_INPUT_BYTES: u64 = 256 << 20;
 const MAX_REWRITE_OUTPUT_BYTES: u64 = 48 << 20;
 
-/// The tables that a rewrite replaces are freed only when readers release them: after a second, or after a backup. Rewrites continue
-/// meanwhile, until readers hold `MAX_HELD_VERSIONS` old lists of tables, or the free space falls below `MIN_FREE_BYTES_WHILE_HELD`.
+/// The tables that a [`rewrite`] replaces are freed only when readers release them: after a second, or after a backup. Rewrites
+/// continue meanwhile, until readers hold `MAX_HELD_VERSIONS` old lists of tables, or the free space falls below
+/// `MIN_FREE_BYTES_WHILE_HELD`.
 const MAX_HELD_VERSIONS: usize = 32;
 const MIN_FREE_BYTES_WHILE_HELD: u64 = 512 << 20;
 
@@ -54,14 +55,14 @@ pub(super) struct DiskCapacity {
     pub(super) free: u64,
     /// Whether the node rejects writes for lack of space.
     pub(super) is_low: bool,
-    /// Whether level 0 is too deep, or its compaction waits for disk space. A rewrite must then free at least as much
+    /// Whether level 0 is too deep, or its compaction waits for disk space. A [`rewrite`] of tables must then free at least as much
     /// as it adds to level 0.
     pub(super) is_level_0_full: bool,
 }
 
 impl DiskCapacity {
-    /// Whether `bytes` of new tables fit on the disk, with a margin for errors of the survey and for concurrent writes. The margin is
-    /// smaller if the disk is low on space, because writers then add little.
+    /// Whether `bytes` of new tables fit on the disk, with a margin for errors in the estimate of the garbage and for concurrent
+    /// writes. The margin is smaller if the disk is low on space, because writers then add little.
     pub(super) fn fits(self, bytes: u64) -> bool {
         bytes + if self.is_low { bytes / 2 } else { bytes } < self.free
     }
@@ -158,8 +159,8 @@ pub(super) fn rewrite(tree: &AnyTree, outer: &KeyRange, oldest_needed: SeqNo) ->
     if needed.peek().is_some() {
         let tables = tree.flush_to_tables(needed.chain([Ok(last)]))?.map_or_else(Vec::new, |(tables, _)| tables);
         tree.register_tables(&tables, None, None, &[], oldest_needed)?;
-        // If the survey has greatly underestimated the live records, they have filled two new tables. One of these lies inside the
-        // range, and `drop_range` would drop it, too. So the old tables stay, and the next survey counts them as garbage.
+        // If the estimate of the live records was far too low, they have filled two new tables. One of these lies inside the range,
+        // and `drop_range` would drop it, too. So the old tables stay, and the next estimate counts them as garbage.
         if tables.iter().any(is_inside) {
             return Ok(());
         }

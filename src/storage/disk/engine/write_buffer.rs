@@ -1,5 +1,5 @@
 //! The write buffer (memtable): records that are not in a table yet. They are appended to one block of memory, and found through a
-//! hash table. Their keys are sorted only when a listing or the flush needs that. lsm-tree's own memtable is a skip list, whose
+//! hash table. Their keys are sorted only when a range scan or the flush needs that. lsm-tree's own memtable is a skip list, whose
 //! inserts and lookups cost several times as much.
 //!
 //! Only one thread writes. The writer and the readers hold the lock only for one record, or for a few keys.
@@ -23,9 +23,9 @@ use super::key_group::{GroupedKey, KeyGroup};
 const OVERFILL_BYTES: usize = 256 << 20;
 /// The memory that a record takes besides its key and value.
 const RECORD_BYTES: usize = size_of::<BufferedRecord>() + 2 * size_of::<HashSlot>();
-/// How many keys a listing copies while it holds a lock.
+/// How many keys a range scan copies while it holds a lock.
 const KEYS_PER_LOCK: usize = 64;
-/// How many keys a listing copies the first time. The number then doubles; it begins small because most listings are short.
+/// How many keys a range scan copies the first time. The number then doubles; it begins small because most scans are short.
 const FIRST_KEYS: usize = 4;
 
 /// A record's value; `None` is a tombstone.
@@ -67,7 +67,8 @@ struct HashSlot {
 
 #[derive(Default)]
 struct SortedKeys {
-    /// Each key with the index of its first record. Most keys have only that record, so a listing needs no lookup in the hash table.
+    /// Each key with the index of its first record. Most keys have only that record, so a range scan needs no lookup in the hash
+    /// table.
     keys: BTreeMap<GroupedKey, u32>,
     /// How many of the buffer's records `sort_new_keys` has processed.
     records: usize,
@@ -148,7 +149,7 @@ impl WriteBuffer {
     }
 
     /// Returns the records of a range that have sequence numbers below `seqno`, in order or in reverse. The range must not be empty,
-    /// and must lie in one section. Returns `None` if the buffer has no key in the range.
+    /// and must lie in one [section](crate::disk::record::Section). Returns `None` if the buffer has no key in the range.
     pub(crate) fn range(
         self: Arc<Self>,
         Range { start, end }: Range<UserKey>,

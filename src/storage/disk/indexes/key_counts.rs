@@ -19,7 +19,7 @@ use crate::disk::snapshot::DiskSnapshot;
 use crate::read_speed::KEYS_READ_AT_ONCE;
 use crate::{CommitBatch, Snapshot, StorageError};
 
-/// How many keys a full count adds to the timeline under one lock. Commits wait while that lock is held.
+/// How many keys a scan of all keys adds to the [`Timeline`] under one lock. Commits wait while that lock is held.
 const KEYS_PER_LOCK: usize = 1_024;
 
 /// A snapshot, and its number of keys in each database at a given time.
@@ -30,7 +30,7 @@ pub struct CountedKeys {
 
 #[derive(Default)]
 pub(crate) struct KeyCountIndex {
-    /// A commit is published under this lock, so the timeline always describes the published snapshot.
+    /// A commit is published under this lock, so the key counts always describe the published snapshot.
     state: Mutex<KeyCountState>,
     /// Held during a full count, which reads all keys, so that only one such count runs at a time.
     counting: Mutex<()>,
@@ -38,15 +38,15 @@ pub(crate) struct KeyCountIndex {
 
 #[derive(Default)]
 struct KeyCountState {
-    /// While a count is running, the timeline has the changes of all commits since the count began, but only those keys that the
-    /// count has read so far.
+    /// The key counts as a function of time. While a scan of all keys builds the timeline, it has the changes of all commits since
+    /// the scan began, but only those keys that the scan has read so far.
     timeline: Option<Timeline>,
     is_complete: bool,
     last: Option<KeyCounts>,
 }
 
-/// Changes that are yet to be applied to a timeline. Each has a database, the time span in which one key is visible, and a sign: 1
-/// adds that key to the counts, and -1 subtracts it.
+/// Changes that are yet to be applied to a [`Timeline`]. Each has a database, the time span in which one key is visible, and a sign:
+/// 1 adds that key to the counts, and -1 subtracts it.
 #[derive(Default)]
 struct KeyCountChanges(Vec<(usize, ShownSpan, i64)>);
 
@@ -85,7 +85,7 @@ impl KeyCountChanges {
 }
 
 impl KeyCountIndex {
-    /// Drops the counts, because the state is replaced. Call between commits.
+    /// Drops the key counts, because a state transfer has replaced the keys. Call between commits.
     pub(crate) fn reset(&self) {
         self.state.lock().timeline = None;
     }
@@ -107,8 +107,8 @@ impl DiskStorage {
         let mut state = self.key_counts.state.lock();
         match (changes, &mut state.timeline) {
             (Some(Ok(changes)), Some(timeline)) => changes.apply(timeline),
-            // Without the commit's changes, the timeline is wrong, so drop it. If a record was unreadable, the next
-            // full count reports it.
+            // Without this commit's changes, the key counts are wrong, so drop them. If the cause was an unreadable record, the scan
+            // that recomputes the counts reports it.
             (_, timeline) => *timeline = None,
         }
         let _before = published.swap(Arc::new(after));
@@ -116,15 +116,15 @@ impl DiskStorage {
         drop(state);
     }
 
-    /// Returns the counts at the cluster time `now`, or the last known ones while the keys must be read again. Never waits
-    /// for the disk.
+    /// Returns the key counts at the [cluster time](causeway_protocol::replica::ClusterTime) `now`. If the counts must first be
+    /// recomputed by a scan of all keys, returns the last known counts instead. Never waits for the disk.
     pub fn recent_key_counts(&self, now: WallMs) -> Option<KeyCounts> {
         let mut state = self.key_counts.state.lock();
         state.at(now).or(state.last)
     }
 
-    /// Returns the last commit's snapshot with its key counts at the cluster time `now`. Returns `None` if that would
-    /// require reading all keys.
+    /// Returns the last commit's snapshot with its key counts at the [cluster time](causeway_protocol::replica::ClusterTime) `now`.
+    /// Returns `None` if that would require reading all keys.
     pub fn counted_keys(&self, now: WallMs) -> Option<CountedKeys> {
         let mut state = self.key_counts.state.lock();
         state.at(now).map(|databases| CountedKeys { snapshot: self.shared.published.load_full(), databases })
@@ -141,7 +141,7 @@ impl DiskStorage {
         }
     }
 
-    /// Builds a new timeline. Gives up if the state is replaced meanwhile.
+    /// Recomputes the key counts by a scan of all keys. Gives up if a state transfer replaces the keys meanwhile.
     fn read_all_keys(&self, now: WallMs) -> Result<(), StorageError> {
         let snapshot = {
             let _between_commits = self.commits.lock();

@@ -44,7 +44,8 @@ impl IndexChanges {
         records
     }
 
-    /// Returns the engine key of each written key's record in the reap index, as of the last write. Skips keys without a reap time.
+    /// Returns the engine key of each written key's record in the [reap index](self), as of the last write. Skips keys without a reap
+    /// time.
     pub(super) fn reap_keys(&self) -> impl Iterator<Item = Vec<u8>> {
         self.0.iter().filter_map(|(key, (_, after))| Some(reap_key(after.reap_time?, key)))
     }

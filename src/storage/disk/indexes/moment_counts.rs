@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-/// The allowed size of a block. Blocks are short, because a change decodes a block up to the changed moment. A longer block is split,
+/// The allowed size of a block. Blocks are short, because a change decodes a block up to the changed entry. A longer block is split,
 /// and a shorter one is merged with its predecessor.
 const BLOCK_BYTES: RangeInclusive<usize> = 48..=192;
 
@@ -20,11 +20,12 @@ pub(super) struct MomentCount {
     pub(super) count: i64,
 }
 
-/// The blocks, keyed by their start times. A block has the moments from its start up to the start of the next block.
+/// A map from times in milliseconds (*moments*) to counts. It consists of blocks, keyed by their start times. A block has the moments
+/// from its start up to the start of the next block.
 #[derive(Default)]
 pub(super) struct MomentCounts(BTreeMap<u64, Vec<u8>>);
 
-/// Reads the moments of a block.
+/// Reads the times and counts of a block.
 struct BlockReader<'a> {
     previous: u64,
     rest: &'a [u8],
@@ -54,7 +55,7 @@ impl Iterator for BlockReader<'_> {
     }
 }
 
-/// Encodes moments that follow `previous`. Leaves out those whose count is 0.
+/// Encodes counts with their times, which must follow the time `previous`. Leaves out the counts that are 0.
 fn encode(mut previous: u64, moments: impl IntoIterator<Item = MomentCount>) -> Vec<u8> {
     let mut bytes = Vec::new();
     for MomentCount { at, count } in moments.into_iter().filter(|moment| moment.count != 0) {
@@ -71,7 +72,8 @@ fn encode(mut previous: u64, moments: impl IntoIterator<Item = MomentCount>) -> 
     bytes
 }
 
-/// Adds to the count of a moment in a block. Rewrites only that moment and the next one, whose distance may change.
+/// Adds to a block's count for one millisecond. Rewrites only that entry and the next one, which stores its time as a distance from
+/// the entry before it.
 fn add_in_block(start: u64, block: &mut Vec<u8>, mut added: MomentCount) {
     let mut reader = BlockReader { previous: start, rest: block };
     let mut previous = start;
@@ -131,14 +133,14 @@ impl MomentCounts {
         self.0.range(..=at).next_back().map_or(0, |(start, _)| *start)
     }
 
-    /// Iterates over the moments that are later than `after`, up to and including `through`.
+    /// Iterates over the counts whose times are later than `after`, up to and including `through`.
     pub(super) fn between(&self, after: u64, through: u64) -> impl Iterator<Item = MomentCount> {
         let blocks = self.0.range(self.start_of_block_with(after)..=through);
         let moments = blocks.flat_map(|(start, block)| BlockReader { previous: *start, rest: block });
         moments.filter(move |moment| after < moment.at && moment.at <= through)
     }
 
-    /// Drops the blocks whose moments are all before `at`.
+    /// Drops the blocks whose times are all before `at`.
     pub(super) fn forget_before(&mut self, at: u64) {
         let kept = self.start_of_block_with(at);
         self.0.extract_if(..kept, |_, _| true).for_each(drop);
@@ -146,7 +148,7 @@ impl MomentCounts {
 
     #[cfg(test)]
     pub(super) fn memory_bytes(&self) -> usize {
-        // A node of a B-tree is at least half full.
+        // Counts each entry of the map twice, because a node of a B-tree may be half empty.
         self.0.values().map(|block| block.capacity() + 2 * size_of::<(u64, Vec<u8>)>()).sum()
     }
 }

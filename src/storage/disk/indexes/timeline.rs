@@ -29,12 +29,13 @@ struct KeySeries {
     keys: i64,
     /// For expiring keys, the sum of their expiry times, from which the mean time to live follows.
     ends: i128,
-    /// By how much `keys` changes at each moment.
+    /// By how much `keys` changes in each millisecond.
     changes: MomentCounts,
 }
 
 impl KeySeries {
-    /// Applies a change when the timeline's clock passes it (`sign` is 1), or reverts it when the clock goes back (`sign` is -1).
+    /// Applies a change of the key count when the timeline's `now` passes the time of that change (`sign` is 1). Reverts the change
+    /// when `now` goes back before that time (`sign` is -1).
     fn pass(&mut self, change: MomentCount, sign: i64) {
         self.keys += sign * change.count;
         self.ends += i128::from(sign * change.count) * i128::from(change.at);

@@ -25,7 +25,8 @@ use super::DiskStorage;
 use super::directory::{IDENTITY, LockedDirectory};
 use crate::{OpenError, StorageError};
 
-/// The oldest format that can be opened. In that format, the log was never trimmed, and the keys have only one generation.
+/// The oldest format that can be opened. In that format, the log was never trimmed, and no state transfer has replaced the directory
+/// of the keys.
 pub(super) const OLDEST_FORMAT: u32 = 3;
 
 /// A format that an open directory can have.
@@ -37,7 +38,7 @@ struct DirectoryFormat {
     first_release: &'static str,
 }
 
-/// The base format, and all later ones in order.
+/// The *base format*, which is the newest format of the previous release, and all later formats in order.
 const FORMATS: &[DirectoryFormat] =
     &[DirectoryFormat { number: 12, protocol: MinProtocol::V8, first_release: "0.8.0" }];
 
@@ -126,7 +127,8 @@ pub(super) fn read_identity(path: &Path, bytes: &[u8]) -> Result<StoredIdentity,
 }
 
 impl LockedDirectory {
-    /// Raises an older directory to the base format. Call before any file of the store is written.
+    /// Raises an older directory to the base format, the newest format of the previous release. Call before any file of the store is
+    /// written.
     pub(super) fn allow_writes(&self) -> io::Result<()> {
         self.raise_format(&FORMATS[0])
     }

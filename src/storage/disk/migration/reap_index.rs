@@ -1,5 +1,6 @@
-//! Corrects the reap index. Earlier releases could reap the newest value of a key before its older values, so their index lists some
-//! keys too early. A listing of the index collects these stale records, and the next commit corrects them.
+//! Corrects the reap index, which orders keys by the time at which they may be reaped. Earlier releases could reap the newest value
+//! of a key before its older values, so their index lists some keys too early. A scan of the index collects these stale records, and
+//! the next commit corrects them.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +27,8 @@ impl StaleReapKeys {
     }
 }
 
-/// Replaces the stale records that listings have collected, as a part of the commit at `position`. Skips a key that can't be read.
+/// Corrects the records of the reap index that scans have found to have too early a time. This is a part of the commit at `position`.
+/// Skips a key that can't be read.
 pub(crate) fn correct(keys: &KeyStore, position: u64) -> Result<(), StorageError> {
     let engine = keys.engine();
     let mut records = Vec::new();

@@ -17,8 +17,8 @@ use crate::disk::{DiskOptions, DiskStorage, STORE};
 use crate::files::{self, FileResult};
 use crate::{MergeBase, OpenError, StateBuilder, Storage, StorageError, StoreIdentity, TransferredState};
 
-/// The log positions for the ops that are applied on top of the saved state. Each sibling stores the position of its op. The range
-/// lies above the positions of the saved state's siblings, and below the position at which the new log continues.
+/// The log positions for the ops that a restore applies on top of the backup's state. Each sibling stores the position of its op. The
+/// range lies above the positions of the siblings in the backup's state, and below the position at which the new log continues.
 const OP_POSITIONS: Range<u64> = LEAP + LEAP / 4..LEAP + LEAP / 2;
 
 /// Builds a data directory. If it is dropped before [`finish`](Self::finish), the directory stays unused.
@@ -36,8 +36,8 @@ pub(crate) struct DirectoryBuilder {
 }
 
 impl DirectoryBuilder {
-    /// Begins a directory for a node, with the vector and ancestry of the saved state. The directory must be unused, or
-    /// have an unfinished restore.
+    /// Begins a directory for a node, with the version vector and the [ancestry](causeway_protocol::causality::Ancestry) of the
+    /// backup's state. The directory must be unused, or have an unfinished restore.
     pub(crate) fn begin(
         path: &Path,
         identity: &StoreIdentity,
@@ -65,7 +65,7 @@ impl DirectoryBuilder {
         Ok(())
     }
 
-    /// Applies the next ops. Call only after the last key was added. The saved state must not include these ops.
+    /// Applies the next ops. Call only after the last key was added. The backup's state must not include these ops.
     pub(crate) fn apply(&mut self, ops: Vec<Op>) -> Result<(), OpenError> {
         let unusable = |error| directory::unusable(&self.path, error);
         let (_, builder) = self.open_store.as_mut().expect("it is there until this is finished");

@@ -1,8 +1,8 @@
 //! Ensures that the log replay of a state transfer finishes, however fast the node's clients write.
 //!
-//! Until the replay ends, both nodes keep their logs, and the sender keeps the tables of its snapshot, with their Bloom filters in
-//! memory. So writes pause when they have added more than half as many bytes as the replay has processed. The replay then has at most
-//! about twice the work that it began with.
+//! A long replay is costly: until it ends, neither node can trim the ops that the transfer needs, and the sender keeps the tables of
+//! its snapshot, with their Bloom filters in memory. So clients' writes pause when they have added more than half as many bytes as
+//! the replay has processed. The replay then has at most about twice the work that it began with.
 
 /// Writes may exceed half of the replayed bytes by this much, so that a short burst is not paused.
 const BURST_BYTES: u64 = 64 << 20;

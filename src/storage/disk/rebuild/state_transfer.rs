@@ -1,8 +1,8 @@
-//! Builds the state of a state transfer on disk, as a new generation of the keys.
+//! Builds the state of a state transfer on disk, as a new copy of the keys in a directory of its own (a *generation*).
 //!
 //! The peer's keys and this node's keys are merged one by one, in order. Then the builder replays the ops that have reached this
 //! node's log since the transfer began. If some of this node's keys can't be read, the builder replays the whole log instead of
-//! merging these keys. The new state has no effect until the log names its generation.
+//! merging these keys. The new state has no effect until the log names its generation as the current one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -60,7 +60,7 @@ pub(crate) struct SharedComponents {
     pub(crate) pins: GcPins,
     /// The snapshot of the last commit.
     pub(crate) published: Arc<ArcSwap<DiskSnapshot>>,
-    /// The number of the newest generation.
+    /// The number of the newest [generation](crate::disk::directory::generation) of the keys.
     pub(crate) newest: Arc<AtomicU64>,
 }
 
@@ -112,7 +112,8 @@ impl StateBuilder {
             let mut ops = self.next_ops()?;
             let has_long_op = ops.iter().any(|op| op.bytes.len() > Op::LONG_ENCODING_BYTES);
             if has_long_op {
-                // Frees the ops before the pause, because the pause may wait for another large write, which needs the memory.
+                // Frees the ops before it pauses the node's writes, because pausing may wait for another large write, which needs the
+                // memory.
                 drop(ops);
                 self.flush()?;
                 self.generation.engine().compactor.wait_for_compactions()?;
@@ -126,8 +127,8 @@ impl StateBuilder {
             let decode = |StoredOp { position, bytes, .. }| {
                 Ok((position, format::op::decode(&bytes).map_err(|error| oplog::unreadable(position, error))?))
             };
-            // An op may have to keep concurrent values from the peer's state in the records that it rewrites. If these values need
-            // too much memory, this transfer fails. The next transfer begins after that op, and so need not replay it.
+            // Replaying an op rewrites records, and must keep the peer's concurrent values in them. If these values need too much
+            // memory, this transfer fails. The next transfer begins after that op, and so need not replay it.
             self.redo(ops.into_iter().map(decode).collect::<Result<_, StorageError>>()?, KeptBytes::DEFAULT_LIMIT)?;
             if has_long_op {
                 self.flush()?;
@@ -193,8 +194,8 @@ impl StateBuilder {
     /// Completes the new state and flushes it. `own` is the checkpoint of the node's current state, and `log_start_vector` covers the
     /// ops that its log no longer has. No commit may run meanwhile.
     ///
-    /// Returns the generation, the state that the replica installs, and the stored checkpoint. The stored checkpoint has this node's
-    /// own clock reading, because a restart continues from that reading, and a peer's clock may be far ahead.
+    /// Returns the new copy of the keys, the state that the replica installs, and the stored checkpoint. The stored checkpoint has
+    /// this node's own clock reading, because a restart continues from that reading, and a peer's clock may be far ahead.
     pub(crate) fn finish(
         mut self,
         own: &Checkpoint,

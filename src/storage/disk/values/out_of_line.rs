@@ -21,8 +21,8 @@ const MIN_BYTES: usize = 512;
 const PADDING: [u8; 4 << 10] = [0; _];
 
 fn wants_own_record(key: &str, sibling: &Sibling, min_bytes: usize) -> bool {
-    // The engine key of such a record contains the client's key, and must not exceed the engine's limit for keys. The record stores
-    // no data type, so only a string can have one.
+    // A value can get an engine record of its own only under two conditions. The engine key of that record contains the client's key,
+    // so it must stay within the engine's limit for keys. The record stores no data type, so the value must be a string.
     key.len() + RecordKey::VALUE_BYTES <= MAX_KEY_BYTES
         && sibling.value.string().is_some_and(|string| string.as_bytes().len() >= min_bytes)
 }
@@ -42,7 +42,7 @@ fn with_own_records(key: &KeyRecord) -> impl Iterator<Item = Dot> {
 }
 
 impl Engine {
-    /// Writes keys that may have out-of-line values, before or after the write.
+    /// Writes the keys that had out-of-line values (values outside the key's record) before this write, or may have them afterwards.
     pub(crate) fn put_out_of_line(
         &self,
         write: &EngineWrite,

@@ -103,7 +103,7 @@ impl ValueFiles {
         })
     }
 
-    /// Returns the counts to store with a checkpoint; `None` if there are no files.
+    /// Returns the used bytes of each file, encoded to be stored with a checkpoint. Returns `None` if there are no files.
     pub(crate) fn save(&self) -> Option<Vec<u8>> {
         let files = &self.state.lock().files;
         let used = files.iter().map(|(file, usage)| (*file, usage.used)).filter(|(_, used)| *used > 0);
@@ -168,7 +168,8 @@ impl ValueFiles {
     pub(super) fn read(&self, key: &str, pointer: ValuePointer) -> Result<Vec<u8>, StorageError> {
         let path = self.path(pointer.file);
         let mut bytes = vec![0; pointer.length as usize];
-        // The kernel copies at least one byte per nanosecond from the page cache.
+        // The time that this read takes if it does not reach the disk: the kernel copies at least one byte per nanosecond from the
+        // page cache.
         let usual = USUAL_LOOKUP + Duration::from_nanos(pointer.length.into());
         let read = || self.handle(pointer.file)?.read_exact_at(&mut bytes, pointer.offset);
         let problem = match self.speed.read(usual, read) {

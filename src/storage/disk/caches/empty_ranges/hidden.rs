@@ -1,6 +1,7 @@
-//! Lets walks skip *runs* of hidden elements. An element is hidden if it belongs to an earlier, expired *life* of its collection.
-//! Such elements can't be deleted while a late renewal of the expiry may show them again, so they would slow every walk down. A run
-//! is an empty range that is valid only for the readers of one life.
+//! Lets range scans skip the elements that a collection had before it expired. If a client writes to an expired collection, the
+//! collection begins a new *life*, and the elements of its earlier lives are *hidden*. They can't be deleted yet, because an op that
+//! extends the old expiry may still arrive and make them visible again. So they would slow every scan down. A *run* is a range of
+//! consecutive hidden elements. It is cached as an empty range that is valid only for the readers of one life.
 
 use std::ops::Range;
 
@@ -8,46 +9,46 @@ use causeway_protocol::causality::WallMs;
 
 use super::Listing;
 
-/// A listing records a new run only if it has at least this many hidden records. Decoding that many takes a little longer than
-/// skipping a run.
+/// A scan caches a run of consecutive [hidden](self) records only if it has at least this many. Decoding that many takes a little
+/// longer than skipping a cached run.
 const MIN_RUN: u64 = 16;
 
-/// A [`Listing`] for a reader that sees only the current life of a collection, and not the hidden elements from before its expiry.
-/// The listing skips the runs of hidden records that are already known. It returns all other hidden records, and remembers long runs
-/// of them for later listings.
+/// A range scan for a reader that must not see the *hidden* elements, which a collection had before it expired. The scan skips the
+/// runs of consecutive hidden records that are already cached. It returns all other hidden records, and caches long runs of them for
+/// later scans.
 pub(crate) struct ShownListing<R, I, H> {
     listing: Listing<R, I>,
     is_hidden: H,
     run: HiddenRun,
 }
 
-/// The hidden records and known runs that a listing has passed since the last visible record.
+/// The consecutive [hidden](self) records that a scan has read or skipped since the last visible record.
 #[derive(Default)]
 struct HiddenRun {
     records: u64,
-    /// How many known runs the listing has skipped.
+    /// How many cached ranges the scan has skipped within this run of hidden records.
     skips: u64,
     /// The key of the last hidden record.
     last: Vec<u8>,
 }
 
 impl HiddenRun {
-    /// Whether the run is long, or extends a known run. An unchanged known run is not recorded again, so that older
-    /// snapshots can still use it.
+    /// Whether this run of hidden records is long, or extends a run that is already cached. An unchanged run is not cached again,
+    /// because the new entry would not be valid for older snapshots.
     fn is_worth_recording(&self) -> bool {
         self.records >= MIN_RUN || (self.skips > 0 && self.skips + self.records > 1)
     }
 }
 
 impl<R, I, H> ShownListing<R, I, H> {
-    /// Wraps `listing` for a reader of the life that began at the time `life`. The result of `is_hidden` must depend only on the
-    /// record and on `life`.
+    /// Wraps `listing` for a reader that must not see a collection's elements from before its last expiry. `life` is the time of the
+    /// collection's first write since that expiry. The result of `is_hidden` must depend only on the record and on `life`.
     pub(crate) fn new(mut listing: Listing<R, I>, life: WallMs, is_hidden: H) -> Self {
         listing.life = Some(life);
         Self { listing, is_hidden, run: HiddenRun::default() }
     }
 
-    /// Ends the current run before the key `next`, or at the end of the listing if `next` is `None`.
+    /// Ends the current run of hidden records before the key `next`, or at the end of the scan if `next` is `None`.
     fn end_run(&mut self, next: Option<&[u8]>) {
         if self.run.is_worth_recording()
             && let Some(crossed) = self.listing.crossed(next)
@@ -84,7 +85,7 @@ where
     }
 }
 
-/// If the caller stops inside a run, records the run up to that point, so that the next walk is shorter.
+/// If the caller stops inside a run of hidden records, caches the run up to that point, so that the next scan is shorter.
 impl<R, I, H> Drop for ShownListing<R, I, H> {
     fn drop(&mut self) {
         if self.run.records > 0 {
