@@ -41,7 +41,8 @@ unsafe impl GlobalAlloc for NodeAllocator {
 }
 
 /// The numeric value of `mi_option_purge_delay` in mimalloc.h. The test `allocator_frees_soon_…` fails if an update of mimalloc
-/// renumbers the options: it sets the option by name, and checks the logged value, which the node reads by this number.
+/// renumbers the options. That test sets the option by its name. The node reads the option by this number and logs its value, which
+/// the test then checks.
 const PURGE_DELAY: c_int = 15;
 const PURGE_DELAY_MS: c_long = 10;
 const DELAYS_PER_FORCED_PURGE: u32 = 10;
@@ -55,7 +56,7 @@ unsafe extern "C" {
     safe fn mi_collect(force: bool);
 }
 
-/// Call this before any thread starts, because mimalloc has no lock for its options.
+/// Sets mimalloc's options. Call this before any thread starts, because mimalloc has no lock for its options.
 pub(super) fn tune() {
     mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS);
     if std::env::var_os("MIMALLOC_ALLOW_THP").is_none() {
@@ -66,8 +67,9 @@ pub(super) fn tune() {
 
 /// Starts a thread that regularly gives freed memory back to the kernel.
 ///
-/// mimalloc 3.3 loses its timer for this if one thread frees memory while another ends a purge (`mi_arenas_try_purge`). From then
-/// on it keeps all freed memory, and a busy node outgrows its limit. A forced purge needs no timer, and restarts the lost one.
+/// mimalloc calls this a *purge*, and normally starts it by a timer. Version 3.3 loses that timer if one thread frees memory while
+/// another ends a purge (`mi_arenas_try_purge`). From then on it keeps all freed memory, and a busy node outgrows its limit. A
+/// forced purge needs no timer, and restarts the lost one.
 pub(super) fn keep_purging() -> io::Result<()> {
     // With a delay of 0, mimalloc purges at once. With a negative delay, it never purges. Neither case needs this thread.
     let Ok(delay_ms @ 1..) = u64::try_from(purge_delay_ms()) else { return Ok(()) };

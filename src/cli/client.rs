@@ -136,7 +136,8 @@ pub(super) fn empty_token_file() -> Option<String> {
 /// `causeway token` prints for the nodes' tokens file.
 fn bare_token(saved: &[u8]) -> String {
     let text = text::decode(saved).unwrap_or_default();
-    // If the user has saved only the line for the tokens file, send that line: the node's rejection explains the mistake.
+    // `causeway token` prints a token, and a line with its hash for the nodes' tokens file. If the user has saved only that line,
+    // send it as the token: the node's rejection explains the mistake.
     let line_for_nodes = || text.lines().find(|line| auth::ends_with_hash(line));
     auth::token_in(&text).or_else(line_for_nodes).unwrap_or(&text).to_owned()
 }

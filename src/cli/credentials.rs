@@ -59,7 +59,7 @@ pub(super) fn issue_token(name: &str, scopes: &[String], prefixes: &[String]) ->
 }
 
 /// Whether the shell appends standard output (`>>`) to a file that looks like the nodes' tokens file. `output_file` is the path of
-/// that output. Other files don't count, because a script may collect the token and its line for the nodes in one file.
+/// that output. Appending to any other file is fine: a script may use one to collect both the token and its line for the nodes.
 fn appends_to_tokens(output_file: &Path) -> bool {
     let appends = fcntl_getfl(io::stdout()).is_ok_and(|flags| flags.contains(OFlags::APPEND));
     let configured = std::env::var_os("CAUSEWAY_TOKENS_FILE").and_then(|path| fs::canonicalize(path).ok());

@@ -54,7 +54,8 @@ pub(super) async fn list(list: &ListArgs) -> Result<(), CliError> {
 }
 
 pub(super) async fn conflicts(conflicts: &ConflictsArgs) -> Result<(), CliError> {
-    // The table shows the siblings that are not text, too.
+    // Without `--json`, always ask for base64. Otherwise the node would omit the siblings that are not text, which the table shows,
+    // too.
     let has_bytes = conflicts.base64 || !conflicts.keys.json;
     let request = RawRequest::get("/conflicts").query("values", has_bytes.then_some("base64"));
     pages(&conflicts.keys, request, show_conflicts).await

@@ -310,8 +310,8 @@ pub fn parse(revision: Option<&str>) -> CommandLine {
     CommandLine::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit())
 }
 
-/// Returns the first argument if the user probably meant it as a command, and there is no such command. If a number
-/// follows, the user meant to start a node.
+/// Returns the first argument if the user probably meant it as a command, and there is no such command. If the second argument is a
+/// number, the user meant to start a node, whose arguments are an id and ports.
 fn unknown_command(command: &clap::Command, mut arguments: impl Iterator<Item = OsString>) -> Option<String> {
     let is_number = |text: &OsString| text.as_encoded_bytes().first().is_some_and(u8::is_ascii_digit);
     let first = arguments.next()?.into_string().ok()?;

@@ -144,7 +144,7 @@ impl MemberNode {
 }
 
 impl MembersAnswer {
-    /// Returns one row for each node that the queried node lists, then one for each node that only other nodes know.
+    /// Returns one row for each node in the queried node's list of members, then one for each node that only other nodes know.
     fn rows(&self) -> Vec<MemberNode> {
         let mut rows = self.nodes.clone();
         let mut others: BTreeMap<u32, Option<String>> = BTreeMap::new();

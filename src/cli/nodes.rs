@@ -13,7 +13,7 @@ use rustls::ClientConfig;
 use super::config::{self, ConfigSources};
 use super::failure::CliError;
 
-/// The node that this environment configures.
+/// The local node, as the environment variables and the configuration file of this process describe it.
 #[derive(Clone, Debug)]
 pub(super) struct EnvironmentNode {
     /// The address at which the node serves clients.

@@ -13,7 +13,7 @@ use clap::Args;
 use super::client::{TIMEOUT, check_status};
 use super::failure::CliError;
 
-/// How many origins an error names at most.
+/// If a node lacks ops of the causal context, the error message names at most this many origins of those ops.
 const MAX_LACKING: usize = 4;
 
 /// The options for a session.

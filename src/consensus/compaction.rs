@@ -1,5 +1,5 @@
-//! Compaction of the Raft log. Once in each period, a member purges the entries up to its last snapshot, and takes a new
-//! snapshot.
+//! Compaction of the Raft log. At regular intervals, or sooner if the log grows fast, a member purges the entries up to its last
+//! snapshot, and takes a new snapshot.
 
 use tokio::time::Instant;
 

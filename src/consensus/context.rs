@@ -73,9 +73,9 @@ impl GroupContext {
         self.random.lock().u64(..)
     }
 
-    /// Whether this node takes no part in a group. That is so if the node is removed, or yields to a
-    /// [rival](crate::rules::rivalry). A node is also suspended just after its start, until the peers have had time to report a
-    /// removal or a rival.
+    /// Whether this node takes no part in a group. That is so if the node is removed from the cluster, or gives way to a
+    /// [second group](crate::rules::rivalry). A node is also suspended just after its start, until the peers have had time to
+    /// report a removal or a second group.
     pub(crate) fn is_suspended(&self) -> bool {
         self.is_suspended.load(Ordering::Relaxed)
     }
@@ -84,7 +84,8 @@ impl GroupContext {
         self.is_suspended.store(is_suspended, Ordering::Relaxed);
     }
 
-    /// Whether this node may exchange the group's calls with `node`: this node is not suspended, and `node` is not removed.
+    /// Whether this node may exchange the group's calls with `node`: this node is not [suspended](Self::is_suspended), and `node`
+    /// is not removed from the cluster.
     pub(crate) fn talks_to(&self, node: NodeId) -> bool {
         !self.is_suspended() && !self.options.removed.contains(&node)
     }
@@ -125,8 +126,8 @@ impl GroupContext {
         self.until_synced(|view| view.ancestry.includes(view.synced_vector(), ops)).await;
     }
 
-    /// Sends a request. `address` is the receiver's URL, which is used only if this node does not list the receiver. `bytes` is
-    /// the request's approximate size, which decides the thread that encodes it.
+    /// Sends a request. `address` is the receiver's URL, which is used only if the receiver is not in this node's configured list.
+    /// `bytes` is the request's approximate size: a large request is encoded on another thread.
     pub(crate) async fn call(
         &self,
         address: &str,
@@ -138,7 +139,7 @@ impl GroupContext {
         self.call_encoded(target, address, encode(request, bytes).await, timeout).await
     }
 
-    /// Sends a request by the best [path](crate::paths).
+    /// Sends an encoded request to `target`, either directly or through a relay. [`paths`](crate::paths) chooses between the two.
     pub(crate) async fn call_encoded(
         &self,
         target: NodeId,
@@ -165,7 +166,7 @@ impl GroupContext {
         answer.inspect_err(|_| self.peers.lock().failed_paths.record(target, path))
     }
 
-    /// Forwards the request of another node to a listed peer, and returns the encoded response.
+    /// Forwards the request of another node to a peer in this node's configured list, and returns the encoded response.
     pub(crate) async fn relay(&self, from: NodeId, RelayCall { target, timeout_ms, request }: RelayCall) -> Vec<u8> {
         if !self.talks_to(from) || !self.talks_to(target) || self.peers.lock().link_to(target).is_none() {
             return calls::encode_answer(&GroupAnswer::RelayNotDelivered);
@@ -178,7 +179,7 @@ impl GroupContext {
         }
     }
 
-    /// Calls the node `to` at its configured URL, or at `address` if this node does not list it.
+    /// Calls the node `to` at its configured URL, or at `address` if it is not in this node's configured list.
     async fn send(
         &self,
         to: NodeId,

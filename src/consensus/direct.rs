@@ -1,7 +1,7 @@
 //! Direct writes: batches that run without Raft, as a node's own ops. That happens without a quorum, or before a group can form.
 //!
-//! No Raft log records the outcome of these batches. So a batch for another node is sent only once, and is in doubt if no
-//! response arrives.
+//! No Raft log records the outcome of these batches. So a batch for another node is sent only once. If no response arrives, the
+//! batch is *in doubt*: it may or may not have run.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -20,10 +20,10 @@ use crate::view::WriteRoute;
 /// The maximum number of calls in flight. Each call uses one connection.
 const MAX_CALLS: usize = 48;
 /// The timeout for a call that runs a batch at another node. It is long, because a batch with `FLUSHDB` can take minutes. If that
-/// node becomes unreachable, this node chooses a new route for its writes, which ends the call much sooner.
+/// node becomes unreachable, this node stops sending its writes there, and then ends the call after [`GRACE`].
 const RUN_TIMEOUT: Duration = Duration::from_secs(3_600);
-/// How long a call in flight may continue after this node has chosen a new route for its writes. If no response arrives in this
-/// time, the call's batch is in doubt.
+/// How long a call in flight may continue after this node has stopped sending its writes to the called node. If no response arrives
+/// in this time, it stays unknown whether the call's batch has run.
 const GRACE: Duration = Duration::from_secs(2);
 
 pub(crate) struct DirectWrites {
@@ -44,13 +44,14 @@ impl DirectWrites {
         Self { running: AtomicUsize::new(0), calls: Semaphore::new(MAX_CALLS) }
     }
 
-    /// Whether no direct batch is running, either here or at a peer to which this node has sent it. If this returns true after the
-    /// route for writes has changed, all batches that used the old route have ended.
+    /// Whether no batch is running without Raft, either here or at a peer to which this node has sent it. If this returns true
+    /// after the [`WriteRoute`] has changed, all batches that used the old route have ended.
     pub(crate) fn is_idle(&self) -> bool {
         self.running.load(Ordering::SeqCst) == 0
     }
 
-    /// Counts a batch as running. Call this before reading the route, or [`Self::is_idle`] could miss the batch.
+    /// Counts a batch as running until the returned guard is dropped. Call this before reading the [`WriteRoute`]. Otherwise the
+    /// route could change in between, and [`Self::is_idle`] could return true while the batch is about to run on the old route.
     fn begin(&self) -> RunningBatch<'_> {
         self.running.fetch_add(1, Ordering::SeqCst);
         RunningBatch(&self.running)
@@ -69,7 +70,8 @@ impl DirectWrites {
         }
     }
 
-    /// Runs a peer's batch, if this node is the [writer of its side](crate::rules::side). Returns `None` to decline the call.
+    /// Runs a peer's batch, if this node is the one that its [side](crate::rules::side) has chosen to run writes without a quorum.
+    /// Returns `None` to decline the call.
     pub(crate) async fn answer(
         &self,
         context: &GroupContext,
@@ -85,7 +87,8 @@ impl DirectWrites {
         Some(GroupAnswer::Outcome(context.durable().vector.clone(), outcome))
     }
 
-    /// Runs a batch at the writer `to`. If `unwanted` resolves before the batch is sent, the outcome is `Declined`.
+    /// Runs a batch at the peer `to`, which this node's side has chosen to run writes without a quorum. The future `unwanted`
+    /// cancels the batch: if it resolves before the batch is sent, no command runs, and the outcome is `Declined`.
     pub(crate) async fn run_at(
         &self,
         context: &GroupContext,

@@ -1,5 +1,6 @@
-//! The task that makes a node's decisions, ten times a second: it applies the [rules](crate::rules), and publishes the node's report and
-//! the route of its writes.
+//! The *driver*: the task that makes a node's decisions about the group, ten times a second. It applies the [rules](crate::rules),
+//! and publishes two results. The node's *report* tells the peers its state as a voter. The *route* says where its ordered writes
+//! run, or that they wait or are rejected.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,9 +23,9 @@ use crate::view::{GroupView, WriteRoute};
 
 const TICK: Duration = Duration::from_millis(100);
 
-/// The longest time that a node stays suspended after its start, while it waits for the first response of each peer. A response
-/// may say that the node is removed, or that its group has a rival. The wait costs little, because an election takes about as
-/// long to begin.
+/// After its start, a node takes no part in a group until each peer has responded once, but it waits at most this long. A response
+/// may say that the node is removed, or that a second group exists. The wait costs little, because an election takes about as long
+/// to begin.
 const FIRST_ANSWERS: Duration = Duration::from_millis(1_500);
 
 /// If no quorum is required, a node reports that it is ready at most this long after its start, even without a primary. Such a node
@@ -190,12 +191,12 @@ impl GroupDriver<'_> {
         }
     }
 
-    /// Publishes this node's report for its peers. Call this after publishing the route of the writes. Otherwise a write could
-    /// still start on the old route after the report is out.
+    /// Publishes this node's report for its peers. Call this after publishing the route, which decides where new ordered writes
+    /// run. Otherwise a write could still start on the old route after the peers have got the report.
     fn publish_report(&self, reports: &mut VoterReports<'_>) {
-        // A new group starts from the version vectors in the nodes' reports. So a node reports its vector only after its direct
-        // writes (those that run without Raft) have ended. Writes without a quorum are the exception: they continue until there is
-        // a primary, and are merged later.
+        // The founder of a new group first gets all ops of the version vectors that the nodes report. So a node reports its vector
+        // only after its direct writes (those that run without Raft) have ended. Writes without a quorum are the exception: they
+        // continue until there is a primary, and are merged later.
         let has_all = match reports.own.group_state {
             GroupState::WithoutQuorum => true,
             GroupState::Searching | GroupState::Partitioned => self.group.direct.is_idle(),

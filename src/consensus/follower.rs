@@ -52,10 +52,12 @@ impl FollowerProgress {
             || has_applied
             || state.context.host.condition().is_receiving_state
             || state.is_applying.load(Ordering::Relaxed);
-        // Whether the primary has a quorum. Its report says so, but a newly applied entry proves it sooner.
+        // Whether the primary has a quorum. The state that the primary reports to its peers says so (`Led`). But if this node has
+        // just applied an entry, that proves a quorum sooner than the next report.
         let is_leading =
             reports.report_of(voter).is_some_and(|report| report.group_state == GroupState::Led || has_applied);
-        // This node gets no reports from a primary that it does not list, and assumes that such a primary has a quorum.
+        // This node gets reports only from the nodes in its configured list. If the primary is not in that list, assume that it has
+        // a quorum.
         let is_usable = (is_leading || !reports.lists(voter.node)) && (is_followed || is_advancing);
         Some(CallingPrimary { leader: LeaderId { term, voter }, is_usable, is_followed })
     }

@@ -30,14 +30,14 @@ pub struct ConsensusGroup {
     pub(crate) context: Arc<GroupContext>,
     pub(crate) report: Mutex<VoterReport>,
     pub(crate) member: watch::Sender<Option<Arc<RaftMember>>>,
-    /// A pending request for the driver to join a group, in the form of the initial journal. It is set when a member of that group
-    /// calls this node while this node is in no group.
+    /// Asks the [driver](crate::driver) task to join a group, and holds the journal with which this node starts in that group. It
+    /// is set when a member of that group calls this node while this node is in no group.
     pub(crate) invitation: Mutex<Option<JournalRecord>>,
     pub(crate) direct: DirectWrites,
     pub(crate) stopping_since: OnceLock<Instant>,
-    /// The last tick at which this node was [serving](crate::HostCondition::is_serving).
+    /// The last time at which the driver task found that this node was [serving](crate::HostCondition::is_serving).
     pub(crate) last_served: Mutex<Option<Instant>>,
-    /// The content of the journal, until the driver takes it.
+    /// The content that the journal file had at the node's start. The [driver](crate::driver) task takes it when it begins to run.
     pub(crate) stored: Mutex<Option<JournalRecord>>,
 }
 
@@ -73,7 +73,8 @@ impl ConsensusGroup {
         }
     }
 
-    /// Returns the report for this node's peers.
+    /// Returns what this node tells its peers about itself as a voter, such as its voter id, its group, and whether it has a
+    /// primary.
     pub fn report(&self) -> VoterReport {
         self.report.lock().clone()
     }
@@ -82,8 +83,8 @@ impl ConsensusGroup {
         self.report.lock().voter
     }
 
-    /// Records a peer's report and its round-trip time; `None` if the peer did not answer. The caller must poll each
-    /// peer several times a second.
+    /// Records the result of polling a peer for its [report](Self::report): the response and its round-trip time, or `None` if the
+    /// peer did not answer. The caller must poll each peer several times a second.
     pub fn hear(&self, link: LinkId, answer: Option<(PeerNews, Duration)>) {
         self.context.peers.lock().hear(link, answer);
     }
@@ -100,8 +101,9 @@ impl ConsensusGroup {
         self.member.borrow().clone()
     }
 
-    /// Runs a client's batch where `route` says, and waits until the replies may be sent to the client. If `unwanted` resolves
-    /// before the batch has left this node, the outcome is `Declined`.
+    /// Runs a client's batch at the node that `route` names, and waits until the replies may be sent to the client. The future
+    /// `unwanted` cancels the batch: if it resolves before the batch has left this node, no command runs, and the outcome is
+    /// `Declined`.
     pub async fn submit(
         &self,
         route: WriteRoute,
@@ -122,7 +124,8 @@ impl ConsensusGroup {
         }
     }
 
-    /// Returns a [`Proposal`] for writes that belong to no client's batch. Returns `None` unless this node is the primary.
+    /// Returns a handle with which the primary proposes writes of its own, which belong to no client's batch. Returns `None` unless
+    /// this node is the primary.
     pub fn proposal(&self) -> Option<Proposal> {
         let WriteRoute::Primary(leader) = self.route() else { return None };
         Some(self.member()?.leadership(leader.term)?.proposal(None))
@@ -134,9 +137,9 @@ impl ConsensusGroup {
         self.context.wake.notify_one();
     }
 
-    /// Whether a peer might be able to replace this node as the primary. Normally that peer must report that it is fit to be the
-    /// primary and has caught up. But reports are slightly out of date. So while this node serves clients, and for a second
-    /// afterwards, any peer that answers counts.
+    /// Whether a peer might be able to replace this node as the primary. Normally that peer must report that it serves clients, is
+    /// not stopping, and keeps up with the group's entries. But reports are slightly out of date. So while this node serves
+    /// clients, and for a second afterwards, any peer that answers counts.
     pub fn may_have_successor(&self) -> bool {
         let has_just_served = self.last_served.lock().is_some_and(|at| at.elapsed() < FRESH);
         self.context.peers.lock().answering().any(|peer| has_just_served || (peer.is_fit && peer.is_current))
@@ -197,8 +200,8 @@ impl ConsensusGroup {
             return self.direct.answer(context, vector, *batch).await;
         }
         let member = match self.member() {
-            // Decline the call of a voter whose node now reports another voter id, or none. The other nodes count that voter as
-            // dead, and may have formed a new group.
+            // Decline the call if the caller's node now reports another voter id than the one in the call, or none. The other nodes
+            // assume that the old voter id will never vote again, and may have formed a new group.
             Some(_) if context.peers.lock().is_replaced(from) => return None,
             Some(member) => member,
             None => self.join(joining(group?, to, from)).await?,
@@ -209,8 +212,8 @@ impl ConsensusGroup {
         inbound::answer(&member, call).await
     }
 
-    /// Asks the driver to join a group, and waits until this node is a member. The caller must check the member's group, because
-    /// the driver may have joined a different one.
+    /// Asks the driver task to join a group, and waits until this node is a member of one. The caller must check which group that
+    /// is, because the driver may have joined a different one.
     async fn join(&self, joining: JournalRecord) -> Option<Arc<RaftMember>> {
         if self.context.options.peers.is_empty() {
             return None;

@@ -71,7 +71,7 @@ pub struct HostCondition {
 pub enum RunMode {
     /// The batch writes only to tentative entries, which the primary proposes to the group.
     Proposed(Proposal),
-    /// The writes become this node's own ops, and are marked as ordered.
+    /// The batch runs without a quorum. Its writes become this node's own ops, with the flag `is_ordered`.
     Direct,
     /// The writes become this node's own ops, like the writes to an active-active database.
     Unordered,

@@ -115,7 +115,8 @@ fn reuses_an_id(member: &MemberState, entry: &GroupEntry) -> bool {
     let log = member.journal.log.lock();
     match log.get(entry.id) {
         Some(stored) => match (stored.writes(), entry.writes()) {
-            // Don't compare the ops: an old entry may have dropped them to save memory, at this node or at the primary.
+            // Don't compare the ops. An applied entry drops its ops after a while to save memory, so two copies of one entry can
+            // differ in their ops.
             (Some(stored), Some(sent)) => {
                 stored.vector_after() != sent.vector_after() || stored.outcomes != sent.outcomes
             }

@@ -67,8 +67,8 @@ impl Journal {
         }
     }
 
-    /// Waits until the journal file has been rewritten for the first time since the member's start. Only then is the state that the
-    /// member has read at its start known to be durable.
+    /// Waits until the journal file has been rewritten for the first time since Raft was started at this node. Only then is the
+    /// state that Raft has read at its start known to be durable: the previous process may have died before it synced the file.
     pub(crate) async fn until_rewritten(&self) {
         let _ = self.is_rewritten.subscribe().wait_for(|is_rewritten| *is_rewritten).await;
     }

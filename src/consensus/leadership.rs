@@ -1,5 +1,5 @@
-//! The primary's handling of bundles during one term: accepts each bundle once, starts its batches, and keeps the replies that
-//! are too large for the log.
+//! The primary's handling of *bundles* during one term. A bundle is one call in which a node sends the batches of several clients.
+//! The primary accepts each bundle once, starts its batches, and keeps the replies that are too large for a Raft entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,8 +22,8 @@ const KEPT_FOR: Duration = Duration::from_secs(30);
 
 pub(crate) struct Leadership {
     pub(crate) term: u64,
-    /// Whether the primary accepts batches: a quorum responds, and no leadership transfer has begun. At other times, an accepted
-    /// batch could only end in doubt, so the primary declines it.
+    /// Whether the primary accepts batches: a quorum responds, and no leadership transfer has begun. At other times, the client of
+    /// an accepted batch could not learn whether it has run, so the primary declines the batch without running it.
     pub(crate) is_open: AtomicBool,
     context: Arc<GroupContext>,
     jobs: mpsc::UnboundedSender<EntryJob>,
@@ -68,7 +68,8 @@ impl Leadership {
         self.running_bytes.load(Ordering::Relaxed) >= self.context.options.memory_pool.size() / 4
     }
 
-    /// Whether the bundle has arrived before. Its sender has then missed the answer, and would take a refusal for an unknown outcome.
+    /// Whether the primary has already accepted this bundle. If so, the sender has missed the response and is retrying. A retry
+    /// must not be declined for lack of capacity, because the sender then could not tell whether the batches have run.
     fn has_taken(&self, bundle: BatchId) -> bool {
         self.taken.lock().get(&bundle.sender).is_some_and(|taken| taken.numbers.contains(&bundle.number))
     }
@@ -99,7 +100,7 @@ impl Leadership {
     }
 }
 
-/// Replies that are too large for the log. The primary keeps them until the client's node confirms their arrival, or for
+/// Replies that are too large for a Raft entry. The primary keeps them until the client's node confirms their arrival, or for
 /// [`KEPT_FOR`]. They outlive the term, because that node may fetch them after a leadership transfer. A fetch does not drop them,
 /// because its response may be lost.
 #[derive(Default)]

@@ -23,7 +23,7 @@ use crate::{journal, machine};
 
 pub(crate) struct MemberLifecycle<'a> {
     group: &'a ConsensusGroup,
-    /// `None` outside of a group, and after a failure.
+    /// The tasks that run Raft at this node. `None` if the node is in no group, or if its Raft has failed.
     tasks: Option<MemberTasks>,
     failure: Option<RaftFailure>,
     /// The journal's content that [`Self::give_up_vote`] has stored. The member restarts from it if this node's removal is undone.
@@ -65,7 +65,7 @@ impl<'a> MemberLifecycle<'a> {
     }
 
     /// Whether this node may take part in forming a new group: its voter id is stored, its Raft has not failed, and it is not
-    /// suspended.
+    /// [suspended](crate::context::GroupContext::is_suspended).
     pub(crate) fn may_form(&self) -> bool {
         (self.has_identity || self.tasks.is_some()) && !self.has_failed() && !self.group.context.is_suspended()
     }
@@ -99,7 +99,8 @@ impl<'a> MemberLifecycle<'a> {
             // Stopping waits for the disk. It runs in a task of its own, so that a hung disk does not block the driver.
             tokio::spawn(tasks.stop());
         }
-        // Keep reporting the last position and voters, because a member that has failed may vote again after a restart.
+        // Keep telling the peers this node's last position in its group, and that group's voters. A member whose Raft has failed
+        // may vote again after a restart.
         MemberStatus { position: reports.own.group, voters: reports.own.voters.clone(), ..MemberStatus::default() }
     }
 
@@ -134,8 +135,9 @@ impl<'a> MemberLifecycle<'a> {
     /// Stores this node's voter id before the node joins a group. The founder of a group makes each node a voter before that node
     /// has joined. If the node restarted in between with a new voter id, its peers would assume that it has lost its disk.
     ///
-    /// The node stores the id only once a group can form. The reason is that the id is stored in the journal, and a node that
-    /// starts with a journal never enters the group state `Unordered`.
+    /// The node stores the id only once a group can form. The id is stored in the journal, and a node that starts with a journal
+    /// never enters the state `Unordered`. In that state, a node accepts writes as in an active-active database while a peer has no
+    /// ordered databases in its settings.
     async fn store_identity(&mut self, reports: &VoterReports<'_>) {
         let lacks_primary = matches!(
             reports.own.group_state,
@@ -159,7 +161,8 @@ impl<'a> MemberLifecycle<'a> {
     ///
     /// The node keeps its Raft log, under a new voter id, because the log may have the only copy of an acknowledged write. If the
     /// removal is undone, the node is a member without a vote. If its group has a primary, that primary overwrites the uncommitted
-    /// entries. If the group is [doomed](crate::rules::forming), this log is a candidate for the most advanced log, like any other.
+    /// entries. If the group can never have a quorum again, its members apply the most advanced of their logs before they
+    /// [form a new group](crate::rules::forming), and that can be this log.
     pub(crate) async fn give_up_vote(&mut self) {
         let Some(tasks) = self.tasks.take() else { return };
         let last_state = tasks.stop().await;
@@ -168,7 +171,8 @@ impl<'a> MemberLifecycle<'a> {
         self.kept_while_removed = Some(kept);
     }
 
-    /// Restarts the member that [`Self::give_up_vote`] has stopped, if any. Call this only while the node is not removed.
+    /// Restarts Raft at this node if [`Self::give_up_vote`] has stopped it. Call this only while the node is not removed from the
+    /// cluster.
     pub(crate) async fn return_from_removal(&mut self) {
         if let Some(kept) = self.kept_while_removed.take() {
             self.start_member(kept).await;
@@ -227,7 +231,7 @@ impl<'a> MemberLifecycle<'a> {
     }
 }
 
-/// Returns a record that has only a voter id.
+/// Returns the content of a journal for a node that is in no group: it has only the node's voter id.
 fn without_group(own: VoterId) -> JournalRecord {
     joining(NO_GROUP, own, own)
 }

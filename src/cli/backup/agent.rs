@@ -32,7 +32,8 @@ use crate::stop::StopSignals;
 /// How long the backup agent may take to fetch the last writes after a stop signal. Docker kills a process 10 s after its signal.
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// The pause after a failure, and between two searches for a better node.
+/// The pause after a failure. If the current node is partitioned, the agent also waits this long between two searches for another
+/// node.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const DROP_INTERVAL: Duration = Duration::from_secs(10);
 /// If a problem persists, the agent reports it again after this time.
@@ -164,7 +165,8 @@ impl BackupAgent<'_> {
         }
     }
 
-    /// Fetches the next ops, appends them to the archive, and returns the node's response. Also begins and finishes chains.
+    /// Fetches the next ops, appends them to the archive, and returns the node's response. Also starts and finishes the downloads
+    /// of full backups.
     async fn run_round(&mut self) -> Result<NodeOffer, CliError> {
         self.chains.tend(&mut self.archive);
         let offer = match self.ask(&self.node).await {
@@ -191,7 +193,8 @@ impl BackupAgent<'_> {
         Ok(NodeOffer { node, continues, is_partitioned: answer.horizon.plus(PARTITIONED_MS) < answer.time, answer })
     }
 
-    /// Asks all other nodes concurrently, and returns their responses up to the first good one.
+    /// Asks all other nodes for ops concurrently, and returns their responses. Stops at the first node that is not partitioned and
+    /// can supply the ops that follow the archive's end.
     async fn ask_others(&self) -> Vec<Result<NodeOffer, CliError>> {
         let others = self.client.nodes.iter().filter(|node| **node != self.node);
         let mut asked: FuturesUnordered<_> = others.map(|node| self.ask(node)).collect();

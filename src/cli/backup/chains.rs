@@ -13,8 +13,8 @@ use super::BackupSource;
 use crate::client::NodeClient;
 use crate::output::{self, counted};
 
-/// The limits of the exponential backoff between backups. The pause doubles after each failure or gap. It is reset to `FIRST_PAUSE` if
-/// the last pause ended more than `LONGEST_PAUSE` ago.
+/// The limits of the exponential backoff between full backups. The pause doubles after each failed backup, and after each gap in
+/// the archive's ops. It is reset to `FIRST_PAUSE` if the last pause ended more than `LONGEST_PAUSE` ago.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 
@@ -50,8 +50,8 @@ impl ChainMaker {
         matches!(self.stage, ChainStage::Idle) && self.next_attempt <= Instant::now()
     }
 
-    /// Starts to download a backup from `node` if the archive needs a new chain. Call this right after appending a response of `node`
-    /// to the archive, so that the backup includes all archived ops.
+    /// Starts to download a full backup from `node` if the archive needs a new one. Call this right after appending a response of
+    /// `node` to the archive, so that the backup includes all archived ops.
     pub(super) fn begin_if_needed(&mut self, archive: &mut ArchiveWriter, node: &NodeClient) {
         if !self.may_begin() || !archive.needs_chain() {
             return;
@@ -72,13 +72,14 @@ impl ChainMaker {
                 () = sender.closed() => return,
             };
             let head = read.and_then(|()| chain.sync());
-            // If the backup agent has stopped, the send fails and drops the chain, which deletes the unfinished file.
+            // If the backup agent has stopped, the send fails and drops `chain`, which deletes the unfinished backup file.
             let _ = sender.send(head.map(|head| (chain, head).into()));
         };
         spawn_blocking(|| Handle::current().block_on(download));
     }
 
-    /// Polls the download. Finishes the chain once the archive has all ops of its backup, or abandons it if those ops are lost.
+    /// Polls the download of a full backup. Adds the downloaded backup to the archive once the agent has fetched all ops that the
+    /// backup includes. Discards the backup if those ops count as lost (see [`LOST_AFTER_MS`]).
     pub(super) fn tend(&mut self, archive: &mut ArchiveWriter) {
         let download = match std::mem::take(&mut self.stage) {
             ChainStage::Idle => return,
@@ -103,8 +104,9 @@ impl ChainMaker {
         }
     }
 
-    /// Prepares for a gap in the archive. If a downloaded backup is waiting for ops, this finishes it now, because the op files before
-    /// the gap will never get those ops. Returns whether a new chain may begin.
+    /// Call this before the agent skips ops that no node can supply, which leaves a gap in the archive. If a downloaded backup is
+    /// waiting for the agent to fetch its ops, this finishes the backup now, because the op files before the gap will never get
+    /// those ops. Returns whether the download of a new full backup may begin.
     pub(super) fn prepare_gap(&mut self, archive: &mut ArchiveWriter) -> bool {
         match std::mem::take(&mut self.stage) {
             ChainStage::Downloaded(download) => self.finish(archive, download.0),

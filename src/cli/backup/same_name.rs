@@ -1,4 +1,5 @@
-//! Distinguishes clusters of the same name by their first ops. The name is not enough, because most clusters have the default name.
+//! Distinguishes clusters of the same name by their *first ops*: the earliest ops that a backup includes. Every node of the
+//! backup's cluster has one of these ops, unless it is empty. The name is not enough, because most clusters have the default name.
 
 use std::path::Path;
 
@@ -11,10 +12,10 @@ use super::fetch::fetch_ops;
 use crate::client::NodeClient;
 use crate::failure::CliError;
 
-/// Checks that the node belongs to the archive's cluster: it must have at least one of the archive's first ops. An archive without ops
-/// always passes. `client` must have only that one node.
+/// Checks that the node belongs to the archive's cluster: it must have at least one of the earliest ops that the archive includes.
+/// An archive without ops always passes. `client` must have only that one node.
 pub(crate) async fn check_same_cluster(client: &NodeClient, archive: &Path) -> Result<(), CliError> {
-    // Ignore errors of `first_ops`: a damaged archive must not prevent the backup agent from beginning a new chain.
+    // Ignore errors of `first_ops`: a damaged archive must not prevent the backup agent from taking a new full backup.
     let first_ops = Archive::open(archive)?.first_ops().unwrap_or_default();
     for dot in &first_ops {
         let (answer, _) = fetch_ops(client, None, Some(&[*dot].into_iter().collect())).await?;
@@ -26,7 +27,7 @@ pub(crate) async fn check_same_cluster(client: &NodeClient, archive: &Path) -> R
     if first_ops.is_empty() { Ok(()) } else { Err(CliError::Usage(format!("{} {why}", client.nodes[0]))) }
 }
 
-/// Whether two backups belong to one cluster: the newer has one of the first ops of the older, or the older has no ops.
+/// Whether two backups belong to one cluster: the newer includes one of the earliest ops of the older, or the older has no ops.
 pub(super) fn continues(newer: &BackupHead, older: &BackupHead) -> bool {
     let first_ops = first_ops(older);
     first_ops.is_empty() || first_ops.iter().any(|dot| has_op(newer, *dot))

@@ -251,7 +251,8 @@ pub(super) fn variable(key: &str) -> String {
     format!("{PREFIX}{}", key.to_uppercase())
 }
 
-/// One layer: values by key, each with the setting's name as its `origin`.
+/// The values from one source of settings, such as the file or the environment, by key. The `origin` of each value holds the
+/// setting's name as the user wrote it.
 type Layer = Map<String, Value>;
 
 /// Keeps the values with known keys, and records a problem for each other key.
@@ -328,7 +329,8 @@ fn linked_services(environment: &[(OsString, OsString)]) -> Vec<&str> {
     names.filter_map(|name| name.strip_suffix("_SERVICE_HOST")).collect()
 }
 
-/// Whether a variable describes this service: `X_SERVICE_HOST`, `X_PORT`, `X_PORT_8000_TCP_ADDR` and others.
+/// Whether Kubernetes sets the variable `name` for `service`. For a service `X`, these are `X_SERVICE_HOST`, `X_PORT`,
+/// `X_PORT_8000_TCP_ADDR` and others.
 fn is_service_link(name: &str, service: &str) -> bool {
     let rest = name.strip_prefix(service);
     rest.is_some_and(|rest| rest.starts_with("_SERVICE_") || rest == "_PORT" || rest.starts_with("_PORT_"))

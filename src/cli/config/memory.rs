@@ -65,8 +65,9 @@ impl Memory {
         self.at_most_usual().share(values, key, range)
     }
 
-    /// Like [`share`](Self::share), for a buffer that only improves speed. Below 1 GiB of memory, its default shrinks quadratically.
-    /// That compensates for the executable, the allocator and single large values, which don't shrink with the memory.
+    /// Like [`share`](Self::share), for a buffer that only improves speed. Below 1 GiB of memory, its default shrinks
+    /// quadratically: half the memory gives a quarter of the size. That leaves more space for the executable, the allocator and
+    /// single large values, which don't shrink with the memory.
     pub(super) fn spare(self, values: &mut MergedValues, key: &str, range: RangeInclusive<u64>) -> usize {
         self.for_spares().share(values, key, range)
     }

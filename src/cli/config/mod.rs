@@ -187,7 +187,8 @@ pub struct DiskSettings {
 
 #[derive(Clone, Copy, Debug)]
 pub struct FindingSettings {
-    /// How long `GET /findings` lists an incident, such as a duplicate delivery.
+    /// How long `GET /findings` lists an *incident* (a finding about past events) after its last event. An example is a queue
+    /// element that was delivered to two consumers.
     pub incident_ms: u64,
     /// If the continuous backup is older than this, the node reports a finding. `None` if no backup is expected.
     pub backup_max_age_ms: Option<u64>,
@@ -229,7 +230,7 @@ pub struct Limits {
     pub value_bytes: usize,
     /// The longest request body.
     pub request_bytes: usize,
-    /// How many entries a write may have.
+    /// How many keys one HTTP request may name.
     pub entries: usize,
     /// How many siblings a key may have after a write with a causal context.
     pub siblings: usize,

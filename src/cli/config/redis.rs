@@ -143,7 +143,7 @@ fn take_databases(values: &mut MergedValues, key: &str) -> Option<u16> {
     }
 }
 
-/// Other names for the Sentinel names `nearest`, `primary` and `local`.
+/// Aliases for the three master names that a Sentinel client can ask a node for: `nearest`, `primary` and `local`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SentinelAliases {
     pub nearest: Vec<String>,

@@ -171,7 +171,8 @@ impl RedisClient {
         let Self { name, reader, writer, reply_bytes, first_hint, watch } = self;
         let count = commands.count;
         let watch = watch.as_ref().filter(|_| count > 0);
-        // Before Redis 7.0, `INFO` takes only one section.
+        // Append `INFO` to check the server for lost data. Send one command for each section, because `INFO` takes only one section
+        // before Redis 7.0.
         for section in watch.into_iter().flat_map(ReplicationIdWatch::sections) {
             commands.push(&[b"INFO", section]);
         }

@@ -21,7 +21,7 @@ pub(super) enum KeyType {
 #[derive(Clone, Copy)]
 pub(super) struct PageRequest {
     pub(super) key_type: KeyType,
-    /// A cursor, or an index of a list. The first page has 0.
+    /// Where the page starts: the cursor of a scan, or an index in a list. It is 0 for the first page.
     pub(super) position: u64,
     /// About how many elements are wanted.
     pub(super) count: usize,

@@ -54,7 +54,7 @@ impl Progress {
         self.round = Some(RoundProgress { bytes: 0, next_report: Instant::now() + REPORT_INTERVAL });
     }
 
-    /// Counts a reply of the source: a page of a large key, or the first pages of a batch.
+    /// Counts the bytes of a reply from the source: one page of a large key, or the first page of each key in a batch.
     pub(super) fn count_read(&mut self, bytes: usize) {
         self.bar.tick();
         let Some(round) = &mut self.round else { return };
@@ -85,7 +85,7 @@ impl Progress {
     pub(super) fn leave_out(&mut self, what: &str, why: &str) -> Result<(), CliError> {
         self.omissions += 1;
         match self.bar.suspend(|| output::line(format_args!("left out {what}: {why}"))) {
-            // The copy goes on if the output is closed. `Closed` would end it early, with the exit code 0.
+            // The copy goes on if standard output is closed. Returning `Closed` would end the copy early, but with the exit code 0.
             Err(CliError::Closed) => Ok(()),
             printed => printed,
         }

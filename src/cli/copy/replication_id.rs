@@ -92,7 +92,7 @@ impl Continuity {
     }
 }
 
-/// The last state of the source that the command has accepted.
+/// What the source reported in the last `INFO` that passed the check for lost data.
 struct SourceState {
     info: ServerInfo,
     /// The address of the master from which the source has its data. `None` if the source is a master.
@@ -156,7 +156,7 @@ impl ReplicationIdWatch {
         info.process().map(|_| Self(Rc::new(RefCell::new(SourceState { info: info.clone(), master: master_of(info) }))))
     }
 
-    /// Returns the sections of `INFO` that the watch needs.
+    /// Returns the sections of `INFO` that are needed to check the source for lost data.
     pub(super) fn sections(&self) -> &'static [&'static [u8]] {
         if self.0.borrow().info.is_node() {
             &[b"server", b"replication"]
@@ -165,8 +165,8 @@ impl ReplicationIdWatch {
         }
     }
 
-    /// Checks and records the state of the source after a reconnect, which may have reached another process. The caller must then
-    /// compare all keys.
+    /// After a reconnect, which may have reached another process: fails if the source's `INFO` (`now`) shows that it may have lost
+    /// data, and otherwise records that `INFO`. A likely failover only causes a warning. The caller must then compare all keys.
     pub(super) fn resume(watch: Option<&Self>, now: &ServerInfo) -> Result<(), CliError> {
         let unknown = || {
             CliError::Negative(format!("FROM hides INFO, so it may have restarted and lost keys that TO has. {REMEDY}"))
@@ -181,7 +181,8 @@ impl ReplicationIdWatch {
         Ok(())
     }
 
-    /// Checks and records the state of the source after a pipeline.
+    /// After a pipeline: fails if the source's `INFO` (`now`) comes from another process, or shows that the source may have lost
+    /// data. Otherwise records that `INFO` for the next check.
     pub(super) fn advance(&self, now: ServerInfo) -> Result<(), CliError> {
         let mut state = self.0.borrow_mut();
         state.require_whole(&now)?;

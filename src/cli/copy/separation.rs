@@ -27,7 +27,7 @@ use super::slots::SlotSet;
 use super::transfer::first_error;
 use crate::failure::CliError;
 
-/// The placeholder in `INFO` for a peer's id or boot, until that peer first responds.
+/// What `INFO` shows in place of a peer's node id or process id (its *boot*), until that peer first responds.
 const UNKNOWN: &str = "?";
 
 /// The number of test keys for a target that may be a proxy. A proxy may spread keys over many servers, and the source may be one
@@ -39,8 +39,8 @@ const PROXY_PROBES: usize = 1_000;
 pub(super) enum ServerRelation {
     OneCluster,
     ReplicaOfTarget,
-    /// The source may be a peer of the target. `peers` is the number of the target's peers, all of which must acknowledge the write
-    /// of the test key.
+    /// The source may be a peer of the target. To find out, [`check`] writes a test key at the target, and looks for it at the
+    /// source. `peers` is the number of the target's peers, all of which must acknowledge that write first.
     Undecided {
         peers: usize,
     },
@@ -122,8 +122,8 @@ pub(super) async fn check(
         }
         ServerRelation::ReplicaOfTarget => return same("FROM is a replica of TO, or of its master"),
         ServerRelation::Undecided { peers } => (peers, peers, 2_000),
-        // The number of replicas behind a proxy is unknown. So ask `WAIT` for more replicas than any server has, which makes it
-        // wait for its whole timeout.
+        // Give the test keys time to reach the source. The number of replicas behind a proxy is unknown. So ask `WAIT` for more
+        // replicas than any server has, which makes it wait for its whole timeout.
         ServerRelation::Unrelated => (0, 1_000, 500),
     };
     let probes = if target_is_node { 1 } else { PROXY_PROBES };

@@ -1,4 +1,5 @@
-//! One side of a copy: its connection, and the commands that a hosted server or a proxy may lack.
+//! A *side* of a copy is the source or the target. This module has the connection to one side, and the commands that a hosted
+//! server or a proxy may lack.
 
 use std::ops::{Deref, DerefMut};
 
@@ -14,7 +15,7 @@ pub(super) struct CopySide {
     tls: SharedTls,
     client: RedisClient,
     database: u64,
-    /// The slots that both sides own. Scans skip the keys of all others.
+    /// The hash slots that both the source and the target own. Scans skip the keys of all other slots.
     pub(super) copied_slots: SlotSet,
     /// Whether the server has `PEXPIRETIME`, which came with Redis 7.0.
     pub(super) tells_expiry_time: bool,

@@ -23,7 +23,8 @@ pub(super) const MAX_SCAN_COUNT: usize = 2_048;
 /// allows.
 pub(super) const ELEMENT_REPLY_BYTES: usize = (1 << 30) + REPLY_BYTES;
 
-/// A key is *large* if it has more bytes than this, or if it is copied page by page instead of in a batch.
+/// A key is *large* if it has more bytes than this, or if it is copied page by page instead of in a batch. `--follow` postpones the
+/// next copy of a large key while that key keeps changing.
 const LARGE_BYTES: usize = 64 << 10;
 
 /// The error says why the key is left out of the copy.

@@ -350,9 +350,9 @@ impl HostFolder {
         let lines = |keys: &[&str]| {
             keys.iter().filter_map(|key| settings.own.get_key_value(*key)).map(line).collect::<String>()
         };
-        // If there are no session databases, write a comment instead of "none". The user may later set a list in the environment,
-        // and then lose that variable. The node then falls back on the list that it has stored, but an explicit "none" would
-        // override that list.
+        // If there are no session databases, write a comment instead of "none". The user may later set `CAUSEWAY_REDIS_SESSIONS` in
+        // the environment, and then lose that variable by accident. The node then falls back on the list from its last start, but
+        // an explicit "none" in this file would override that list.
         let sessions = match databases_text(&settings.redis_sessions).as_str() {
             "none" => "# redis_sessions = \"3\"".to_owned(),
             databases => format!("redis_sessions = {databases:?}"),

@@ -73,11 +73,12 @@ pub(super) fn like_members(host: &SiteHost, members: &[HostFolder], unclear: &mu
 enum SuggestedValue {
     Text(String),
     Deleted,
-    /// The member's value is specific to that member, so it suggests nothing for a new host.
+    /// The member's value, such as a custom address or path, works only at that member. So no value for a new host follows from it.
     Unknown,
 }
 
-/// Returns the value that one member's setting suggests for a new host.
+/// Derives the new `host`'s value for the setting `key` from one existing member's value. For example, if the member uses its
+/// default address with another port, the new host gets its own default address with that port.
 fn suggestion(key: &str, member: &HostFolder, host: &SiteHost) -> SuggestedValue {
     let Some(value) = member.settings.own.get(key) else { return SuggestedValue::Deleted };
     let old_default = &defaults(&member.host)[key];

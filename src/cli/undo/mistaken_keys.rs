@@ -1,7 +1,8 @@
 //! The keys that a *mistake* has deleted, and what later ops have done to each key. The mistake is the flush or the other deletes that
 //! the user wants to undo.
 //!
-//! A flush can delete millions of keys, so the state of each key is kept small, and all keys of one op share one copy of its dot.
+//! A flush (`FLUSHDB` or `FLUSHALL`) can delete millions of keys, so the state of each key is kept small, and all keys of one op
+//! share one copy of its dot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,16 +22,16 @@ const CREATION_DOTS_BYTES: usize = 48;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum LaterOutcome {
-    /// No client has written or deleted the key since the mistake.
+    /// No client has written or deleted the key since the mistake (the delete that the user wants to undo).
     Lost,
-    /// A client has written the key since.
+    /// A client has written the key since the mistake.
     Written,
     /// A client has deleted the key since the mistake.
     Deleted,
     /// Another flush, such as a concurrent `FLUSHDB` at another node, has deleted the same value.
     FlushedTwice,
-    /// The op of the flush also contains another command, and that command has deleted the key. The delete may have been intended,
-    /// such as a logout.
+    /// The mistake is a flush whose op also contains another command, and that command has deleted the key. The delete may have
+    /// been intended, such as a logout.
     DeletedBeside,
     /// An undo has restored the key, or has begun to restore it.
     Returned(KeyReturn),
@@ -40,9 +41,10 @@ pub(super) enum LaterOutcome {
 pub(super) struct KeyReturn {
     /// The undo's last op that wrote this key.
     written_by: Arc<Dot>,
-    /// For a collection, how many of its pages the undo has written.
+    /// For a collection, which the undo restores in several parts (pages): how far the undo has got.
     progress: Option<Box<SavingProgress>>,
-    /// Whether a client has deleted or replaced the key since, so that the undo must not write further pages of the collection.
+    /// Whether a client has deleted or replaced the key since the undo began to restore it. If so, the undo must not write the
+    /// remaining elements of the collection.
     pub(super) is_closed: bool,
     pub(super) has_changed: bool,
 }
@@ -63,14 +65,14 @@ pub(super) struct MistakenKey {
     creation_dots: CreationDots,
     /// Whether a client has given the key an expiry since the mistake.
     pub(super) may_expire: bool,
-    /// Whether a client's change was concurrent with the undo: the client had not seen all of the undo's writes to the key, or the
-    /// undo learned of the change too late.
+    /// Whether a client's change was concurrent with the undo. Either the client had not seen all of the undo's writes to the key,
+    /// or the undo read the change only after it had begun to rebuild the old values.
     pub(super) is_mixed: bool,
-    /// Whether this run of the undo has found something to restore for the key in the temporary store: its whole value, or the
-    /// pages that an earlier run has not written.
+    /// Whether this run of the undo has found something to restore for the key in the [temporary store](super::saved): its whole
+    /// value, or the elements that an earlier run has not written.
     pub(super) is_saved: bool,
     pub(super) had_siblings: bool,
-    /// Whether the node has no value for the key at the end, although the saved value has not expired.
+    /// Whether the node has no value for the key after the undo, although the value from before the mistake has not expired.
     pub(super) is_missing: bool,
 }
 
@@ -78,16 +80,18 @@ pub(super) struct MistakenKey {
 pub(super) struct MistakenKeys {
     /// The ops that the user has named as the mistake, and that have not been read yet.
     awaited: BTreeSet<Dot>,
-    /// The ops that the user has named as the mistake, but that have deleted no key.
+    /// The ops that the user has asked to undo, but that have deleted no key.
     pub(super) harmless: Vec<Dot>,
-    /// For each origin, the flush that the user has named. A large flush consists of several ops, so later ops may continue it.
+    /// For each origin, the flush that the user has asked to undo. A large flush consists of several ops, and the user names only
+    /// the first, so later ops of that origin may belong to it.
     flushes: BTreeMap<Origin, KeyDeletes>,
-    /// The first op of the next flush after the mistake. Flushes that affect only excluded databases don't count. This flush may
-    /// really be the rest of the mistaken flush, which has continued after a pause.
+    /// The first op of the next flush after the mistake. A flush does not count if the undo excludes all databases that it affects.
+    /// This flush may really be the rest of the mistaken flush, which has continued after a pause.
     pub(super) later_flush: Option<Dot>,
     /// The ops of other flushes that have deleted the same values as the mistake.
     pub(super) rivals: BTreeSet<Dot>,
-    /// The keys that a client has written between two deletes of the mistake, each with the dot of the first delete.
+    /// The keys that the mistake has deleted twice, with a client's write between the two deletes. Each has the dot of the first
+    /// delete.
     pub(super) rewritten: BTreeMap<Key, Arc<Dot>>,
     /// The ops of the mistake that have been read so far.
     pub(super) deletes: BTreeSet<Dot>,
@@ -97,14 +101,15 @@ pub(super) struct MistakenKeys {
     pub(super) keys: IndexMap<Key, Box<MistakenKey>>,
     /// The approximate memory that `keys` needs until the end of the undo.
     pub(super) bytes: u64,
-    /// The *amendments*, each with the keys that it has changed. An amendment is an op that has changed a lost key at a node that
-    /// had not received the mistake yet: it has deleted elements, changed the expiry, or written to the session. The undo applies
-    /// the amendments to the old values before it sends those values to the cluster.
+    /// The *amendments*, each with the keys that it has changed. An amendment is an op from a node that had not received the
+    /// mistake yet, and so still had a deleted key. The op has deleted elements of that key, changed its expiry, or written to its
+    /// session. The undo applies the amendments to the old values before it sends those values to the cluster.
     pub(super) amendments: BTreeMap<Dot, BTreeSet<Key>>,
-    /// Whether the undo has begun to build the temporary store with the old values. Amendments that it reads after that can't be
-    /// applied to those values.
+    /// Whether the undo has begun to rebuild the old values in the [temporary store](super::saved). [Amendments](Self::amendments)
+    /// that the undo reads after that can't be applied to those values.
     pub(super) is_sealed: bool,
-    /// For each origin, the ops that it is known to have seen: its own ops, and their dependencies and parents.
+    /// For each origin, the ops that it is known to have seen: its own ops, their dependencies, and their parents (the last ops of
+    /// that node's earlier incarnations).
     seen: BTreeMap<Origin, VersionVector>,
 }
 
@@ -117,8 +122,8 @@ impl MistakenKeys {
         }
     }
 
-    /// Records a gap in the archive. If a flush that the user has named continues after the gap, its later ops do not count as a
-    /// part of the mistake, because the archive may lack the values that those ops delete.
+    /// Records a gap in the archive: a period whose ops the archive lacks. If a flush that the user wants to undo continues after
+    /// the gap, its later ops are not undone, because the archive may lack the values that those ops delete.
     pub(super) fn record_gap(&mut self) {
         self.flushes.clear();
     }
@@ -160,16 +165,16 @@ impl MistakenKeys {
         true
     }
 
-    /// Records one entry of an op that belongs to the mistake. `flushed` has a bit for each database that the op flushes, or is
-    /// `None` if the op is not a flush.
+    /// Records one entry (the change of one key) of an op that the user wants to undo. `flushed` has a bit for each database that
+    /// the op flushes, or is `None` if the op is not a flush.
     fn record_mistake(&mut self, dot: &Arc<Dot>, entry: &Entry, flushed: Option<u16>) {
         let database = database_of(&entry.key);
         let is_beside = flushed.is_some_and(|bits| bits >> database & 1 == 1) && !entry.replaces.is_empty();
         let later_outcome = match entry.deletes_key() {
             true if flushed.is_none() || entry.is_of_flush() => LaterOutcome::Lost,
-            // Unlike `is_beside`, this arm ignores the bits of `flushed`. A flushed database has no bit there if other commands in
-            // the op have changed all its keys, because the op then has no entry for that database that is marked as a part of the
-            // flush.
+            // Another command in the flush's op has deleted this key. Unlike `is_beside`, this arm does not require the database's
+            // bit in `flushed`, because that bit can be missing. It is set only if the flush itself deletes a key of the database,
+            // and other commands in the op may have changed all those keys.
             true => LaterOutcome::DeletedBeside,
             false if is_beside && !entry.is_delete() => LaterOutcome::Written,
             false => return self.record_later(dot, entry, false),
@@ -178,8 +183,8 @@ impl MistakenKeys {
             *count += 1;
             return;
         }
-        // The temporary store is already built, so it lacks the keys that a still running flush deletes from now on. The next run
-        // of `causeway undo` restores those keys.
+        // The undo has already rebuilt the old values, but the flush is still running. This run of `causeway undo` has no old value
+        // for the keys that the flush deletes from now on. The next run restores those keys.
         if self.is_sealed {
             return;
         }
@@ -209,8 +214,9 @@ impl MistakenKeys {
         }
         key.may_expire |= entry.expiry.end().is_some();
         let is_amendment = |dot: &Dot| self.amendments.get(dot).is_some_and(|keys| keys.contains(&entry.key));
-        // An amendment can leave a sibling that clients don't see as a value: the head (the sibling that represents a collection),
-        // or the renewal of an expiry. A delete that removes only such leftovers does not count as a client's delete of the key.
+        // A write that was concurrent with the mistake (see `amendments`) can leave a sibling that clients don't see as a value:
+        // one that only marks a collection's existence, or only renews an expiry. A delete that removes only such leftovers does
+        // not count as a client's delete of the key.
         let removes_leftovers = match key.creation_dots.is_empty() {
             true => !entry.changes_elements() && (key.is_collection || entry.replaces.iter().all(is_amendment)),
             // For a session, a real delete (a logout at a node that still had the session) removes the creation dots. A delete that

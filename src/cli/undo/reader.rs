@@ -1,4 +1,5 @@
-//! Reads the ops since a mistake: first from the archive, and then from the node that receives the restored keys.
+//! Reads the ops since the delete that the user wants to undo: first from the archive, and then from the node that receives the
+//! restored keys.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -21,7 +22,8 @@ const PEER_WAIT: Duration = Duration::from_secs(60);
 /// How long the undo waits for the backup agent while the archive is behind the cluster and does not grow.
 const AGENT_WAIT: Duration = Duration::from_secs(10);
 
-/// The approximate memory of this process and of its temporary store.
+/// The approximate memory that this process needs regardless of the number of keys. It includes the [temporary store](super::saved)
+/// for the old values.
 const BASE_BYTES: u64 = 64 << 20;
 
 /// The node to which the undo sends the restored keys.

@@ -35,7 +35,7 @@ pub(super) struct UndoReport {
     pub(super) refused: BTreeMap<Key, String>,
     /// The counters that a client has written since the mistake, and that are now below their old values. Each has `[new, old]`.
     pub(super) low_counters: BTreeMap<Key, [i128; 2]>,
-    /// The first dots of the other flushes that have deleted the same values.
+    /// The other flushes that have deleted the same values as the mistake, each named by the dot of its first op.
     pub(super) rivals: BTreeSet<Dot>,
 }
 

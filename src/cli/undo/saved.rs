@@ -1,4 +1,5 @@
-//! Restores the keys of a mistake into a temporary store, each as it was before its delete.
+//! Rebuilds the keys that the user wants back in a *temporary store* on this machine. It replays the archive, and leaves each key
+//! as it was before the *mistake*: the flush or the other deletes to undo.
 //!
 //! This module also finds *rivals*: other flushes that were concurrent with the mistake, and have deleted the same values. If a rival
 //! comes first in the archive, the temporary store lacks those values, and the user must undo both flushes together.
@@ -16,11 +17,12 @@ use super::mistaken_keys::MistakenKeys;
 use super::unreadable;
 use crate::failure::CliError;
 
-/// How many keys of each flush before the mistake are sampled, to find out whether that flush is a rival.
+/// How many keys are sampled from each flush that precedes the mistake in the archive. The sample shows whether that flush was
+/// concurrent with the mistake, and has deleted the same values.
 const SAMPLED_KEYS: usize = 64;
 
-/// Builds the temporary store from the archive, and returns it. Also records in `mistaken_keys` each rival flush that precedes the
-/// mistake in the archive.
+/// Replays the archive into a temporary store, and returns that store with the old values of the deleted keys. Also adds to
+/// `mistaken_keys.rivals` each flush that precedes the mistake in the archive, and has deleted the same values.
 pub(super) fn restore(
     directory: &Path,
     chain: &ArchiveChain,
@@ -59,7 +61,7 @@ pub(super) fn has_value(saved: &dyn KeyStates, key: &str) -> Result<bool, CliErr
 
 struct EntryFilter<'a> {
     mistaken_keys: &'a MistakenKeys,
-    /// The ops of the mistake that the replay has not reached yet.
+    /// The ops to undo that the replay of the archive has not reached yet.
     pending: BTreeSet<Dot>,
     /// A sample of the keys that flushes before the mistake have deleted. For each key and each such flush, the map has the flush's
     /// dot and the dots of the deleted values.
@@ -67,14 +69,14 @@ struct EntryFilter<'a> {
     /// If a later op in the archive replaces one of these values, that op was concurrent with the flush. The map then has the op's
     /// dot in place of the value's dot.
     samples: HashMap<Key, Vec<(Dot, Vec<Dot>)>>,
-    /// The sampled keys whose last delete so far was a flush, each with the dot of that flush.
+    /// The keys in `samples` whose last delete so far was a flush, each with the dot of that flush.
     last_flushes: HashMap<Key, Dot>,
     rivals: BTreeSet<Dot>,
 }
 
 impl EntryFilter<'_> {
-    /// Removes the entries that the temporary store must not get. An entry stays if it precedes the mistaken delete of its key, or
-    /// if it is an [amendment](MistakenKeys::amendments).
+    /// Removes from `op` the entries (changes of keys) that must not be replayed into the temporary store. An entry stays if it
+    /// precedes the mistaken delete of its key, or if it is an [amendment](MistakenKeys::amendments).
     fn apply(&mut self, op: &mut Op) {
         if self.pending.remove(&op.dot) {
             self.find_rivals(op);

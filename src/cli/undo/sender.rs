@@ -1,5 +1,5 @@
-//! Sends saved keys to the node, in batches. Before each batch, the sender reads the node's new ops, and drops the keys that
-//! those ops have changed.
+//! Sends the old values of the deleted keys to the node, in batches. Before each batch, the sender reads the node's new ops, and
+//! drops the keys that those ops have changed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -40,8 +40,8 @@ impl<'a> KeySender<'a> {
         Self { reader, batch: Vec::new(), weight: 0, refused: Vec::new() }
     }
 
-    /// Adds a page of a key to the batch, and first sends the batch if the page does not fit. A full page fills a batch by
-    /// itself, so no batch has two pages of one key.
+    /// Adds a value, or one page of a collection's elements, to the batch. If it does not fit, this first sends the batch. A full
+    /// page fills a batch by itself, so no batch has two pages of one key.
     pub(super) async fn add(&mut self, saved: SavedKey) -> Result<(), CliError> {
         if self.weight + saved.weight() > SavedKey::FULL_WEIGHT {
             self.send().await?;

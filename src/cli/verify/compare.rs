@@ -1,4 +1,5 @@
-//! Compares the fingerprints of several nodes. Has no I/O.
+//! Compares the fingerprints of several nodes. A *fingerprint* is a hash of all data of a node. The keys are also divided into 256
+//! *buckets*, each with a hash of its own, to find the keys that differ. This module has no I/O.
 
 use std::collections::BTreeMap;
 
@@ -51,7 +52,7 @@ pub(super) struct KeyDifference {
     pub(super) found: KeyLocation,
 }
 
-/// Which of two nodes have a key that differs.
+/// Where a differing key exists: only at the first of two nodes, only at the second, or at both with different content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum KeyLocation {
@@ -91,8 +92,8 @@ pub(super) fn judge<'a>(fingerprints: impl IntoIterator<Item = &'a Fingerprint>)
     }
 }
 
-/// Returns the keys that differ between two buckets, and whether that list is complete. A response may omit the last keys of its
-/// bucket. Keys after the last key of such a response are not compared.
+/// Compares one bucket (a group of keys) as two nodes list it. Returns the keys that differ, and whether that list is complete. A
+/// response may omit the last keys of the bucket. Keys after the last key of such a response are not compared.
 pub(super) fn keys_that_differ(one: &BucketAnswer, other: &BucketAnswer) -> (Vec<KeyDifference>, bool) {
     let end = |bucket: &BucketAnswer| match bucket.left_out {
         0 => None,

@@ -51,7 +51,7 @@ pub struct VerifyArgs {
 struct Difference {
     nodes: [String; 2],
     keys: Vec<KeyDifference>,
-    /// How many of the 256 buckets differ.
+    /// The keys are divided into 256 buckets, each with a hash of its own. This is the number of buckets whose hashes differ.
     buckets: usize,
     /// How many of the differing buckets were searched only in part, or not at all.
     buckets_left_out: usize,

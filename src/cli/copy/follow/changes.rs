@@ -57,10 +57,11 @@ pub(super) async fn subscribe(
 }
 
 /// Opens another connection to the server process that has sent `info`. A load balancer may route each connection to a different
-/// server. Another server would announce a change when it gets the change itself, which may be before or after the source gets it.
+/// server. Another server won't do: it would report a changed key when it gets the change itself, which may be before or after the
+/// source gets it.
 async fn connect_to_same_process(source: &CopySide, info: &ServerInfo) -> Result<RedisClient, CliError> {
-    // If the source is a replica, try only once, so that an address that leads to several servers can cause an error. Such an
-    // address must not be used for a replica, because the replica may lag behind its master.
+    // A replica must not be behind an address that leads to several servers, because it may lag behind its master. So if the source
+    // is a replica, don't retry: fail as soon as a connection reaches another server.
     let attempts = if info.is_replica() { 1 } else { CONNECT_ATTEMPTS };
     // Keep the connections that reach a wrong server open until the search ends. A load balancer may prefer the server with the
     // fewest connections, and would otherwise choose the same wrong server again.

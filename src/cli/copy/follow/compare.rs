@@ -1,4 +1,4 @@
-//! Compares keys of the selected databases at both sides. A key that can't be read counts as different.
+//! Compares keys between the selected database of the source and that of the target. A key that can't be read counts as different.
 
 use crate::copy::connection::{Commands, Reply};
 use crate::copy::pages::{KeyType, PageRequest, hash_words, number};
@@ -110,7 +110,8 @@ struct ValueDigest {
     end: u64,
 }
 
-/// Returns the digest of each key, or `None` if the key can't be read. Also returns the size of the replies with the first pages.
+/// Returns a hash of each key's value together with its expiry, or `None` if the key can't be read. Also returns the size in bytes
+/// of the replies with the keys' first pages.
 async fn digests(
     side: &mut CopySide,
     requests: &[(&[u8], PageRequest)],

@@ -1,5 +1,5 @@
-//! Brings the keys of one database up to date at the target. Tracks large keys, streams, and keys that were left out, because their
-//! copies are postponed.
+//! Brings the keys of one database up to date at the target. Most changed keys are copied at once. Three kinds are *postponed*,
+//! that is, scheduled for a later copy: large keys, streams, and keys that an earlier attempt could not copy.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use crate::failure::CliError;
 /// key that keeps changing is not copied again until the command's final pass, which must copy it in any case.
 const REST_FACTOR: u32 = 20;
 const MIN_REST: Duration = Duration::from_secs(1);
-/// A key that was left out is tried again after this time, because the target may have rejected it only for a moment.
+/// A key that could not be copied is tried again after this time, because the target may have rejected it only for a moment.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 const SAMPLES: usize = 100;
@@ -24,9 +24,11 @@ const SAMPLES: usize = 100;
 pub(super) struct FollowedDatabase {
     /// How long the last copy of each large key took.
     large: BTreeMap<Vec<u8>, Duration>,
-    /// The large keys and the streams that have changed, and the keys that were left out, each with the time of its next copy.
+    /// The keys that wait for a later copy, each with the time of that copy: large keys and streams that have changed, and keys
+    /// that an earlier attempt could not copy.
     postponed: BTreeMap<Vec<u8>, Instant>,
-    /// The state (a hash) of each stream at its last check. The target's copy matches that state, unless the stream is postponed.
+    /// The [state hash](stream_states) of each stream at the source, as of its last check. The target's copy matches that state,
+    /// unless the stream is in `postponed`.
     streams: BTreeMap<Vec<u8>, Option<u128>>,
     /// For each key that was not copied completely: a description of each missing part, with the reason.
     pub(super) omissions: BTreeMap<Vec<u8>, Vec<(String, String)>>,
@@ -45,10 +47,11 @@ impl FollowedDatabase {
         (self.postponed.len(), self.postponed.keys().filter_map(|key| self.large.get(key)).sum())
     }
 
-    /// Compares and copies the keys that the source has announced. Large keys and streams are postponed.
+    /// Compares and copies the keys that the source has reported as changed. Large keys and streams are only scheduled for a later
+    /// copy.
     pub(super) async fn update(&mut self, transfer: &mut Transfer, mut keys: Vec<Vec<u8>>) -> Result<(), CliError> {
-        // Postpone each announced stream for a new copy, even if its state hash is unchanged, because that hash does not always
-        // include the expiry.
+        // Schedule a new copy of each stream that the source reports as changed, even if the hash in `streams` still matches. That
+        // hash does not always include the expiry, so it can miss a change.
         for key in
             Vec::from_iter(keys.extract_if(.., |key| self.large.contains_key(key) || self.streams.contains_key(key)))
         {

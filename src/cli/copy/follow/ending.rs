@@ -79,16 +79,18 @@ impl TargetMirror<'_> {
         self.wait_for_target_peers(PEER_WAIT).await
     }
 
-    /// Returns a description of each key that clients have written since the last copy began.
+    /// Returns a description of each key that clients have written at the source since [`Self::finish`] began to copy the last
+    /// changes.
     async fn late_writes(&mut self) -> Result<Vec<String>, CliError> {
         let streams = self.search().await?;
         self.changes.catch_up().await;
         let mut names = self.changes.take();
         self.find_databases().await?;
         let mut written = Vec::from_iter(self.changes.take_loss().map(|why| format!("any key, because {why}")));
-        // The source also announces a key when it expires, but only once, and an announcement names no database. So if a name was
-        // announced more often than there are databases, a client has written the key. That holds even if both sides are equal now,
-        // as after a lock was acquired and released.
+        // The source announces a key (reports that it has changed) when a client writes it, and also once when it expires. An
+        // announcement names no database, so expiries explain at most one announcement of a name for each database. If there were
+        // more, a client has written the key. That holds even if source and target are equal now, as after a lock was acquired and
+        // released.
         let is_repeated = |_: &Vec<u8>, count: &mut usize| *count > self.databases.len();
         let info = ServerInfo::of(&mut self.transfer.source).await?;
         if source::listed(&info).iter().all(|listed| self.databases.contains_key(&listed.index)) {
@@ -126,8 +128,8 @@ impl TargetMirror<'_> {
         Ok(differing)
     }
 
-    /// Looks for signs that the target has evicted keys or has another writer, or that the source has not announced a change. Returns
-    /// the first problem that it finds. It reads only a few keys.
+    /// Looks for signs that the target has evicted keys, that another client writes to the target, or that the source has failed to
+    /// report a change. Returns the first problem that it finds. It reads only a few keys.
     async fn check_target(&mut self, number: u64) -> Result<Option<String>, CliError> {
         let evicted_before = self.target_info.number("evicted_keys");
         let has_all_keys = self.job.selection.is_none() && self.slots.common.is_all();

@@ -15,10 +15,11 @@ use crate::copy::{CopyJob, CopyServers, source};
 use crate::failure::CliError;
 use crate::output::{self, counted};
 
-/// The minimum time that each round grants to the comparison of all keys. The copy of large keys gets the same time.
+/// The minimum time that each call of [`TargetMirror::advance`] grants to the comparison of all keys. The copy of large keys gets
+/// the same time.
 const TURN: Duration = Duration::from_millis(500);
-/// Limits the polling for changes that the source does not announce. The next search starts no sooner than this many times the
-/// duration of the last one after that one began, so searches use at most a tenth of the time.
+/// Limits how often [`TargetMirror::search`] polls for the changes that the source does not report. If a search takes 1 s, the next
+/// one starts no sooner than 10 s after its start. So searches use at most a tenth of the time.
 const SEARCH_FACTOR: u32 = 10;
 
 pub(super) struct TargetMirror<'a> {
@@ -32,7 +33,7 @@ pub(super) struct TargetMirror<'a> {
     pub(super) databases: BTreeMap<u64, FollowedDatabase>,
     /// The source's databases that the target rejects, with its reason.
     pub(super) refused: BTreeMap<u64, String>,
-    /// The scans that remain of the current comparison of all keys.
+    /// The database scans that the running comparison of all keys has not finished yet.
     scans: VecDeque<DatabaseScan>,
     scanned_at_target: u64,
     scanned_at_source: u64,
@@ -136,8 +137,8 @@ impl<'a> TargetMirror<'a> {
         Ok(())
     }
 
-    /// Begins a comparison of all keys if announcements were lost. A running comparison finishes first, because frequent flushes
-    /// could otherwise restart it forever.
+    /// Begins a comparison of all keys if the list of changed keys is incomplete, for example after a flush at the source. A
+    /// running comparison finishes first, because frequent flushes could otherwise restart it forever.
     pub(super) async fn compare_after_loss(&mut self) -> Result<(), CliError> {
         if !self.is_comparing()
             && let Some(why) = self.changes.take_loss()
@@ -172,7 +173,7 @@ impl<'a> TargetMirror<'a> {
         Ok(())
     }
 
-    /// Copies the announced changes, except those of large keys.
+    /// Copies the keys that the source has reported as changed. Large keys and streams are only scheduled for a later copy.
     pub(super) async fn copy_changes(&mut self) -> Result<(), CliError> {
         let began = Instant::now();
         let names = self.changes.take();
@@ -192,8 +193,9 @@ impl<'a> TargetMirror<'a> {
         Ok(ServerInfo::new(&counts.unwrap_or_default().concat()).get("cmdstat_swapdb").map(str::to_owned))
     }
 
-    /// Checks the slots and the target, and looks for the changes that the source does not announce. Returns the names of
-    /// the changed streams.
+    /// Checks that both servers still own the same slots, and that the target has lost no data. Then polls for the changes that the
+    /// source does not report: swapped databases, and changes of a stream's consumer groups. Returns the names of the changed
+    /// streams.
     pub(super) async fn search(&mut self) -> Result<Vec<Vec<u8>>, CliError> {
         let began = Instant::now();
         self.slots.check(&mut self.transfer.source, &mut self.transfer.target).await?;
@@ -215,7 +217,8 @@ impl<'a> TargetMirror<'a> {
         Ok(streams)
     }
 
-    /// Runs one round: copies announced changes, looks for others, copies large keys, and continues the comparison of all keys.
+    /// Runs one round. It copies the keys that the source has reported as changed, polls for unreported changes, copies the
+    /// postponed keys that are due, and continues any running comparison of all keys.
     pub(super) async fn advance(&mut self) -> Result<(), CliError> {
         self.transfer.progress.begin_round();
         self.copy_changes().await?;

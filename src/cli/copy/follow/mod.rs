@@ -36,7 +36,8 @@ use crate::failure::CliError;
 use crate::output::{self, counted};
 use crate::stop::StopSignals;
 
-/// The pause between two rounds. All changes of a key within this time need only one copy.
+/// The pause between two [rounds](mirror::TargetMirror::advance) of copying changes. All changes of a key within this time need
+/// only one copy.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
 const MAX_BEHIND: ByteSize = ByteSize::mib(128);
 const RECONNECT_PAUSE: Duration = Duration::from_secs(2);
@@ -83,7 +84,7 @@ pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliEr
     }
 }
 
-/// Checks that `--follow` can work with both sides. Also returns the connection for the source's announcements.
+/// Checks that `--follow` can work with both servers. Also returns the connection on which the source reports changed keys.
 async fn open(job: &CopyJob, mut servers: CopyServers) -> Result<(CopyServers, RedisClient), CliError> {
     let CopyServers { source, target, source_info, target_info, source_map, target_map, slots, relation } =
         &mut servers;
@@ -148,7 +149,8 @@ async fn source_has_keys(job: &CopyJob, servers: &mut CopyServers) -> Result<boo
     Ok(key.is_some())
 }
 
-/// Returns the name of one selected key that a side has, for a message. Returns `None` if the side has no such key.
+/// Returns the name of one key at `side` that `--prefix` or `--pattern` selects, for a message. Returns `None` if there is no such
+/// key.
 async fn any_key(
     job: &CopyJob,
     side: &mut CopySide,

@@ -107,8 +107,8 @@ impl Transfer {
         Ok(if has_gone { Ok(false) } else { Err(why) })
     }
 
-    /// Copies one stream page by page. Returns the consumer groups that will skip late entries at the target: unread entries whose ids
-    /// are below the group's last delivered id.
+    /// Copies one stream page by page. Returns the consumer groups that have unread entries with ids below their last delivered id.
+    /// At the target, these groups will never receive those entries.
     async fn copy_stream(&mut self, key: &[u8]) -> Result<Vec<Vec<u8>>, StreamCopyError> {
         let mut writer = StreamWriter::new(key, None);
         let mut groups = Vec::new();

@@ -90,8 +90,9 @@ impl SourceGroup {
 
     /// Whether the group has unread entries below its last delivered id. That happens only if the source is a Causeway node.
     ///
-    /// The sign is a lag that exceeds the number of entries above that id. A trim of unread entries can also cause such a lag. But
-    /// that trim leaves no entry at or below the id, so `has_entries_behind` excludes this case.
+    /// The sign is that the group's `lag` (its number of unread entries) exceeds the number of entries above that id. A trim of
+    /// unread entries can also cause such a lag. But that trim leaves no entry at or below the id, so `has_entries_behind` excludes
+    /// this case.
     pub(super) fn awaits_late_entries(&self) -> bool {
         self.has_entries_behind && self.lag.is_some_and(|lag| lag > self.entries_ahead)
     }

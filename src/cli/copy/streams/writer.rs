@@ -49,8 +49,8 @@ impl<'a> StreamWriter<'a> {
             if content.fields.is_some() {
                 self.entries += 1;
             } else if self.entries == 0 {
-                // The placeholder is the stream's only entry, so `XTRIM` can remove it. `XDEL` would also raise the stream's
-                // `max-deleted-entry-id`, which `XSETID` can't set back to 0.
+                // The entry was added only so that `XCLAIM` works. It is the stream's only entry, so `XTRIM` can remove it. `XDEL`
+                // would also raise the stream's `max-deleted-entry-id`, which `XSETID` can't set back to 0.
                 self.push(&[b"XTRIM", key, b"MAXLEN", b"0"]);
             } else {
                 self.push(&[b"XDEL", key, &id]);
