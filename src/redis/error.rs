@@ -222,7 +222,8 @@ impl From<SubmitError> for CommandError {
         let message = error.to_string();
         match error {
             SubmitError::Overloaded(overloaded) => BatchDemand::for_op(overloaded.own_bytes).into(),
-            // Not `READONLY`: a full node still runs deletes, and libraries would repeat them with the rest of their pipeline.
+            // Not `READONLY`: on that error, client libraries send their whole pipeline again. A full node still runs deletes, so
+            // the deletes of that pipeline would run twice.
             SubmitError::DiskFull(_) | SubmitError::CacheFull(_) => {
                 Self { scope: ErrorScope::NoSpace, ..refusal("OOM", message) }
             }

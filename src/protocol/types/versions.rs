@@ -20,7 +20,7 @@ pub enum MinProtocol {
     V4 = 4,
     /// Streams; HyperLogLogs; bulk deletes; counter shards with float increments, and their resets.
     V5 = 5,
-    /// Invalidations. A store may contain packed counter shards.
+    /// Invalidations (deletes in a cache that also remove concurrent values). A store may contain packed counter shards.
     V7 = 7,
     /// Creation dots.
     V8 = 8,

@@ -15,7 +15,7 @@ use super::session::ClientSession;
 use crate::limits::memory::ALLOWANCE_BYTES;
 use crate::wire::reply::{Reply, ReplyBuffer, Resp};
 
-/// The channel on which a client of RESP2 gets the invalidations of another connection.
+/// The channel on which a RESP2 client gets the invalidations that another connection redirects to it.
 const INVALIDATIONS: &str = "__redis__:invalidate";
 
 pub(crate) enum Notice {
@@ -59,7 +59,7 @@ pub(crate) fn encode(notices: Vec<Notice>, session: &ClientSession) -> Vec<u8> {
             // learns no key names, and still keeps no stale copy.
             Notice::Invalidation(..) | Notice::InvalidationOfAll => Reply::Null,
         };
-        // As in Redis, a client that could not tell the notice from a reply gets none.
+        // As in Redis, a RESP2 client without subscriptions gets no invalidation, because it could not tell that from a reply.
         if session.resp == Resp::Three {
             push(&mut to, &["invalidate".into(), keys], session);
         } else if session.is_subscribed() {
@@ -92,7 +92,7 @@ impl NoticeQueue {
         let (notices, reservation) = content.get_or_insert_with(|| (Vec::new(), budget.new_reservation(0)));
         let bytes = reservation.counted() + notice.memory_bytes();
         reservation.resize(bytes);
-        // A short queue always fits, so that slow clients can't make a fast one lose its notices.
+        // A short queue is accepted even if the shared budget is full, so that slow clients can't make a fast one lose its notices.
         let fits = bytes <= ALLOWANCE_BYTES || budget.used() <= budget.capacity();
         notices.push(notice);
         content.take_if(|_| !fits);

@@ -100,7 +100,8 @@ pub(crate) enum UnfinishedCommand {
     Flush(Key),
     /// A flush that has written the last of several ops, and has only its reply left.
     Flushed,
-    /// A delete of elements that takes several ops. Holds the remaining spans, and the number of elements removed so far.
+    /// A delete of elements that takes several ops. Holds the ranges that remain to delete, and the number of elements removed so
+    /// far.
     Delete(Arc<[Span]>, u64),
     /// A command for a consumer group that takes several ops. Holds the number of pending entries removed so far.
     GroupChange(usize),

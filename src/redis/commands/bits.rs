@@ -162,8 +162,8 @@ pub(super) fn bitop(call: &mut Call) -> Result<Reply> {
     }
 }
 
-/// Each byte of the result begins as `neutral`. Shorter strings count as padded with zeros. Only one source string is
-/// in memory at a time.
+/// Combines the source strings of `BITOP` byte by byte. Each byte of the result begins as `neutral`. Shorter strings count as padded
+/// with zeros. Only one source string is in memory at a time.
 fn combine(call: &mut Call, neutral: u8, operation: impl Fn(u8, u8) -> u8) -> Result<Reply> {
     let target = call.key()?;
     let mut result = Vec::new();

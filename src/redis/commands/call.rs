@@ -73,7 +73,8 @@ impl<'a> Call<'a, '_> {
         self.supervisor.check_database(database).map(|()| database)
     }
 
-    /// Takes a key, checks that the token covers it, and returns its stored form, which includes the database.
+    /// Takes a key from the arguments, and checks that the token covers it. Returns the key as the store names it, with the prefix
+    /// of its database.
     pub(crate) fn key(&mut self) -> Result<Cow<'a, str>> {
         let name = self.bytes()?;
         self.key_in(self.session.database, name)

@@ -51,7 +51,7 @@ pub(super) fn move_one(call: &mut Call, ends: Option<[End; 2]>, waits: bool) -> 
     };
     let timeout = waits.then(|| blocking::timeout(call.bytes()?)).transpose()?;
     let reply = take_first(call, &[Cow::Borrowed(&*from)], List, timeout, |call, from| {
-        // A list of one element stays as it is, with its expiry.
+        // Rotating a list of one element changes nothing. Don't pop and push, because the pop would delete the key and its expiry.
         if call.keys.len(&to, List)? == 1 && from == to {
             return Ok(at(call, from, 0)?.map(|element| element.value).into());
         }

@@ -27,7 +27,7 @@ pub(crate) fn check_database(call: &Call, database: usize) -> Result<()> {
     if !call.supervisor.is_loading || node.caches().configured().has(database) {
         return Ok(());
     }
-    // Loading may have ended just now, but the batch's snapshot is older.
+    // Loading may have ended just now. The batch's snapshot is older and may lack data, so refuse the command anyway.
     let message = node.health().check_loaded().map_or_else(|loading| loading.to_string(), |()| "try again".to_owned());
     Err(refusal("LOADING", message))
 }

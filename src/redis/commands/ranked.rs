@@ -56,7 +56,8 @@ pub(super) fn range(
     Ok(elements)
 }
 
-/// Returns the span of the elements that have these ranks now.
+/// Returns the [`Span`] from the first to the last element that has one of these ranks now. Unlike ranks, its bounds stay valid
+/// after other writes.
 fn span_of(call: &Call, key: &str, kind: CollectionType, ranks: Range<u64>) -> Result<Option<Span>> {
     let Some(last) = ranks.clone().next_back() else { return Ok(None) };
     let at = |rank: u64| call.keys.ranked(key, kind, rank..rank + 1)?.1.next().transpose();
@@ -147,7 +148,7 @@ impl RangeDelete<'_> {
     }
 
     /// Deletes the rank ranges that `ranks` computes from the collection's length. If the delete needs several ops, the first op
-    /// converts the ranks to spans of elements, because writes between the ops would shift the ranks.
+    /// converts each rank range to a [`Span`], whose bounds are elements, because writes between the ops would shift the ranks.
     pub(super) fn of_ranks<const N: usize>(
         &self,
         call: &mut Call,

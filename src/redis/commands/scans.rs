@@ -23,7 +23,8 @@ const DEFAULT_COUNT: usize = 10;
 const EXPIRED_PER_KEY: usize = 1_000;
 /// `RANDOMKEY` chooses among this many keys after a random one, because the store can't find the n-th key.
 const RANDOM_CHOICES: usize = 1_000;
-/// The most characters that `RANDOMKEY` tries after one prefix.
+/// `RANDOMKEY` descends through the keys as through a trie. This is the most branches (next characters) that it tries after one
+/// prefix.
 const MAX_BRANCHES: usize = 1 << 16;
 
 pub(super) const UNKNOWN_CURSOR: CommandError =
@@ -125,7 +126,8 @@ impl<'a> KeyWalk<'a> {
                 self.read_bytes += siblings.iter().map(|sibling| sibling.value.size()).sum::<usize>();
                 self.ahead = Some((key, siblings)).filter(|(_, siblings)| siblings.is_empty() || siblings.has_value());
             } else {
-                // Skip the rest of this key's database. In byte order, the other databases lie between the keys of database 0.
+                // Skip the rest of this key's database. The keys of database 0 have no prefix, so the prefixed keys of the other
+                // databases sort in between them.
                 let end_of_database = format!("{}{}", DATABASES[database_of(&key)], char::MAX);
                 self.stored =
                     walk_stored(self.snapshot, &self.prefix, Some(end_of_database.as_str().max(&key)), self.pattern);

@@ -21,7 +21,8 @@ const NO_ADDRESS: CommandError = error("No such master with that name: 'primary'
 /// After the error code `IDONTKNOW`, only some client libraries try the next Sentinel on their list. Lettuce, Jedis and rueidis
 /// don't.
 const UNKNOWN: CommandError = coded("IDONTKNOW", "this node knows no serving node for that name");
-/// A serving node will soon know a primary, so it must not answer [`UNKNOWN`]: Predis forgets each Sentinel that does.
+/// The error of a node that serves clients, but knows no primary yet. It will soon know one, so it must not answer [`UNKNOWN`]:
+/// Predis forgets each Sentinel that does.
 const NO_PRIMARY_YET: CommandError = error("there is no primary yet: ask again in a second");
 
 /// If the command asks for the primary, waits briefly until the node knows its first one. Otherwise, an application

@@ -94,7 +94,7 @@ pub(super) fn put<'m>(
         let new = flags.new_score(old, number)?;
         if flags.increments {
             new.into_iter().try_for_each(|sum| call.keys.raise_score(key, member, sum))?;
-            // Redis answers with the amount for a new member, even if that is -0.
+            // For a new member, Redis replies with the increment itself, even if that is -0.
             return Ok(new.map(|sum| Reply::Double(if old.is_some() { sum.get() } else { number })).into());
         }
         if let Some(score) = new {

@@ -128,7 +128,7 @@ impl Access {
 /// How a command differs from an ordinary one with its [`Access`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flag {
-    /// Needs a batch of its own, so that the earlier writes have their dots when the command runs.
+    /// Needs a batch of its own, so that the connection's earlier writes have already become ops, with dots, when the command runs.
     Alone,
     /// A scan over keys. It needs a thread of its own, because the store may skip many deleted records at each advance.
     Walks,
@@ -188,7 +188,7 @@ pub(crate) enum Subscription {
 pub(crate) enum ScriptArgument {
     Source,
     Sha,
-    /// The source follows the subcommand `LOAD`.
+    /// The script's text follows the subcommand `LOAD`.
     Load,
 }
 

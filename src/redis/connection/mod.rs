@@ -242,7 +242,7 @@ impl RedisConnection<'_> {
         if let Some(command) = subscribing(steps, replies) {
             let subscriber = self.subscriber.get_or_insert_with(|| Subscriber::new(self.server, &self.session));
             *replies = subscriber.change(command, &mut self.socket, &mut self.session).await?;
-            // Like messages, the confirmations of subscriptions are sent in every reply mode.
+            // Like pub/sub messages, the confirmations of subscriptions are sent even if `CLIENT REPLY` has turned replies off.
             self.socket.output.push(std::mem::take(&mut replies.bytes));
         }
         if let Some(subscriber) = self.subscriber.take_if(|_| !self.session.is_subscribed()) {

@@ -50,8 +50,8 @@ impl<'a> Tracking<'a> {
         }
     }
 
-    /// Adds the keys of the next batch to the table, and starts to defer invalidations. `steps` are all steps that the
-    /// batch may run.
+    /// Records in the tracking table that the client reads the keys of the next batch, and starts to defer its invalidations.
+    /// `steps` are all steps that the batch may run.
     pub(crate) fn before_batch(&mut self, steps: &[Step], session: &ClientSession) {
         *self.tracker.deferred.lock() = Some(DeferredInvalidations::default());
         let mut has_chosen = session.has_chosen_caching;

@@ -15,8 +15,8 @@ use crate::commands::{CommandSpec, Flag, Invocation, Step, wait_for_peers, wait_
 use crate::error::{CommandError, coded};
 use crate::limits::memory::ALLOWANCE_BYTES;
 
-/// How long a client may take to authenticate, or to send more while its incomplete commands exceed their allowance.
-/// Other connections may be idle forever, as connection pools expect.
+/// How long a client may take to authenticate, or to send more while its incomplete commands or its watched keys take more memory
+/// than a small allowance. Other connections may be idle forever, as connection pools expect.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 const UNBLOCKED: CommandError = coded("UNBLOCKED", "client unblocked via CLIENT UNBLOCK");
@@ -101,7 +101,7 @@ impl RedisConnection<'_> {
             if let Wakeup::End = wakeup {
                 pop.waiter.leave();
             } else {
-                // The wait may have ended in the middle of a message.
+                // The wait may have ended while a pub/sub message was only partly sent. Finish it before the reply.
                 self.send_messages().await?;
             }
             return Ok(wakeup);
@@ -147,7 +147,7 @@ impl RedisConnection<'_> {
                 }
                 self.socket.until(|socket| socket.has_ended).await
             });
-            // The socket comes first, so that a client that has disconnected takes no element.
+            // Poll the socket first, so that a client that has disconnected does not pop an element.
             tokio::select! {
                 biased;
                 gone = client.unless_closing(until_gone) => gone.transpose().map(|_| Wakeup::End),

@@ -121,8 +121,8 @@ impl Executor<'_> {
         Ok(loaded.inspect_err(|_| self.plan.forget_loaded()).map_err(SubmitError::from)?)
     }
 
-    /// Takes the multi-op lock. In shared mode, returns the guard. In exclusive mode, stores the guard in the executor and returns
-    /// `None`.
+    /// Takes the [multi-op lock](crate::limits::multi_op), which keeps other ordered writes from running between the ops of one
+    /// command. In shared mode, returns the guard. In exclusive mode, stores the guard in the executor and returns `None`.
     async fn lock_multi_op(&mut self, mode: MultiOpMode) -> Result<Option<OwnedRwLockReadGuard<()>>> {
         // If the wait for the lock times out, the batch is retried through the forwarder, which notices if the client disconnects.
         // A local batch of several steps is split first, because its first step might be one that can't be forwarded.
@@ -137,7 +137,8 @@ impl Executor<'_> {
     }
 }
 
-/// Counting may have to read all keys. It happens before the batch runs, so that other writes don't wait for it.
+/// Waits until the node knows its number of keys. Counting may have to read all keys, so it happens before the batch runs, where
+/// other writes don't wait for it.
 async fn count_keys(server: &ServerState) -> Result<()> {
     let mut scan = BatchPermit::default();
     server.permits.wait_for_reader(&mut scan).await;

@@ -240,8 +240,8 @@ impl CommandBatch {
         }
     }
 
-    /// Fails if the batch's write would come between the ops of a multi-op command, or if the batch has begun such a command
-    /// without the [lock](crate::limits::multi_op).
+    /// Guards the commands that take several ops, such as `FLUSHDB`. Fails if the batch's write would come between the ops of such a
+    /// command, or if the batch has begun one without the [multi-op lock](crate::limits::multi_op).
     fn check_multi_op(&self, write: Option<&Write>) -> Result<()> {
         let is_local = self.order == BatchOrder::Local;
         let needs_lock = |multi_op| Err(BatchDemand { multi_op, ..BatchDemand::NONE }.into());

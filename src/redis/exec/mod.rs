@@ -275,7 +275,7 @@ impl<'a> Executor<'a> {
         if let Some(RunMode::Proposed(proposal)) = &self.mode {
             return Box::pin(proposed::write_to_entry(proposal, batch, self.plan.clone())).await;
         }
-        // A traced batch shares no op, because an op continues only one trace.
+        // A traced batch does not share an op with other clients, because an op can belong to only one trace.
         let may_share =
             is_first && self.mode.is_none() && self.plan.trace.is_none() && !batch.result.session.needs_own_op();
         match may_share.then(|| shared_op::joining_key(self.server, self.planned())).flatten() {

@@ -62,7 +62,8 @@ pub(crate) async fn write_to_entry(
         batch.permit.large = take(&mut shared.lock().large);
         match run(entry, &mut batch, &plan) {
             Ok(outcome) => {
-                // The other permits end here, because active-active databases must not wait for the commit.
+                // Keep only the large permit, and release the others now: batches of active-active databases need them, and must not
+                // wait for Raft's commit.
                 *shared.lock() = ParkedPermit::new(take(&mut batch.permit).large, KEPT_UNTIL_APPLIED);
                 let needs_entry = outcome.is_some() || batch.result.dot.is_some();
                 let commit = parent.filter(|_| needs_entry).map(|parent| CommitSpan::begin(parent, batch.result.dot));
@@ -102,7 +103,8 @@ fn run(entry: &mut TentativeEntry<'_>, first: &mut CommandBatch, plan: &Plan) ->
                 }
                 first.result.append(next.end());
             }
-            // Answer a transaction that has timed out now. The next batch would run it again, up to the same time limit.
+            // A transaction has timed out. Continue, so that it gets its error reply in this entry. If the client's node sent it
+            // again, it would run again, up to the same time limit.
             Err(Attempt::Retry(RetryReason::Split(Some(end)))) if first.steps[end.get() - 1].has_timed_out() => {}
             Err(_) => break,
         }

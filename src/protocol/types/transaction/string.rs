@@ -45,7 +45,7 @@ impl Keyspace<'_> {
         }
     }
 
-    /// Returns the digest of a key that holds only a string which is not loaded.
+    /// Returns the hash of the key's string, if the key holds only that string and its bytes are not loaded.
     fn digest(&self, key: &str, stored: &Siblings) -> Result<Option<StringDigest>> {
         match stored.only_string() {
             Some(only) if !only.value.is_loaded() => Ok(self.records.digest(key, only.dot)?),

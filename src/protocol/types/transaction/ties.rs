@@ -1,4 +1,5 @@
-//! *Ties*: members of a sorted set whose addresses don't determine their order, because their long names have the same prefix.
+//! *Ties*: members of a sorted set whose addresses don't determine their order. The address of a long name holds only a prefix and a
+//! hash of it, so long names with the same prefix are stored in the order of their hashes.
 
 use std::collections::VecDeque;
 use std::iter::Peekable;
@@ -23,7 +24,7 @@ pub(super) struct TieSorter<I: Iterator> {
     elements: Peekable<I>,
     order: TieOrder,
     ready: VecDeque<Element>,
-    /// One element of the last run of ties that was too large to sort. The rest of that run passes through unsorted.
+    /// One element of the last series of [ties](self) that was too large to sort. The rest of that series passes through unsorted.
     unsorted: Option<Element>,
 }
 

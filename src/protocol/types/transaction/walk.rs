@@ -11,7 +11,8 @@ use super::ties::{TieOrder, TieSorter};
 use crate::types::record::{CollectionType, ElementRecord, End, Key, Name, NameRange, RecordCursor, Unreadable};
 use crate::types::view::{Collection, Element, ElementRef, Walk};
 
-/// A walk over consecutive elements. Each record that the walk passes counts as work, also a hidden one.
+/// A walk over consecutive elements. Each record that the walk passes, also a hidden one, counts towards the transaction's limit on
+/// work.
 pub struct Elements<'a> {
     source: ElementSource<'a>,
     /// The maximum number of elements that the walk may still return.
@@ -31,7 +32,8 @@ struct ElementCursor<'a> {
     /// How many elements of the collection the cursor has not passed. The walk stops at 0, because a further read could make the
     /// store skip many deleted records.
     unseen: usize,
-    /// The order for ties, if they must be sorted. The walk then switches to a [`TieSorter`] at the first long name.
+    /// Set if the walk must sort [ties](super::ties): long names with a common prefix, which the store orders by hash. The walk then
+    /// switches to a [`TieSorter`] at the first long name.
     ties: Option<TieOrder>,
 }
 
@@ -133,7 +135,8 @@ impl<'a> Elements<'a> {
         Ok(copied)
     }
 
-    /// Sorts the ties in the rest of the walk, which begins with `long`. Returns the first element in that order.
+    /// Sorts the [ties](super::ties) (long names with a common prefix) in the rest of the walk, which begins with `long`. Returns
+    /// the first element in that order.
     fn sort_ties_from(&mut self, long: Element, order: TieOrder) -> Result<Option<Element>> {
         let Self { source, left } = std::mem::replace(self, Self::new(iter::empty()));
         let mut sorted = TieSorter::new(iter::once(Ok(long)).chain(Self { source, left: usize::MAX }), order, None);
@@ -186,7 +189,7 @@ impl Keyspace<'_> {
     pub fn expect_lookups(&self, key: &str, item: Option<&Item>, lookups: usize, name: &[u8]) -> Result<()> {
         const MIN_LOOKUPS: usize = 16;
         const MAX_RECORDS_PER_LOOKUP: u64 = 256;
-        /// The read-ahead does not count as work, so the supervisor can't stop it, and it must be short.
+        /// The read-ahead must be short: it does not count towards the transaction's limit on work, so the supervisor can't stop it.
         const MAX_RECORDS: usize = 512;
         // A lookup counts one unit of work for its name, and one for its record.
         self.expect_work(2 * lookups as u64)?;

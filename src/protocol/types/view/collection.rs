@@ -19,11 +19,12 @@ pub struct Collection {
     pub kind: CollectionType,
     /// When the shown life began. Elements of lives that began earlier are hidden.
     pub(crate) since: WallMs,
-    /// Whether the key may have hidden elements of an earlier life.
+    /// Whether the key may still store hidden elements of an earlier [life](super::life), that is, from before it expired and was
+    /// written again.
     pub(crate) has_earlier_life: bool,
     /// The number of shown elements; `None` if only a walk can count them, because of `legacy`.
     pub(crate) count: Option<u64>,
-    /// How many of the shown elements are [notes](Name::is_note).
+    /// How many of the shown elements are [notes](Name::is_note): records with a stream's metadata, such as its consumer groups.
     pub(crate) notes: u64,
     /// How many records of this type the key has, hidden ones and tombstones included.
     pub(crate) records: u64,
@@ -128,7 +129,8 @@ impl Collection {
         })
     }
 
-    /// Returns the collection with `last_ordinal` set to the highest ordinal in these heads.
+    /// Returns the collection with `last_ordinal` set to the highest ordinal in `heads`, the siblings that represent the collection
+    /// in its key's record.
     pub(super) fn numbered_by(self, heads: &[&Sibling]) -> Self {
         Self { last_ordinal: heads.iter().map(|head| head.meta().ordinal).max().unwrap_or(0), ..self }
     }
@@ -178,8 +180,8 @@ impl Collection {
         let is_string = |sibling: &&Sibling| self.shows(sibling) && matches!(sibling.value, Value::String(_));
         let mut strings = Vec::from_iter(record.iter().filter(is_string).cloned());
         strings.sort_by_key(|sibling| Reverse(sibling.age()));
-        // If the field has counter shards, the newest string is their base. It is then part of the shown sum, and not a losing
-        // value.
+        // If the field has counter shards, they are added to the newest string (their *base*). That string is then part of the shown
+        // sum, and not a losing value.
         let is_base = |index| index == 0 && record.shards().next().is_some();
         let has_lost = |(index, sibling): &(usize, Sibling)| {
             !is_base(*index) && matches!(&sibling.value, Value::String(string) if string.as_bytes() != &*field.value)
@@ -205,7 +207,8 @@ impl Collection {
     }
 
     pub(crate) fn walk<'a>(&self, key: &str, records: &'a dyn KeyStates, range: &NameRange) -> Walk<'a> {
-        // Let the store skip earlier lives, unless the legacy layer affects the count: a store can't tell what that layer hides or shows.
+        // Let the store skip the hidden elements from before the key expired and was written again (its earlier lives). Don't if
+        // data of earlier releases (`legacy`) affects the count: a store can't tell which elements that data hides or shows.
         let life = (self.has_earlier_life && self.count.is_some()).then_some(self.since);
         let range = &NameRange { has_tombstones: self.legacy.lies_beneath(), life, ..range.clone() };
         if range.is_by_score() && self.records > 0 {
@@ -227,7 +230,8 @@ impl Collection {
         records: &'a dyn KeyStates,
         range: &NameRange,
     ) -> Option<Box<dyn RecordCursor + 'a>> {
-        // A cursor does not apply the legacy layer, and can't skip runs of hidden elements. A collection with either needs `walk`.
+        // A cursor ignores the data of earlier releases (`legacy`), and can't skip over the hidden elements that remain from before
+        // the key last expired. A collection with either needs `walk`.
         if self.legacy.is_absent() && !self.has_earlier_life && self.records > 0 {
             records.cursor(key, range)
         } else {
@@ -247,8 +251,8 @@ impl Collection {
         })
     }
 
-    /// Like [`plain_element`](Self::plain_element), for any record. The score index lacks long names, so for a long name this
-    /// also reads the member's own record.
+    /// Like [`plain_element`](Self::plain_element), for any record. A long name does not fit into an address, and the score index
+    /// does not store it elsewhere. So for a long name, this also reads the member's own record.
     pub(crate) fn whole_element(
         &self,
         key: &str,
@@ -379,8 +383,9 @@ impl Collection {
     }
 }
 
-/// Whether a value whose own life began at `since` belongs to the life that began at `beginning`. This is the one rule for hiding
-/// the elements of earlier lives: walks, cursors and block counts all call it.
+/// Whether an element's value belongs to the collection's [life](super::life) that began at `beginning`. `since` is the start time
+/// that the value's metadata records. This is the one rule for hiding the elements of earlier lives: walks, cursors and block counts
+/// all call it.
 #[inline]
 pub(super) fn is_of_life(since: WallMs, beginning: WallMs) -> bool {
     since >= beginning

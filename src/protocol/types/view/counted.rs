@@ -1,5 +1,6 @@
-//! Decides which records a store may skip for a reader, and which records its [`BlockCounts`] count. A store counts the elements of
-//! all [lives](super::life) of a key, until a reader needs counts for only the last life.
+//! Decides which records a store may skip for a reader, and which records its [`BlockCounts`] count. A collection that expires and
+//! is written again begins a new [life](super::life), and the elements of its earlier lives stay hidden in the store until they are
+//! reaped. A store counts the elements of all lives of a key, until a reader needs counts for only the last life.
 
 use super::collection::{Collection, is_of_life};
 use super::{heads, scores};
@@ -8,7 +9,7 @@ use crate::types::record::{
     BlockCounts, CollectionType, ElementCounts, MixedMembers, Name, NameRange, Sibling, Siblings,
 };
 
-/// Whether a record is an element for a reader of the life that began at `since`.
+/// Whether a record counts as an element for a reader that sees only the values of the [life](super::life) that began at `since`.
 fn is_element(address: &Name, record: &Siblings, since: WallMs) -> bool {
     let is_shown = |sibling: &Sibling| is_of_life(sibling.meta().since, since);
     match address.score_and_member() {
@@ -72,8 +73,9 @@ impl BlockCounts {
         }
     }
 
-    /// Handles a record that a walk has read while it counts a block, and returns whether the record counts as an element. If the
-    /// block's count is unknown, also tracks the record if it is a mixed member.
+    /// Called for each record that the store reads while it counts the elements of a block. Returns whether the record counts as an
+    /// element. If the block's count is unknown and the record has values from several lives of the key, also adds it to the
+    /// count of such members (`MixedMembers`).
     pub fn record_walked(&mut self, block: usize, address: &Name, record: &Siblings) -> bool {
         let counted = CountedAs::of(address, record, self.since);
         if self.count(block).is_none() {
@@ -96,7 +98,9 @@ impl BlockCounts {
         }
     }
 
-    /// If readers of the key can't use these counts, returns the start of the life whose elements the store must count instead.
+    /// Returns `Some` if these counts don't match the elements that readers of the key see. The store must then count again, and
+    /// include only the elements of the key's current life (the time since the collection was last created). The result is the start
+    /// time of that life.
     pub fn needed_life(&self, key: &Siblings) -> Option<WallMs> {
         let value = heads::collection(key, self.kind())?;
         let collection = value.collection()?;

@@ -32,7 +32,7 @@ fn base_of(key: &Siblings, port: Port, precision: Precision) -> Option<&Sibling>
     numbers.filter(counts).max_by_key(|number| number.age())
 }
 
-/// Returns the life of a string that increments have used as their base. That life gets the start time of the increments' counter
+/// Returns the [`Life`] of a string to whose number increments have added. That life gets the start time of the increments' counter
 /// shards, because a wrong clock could otherwise put the string and the shards into different lives.
 fn life_of_continued(key: &Siblings, string: &Sibling) -> Life {
     let own = Life::of_plain(string);
@@ -42,8 +42,8 @@ fn life_of_continued(key: &Siblings, string: &Sibling) -> Life {
     }
 }
 
-/// Returns the life of the counter according to one sibling; `None` if the sibling does not belong to the counter. `continued` is
-/// the dot of the string that the counter's increments use as their base.
+/// Returns the counter's [`Life`] (its start, last write and expiry) according to one sibling; `None` if the sibling does not belong
+/// to the counter. `continued` is the dot of the string to whose number the counter's increments add.
 fn life_of_member(key: &Siblings, sibling: &Sibling, continued: Option<Dot>) -> Option<Life> {
     match sibling.value {
         Value::CounterShard(_) | Value::Renewal(DataType::Counter) => Some(Life::of_head(sibling)),
@@ -52,8 +52,9 @@ fn life_of_member(key: &Siblings, sibling: &Sibling, continued: Option<Dot>) -> 
     }
 }
 
-/// Returns the precision of the counter shards of the last life. Shards of earlier lives don't count: they are garbage, and reaping
-/// them must not change which string is the base.
+/// Returns the precision of the counter shards of the counter's last [life](super::life). The precision decides which strings count
+/// as numbers, and so to which string the shards are added. Shards of earlier lives don't count: they are garbage, and reaping them
+/// must not change that choice.
 fn precision_of_last_life(key: &Siblings, continued: Option<Dot>) -> Precision {
     match Life::last(key.iter().filter_map(|sibling| life_of_member(key, sibling, continued))) {
         Some(last) => precision_of(key.shards().filter(|shard| Life::of_head(shard).since >= last.since)),
@@ -77,8 +78,9 @@ pub(super) fn counters(key: &Siblings, port: Port) -> [Option<KeyValue<'_>>; 2] 
     legacy::with_old_shards(key, counter(key, life_of, unknown_base), base, life_of)
 }
 
-/// Builds a counter from the siblings of its last life. `life_of` returns the life that a sibling describes, or `None` if the
-/// sibling does not belong to this counter. `unknown_base` is a base that no increment had seen.
+/// Builds a counter from the siblings of its last [life](super::life). `life_of` returns the life that a sibling describes, or
+/// `None` if the sibling does not belong to this counter. `unknown_base` is a string to whose number the shards are added, although
+/// no increment had seen it.
 pub(super) fn counter<'a>(
     key: &'a Siblings,
     life_of: impl Fn(&Sibling) -> Option<Life>,
@@ -101,9 +103,9 @@ pub(super) fn counter<'a>(
     KeyValue::new(Some(shown), members, joined.unwrap_or(own))
 }
 
-/// Returns the combined life of the counter shards and of a base that no increment had seen; `None` if they don't form one life.
-/// `shards` is the last life of the shards, and the base never splits it: either all shards of that life join the base, or none
-/// does. So HTTP and the Redis port agree on which shards are hidden.
+/// Returns the combined [`Life`] of the counter shards and of `base`, a written number that no increment had seen; `None` if they
+/// don't form one life. `shards` is the last life of the shards, and the base never splits it: either all shards of that life join
+/// the base, or none does. So HTTP and the Redis port agree on which shards are hidden.
 fn life_with_base(shards: Life, base: &Sibling) -> Option<Life> {
     // If one op has set the expiry of both the base and the shards, they stay in one life, even if clocks are skewed.
     let is_touched = base.expiry.is_set() && base.expiry == shards.expiry;

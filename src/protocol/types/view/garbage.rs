@@ -1,8 +1,8 @@
 //! Garbage: the siblings and elements that no reader sees any more, and when a node may reap them.
 //!
 //! Reaping must change nothing that readers see. So the newest value of a key stays for as long as an older value does, because the
-//! Redis port would otherwise show the older one. The heads of a collection are never reaped before its elements, nor the notes of
-//! a stream before its entries.
+//! Redis port would otherwise show the older one. The [`heads`] (the siblings that represent a collection in its key's record) are
+//! never reaped before the collection's elements, nor a stream's notes (its metadata records) before its entries.
 //!
 //! A [session](Siblings::is_session) is reaped only as a whole, because reaping it is a delete, which ends its creation dots.
 
@@ -20,11 +20,11 @@ use crate::types::record::{
 enum Garbage {
     /// A sibling of the key.
     Sibling(Dot),
-    /// The elements and heads of the lives that began before a time.
+    /// The elements and [`heads`] of a collection's [lives](super::life) that began before the time `before`.
     Lives { kind: CollectionType, before: WallMs },
     /// The element records of this type and class, which hold only tombstones.
     Tombstones(CollectionType, RecordClass),
-    /// The heads and elements that a legacy clearing hides, and after them the clearing itself.
+    /// The elements and [`heads`] that a legacy [`Clearing`] (a delete by release 0.3.0) hides, and after them the clearing itself.
     Cleared(Clearing),
     /// All values of a session, and its creation dots.
     Session,
@@ -131,8 +131,9 @@ impl DueGarbage {
         !self.takes_session() && self.0.iter().any(|garbage| !matches!(garbage, Garbage::Sibling(_)))
     }
 
-    /// Whether the record of an element has siblings that may be reaped. Records must be reaped in the order of their addresses,
-    /// because a legacy clearing hides records that sort before it.
+    /// Whether the record of an element has siblings that may be reaped. Records must be reaped in the order of their addresses. A
+    /// legacy clearing (a record by which release 0.3.0 deleted a collection) sorts after the records that it hides, and must
+    /// outlast them.
     pub fn has(&self, name: &Name, record: &Siblings) -> bool {
         record.iter().any(|sibling| self.takes_element(name, record, sibling))
     }
@@ -188,8 +189,8 @@ impl<'a> GarbageSchedule<'a> {
         }
     }
 
-    /// Schedules a whole session for the time at which its last value is due. A session can be without a value: either it is ended,
-    /// or concurrent deletes have removed its last fields.
+    /// Schedules a whole session for the time at which its last value is due. A session can be without a value: either it is
+    /// [ended](Siblings::is_ended) (a stale write hides it), or concurrent deletes have removed its last fields.
     fn add_session(&mut self, values: &[KeyValue<'_>]) {
         let written = self.key.iter().map(|sibling| sibling.meta().written.max(sibling.hlc.wall())).max();
         // `DueGarbage::of` holds back an ended key (a deleted session) for up to two grace periods. Schedule the key after that
@@ -213,8 +214,8 @@ impl<'a> GarbageSchedule<'a> {
             return self.add(at, Garbage::Lives { kind: collection.kind, before: WallMs::NEVER });
         }
         if value.is_counter() || value.is_hyperloglog() {
-            // Reap the value no earlier than its leftovers. Otherwise readers would see the string that was the counter's base, or
-            // a string of an earlier life.
+            // Reap the value no earlier than the hidden siblings that remain beside it. Otherwise readers would see one of those
+            // again: the string to which the counter was added (its base), or a string from before the key last expired.
             at = at.max(leftovers_due);
         }
         for member in &value.members {
@@ -222,8 +223,9 @@ impl<'a> GarbageSchedule<'a> {
         }
     }
 
-    /// Returns when a value may be reaped. HTTP may show a counter's base and its shards as separate values, each with its own
-    /// expiry. The counter may then be reaped only after the latest of these expiries.
+    /// Returns when a value may be reaped. A counter can consist of a base (a number that was written as a string) and counter
+    /// shards. HTTP may show these as separate values, each with its own expiry. The counter may then be reaped only after the
+    /// latest of these expiries.
     fn due(&self, value: &KeyValue<'_>) -> WallMs {
         if value.collection().is_some() {
             return value.life.expiry.at.plus(MIN_GRACE_MS);
@@ -248,8 +250,9 @@ impl<'a> GarbageSchedule<'a> {
         sibling.is_plain_string() && !counter::is_continued(self.key, sibling)
     }
 
-    /// Schedules the siblings of the earlier lives of a counter or a HyperLogLog, and returns when they are due. They are all
-    /// reaped at once, because otherwise the remaining ones could become part of the last life.
+    /// Schedules the *leftovers*, and returns when they are due. These are the hidden siblings that remain from the earlier
+    /// [lives](super::life) of a counter or a HyperLogLog. They are all reaped at once, because otherwise the remaining ones could
+    /// become part of the last life, and so visible again.
     fn add_leftovers(&mut self, values: &[KeyValue<'_>]) -> WallMs {
         let leftovers = self.key.values().filter(|sibling| {
             sibling.value.collection_type().is_none() && !values.iter().any(|value| value.has(sibling))
@@ -268,7 +271,7 @@ impl<'a> GarbageSchedule<'a> {
         at
     }
 
-    /// Schedules the heads and elements of a type that don't belong to the key's shown collection of that type.
+    /// Schedules the elements and [`heads`] of a type that don't belong to the key's shown collection of that type.
     fn add_hidden_lives(&mut self, kind: CollectionType, values: &[KeyValue<'_>]) {
         let key = self.key;
         if let Some(value) = values.iter().find(|value| value.newest.value.collection_type() == Some(kind)) {

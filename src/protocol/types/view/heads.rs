@@ -7,8 +7,8 @@ use super::shown::{KeyValue, ShownValue};
 use crate::causality::WallMs;
 use crate::types::record::{CollectionType, Sibling, Siblings, Value};
 
-/// Returns the life that a head describes. Returns `None` if the head does not count: a legacy clearing hides it, or it is a legacy
-/// map without fields.
+/// Returns the collection's [`Life`] (its start, last write and expiry) according to one head. Returns `None` if the head does not
+/// count: a clearing (a delete by release 0.3.0) hides it, or it is a legacy map without fields.
 pub(super) fn life(key: &Siblings, head: &Sibling) -> Option<Life> {
     legacy::corrected_life(key, head, Life::of_head(head))
 }
@@ -29,14 +29,16 @@ fn belongs_to(key: &Siblings, head: &Sibling, last: Life) -> bool {
     life(key, head).is_some_and(|own| own.since >= last.since) || legacy::has_marks_of(head, last)
 }
 
-/// Returns the key's collection of this type. Returns `None` if the key has no head of that type, or no elements in its last life.
+/// Returns the key's collection of this type. Returns `None` if the key has no [head](self) of that type, or no elements in its last
+/// [life](super::life).
 pub(super) fn collection(key: &Siblings, kind: CollectionType) -> Option<KeyValue<'_>> {
     let life = last_life(key, kind)?;
     let heads: Vec<_> = key.heads(kind).filter(|head| belongs_to(key, head, life)).collect();
     let mut collection =
         Collection::stored(kind, life.since, &key.element_counts, LegacyLayer::new(&key.element_counts, kind, &heads))?;
-    // The record of a shown element may also hold hidden values of an earlier life, which the element counts don't reveal. So also
-    // set `has_earlier_life` if the key still has a head of an earlier life.
+    // If the key expired and was written again, the record of a shown element may also hold hidden values from before (from an
+    // earlier life). The element counts don't reveal those. So also set `has_earlier_life` if the key still has a head of an earlier
+    // life.
     collection.has_earlier_life |= key.heads(kind).count() > heads.len();
     KeyValue::new(Some(ShownValue::Collection(collection.numbered_by(&heads))), heads, life)
 }

@@ -1,6 +1,6 @@
-//! Concurrent HyperLogLogs. Each is a string with all elements that its writer's node had, and counts as a head of the key's
-//! [life](super::life). The Redis port shows the union of the strings of the last life. HTTP shows these strings as siblings, all
-//! with the same expiry.
+//! Concurrent HyperLogLogs. Each is a string with all elements that its writer's node had. Together, these strings determine the
+//! key's [life](super::life): the time from its first write until it expires. The Redis port shows the union of the strings of the
+//! last life. HTTP shows these strings as siblings, all with the same expiry.
 //!
 //! A flag in their [metadata](crate::types::Meta::is_hyperloglog) distinguishes them from other strings, because a store does not
 //! always load their bytes.
@@ -24,8 +24,8 @@ pub(super) fn values(key: &Siblings, port: Port) -> Vec<KeyValue<'_>> {
     values
 }
 
-/// Returns the union of the HyperLogLogs among `members`. Returns `None` if there are fewer than two, or if one is
-/// [blank](Siblings::blanked).
+/// Returns the union of the HyperLogLogs among `members`. Returns `None` if there are fewer than two, or if one was not loaded and
+/// [an empty string stands in for it](Siblings::blanked).
 pub(super) fn union(members: &[&Sibling]) -> Option<ByteString> {
     let strings = members.iter().filter(|member| member.value.is_string());
     if strings.clone().count() < 2 {

@@ -10,7 +10,7 @@ use crate::types::record::{
     KeyStates, Number, Precision, ReapHorizon, ReapTime, Sibling, Siblings, StringDigest, Unreadable,
 };
 
-/// What totals and indexes need to know about a key.
+/// What the store needs to know about a key to update its totals, such as the number of values, and its indexes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeySummary {
     /// See [`Siblings::value_count`].
@@ -73,7 +73,7 @@ impl Siblings {
         if live.len() < 2 || live.iter().all(KeyValue::is_hyperloglog) {
             return Ok(false);
         }
-        // A key's counter shards combine into one value, and so do its heads of each collection type. So only strings can equal
+        // A key's counter shards combine into one value, and so do its siblings of each collection type. So only strings can equal
         // another value of the key, and a counter or a collection beside another value is always a conflict.
         if live.iter().any(|value| value.combined.is_some()) {
             return Ok(true);

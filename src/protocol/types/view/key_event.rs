@@ -1,5 +1,6 @@
-//! The names of keyspace notifications. An op holds effects and no commands, so an event names what an entry changed in the value
-//! that the Redis port shows. Where the change does not identify the command, the entry has a [cause](KeyCause).
+//! The names of keyspace notifications. An op holds effects and no commands. So an event is derived from what an *entry* (the part
+//! of an op for one key) changed in the value that the Redis port shows. Where the change does not identify the command, the entry
+//! names the command as its [cause](KeyCause).
 
 use std::cmp::Ordering;
 
@@ -134,7 +135,7 @@ impl ShownKey {
     }
 }
 
-/// An entry of the op `dot`, and what it did to its key.
+/// An [`Entry`] (the part for one key) of the op `dot`, and what it did to its key.
 pub struct KeyTransition<'a> {
     pub dot: Dot,
     pub hlc: Hlc,
@@ -158,7 +159,8 @@ impl KeyTransition<'_> {
         let mut events = Vec::from_iter(self.old_end.is_none().then_some(KeyEvent::NEW));
         // The entry's value is not shown if a concurrent write has won.
         let is_shown = after.members.contains(&self.dot);
-        // The stamp distinguishes a new expiry from a kept one, whose stamp is older than the op.
+        // Tell a new expiry from a kept one by its `stamp`, the clock reading of the op that set it: a kept one is older than this
+        // op.
         let is_renewed = after.expiry == self.entry.expiry && after.expiry.stamp >= self.hlc;
         let cause = self.entry.cause.filter(|_| is_shown);
         if let Some(event) = cause.and_then(KeyEvent::of_replacement) {
@@ -260,8 +262,9 @@ impl KeyTransition<'_> {
         events
     }
 
-    /// Derives the events of a collection by comparing its `old` and `new` states. `is_shown` says whether the entry wrote a head
-    /// of `new`. If not, the entry only deletes, or is a write that has lost to a concurrent one.
+    /// Derives the events of a collection by comparing its `old` and `new` states. `is_shown` says whether the sibling that the
+    /// entry wrote to the key's record is one of those that form `new`. If not, the entry only deletes, or is a write that has lost
+    /// to a concurrent one.
     fn element_events(&self, is_shown: bool, old: Option<&Collection>, new: &Collection) -> Vec<KeyEvent> {
         let growth = match old {
             None => Some(Ordering::Greater),

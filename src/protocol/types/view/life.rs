@@ -15,7 +15,8 @@
 use crate::causality::WallMs;
 use crate::types::record::{Expiry, Sibling};
 
-/// The start, the last write and the expiry of a life: according to one head, or to all heads of the life together.
+/// The start, the last write and the expiry of a [life](self): according to one head (the sibling that one write has left in the
+/// key's record), or to all heads of the life together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Life {
     pub(crate) since: WallMs,

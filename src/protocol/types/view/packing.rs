@@ -50,7 +50,8 @@ impl Siblings {
     }
 }
 
-/// Packs counter shards that are alike into one sibling. Returns `None` if a single shard can't hold their exact sum.
+/// Packs counter shards into one sibling. The shards in `alike` must be [compatible](Sibling::is_like). Returns `None` if a
+/// single shard can't hold their exact sum.
 fn packed(alike: &[&Sibling], is_score: bool) -> Option<Sibling> {
     let totals = alike.iter().filter_map(|sibling| Some(sibling.value.shard()?.total));
     let total = if is_score { ScoreChange::exact_sum(totals)? } else { totals.fold(Number::ZERO, |sum, it| sum + it) };

@@ -4,11 +4,11 @@
 //! Rounding must not depend on the order of additions, and a single node must compute the same scores as Redis. So a counter shard
 //! holds by how much its origin has changed the score, as two `f64` whose sum is exact, and readers round only once.
 //!
-//! The *score index* orders the members. It is local, like the [element counts](crate::types::ElementCounts): code that stores the
-//! record of a member also stores its [`score_index_changes`]. Which siblings count depends on the key's life, which a member's
-//! record can't tell. So the index lists a member once for each life in its record, and readers skip the scores that are not shown.
-//! Most members have one life. The index then holds only their [sum](summed), so a range costs the same after any number of
-//! restarts.
+//! The *score index* orders the members. Each node derives it for itself, like the [element counts](crate::types::ElementCounts):
+//! code that stores the record of a member also stores its [`score_index_changes`]. A member's siblings count only if they belong to
+//! the key's last [life](super::life), and the member's record can't tell which life that is. So the index lists a member once for
+//! each life in its record, and readers skip the scores that are not shown. Most members have one life. The index then holds only
+//! the [sum](summed) of their siblings, so reading a range does not get slower as each restart of a node adds a counter shard.
 
 use std::collections::BTreeMap;
 
@@ -97,8 +97,8 @@ impl ScoreChange {
         sum.add(self.low);
     }
 
-    /// Reads the total of a counter shard or of a reset. Their format has no tag for scores: only the record's address shows that
-    /// the total is a score change.
+    /// Decodes the `total` field of a counter shard or of a reset, which for a score holds the bits of two `f64`. The stored format
+    /// does not mark this use: only the record's address shows that the total is a score change.
     pub(crate) fn of_total(total: Number) -> Self {
         let bits = total.truncated();
         Self { high: f64::from_bits((bits >> 64) as u64), low: f64::from_bits(bits as u64) }
@@ -164,14 +164,16 @@ fn rounded_score(record: &Siblings, counts: &impl Fn(&Sibling) -> bool) -> Optio
     Some((score, sum.is_zero()))
 }
 
-/// Iterates over the addresses of a member in the score index: one for each life in its record. Some may be equal.
+/// Iterates over the addresses of a member in the score index: one for each [life](super::life) of the key from which the member's
+/// record has values. Some may be equal.
 fn listings(member: &Name, record: &Siblings) -> impl Iterator<Item = Name> {
     let lives = record.values().map(|sibling| sibling.meta().since);
     let distinct = lives.clone().enumerate().filter(move |(at, life)| !lives.clone().take(*at).any(|it| it == *life));
     distinct.filter_map(|(_, life)| Some(member.by_score(score(record, |sibling| sibling.meta().since >= life)?)))
 }
 
-/// Returns a member's record as the score index stores it: without the long name.
+/// Returns a member's record as the score index stores it. If the member's name is too long for an address, the siblings carry the
+/// whole name; the index leaves it out.
 pub(super) fn for_index(member: &Name, record: &Siblings) -> Siblings {
     if member.short().is_some() {
         return record.clone();
@@ -183,8 +185,8 @@ pub(super) fn for_index(member: &Name, record: &Siblings) -> Siblings {
     record.with(siblings)
 }
 
-/// If all values of a member's record belong to one life, reduces the record to a single sibling: a copy of the newest value that
-/// holds the total score.
+/// If all values of a member's record belong to one [life](super::life) of the key, reduces the record to a single sibling: a copy
+/// of the newest value that holds the total score.
 ///
 /// A bulk delete that covers all values of the member covers this sibling, too. A delete that covers only some of the values
 /// rewrites the member's records in the score index.
@@ -208,7 +210,7 @@ pub fn score_index_changes(name: &Name, before: &Siblings, after: &Siblings) -> 
     score_index_diff(name, before, after).into_iter().map(|change| (change.name, change.after)).collect()
 }
 
-/// Like [`score_index_changes`], but in any order, and with the earlier records.
+/// Like [`score_index_changes`], but the changes are in any order, and each also has the index record from before the change.
 pub(crate) fn score_index_diff(member: &Name, before: &Siblings, after: &Siblings) -> Vec<RecordChange> {
     let mut changes: Vec<RecordChange> = Vec::new();
     if member.element_type() != Some(SortedSet) {

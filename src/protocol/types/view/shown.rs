@@ -87,8 +87,8 @@ impl From<Number> for ShownValue {
     }
 }
 
-/// The API through which a client reads. The two differ in which strings are the base of a counter, and in whether they merge
-/// HyperLogLogs.
+/// The API through which a client reads. The two differ in which strings they add a counter's increments to, and in whether they
+/// merge HyperLogLogs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Port {
     Http,
@@ -164,8 +164,8 @@ impl<'a> KeyValue<'a> {
         self.combined.or_else(|| ShownValue::of_string(&self.newest.value))
     }
 
-    /// Returns one sibling that represents the whole value. It has the dot of `newest`, and the latest arrival among the siblings
-    /// in `members` that are not renewals.
+    /// Returns one sibling that represents the whole value. It has the dot of `newest`, and the latest `arrival` among the siblings
+    /// in `members`, not counting renewals (siblings that only set an expiry).
     pub(super) fn into_sibling(self) -> Option<Sibling<ShownValue>> {
         let written = self.members.iter().filter(|member| !member.value.is_renewal());
         let arrival = written.map(|member| member.arrival).max().unwrap_or(0);

@@ -2,7 +2,8 @@
 //!
 //! A reset is needed only for an increment that continues the reset's counter shard without knowing of the delete. Only the process
 //! that wrote the shard can continue it. So a reset is spent once three things hold: that process has sent a peer state that
-//! includes the tombstone, this node has all ops in that peer state, and the record holds no shard from the reset's run.
+//! includes the tombstone, this node has all ops in that peer state, and the record holds no shard from the
+//! [run](crate::types::CounterShard::run) (the series of increments) that the reset undoes.
 //!
 //! A peer state from a later process of the same node is not enough. That process may have a new disk or an older copy of the disk,
 //! while a third node or a backup has the last increments. Likewise, a primary can't vouch for an earlier term. So the resets for

@@ -1,4 +1,5 @@
-//! What readers see of the records of a stream, besides what they see of any list.
+//! The rules for reading a stream's records that go beyond those for a list. A stream stores its entries, and *notes*: records with
+//! its metadata, such as its last id, its consumer groups and their pending entries.
 
 use rmp::encode::ByteBuf;
 
@@ -8,7 +9,7 @@ use crate::types::record::{
     StreamId, StreamState, decode_note, merged_note, name_hash, write_msgpack,
 };
 
-/// Returns the value of an entry or a note from its shown siblings.
+/// Returns the value of a stream's entry or [note](Name::is_note) (a metadata record) from its shown siblings.
 pub(super) fn value<'a>(name: &[u8], shown: impl Iterator<Item = &'a Sibling>) -> Option<CompactBytes> {
     let mut shown = Vec::from_iter(shown);
     shown.sort_unstable_by_key(|sibling| sibling.age());
@@ -51,7 +52,8 @@ fn writes_group(element: &ElementEntry) -> bool {
 }
 
 impl Entry {
-    /// Whether this entry of an op may come from an `XREADGROUP`: it writes the note of a consumer group, and has no cause.
+    /// Whether this entry of an op may come from an `XREADGROUP`: it writes the record of a consumer group, and its `cause` names no
+    /// other command.
     pub(crate) fn advances_group(&self) -> bool {
         self.collection_type() == Some(CollectionType::Stream)
             && self.cause.is_none()
@@ -76,8 +78,8 @@ impl Entry {
     }
 
     /// Returns the stream ids that this entry of an op has delivered to a consumer group. `write` is the entry's write to the
-    /// group's note. The ids are those that become pending. A read with `NOACK` makes none pending, so the result then has only the
-    /// group's last id.
+    /// group's record. The ids are those that become pending. A read with `NOACK` makes none pending, so the result then has only
+    /// the group's last id.
     fn delivered_ids(&self, write: &ElementEntry, group: &ConsumerGroup) -> Vec<StreamId> {
         let long_name = write.meta.as_ref().and_then(|meta| meta.name.as_deref());
         let name = long_name.or(write.name.short()).and_then(|note| note.get(1..)).unwrap_or_default();

@@ -21,7 +21,7 @@ use crate::types::view::{KeyValue, Port, values};
 /// Facts about an entry's bulk deletes that only the writing node knows. They are not part of the op.
 #[derive(Default)]
 pub(crate) struct DeleteNotes {
-    /// The lower and the upper bound for the number of stored elements that a trim keeps.
+    /// The lower and the upper bound for the number of stored elements that the trim of a list or a stream keeps.
     pub(crate) spared: Option<RangeInclusive<u64>>,
     /// Whether more elements needed resets than the op could list.
     pub(crate) lacks_resets: bool,
@@ -92,8 +92,8 @@ impl<'a> EntryBuilder<'a> {
         self.next.replace(&record.unpacked(), |sibling| self.has_seen(sibling))
     }
 
-    /// Returns the expiry for a new head of `value`: one with the time to live `ttl`, or the value's current expiry if `ttl` is
-    /// `None`.
+    /// Returns the expiry for the sibling that a write to `value` adds to the key's record: one with the time to live `ttl`, or the
+    /// value's current expiry if `ttl` is `None`.
     pub(super) fn expiry_after(&self, value: &KeyValue<'_>, ttl: Option<Ttl>) -> Expiry {
         match ttl {
             Some(ttl) => self.next.expiry(ttl, newest_expiry(self.siblings.iter())),
@@ -101,7 +101,8 @@ impl<'a> EntryBuilder<'a> {
         }
     }
 
-    /// Returns metadata with the times `since` and `written` for a new sibling in the same life as `value`.
+    /// Returns the metadata for a new sibling that continues `value`: the same start time `since`, and a time `written` that is not
+    /// before the value's last write.
     pub(super) fn times_after(&self, value: &KeyValue<'_>) -> Meta {
         Meta { since: value.life.since, written: self.next.now.max(value.life.written), ..Meta::default() }
     }

@@ -26,11 +26,12 @@ pub enum Change {
     /// Reaps the [garbage](Siblings::garbage) that is due at the node's reap horizon, among the key's siblings and among these
     /// elements. Only the node itself requests this change.
     ReapExpired(Vec<Name>),
-    /// Like `ReapExpired`, for the tombstones that are [spent](crate::types::StableOps).
+    /// Like `ReapExpired`, for the tombstones that [no node needs any more](crate::types::StableOps).
     ReapSpent(Vec<Name>),
-    /// Wraps a change, and gives its entry this cause.
+    /// Wraps a change, and names the command that caused it, for example for keyspace notifications.
     Caused(KeyCause, Box<Change>),
-    /// Wraps a change, which may be a `Caused`, and marks its entry as an invalidation.
+    /// Wraps a change, which may be a `Caused`, and marks it as an [`Invalidation`]: a delete in a cache that also removes
+    /// concurrent values.
     Invalidating(Invalidation, Box<Change>),
     /// Wraps a write to a session, and says how the write changes the key's creation dots. The inner change may be an
     /// `Invalidating` or a `Caused`.
@@ -111,7 +112,7 @@ impl Change {
         if let Self::Invalidating(scope, change) = self { (*change, Some(scope)) } else { (self, None) }
     }
 
-    /// Separates a change from its cause.
+    /// Unwraps a `Caused`: returns the inner change, and the command that caused it.
     pub(crate) fn without_cause(self) -> (Self, Option<KeyCause>) {
         if let Self::Caused(cause, change) = self { (*change, Some(cause)) } else { (self, None) }
     }
@@ -145,8 +146,8 @@ impl From<Option<Value>> for Change {
 pub struct HyperLogLogWrite {
     pub(crate) string: ByteString,
     pub(crate) expiry: ExpiryChange,
-    /// Whether the write adds to the value that the Redis port shows, if there is one. If not, the write replaces the value and
-    /// begins a new life of the key.
+    /// Whether the write adds to the value that the Redis port shows, if there is one. If not, the write replaces the value, as if
+    /// it created the key.
     pub(crate) is_continued: bool,
 }
 
@@ -210,7 +211,8 @@ pub struct ElementChanges {
 }
 
 impl ElementChanges {
-    /// Returns the [ordinal](crate::types::Meta::ordinal) of the head afterwards.
+    /// Returns the highest [ordinal](crate::types::Meta::ordinal) (number in the order of insertion) that any field has received,
+    /// these changes included. The key's record stores it.
     pub(super) fn last_ordinal(&self) -> u64 {
         let stored = self.continued.as_ref().map_or(0, |collection| collection.last_ordinal);
         self.elements.values().map(|change| change.ordinal).fold(stored, u64::max)
@@ -234,7 +236,7 @@ pub(crate) struct ElementChange {
     pub(crate) cause: Option<Cause>,
     pub(crate) ordinal: u64,
     /// The element's record before the transaction. Its long strings are [dropped](Siblings::outlined) to save memory, unless the
-    /// change is an increment or the element is a stream's note.
+    /// change is an increment or the element is a stream's [metadata record](Name::is_note).
     pub(crate) stored: Siblings,
 }
 

@@ -1,4 +1,5 @@
-//! Writes the elements that a transaction changed, and the head of their collection.
+//! Writes the elements that a transaction changed, and a new *head*: the sibling that represents their collection in the key's
+//! record.
 
 use std::sync::Arc;
 
@@ -47,7 +48,8 @@ pub(super) fn empty(mut entry: EntryBuilder<'_>, changes: ElementChanges) -> Res
     Ok(entry.finish_delete(replacement))
 }
 
-/// Writes the changed elements in place of all stored ones. Returns the metadata with the times of the key's new life.
+/// Creates the collection anew: writes the changed elements in place of all stored ones. Returns the metadata with the new
+/// collection's start time.
 fn begin_life(entry: &mut EntryBuilder<'_>, mut changes: ElementChanges) -> Result<Arc<Meta>, Unreadable> {
     changes.continued = None;
     remove_collections(entry, Some(&changes))?;
@@ -57,10 +59,11 @@ fn begin_life(entry: &mut EntryBuilder<'_>, mut changes: ElementChanges) -> Resu
     Ok(times)
 }
 
-/// Whether a sibling of the key survives a write to the collection `value`, instead of being replaced by the new head.
+/// Whether a sibling of the key survives a write to the collection `value`, instead of being replaced by the write's own sibling.
 fn outlasts_write(sibling: &Sibling, kind: CollectionType, value: &KeyValue<'_>) -> bool {
     let is_head = sibling.value.collection_type() == Some(kind);
-    // The head of an earlier life stays for as long as the elements of that life do.
+    // If the key expired and was written again, the sibling that represented the expired collection (its head) stays for as long as
+    // that collection's elements do.
     is_head && legacy::outlasts_write(sibling, value).unwrap_or_else(|| !value.has(sibling))
 }
 
@@ -75,7 +78,7 @@ fn finish_head(
     entry.finish(Value::Head(kind), expiry, dots, Some(meta))
 }
 
-/// Adds the changed elements to the entry. `times` is the metadata of the new head.
+/// Adds the changed elements to the entry. `times` is the metadata of the collection's new [head](Value::Head).
 fn write_elements(entry: &mut EntryBuilder<'_>, changes: ElementChanges, times: &Arc<Meta>) {
     debug_assert!(times.since <= times.written);
     entry.elements.reserve_exact(changes.elements.len());
@@ -100,8 +103,9 @@ fn element_entry(
         (ElementEdit::AddScore(amount), Some(collection)) => {
             increment(next, collection, &change.stored, |shard| amount.added_to(shard))
         }
-        // A write to a stream's note replaces only the shown values, because the new value is merged from those. The hidden values
-        // of an earlier life stay: a new expiry that arrives late from a peer can make them visible again.
+        // A write to a stream's note (a metadata record) replaces only the shown values, because the new value is merged from those.
+        // The hidden values from before the key expired stay: a new expiry that arrives late from a peer can make them visible
+        // again.
         (_, Some(stream)) if address.is_note() && change.value.is_some() => {
             (written_value(next, stream.kind, change), next.replace(&change.stored, |sibling| stream.shows(sibling)))
         }

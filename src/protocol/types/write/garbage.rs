@@ -32,8 +32,9 @@ pub(super) fn remove(
     for name in names {
         remove_element(&mut entry, &garbage, name)?;
     }
-    // The notes of a stream are reaped last. An entry may have arrived since the names were found. If a late renewal shows that
-    // entry again, consumer groups need the notes to find it.
+    // A stream's notes (its metadata records, such as consumer groups) are reaped last. A stream entry may have arrived since
+    // `names` was collected. If a later expiry arrives from a peer and makes that entry visible again, consumer groups need the
+    // notes to find it.
     if !notes.is_empty() && !garbage.takes_entries_of(&entry.element_counts_after()) {
         for name in notes {
             remove_element(&mut entry, &garbage, name)?;
@@ -46,8 +47,9 @@ pub(super) fn remove(
     let takes_last_element = element_counts.is_empty() && takes_elements;
     let is_spent =
         |sibling: &Sibling| takes_last_element && sibling.value.is_tombstone() && sibling.meta().resets.is_empty();
-    // The records of shown members of a sorted set may still hold scores of an earlier life, and only the head of that life tells
-    // readers so. So keep the head until the search for garbage finds no more elements.
+    // The records of shown members of a sorted set may still hold hidden scores from before the key expired and was written again.
+    // Readers learn that only from the old head (the sibling that represented the expired set in the key's record). So keep that
+    // head until the search for garbage finds no more elements.
     let may_have_scores = takes_elements && element_counts.values(CollectionType::SortedSet) > 0;
     let waits = |sibling: &Sibling| may_have_scores && sibling.value == Value::Head(CollectionType::SortedSet);
     let is_garbage = |sibling: &Sibling| garbage.takes_from_key(key, sibling, &element_counts) && !waits(sibling);
@@ -61,8 +63,8 @@ pub(super) fn remove(
     Ok(Some(finish(entry, replacement)))
 }
 
-/// Reaps the spent tombstones of the elements `names`. Also reaps the key's own spent tombstones if no element record is left.
-/// Returns `None` if there is nothing to reap.
+/// Reaps the spent tombstones of the elements `names`: those that, according to `stable`, no node needs any more. Also reaps the
+/// key's own spent tombstones if no element record is left. Returns `None` if there is nothing to reap.
 pub(super) fn remove_spent(
     mut entry: EntryBuilder<'_>,
     names: Vec<Name>,

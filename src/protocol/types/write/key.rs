@@ -52,10 +52,11 @@ pub(super) fn touch(entry: EntryBuilder<'_>, ttl: Ttl) -> Result<PreparedEntry, 
     let siblings = entry.siblings;
     let values = entry.values_on_http()?;
     let live = siblings.iter().filter(|sibling| values.iter().any(|value| value.has(sibling)));
-    // A key with only strings, legacy counter shards and legacy maps has no heads, and needs no renewal.
+    // A key of release 0.2.0 has only strings, legacy counter shards and legacy maps. Each of these siblings expires by itself, so
+    // the key needs no renewal.
     let has_heads = siblings.has_new_forms();
-    // The new expiry must also win against the expiries of siblings that have already expired, because the Redis port may count
-    // these siblings as heads of the value that it shows.
+    // The new expiry must also win against the expiries of siblings that have already expired, because the Redis port may include
+    // these siblings when it derives the one expiry of the value that it shows.
     let rival = if has_heads { newest_expiry(siblings.iter()) } else { newest_expiry(live.clone()) };
     let expiry = entry.next.expiry(ttl, rival);
     let with_heads = values.iter().filter(|value| value.combined.is_some() || value.is_hyperloglog());

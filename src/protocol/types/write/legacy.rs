@@ -9,8 +9,8 @@ use crate::types::view::legacy::clearing::{cleared_through, is_cleared};
 use crate::types::view::legacy::forms::old_map;
 use crate::types::view::{Collection, KeyValue};
 
-/// Returns the start time for a new life of a collection: the current time, or just after the collection's latest clearing if that
-/// is later.
+/// Returns the start time for a collection that is created or replaced now. That is the current time, or just after the key's latest
+/// clearing if that is later. (A clearing is a delete by release 0.3.0, which hides all that was written until its time.)
 pub(super) fn next_beginning(entry: &EntryBuilder<'_>, kind: CollectionType) -> WallMs {
     match cleared_through(&entry.siblings.element_counts, kind) {
         Some(cleared) => entry.next.now.max(cleared.plus(1)),
@@ -32,15 +32,15 @@ pub(super) fn stamp_over(next: NextOp, continued: Option<&Collection>, change: &
     collection.legacy.stamp_over(&change.name, &change.stored, overwritten)
 }
 
-/// Whether a legacy map survives a write to the collection `value`. It does if it belongs to that collection, because the map
-/// itself holds fields. Returns `None` for any other head.
+/// Whether a legacy map (a whole hash in one sibling) survives a write to the collection `value`. It does if it belongs to that
+/// collection, because the map itself holds fields. Returns `None` if the sibling `head` is not a legacy map.
 pub(super) fn outlasts_write(head: &Sibling, value: &KeyValue<'_>) -> Option<bool> {
     old_map(&head.value).map(|_| value.has(head))
 }
 
-/// Returns the expiry for the first head that is written to a key with only legacy forms. That expiry must win against those of the
-/// legacy siblings, so that the key still expires at the time that readers have seen. Returns `None` if the key already has new
-/// forms.
+/// Returns the expiry for a new sibling that continues `value`, in a key that has only siblings of release 0.2.0. That expiry must
+/// win against those of the legacy siblings, so that the key still expires at the time that readers have seen. Returns `None` if the
+/// key already has data of a later release.
 pub(super) fn kept_expiry(key: &Siblings, value: &KeyValue<'_>) -> Option<Expiry> {
     if key.has_new_forms() {
         return None;

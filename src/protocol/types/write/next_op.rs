@@ -49,7 +49,8 @@ impl NextOp {
         Some(dot.origin) == self.origin
     }
 
-    /// Returns an entry that replaces nothing yet. The client's context decides what it replaces.
+    /// Returns an [`Entry`] that writes `value`, and lists no siblings to replace yet. The client's causal context decides which it
+    /// replaces.
     pub(crate) fn set(self, key: Key, value: Value, expiry: ExpiryChange) -> Entry {
         Entry { expiry: self.expiry_of(expiry), ..Entry::new(key, Some(value), Vec::new()) }
     }
@@ -62,8 +63,8 @@ impl NextOp {
     }
 
     /// Returns the counter shard to which this origin adds: its own among the shown siblings, or else a new one. The shard gets the
-    /// highest precision of the shown shards. So a base such as `10.5` still counts as a number if a concurrent delete removes the
-    /// other shards.
+    /// highest precision (whole or decimal) of the shown shards, because increments add to a string such as `10.5` only while some
+    /// shard is decimal. That string thus still counts if a concurrent delete removes the other shards.
     pub(crate) fn own_shard<'a>(self, shown: impl Iterator<Item = &'a Sibling> + Clone) -> CounterShard {
         let own = shown.clone().filter(|sibling| self.is_own(sibling.dot)).find_map(|own| own.value.shard());
         own.cloned().unwrap_or(CounterShard::empty(self.counter)).widened(precision_of(shown))

@@ -130,7 +130,7 @@ impl<'a> GeoSearch<'a> {
         Ok(())
     }
 
-    /// Takes an option that all forms have.
+    /// Parses an option that `GEOSEARCH` and all `GEORADIUS…` commands accept.
     fn take_option(&mut self, call: &mut Call, option: &str) -> Result<()> {
         match option {
             "withdist" => self.with_distances = true,

@@ -31,7 +31,7 @@ pub(crate) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: b
     let loaded = interpreter.load(script).map_err(failure)?;
     let database = call.session.database;
     let resp = call.session.resp;
-    // The scripts of a transaction share their time.
+    // All scripts of a transaction share one time limit.
     let began = call.transaction.unwrap_or_else(Instant::now);
     let deadline = began + call.supervisor.script_time();
     let may_write = !is_read_only && script.shebang.is_none_or(|shebang| shebang.writes);

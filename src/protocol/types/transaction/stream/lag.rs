@@ -1,6 +1,6 @@
 //! The lag of a consumer group. Redis derives it from the group's last id, and reports it as unknown if entries after that id were
-//! deleted. If several nodes add entries, one id does not determine which entries are delivered, so the lag is computed from the
-//! counts of the lanes.
+//! deleted. If several nodes add entries, one id does not determine which entries are delivered. So the lag is computed for each
+//! *lane* (the entries that one process has added), from the numbers of its added and its delivered entries.
 //!
 //! As in Valkey 9, the entries that a group has read include the removed ones that it has passed.
 
@@ -61,10 +61,12 @@ impl Keyspace<'_> {
         let open = self.open_lanes(at, group, &stream.state)?;
         let mut nodes = stream.state.lanes.iter().map(|lane| lane.node);
         let has_several_nodes = nodes.next().is_some_and(|first| nodes.any(|node| node != first));
-        // Even with one node, entries can arrive behind the group's last id: those that the node added before it was wiped.
+        // Even with one node, entries can arrive behind the group's last id: those that the node added before it lost its data, and
+        // that come back later.
         if has_several_nodes || open.iter().any(|open| open.lane.last <= group.last_id) {
-            // The counts of the lanes can overstate the lag: they include removed entries, and entries that the group was told to
-            // skip. So cap the lag at the number of entries that exist from the first undelivered id on.
+            // The undelivered counts of the lanes (one for each process that has added entries) can overstate the lag: they include
+            // removed entries, and entries that the group was told to skip. So cap the lag at the number of entries that exist from
+            // the first undelivered id on.
             let present = match open.iter().map(|open| open.next).min() {
                 Some(next) => stream.length - self.entries_before(at.key, next)?,
                 None => 0,

@@ -1,5 +1,5 @@
 //! The commands for streams: [`entries`], consumer [`groups`], their [`delivery`] and [`lag`], and [`pending`] entries. This file
-//! reads and writes the notes of all these.
+//! reads and writes their *notes*: the records with a stream's metadata.
 
 mod delivery;
 mod entries;
@@ -49,14 +49,15 @@ impl Keyspace<'_> {
         self.write_element(key, Stream, name, NewElement::written(Some(&encode_note(note)), None)).map(drop)
     }
 
-    /// Returns the `recent` lanes of a stream or a group, merged with its old lanes from the note `old_lanes_name`.
+    /// Returns all [`Lanes`] of a stream or a group (a lane is the entries that one process has added): the `recent` ones, merged
+    /// with the old ones from the record `old_lanes_name`.
     fn with_old_lanes(&self, key: &str, old_lanes_name: &[u8], recent: &Lanes) -> Result<Lanes> {
         let old: Option<Lanes> = if recent.has_old_lanes { self.note(key, old_lanes_name)? } else { None };
         Ok(old.unwrap_or_default().merged(recent))
     }
 
-    /// Moves all but each node's last lane from `lanes` to the note `old_lanes_name`. The caller must write the note that holds
-    /// `lanes`.
+    /// Moves the [`Lanes`] of each node's earlier processes from `lanes` to the record `old_lanes_name`, so that `lanes` does not
+    /// grow with each restart. The caller must write the record that holds `lanes`.
     fn retire_lanes(&mut self, key: &str, old_lanes_name: &[u8], lanes: &mut Lanes) -> Result<()> {
         let Some(old) = lanes.take_old() else { return Ok(()) };
         let before: Lanes = self.note(key, old_lanes_name)?.unwrap_or_default();

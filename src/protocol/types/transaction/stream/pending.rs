@@ -1,4 +1,4 @@
-//! Pending entries. Each has two notes: one under its id, and an *assignment* under its consumer.
+//! Pending entries. Each has two *notes* (metadata records of the stream): one under its id, and an *assignment* under its consumer.
 //!
 //! If two nodes deliver an entry to different consumers, one consumer keeps it, and the other is a *rival*. `XINFO CONSUMERS`
 //! and the summary form of `XPENDING` take longer for each such entry.
@@ -15,7 +15,7 @@ use crate::types::transaction::keyspace::Keyspace;
 use crate::types::transaction::limits::Result;
 use crate::types::view::Element;
 
-/// Counting the notes of a range by their ranks costs about as much as reading this many notes.
+/// Counting the records of a range from the ranks of its ends costs about as much as reading this many records.
 const COUNT_COST: u64 = 128;
 
 /// For each consumer that has pending entries, their number.
@@ -93,8 +93,9 @@ impl Keyspace<'_> {
 
     /// Adds the pending entries with these ranks to `counts`. They belong to some of the `consumers`.
     ///
-    /// Each entry has an assignment to its consumer. An entry that two nodes have delivered also has one to the rival, so
-    /// there are then more assignments than entries. The function finds such entries by halving the range.
+    /// Each entry has an assignment: a record under the name of its consumer. An entry that two nodes have delivered to different
+    /// consumers has one for each, so there are then more assignments than entries. The function finds such entries by halving the
+    /// range.
     fn count_pending(
         &self,
         at: GroupName<'_>,
@@ -139,7 +140,8 @@ impl Keyspace<'_> {
         Ok(counts)
     }
 
-    /// Writes a pending entry and its assignment. The caller must also call [`see_consumer`](Self::see_consumer).
+    /// Writes a pending entry, and the record that assigns it to its consumer. The caller must also call
+    /// [`see_consumer`](Self::see_consumer).
     pub fn put_pending(&mut self, at: GroupName<'_>, id: StreamId, pending: &PendingEntry) -> Result<()> {
         self.replace_pending(at, id, Some(&encode_note(pending)))?;
         self.put_note(at.key, &at.assignment(&pending.consumer, id), &())
@@ -150,7 +152,8 @@ impl Keyspace<'_> {
         self.replace_pending(at, id, None)
     }
 
-    /// Writes or removes the note of a pending entry, and removes its assignments. Returns whether it existed.
+    /// Writes or removes the record of a pending entry, and removes the records that assigned it to consumers. Returns whether it
+    /// existed.
     fn replace_pending(&mut self, at: GroupName<'_>, id: StreamId, value: Option<&[u8]>) -> Result<bool> {
         let name = at.pending(id);
         let slot = self.find_element(at.key, Stream, &name)?;

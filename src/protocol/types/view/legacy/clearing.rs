@@ -1,5 +1,6 @@
-//! Clearings: how release 0.3.0 deletes a collection that is too large for one op. A clearing hides the heads and elements that
-//! were written until its time, whether or not its writer had seen them. Later ops reap these, and then the clearing.
+//! Clearings: how release 0.3.0 deletes a collection that is too large for one op. A clearing is a record with a time. It hides the
+//! elements and the heads (the siblings that represent the collection in its key's record) that were written until that time,
+//! whether or not its writer had seen them. Later ops reap these, and then the clearing.
 
 use crate::causality::WallMs;
 use crate::types::record::{CollectionType, ElementCounts, Name, RecordClass, RecordGroup, Sibling, Value};
@@ -24,7 +25,8 @@ impl Clearing {
         Self::of(element_counts.groups_of(kind).last()?)
     }
 
-    /// Whether the clearing hides a head or an element of its type. It never hides an old map.
+    /// Whether the clearing hides `sibling`, which is a [head](crate::types::Value::Head) or an element's value of the clearing's
+    /// collection type. It never hides a legacy map (a whole hash in one sibling).
     pub(crate) fn hides(self, sibling: &Sibling) -> bool {
         sibling.meta().written <= self.through && !matches!(sibling.value, Value::Legacy(_))
     }
@@ -39,15 +41,16 @@ impl Clearing {
         }
     }
 
-    /// Whether a sibling of the key is a hidden head that may be reaped. Hidden heads are reaped together with the clearing, so
-    /// `element_counts`, the counts after the entry, must no longer include the clearing.
+    /// Whether a sibling of the key is a [head](crate::types::Value::Head) that this clearing hides, and that may be reaped now.
+    /// Such heads are reaped together with the clearing. So `element_counts`, the counts after the reaping op, must no longer
+    /// include the clearing.
     pub(crate) fn takes_head(self, sibling: &Sibling, element_counts: &ElementCounts) -> bool {
         let has_gone = Self::latest(element_counts, self.kind).is_none_or(|latest| latest.through < self.through);
         sibling.value.collection_type() == Some(self.kind) && self.hides(sibling) && has_gone
     }
 }
 
-/// Whether any clearing hides a head or an element of this type.
+/// Whether any clearing hides `sibling`, which is a [head](crate::types::Value::Head) or an element's value of the type `kind`.
 pub(crate) fn is_cleared(element_counts: &ElementCounts, kind: CollectionType, sibling: &Sibling) -> bool {
     Clearing::latest(element_counts, kind).is_some_and(|clearing| clearing.hides(sibling))
 }

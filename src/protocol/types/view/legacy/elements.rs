@@ -14,11 +14,12 @@ use crate::types::record::{
 use crate::types::view::number::{self, WrittenNumber};
 use crate::types::view::{Walk, scores};
 
-/// Bounds the walk that checks whether a collection under a clearing is empty. After this many hidden records, the collection is
-/// assumed to have an element.
+/// Bounds the walk that checks whether a collection is empty, if a [`Clearing`] hides some of its records. After this many hidden
+/// records, the collection is assumed to have an element.
 const MAX_SKIPPED_RECORDS: usize = 1_000;
 
-/// The old map and the clearing that earlier releases may have written to a collection. Most collections have neither.
+/// The data that earlier releases may have written to a collection: an *old map* (a whole hash in one sibling of the key), and a
+/// [`Clearing`] (a delete that hides elements by their time). Most collections have neither.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LegacyLayer {
     clearing: Option<Clearing>,
@@ -54,7 +55,8 @@ impl LegacyLayer {
         self.clearing.is_some_and(|clearing| clearing.through >= since)
     }
 
-    /// Whether the layer makes the key's element counts inexact for the life that began at `since`.
+    /// Whether the key's element counts may differ from the number of shown elements, because this layer adds or hides some. `since`
+    /// is the start of the collection's shown [life](crate::types::view::life).
     pub(crate) fn obscures_count(&self, since: WallMs) -> bool {
         self.lies_beneath() || self.hides_some_of(since)
     }
@@ -100,7 +102,8 @@ impl LegacyLayer {
         self.map.as_ref()?.field(name)
     }
 
-    /// Returns the value of a field of a hash, from the shown siblings of its record and from the map. The newer stamp wins.
+    /// Returns the value of a field of a hash, from the shown siblings of its record and from the old map. If both have a value, the
+    /// one with the later clock reading wins.
     pub(crate) fn value<'a>(
         &self,
         name: &[u8],
@@ -137,8 +140,8 @@ impl LegacyLayer {
     }
 }
 
-/// Returns the highest stamp that a field's record overrides. A version of the field in an old map no longer counts if its stamp is
-/// at most the result.
+/// Returns the clock reading up to which a field's record overrides old maps. A version of the field in an old map no longer counts
+/// if its `stamp` is at most the result.
 fn replaced_through(record: &Siblings) -> Hlc {
     record.iter().map(|sibling| sibling.meta().over).max().unwrap_or_default()
 }

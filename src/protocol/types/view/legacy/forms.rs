@@ -1,4 +1,5 @@
-//! Legacy counter shards and maps, in the record of a key that also has new forms.
+//! Reads the counter shards and maps (whole hashes in one sibling) of release 0.2.0, in the record of a key that later releases have
+//! written, too.
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use crate::types::view::life::Life;
 use crate::types::view::number::RecordResets;
 use crate::types::view::shown::KeyValue;
 
-/// The beginning of the life to which all old forms belong.
+/// The start time of the [`Life`] to which all legacy counter shards and maps belong.
 pub(super) const SINCE: WallMs = WallMs(0);
 
 pub(crate) fn old_shard(value: &Value) -> Option<i128> {
@@ -33,8 +34,8 @@ pub(super) fn life(sibling: &Sibling) -> Option<Life> {
     is_head.then(|| Life { since: SINCE, ..Life::of_plain(sibling) })
 }
 
-/// Returns the life that a head of a collection describes. That is `own`, with two exceptions: a legacy map has its own rule, and a
-/// head that a clearing hides gives `None`.
+/// Returns the start and the expiry of a collection according to one [head](Value::Head). That is `own`, what the head itself
+/// stores, with two exceptions: a legacy map has its own rule, and a head that a [clearing](super::clearing) hides gives `None`.
 pub(crate) fn corrected_life(key: &Siblings, head: &Sibling, own: Life) -> Option<Life> {
     if old_map(&head.value).is_some() {
         return life(head);
@@ -42,8 +43,8 @@ pub(crate) fn corrected_life(key: &Siblings, head: &Sibling, own: Life) -> Optio
     (!is_cleared(&key.element_counts, head.value.collection_type()?, head)).then_some(own)
 }
 
-/// Whether `head` is a legacy map whose markers for deleted fields apply to `life`. The markers apply even if the map has no live
-/// field left.
+/// Whether `head` is a legacy map whose markers for deleted fields apply to the hash with this [`Life`]. They apply only to the life
+/// that began at [`SINCE`], but even if the map has no live field left.
 pub(crate) fn has_marks_of(head: &Sibling, life: Life) -> bool {
     old_map(&head.value).is_some() && life.since == SINCE
 }
@@ -54,7 +55,8 @@ pub(crate) fn is_whole_collection(value: &Value) -> bool {
 }
 
 /// Returns the counters of a key, including its legacy counter shards. `current` is the counter that the other siblings form. The
-/// legacy shards join that counter, unless it has a base. They are never added to a base, so they then form a second counter.
+/// legacy shards join that counter, unless it has a base (a written number to which its increments add). Legacy shards are never
+/// added to a base, so they then form a second counter.
 pub(crate) fn with_old_shards<'a>(
     key: &'a Siblings,
     current: Option<KeyValue<'a>>,
@@ -87,10 +89,11 @@ pub(crate) fn needs_tombstones(key: &Siblings) -> bool {
     key.iter().any(|sibling| old_map(&sibling.value).is_some())
 }
 
-/// Whether a legacy map may be reaped with the lives that began before `before`. Returns `None` if `map` is not a legacy map.
+/// Whether a legacy map may be reaped, given that the hash's [lives](Life) that began before `before` are garbage. Returns `None` if
+/// `map` is not a legacy map.
 ///
-/// If a newer head preserves the map's expiry, the map is reaped before the element records. Reaping an element record first would
-/// uncover the older version of its field in the map.
+/// If a newer [head](Value::Head) preserves the map's expiry, the map is reaped before the element records. Reaping an element
+/// record first would uncover the older version of its field in the map.
 pub(crate) fn is_garbage(key: &Siblings, map: &Sibling, before: WallMs, has_elements: bool) -> Option<bool> {
     old_map(&map.value)?;
     let keeps_end = |head: &Sibling| {

@@ -1,8 +1,9 @@
 //! What readers see of the [forms of earlier releases](crate::types::LegacyValue).
 //!
-//! A key that has only the forms of release 0.2.0 reads as it did there ([`old_keys`]). Beside new forms, they count as heads of
-//! the key's first life ([`forms`]). The element records of a hash override the fields of an old map, and a [`clearing`] of release
-//! 0.3.0 hides elements by time ([`elements`]).
+//! Release 0.2.0 stored strings, its own kind of counter shards, and *old maps* (a whole hash in one sibling). A key that has only
+//! these reads as it did in that release ([`old_keys`]). If the key also has newer siblings, the old shards and maps belong to the
+//! key's first [life](super::life) ([`forms`]). The element records of a hash override the fields of an old map, and a [`clearing`]
+//! (a delete by release 0.3.0) hides elements by time ([`elements`]).
 //!
 //! The current rules use only the names that this file exports. Most return `None` or `false` unless they meet an old form.
 
