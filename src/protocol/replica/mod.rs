@@ -226,13 +226,13 @@ pub struct ReplicaOptions {
     pub max_op_bytes: usize,
     /// The maximum number of incarnations of this node. A write that would open one more is rejected.
     pub max_incarnations: usize,
-    /// The maximum number of ops in the delivery buffer.
+    /// The maximum number of ops in the [delivery buffer](delivery), in which the ops of peers wait for their dependencies.
     pub max_waiting_ops: usize,
-    /// The memory for the entries and messages in the delivery buffer.
+    /// The memory limit for the ops that wait in the [delivery buffer](delivery). It counts their entries and messages.
     pub max_waiting_bytes: usize,
     /// The memory of the [dot cache](dot_cache).
     pub dot_cache_bytes: u64,
-    /// The maximum number of messages in flight on a [long link](window): 1 to [`MAX_IN_FLIGHT`].
+    /// The maximum number of messages in flight on a link with a long round trip (see [`window`]): 1 to [`MAX_IN_FLIGHT`].
     pub max_in_flight: usize,
     /// This node forwards another node's ops to a peer that made no progress on them for this long.
     pub forward_after_ms: u64,
@@ -244,11 +244,13 @@ pub struct ReplicaOptions {
     /// The maximum age of a peer's pub/sub messages. If they are older when their op becomes visible, this node drops them.
     pub max_message_age_ms: u64,
     pub caches: CacheSettings,
-    /// For each peer, its [`LinkView::caches`] before this start. The list may be shorter than `peers`.
+    /// For each peer, the cache settings that it last reported before this node started ([`LinkView::caches`]). The list may be
+    /// shorter than `peers`.
     pub caches_of_peers: Vec<Option<CacheSettings>>,
     /// The session databases in this node's settings.
     pub sessions: DatabaseSet,
-    /// For each peer, its [`LinkView::sessions`] before this start. The list may be shorter than `peers`.
+    /// For each peer, the session databases that it last reported before this node started ([`LinkView::sessions`]). The list may
+    /// be shorter than `peers`.
     pub sessions_of_peers: Vec<DatabaseSet>,
     /// If the disk is low on space, how long the node waits for an absent member before it reaps expired values. See [`reaping`].
     pub expiry_wait_ms: u64,
@@ -296,12 +298,12 @@ impl ReplicaOptions {
     }
 }
 
-/// Random bits that the shell supplies. They are new for every start of a process.
+/// Random bits that the replica's caller supplies. They are new for every start of a process.
 #[derive(Clone, Copy, Debug)]
 pub struct Seed {
     /// Identifies this process among all starts of its node.
     pub boot: u64,
-    /// Seeds the generator for the names of incarnations and the jitter of retries.
+    /// Seeds the generator for the random numbers of incarnations and the jitter of retries.
     pub random: u64,
 }
 
@@ -363,8 +365,8 @@ impl Replica {
         }
     }
 
-    /// Takes one input and returns its effects. Reads from `states` only the keys that an op writes. `states` must include at
-    /// least the last commit that the shell has reported.
+    /// Takes one input and returns its effects. Reads from `states` only the keys that an op writes. `states` must include at least
+    /// the last commit that the caller has reported to the replica.
     pub fn handle(&mut self, now: Now, input: Input, states: &dyn KeyStates) -> Vec<Effect> {
         self.set_time(now);
         let mut effects = Vec::new();
@@ -475,7 +477,8 @@ impl Replica {
         self.cluster_clock.time().at(self.now.mono)
     }
 
-    /// Returns cluster time, unless it is [disputed](ClusterClock::is_disputed).
+    /// Returns cluster time, unless it is [disputed](ClusterClock::is_disputed): it follows this node's own clock, and all known
+    /// clocks of peers disagree.
     fn undisputed_time(&self) -> Option<WallMs> {
         (!self.cluster_clock.is_disputed()).then(|| self.cluster_time())
     }
@@ -485,7 +488,7 @@ impl Replica {
         self.links.due().into_iter().chain(self.duplicate_ids.due()).min()
     }
 
-    /// Whether the commit of the staged ops needs a sync. Call this only after the shell has reported the result of the previous
+    /// Whether the commit of the staged ops needs a sync. Call this only after the replica has been told the result of the previous
     /// commit.
     pub fn needs_sync(&self) -> bool {
         self.log.needs_sync()

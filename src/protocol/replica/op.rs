@@ -18,7 +18,7 @@ pub struct Op {
     pub deps: Vec<Dot>,
     /// When the write was accepted. It is used for display, and for `resolve=newest`.
     pub hlc: Hlc,
-    /// The keys written: none twice, and at least one unless the op has messages.
+    /// One entry for each key that the op writes. No key appears twice. The list is empty only if the op has pub/sub messages.
     pub entries: Vec<Entry>,
     /// The span of the client's request. It continues the trace on other nodes and after restarts.
     pub trace: Option<TraceContext>,
@@ -122,7 +122,8 @@ impl Op {
         self.entries.iter().any(removes)
     }
 
-    /// Returns the ops that must be there before this one: its origin's previous op, its parents and its dependencies.
+    /// Returns the ops that a node must have before this one: its origin's previous op, its [parents](Self::parents) and its
+    /// dependencies.
     pub(super) fn needs(&self) -> impl Iterator<Item = Dot> {
         let previous = (self.dot.counter > 1).then(|| self.dot.origin.dot(self.dot.counter - 1));
         previous.into_iter().chain(self.parents.iter().copied()).chain(self.deps.iter().copied())

@@ -52,7 +52,8 @@ impl StagedKey {
         }))
     }
 
-    /// Reads a range of the store. Skips the gaps of the staged bulk deletes, so that no scan iterates over the deleted records.
+    /// Reads a range of the store. Skips the *gaps*, the ranges in which a staged bulk delete has left no value, so that no scan
+    /// iterates over the deleted records.
     fn read<'a>(&'a self, stored: &'a dyn KeyStates, key: &str, range: &NameRange) -> ElementRecords<'a> {
         if self.bulk_deletes.is_empty() {
             return stored.elements(key, range);
@@ -75,14 +76,15 @@ impl StagedKey {
 struct EndWindow {
     /// The range of the whole list or score index. It is read from the end that this window caches.
     range: NameRange,
-    /// All records from the end up to `through`, except those that the range [hides](NameRange::hides). No pop removes a hidden
-    /// record, so such records would fill the window.
+    /// All records from the cached end up to `through`, except those that the range [hides](NameRange::hides), such as the elements
+    /// from before the key last expired. No pop removes a hidden record, so such records would fill the window.
     records: BTreeMap<Name, Siblings>,
     through: Name,
 }
 
 impl EndWindow {
-    /// How many records a new window reads. The number is small, because most windows serve only one command.
+    /// How many records a new `EndWindow` reads from its end of the collection. The number is small, because most of these caches
+    /// serve only one command.
     const FIRST_RECORDS: usize = 2;
     const MAX_RECORDS: usize = 32;
     const MAX_BYTES: usize = 64 << 10;
@@ -203,7 +205,7 @@ pub struct StagedState<'a> {
 }
 
 impl<'a> StagedState<'a> {
-    /// Returns the settings of the next op.
+    /// Returns what a transaction must know of the next op, such as its unique id.
     pub fn op(self) -> OpSettings {
         OpSettings {
             id: self.overlay.0.hasher().hash_one(self.position),

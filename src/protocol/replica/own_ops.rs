@@ -82,13 +82,13 @@ impl OwnOps {
         }
     }
 
-    /// Returns the next op's dependencies: the entries of other nodes that changed since the previous op of this
-    /// origin.
+    /// Returns the next op's dependencies: the version vector's entries for other nodes that have changed since the previous op of
+    /// this origin.
     pub(super) fn take_deps(&mut self, log: &LogState) -> Vec<Dot> {
         let changed = std::mem::take(&mut self.changed);
         let others = changed.into_iter().filter(|(origin, _)| origin.node != self.node);
-        // Skip an entry that the version vector has dropped because a later incarnation implies it. The entry of that later
-        // incarnation has changed, too, so the dependency is not lost.
+        // Skip an entry that the version vector has dropped because a later incarnation of the same node depends on it, and so
+        // stands for it. The entry of that later incarnation has changed, too, so the dependency is not lost.
         others
             .filter(|(origin, counter)| log.staged().vector.get(*origin) == *counter)
             .map(|(origin, counter)| origin.dot(counter))

@@ -55,7 +55,8 @@ impl OwnState {
         }
     }
 
-    /// Returns the boot and the number of the next [`PeerState`] that this node makes.
+    /// Identifies the next [`PeerState`] that this node makes: returns the id of this process (`boot`) and that state's sequence
+    /// number.
     pub(super) fn next_echo(&self) -> Echo {
         Echo { boot: self.boot, number: self.count + 1 }
     }

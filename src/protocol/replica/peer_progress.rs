@@ -13,7 +13,8 @@ use crate::causality::{Ancestry, Dot, NodeId, Origin, VersionVector};
 pub(super) struct PeerProgress {
     pub(super) peer_state: PeerState,
     pub(super) implied: Vec<Dot>,
-    /// Whether the peer has answered since it started. If so, `implied` is complete.
+    /// Whether the peer has answered a push since it started. If so, `implied` is complete: only answers report the ops that the
+    /// peer has although its version vector does not list them.
     pub(super) answered: bool,
     /// The last result of `lacks`. It may have tens of thousands of origins and is needed several times for each
     /// answer.
@@ -44,7 +45,7 @@ impl PeerProgress {
     }
 
     /// Returns the ops that `vector` includes and the peer lacks, as one range for each origin, sorted. Leaves out the ops of
-    /// [unclear](Self::unclear) nodes.
+    /// [unclear](Self::unclear) nodes, for which this node can't tell yet what the peer lacks.
     pub(super) fn lacks(&mut self, vector: &VersionVector, ancestry: &Arc<Ancestry>) -> Arc<[OpRange]> {
         let is_of = |cached: &&MissingOps| cached.vector == *vector && Arc::ptr_eq(&cached.ancestry, ancestry);
         if let Some(cached) = self.cached.as_ref().filter(is_of) {
@@ -79,8 +80,9 @@ pub(super) fn is_trimmed(ops: &[OpRange], log_start_vector: &VersionVector, ance
 }
 
 /// Returns the ops that the peer lacks. `open` has the entries of this node's vector that the peer's vector (`theirs`) does not
-/// include. The walk goes from these incarnations to their parents, and so on. It stops at an incarnation of which the peer has an
-/// op, because a node that has the first op of an incarnation also has its parents.
+/// include. The walk goes from these incarnations to their *parents* (the earlier incarnations of the same node that their first
+/// ops name), and so on. It stops at an incarnation of which the peer has an op, because a node that has the first op of an
+/// incarnation also has its parents.
 fn walk(theirs: &VersionVector, implied: &[Dot], mut open: Vec<Dot>, ancestry: &Ancestry) -> Vec<OpRange> {
     // Convert the list for fast lookups, because it can be long: it has a dot for each origin whose ops the peer has just received.
     let implied: VersionVector = implied.iter().copied().collect();
@@ -103,7 +105,8 @@ pub(super) fn range_of(ranges: &[OpRange], origin: Origin) -> Option<&OpRange> {
     ranges.binary_search_by_key(&origin, |range| range.origin).ok().map(|place| &ranges[place])
 }
 
-/// Sorts the ranges and merges those of one origin: two incarnations may name different last ops of a common parent.
+/// Sorts the ranges and merges those of one origin: two incarnations may continue from the same earlier incarnation (their
+/// *parent*), but from different ops of it.
 fn merge(mut ranges: Vec<OpRange>) -> Vec<OpRange> {
     ranges.sort();
     ranges.dedup_by(|next, kept| {

@@ -1,7 +1,7 @@
 //! Tells the store which records the next ops of peers need, so that slow reads overlap.
 //!
-//! The shell loads these records when the ops arrive. But the caches can evict them before the op is staged, especially while an op
-//! waits in the delivery buffer.
+//! The code that runs the replica loads these records when the ops arrive. But the caches can evict them before the op is staged,
+//! especially while an op waits for its dependencies in the delivery buffer.
 
 use super::KeyStates;
 use super::op::Op;

@@ -40,8 +40,8 @@ pub(super) struct Preparation<'a> {
 }
 
 impl Preparation<'_> {
-    /// Prepares the `changes` of a write, or rejects them all. Changes nothing but `scans`. Returns `None` if a write with a
-    /// context must wait for further scans.
+    /// Prepares the `changes` of a write, or rejects them all. Changes nothing but `scans`. Returns `None` if a write with a causal
+    /// context must wait, because the [scans](super::delete_scan) for its bulk deletes are not finished.
     pub(super) fn prepare(
         &self,
         changes: Vec<(Key, Change)>,
@@ -69,7 +69,8 @@ impl Preparation<'_> {
         Err(WriteError::OpTooLarge { key: largest.map(|entry| entry.key.clone()).unwrap_or_default(), limit })
     }
 
-    /// Scans the bulk deletes of a write. Returns `None` if the write must wait; `scans` then holds the progress so far.
+    /// [Scans](super::delete_scan) the records that the write's bulk deletes affect. Returns `None` if the write must wait; `scans`
+    /// then holds the progress so far.
     fn scan(
         &self,
         mut prepared: PreparedWrite,
@@ -138,7 +139,7 @@ impl Preparation<'_> {
     }
 
     /// Turns a change into an entry, and returns it with the key's state before the entry; `None` if the change needs no entry.
-    /// Adds the counter's new sum and the notes on bulk deletes, if any, to `write`.
+    /// Adds the counter's new sum and the [`DeleteNotes`] of its bulk deletes, if any, to `write`.
     fn entry(
         &self,
         writer: &mut EntryWriter<'_>,
@@ -185,8 +186,8 @@ impl Preparation<'_> {
     }
 
     fn dots(&self, key: &str) -> Result<SiblingDots, Unreadable> {
-        // A tentative entry has no dot cache, but the replica's staged keys have one. So use the replica's staged keys for a key
-        // that the tentative entry has not written.
+        // A tentative entry has no dot cache (which returns the dot of a key's value without a read of the store), but the
+        // replica's staged keys have one. So use the replica's staged keys for a key that the tentative entry has not written.
         let base = self.base.filter(|_| self.keys.overlay().get(key).is_none());
         base.unwrap_or(self.keys).dots(key, self.states)
     }

@@ -1,18 +1,19 @@
 //! Reaping: which node deletes an expired value from the store, and when.
 //!
-//! A node reaps with an ordinary delete, which wins against a renewal that the node did not have. A node therefore reaps only
-//! values whose grace period ended before its [horizon](super::horizon) for *every* member, however long that takes. Each member
-//! must also have received the node's own writes up to that time: a delete that arrives late would end a session that was created
-//! again. Tombstones and resets follow the same rule.
+//! A node reaps with an ordinary delete, which wins against a *renewal* (an extension of the expiry) that the node had not
+//! received. A node therefore reaps only values whose grace period (the time for which an expired value stays stored) ended before
+//! its [horizon](super::horizon) for *every* member, however long that takes. Each member must also have received the node's own
+//! writes up to that time: a delete that arrives late would end a session that was created again. Tombstones and resets follow the
+//! same rule.
 //!
 //! The one exception is a disk that is low on space, because an absent member must never make the others reject writes. The node
 //! then *forces* the reaping of values that have been due for [`ReplicaOptions::expiry_wait_ms`], even if it reaches no peer. Only
 //! the time since the node's last start, freeze or suspension counts. So nodes that return after a week first get the renewals of
 //! that week.
 //!
-//! The node that wrote a value reaps it. The other members follow in the order of their ids, a minute apart. The shell finds the
-//! keys with [`View::due_reap_times`], and submits [`Change::ReapExpired`](crate::types::Change). In an ordered database, only
-//! the primary reaps, because another node's delete could overtake a committed renewal. Forced reaping does not wait for other
+//! The node that wrote a value reaps it. The other members follow in the order of their ids, a minute apart. A background task
+//! finds the keys with [`View::due_reap_times`], and submits [`Change::ReapExpired`](crate::types::Change). In an ordered database,
+//! only the primary reaps, because another node's delete could overtake a committed renewal. Forced reaping does not wait for other
 //! members, and needs no primary.
 
 use super::effect::{MonoMs, View};
@@ -24,7 +25,8 @@ use crate::types::{MIN_GRACE_MS, PeerKnowledge, ReapHorizon, ReapKind, ReapTime,
 /// than the member before it.
 const TURN_MS: u64 = 60_000;
 
-/// The shell reports the state of the disk once a second. After a longer gap than this, the process counts as having been frozen.
+/// The node reports the state of its disk to the replica once a second. After a longer gap than this, the process counts as having
+/// been frozen.
 const FREEZE_MS: u64 = 60_000;
 
 /// How short of space the disk of a node is.
@@ -44,9 +46,10 @@ pub(super) struct ReapState {
     resets_end: WallMs,
     /// See [`ReapHorizon::settled_position`].
     settled_position: u64,
-    /// The pending value of `settled_position`, and a moment at which the log had already reached that position.
+    /// The next value of `settled_position`, and a time at which the log had already reached that position. The value takes effect
+    /// once this node and each peer have each other's ops up to `MIN_GRACE_MS` after that time.
     settling: (u64, MonoMs),
-    /// When the shell last reported the state of the disk.
+    /// When the node last reported the state of its disk to the replica.
     reported: MonoMs,
     /// When the process started, or continued after a freeze.
     running_since: MonoMs,
@@ -78,7 +81,8 @@ impl Replica {
         self.own_state.disk_shortage = shortage;
     }
 
-    /// Advances the limits for reaping. Call this after the link and the cluster clock have handled an answer.
+    /// Advances the limits for reaping: `resets_end` and `settled_position`. Call this for a peer's answer to a push, after the
+    /// peer's link and the cluster clock have handled it.
     pub(super) fn advance_reaping(&mut self) {
         self.reaping.resets_end = self.shared_until().unwrap_or_default();
         let (position, since) = self.reaping.settling;

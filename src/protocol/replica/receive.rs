@@ -1,4 +1,4 @@
-//! A peer's push: checks the address, delivers the ops, and answers once they are durable.
+//! Handles a peer's push: checks that it is meant for this node, stages or buffers its ops, and answers once they are durable.
 
 use std::sync::Arc;
 
@@ -26,8 +26,8 @@ pub(super) struct PendingAnswer {
 /// The fields of the answer to a push, apart from this node's peer state.
 #[derive(Debug, Default)]
 struct PushOutcome {
-    /// The sender's version vector, and (in `of_ops`) the origins of the pushed ops. The answer reports implied ops only for the
-    /// origins in these two.
+    /// The sender's version vector, and (in `of_ops`) the origins of the pushed ops. Only for the origins in these two does the
+    /// answer report *implied* ops: ops that this node has although its version vector no longer lists their origin.
     sender: VersionVector,
     of_ops: Vec<Origin>,
     missing: Vec<Dot>,
@@ -148,8 +148,8 @@ impl Replica {
         self.log.has_staged(dot) || self.buffer.contains(dot) || self.deferred.contains(dot)
     }
 
-    /// Handles the committed ops of the consensus group like the ops of a push. It is safe to drop an op here, because the shell
-    /// feeds it again until it is visible.
+    /// Handles the committed ops of the consensus group like the ops of a push. It is safe to drop an op here, because the caller
+    /// passes it to the replica again until it is visible.
     pub(super) fn take_committed(
         &mut self,
         primary: NodeId,

@@ -1,5 +1,5 @@
 //! The replica's part of session databases. It decides in which databases writes get [creation dots](crate::types::CreationDots),
-//! and tells watches when a session has ended.
+//! and records when an op ends a session, so that the clients that watch the key learn of it.
 //!
 //! A node makes creation dots only in databases that all members have reported as session databases, so one wrong setting changes
 //! no key. Readers and deletes depend only on the key's record, and not on the settings.
@@ -13,7 +13,8 @@ use crate::types::{DatabaseSet, Siblings};
 /// This can't be derived from the op alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyEnding {
-    /// The key is ended after the entry. The `hidden` siblings were visible before the entry, and are still stored.
+    /// After the entry, a stale sibling hides the whole key. The `hidden` siblings were visible before the entry, and are still
+    /// stored.
     Ended { hidden: Vec<Dot> },
     /// The entry has replaced the last stale sibling, so older siblings are visible again.
     Revealed,

@@ -22,7 +22,8 @@ impl From<&Siblings> for SiblingDots {
     }
 }
 
-/// Invariant: the overlay and the dot cache have seen the same ops.
+/// The two in-memory layers in front of the store: the overlay, and the [dot cache](super::dot_cache). Invariant: the overlay and
+/// the dot cache have seen the same ops.
 #[derive(Debug)]
 pub(super) struct StagedKeys {
     overlay: Overlay,

@@ -41,7 +41,8 @@ impl Replica {
         }
     }
 
-    /// Reads the records that a peer's op needs. Returns `None` if the op must wait; `scans` then holds the progress so far.
+    /// Reads the records that a peer's op needs. Returns `None` if the op must wait; `scans` then holds the progress of the
+    /// [scans](super::delete_scan) for its bulk deletes.
     fn before_op(&self, op: &Op, scans: &mut Scans, states: &dyn KeyStates) -> Result<Option<OpBefore>, ApplyError> {
         let limits = self.options.scan_limits_of(op.dot);
         if self.keeps_too_much() || !advance_scans(scans, &self.keys.over(states), limits)? {
@@ -67,7 +68,8 @@ impl Replica {
     ) {
         let position = self.log.staged().position + 1;
         if !op.parents.is_empty() {
-            // A peer that has this incarnation also has its parents, so it may lack fewer ops than this node assumed.
+            // This op opens an incarnation, and names its node's earlier incarnations (its *parents*). A peer that has the new
+            // incarnation also has the parents, so it may lack fewer ops than this node assumed. Decide again what to send.
             self.links.make_all_due();
         }
         self.own.record_dependency(op.dot);
@@ -117,8 +119,8 @@ impl Replica {
         self.deliver_scanned(first, scans, usize::MAX, states, effects)
     }
 
-    /// Like [`deliver`](Self::deliver), but `scans` may hold scans of the op's bulk deletes that have already begun. Stages at most
-    /// `most` ops, and defers the rest.
+    /// Like [`deliver`](Self::deliver), but `scans` may hold [scans](super::delete_scan) that have already begun to read the
+    /// records of the op's bulk deletes. Stages at most `most` ops, and defers the rest.
     fn deliver_scanned(
         &mut self,
         mut received: ReceivedOp,
@@ -173,7 +175,8 @@ impl Replica {
         self.deferred.has_tasks() && !self.keeps_too_much()
     }
 
-    /// Whether the staged ops [keep](super::apply) more bytes of values than the limit. The ops of peers then wait for the next commit.
+    /// Whether the staged ops hold too many bytes of [concurrent values](super::apply) in memory: the values that stay in the
+    /// records that these ops rewrite. The ops of peers then wait for the next commit.
     fn keeps_too_much(&self) -> bool {
         self.log.kept_bytes() > self.options.max_kept_bytes
     }
@@ -205,8 +208,8 @@ impl Replica {
         while let Some(StagedOp { op, source, received, .. }) = self.log.apply_next(through) {
             origins.insert(op.dot.origin);
             if op.dot.counter == 1 {
-                // This op opens an incarnation, so this node now knows the incarnation's parents. It can therefore compute which
-                // ops a peer lacks whose vector lists that incarnation.
+                // This op opens an incarnation, so this node now knows the earlier incarnations that it includes (its *parents*).
+                // It can therefore compute which ops a peer lacks whose vector lists that incarnation.
                 self.links.make_all_due();
             }
             let from = match source {
@@ -241,8 +244,8 @@ impl Replica {
         self.answer_durable(effects);
     }
 
-    /// Whether an op has messages that are too old. Returns `false` if cluster time is disputed, so that the node delivers the
-    /// messages.
+    /// Whether an op has pub/sub messages that are too old. Returns `false` if this node doubts its time because its peers' clocks
+    /// disagree, so that the node delivers the messages.
     fn is_late(&self, op: &Op) -> bool {
         let Some(published) = op.publication.as_ref().and_then(|publication| publication.at) else { return false };
         self.undisputed_time().is_some_and(|now| now.0.saturating_sub(published.0) > self.options.max_message_age_ms)

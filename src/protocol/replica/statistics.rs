@@ -5,9 +5,10 @@
 //! peer's read-modify-write leaves a concurrent value in place. Two values that depend on no read are not a lost update: the newer
 //! one has overwritten the other, as it would at one node.
 //!
-//! The count covers `APPEND`, `SETRANGE`, `SETBIT`, `BITFIELD`, float increments that write a whole value, `XADD` with an
-//! id that another node has used, too, and [mixtures](super::mixtures). It misses conditional writes, writes that arrive by state
-//! transfer, and a `SET` or `HSET` whose value a client or a script has computed from a read.
+//! The count covers `APPEND`, `SETRANGE`, `SETBIT`, `BITFIELD`, float increments that write a whole value, `XADD` with an id that
+//! another node has used, too, and [mixtures](super::mixtures) (two nodes have each replaced a whole collection, and readers get
+//! the elements of both). It misses conditional writes, writes that arrive by state transfer, and a `SET` or `HSET` whose value a
+//! client or a script has computed from a read.
 
 use super::apply::KeyBefore;
 use super::duplicate_deliveries::DuplicateDeliveries;
@@ -34,7 +35,8 @@ pub(super) struct ReplicaStatistics {
 }
 
 impl ReplicaStatistics {
-    /// Counts the anomalies of concurrent writes that an entry reveals: duplicate deliveries, late stream entries and lost updates.
+    /// Counts the anomalies of concurrent writes that an entry reveals: duplicate deliveries (two consumers got one element),
+    /// stream entries that arrive out of the order of their ids, and lost updates.
     pub(super) fn record_entry(&mut self, entry: &Entry, key: &KeyBefore, is_own: bool, effects: &mut Vec<Effect>) {
         effects.extend(self.pops.record(entry, &key.elements, is_own));
         if !is_own {

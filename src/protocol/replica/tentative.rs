@@ -38,7 +38,8 @@ pub struct TermWriter {
 
 impl TermWriter {
     pub fn new(seed: Seed) -> Self {
-        // The group has no limit on incarnations, because it can't be replaced like a node that has reached its limit.
+        // Each term opens an incarnation of the group, and their number is unlimited. A node that reaches its limit on incarnations
+        // can be replaced by a new node, but the group can't.
         let own = OwnOps::new(NodeId::GROUP, usize::MAX, Hlc::default());
         Self { own, seed, random: SplitMix64(seed.random), ops: 0 }
     }
@@ -76,8 +77,8 @@ impl<'a> TentativeEntry<'a> {
         &self.replica.log.staged().vector
     }
 
-    /// Returns the two layers above the store: the staged one, then the tentative one. The next op uses the settings of the
-    /// tentative layer.
+    /// Returns the two layers above the store: the staged one, then the tentative one. The caller must take the next op's
+    /// [settings](StagedState::op) from the tentative layer.
     pub fn layers(&self) -> [StagedState<'_>; 2] {
         let staged = self.replica.staged();
         [staged, StagedState { overlay: self.keys.overlay(), position: self.writer.ops, ..staged }]

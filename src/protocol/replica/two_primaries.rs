@@ -21,14 +21,16 @@ use super::effect::{MonoMs, Now};
 use super::op::Op;
 use crate::causality::{Ancestry, Dot, NodeId, VersionVector, WallMs};
 
-/// An incident ends when the node has counted no op for this long.
+/// An *incident* is a period in which two primaries write. It ends when the node has found no concurrent ordered op for this long.
 const INCIDENT_GAP_MS: u64 = 60_000;
 
-/// An incident names at most `MAX_KEYS` keys as examples, each of at most `MAX_KEY_BYTES`, because each node report carries them.
+/// The report of two primaries names at most `MAX_KEYS` keys as examples, each of at most `MAX_KEY_BYTES`, because each node report
+/// carries them.
 const MAX_KEYS: usize = 5;
 const MAX_KEY_BYTES: usize = 1 << 10;
 
-/// The concurrent ordered ops that a node has counted. All fields but the first describe the latest incident.
+/// The concurrent ordered ops that a node has counted. All fields but the first describe the latest *incident*: a series of such
+/// ops without a pause of `INCIDENT_GAP_MS`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TwoPrimaries {
     /// The number of concurrent ordered ops that the node has counted since its start.

@@ -36,32 +36,34 @@ pub const MAX_IN_FLIGHT: usize = 32;
 
 /// The time between two *beats*: the ticks of the fixed timer at which busy links send their pushes.
 pub const BEAT_MS: u64 = 10;
-/// How long an [`Input::Hurry`](super::Input::Hurry) lasts. It lasts for two beats, so one such input in each beat is enough for
-/// all waiting clients.
+/// For how long an [`Input::Hurry`](super::Input::Hurry), which says that a client waits for peers, keeps links from delaying their
+/// pushes. It is twice [`BEAT_MS`], so one such input every `BEAT_MS` is enough for all waiting clients.
 pub const HURRY_MS: u64 = 2 * BEAT_MS;
-/// A push with at least this many writes makes its link *busy*: the link delays its next push until the next beat, to batch more
-/// ops. Several clients may share one op. So in a push with several ops, each key that this node has written counts as a write.
+/// A push with at least this many writes makes its link *busy*: the link delays its next push until the next tick of the
+/// [`BEAT_MS`] timer, to batch more ops. Several clients may share one op. So in a push with several ops, each key that this node
+/// has written counts as a write.
 const BUSY_WRITES: u64 = 16;
 
 /// A link is *long*, and may have several messages in flight, if its round trip takes at least this long.
 const LONG_ROUND_TRIP_MS: u64 = 8;
 const MIN_SPACING_MS: u64 = 2;
 
-/// How often a long link that is sending ops also sends a digest, to sample its round-trip time. The link keeps the last `SAMPLES`
-/// samples.
+/// How often a link that has a long round trip and is sending ops also sends a digest, to sample its round-trip time. The link
+/// keeps the last `SAMPLES` samples.
 const SAMPLE_INTERVAL_MS: u64 = 1_000;
 const SAMPLES: usize = 8;
 
 #[derive(Debug, Default)]
 pub(super) struct SendWindow {
-    /// The messages in flight, oldest first. The shell reports their outcomes in this order.
+    /// The messages in flight, oldest first. The replica learns their outcomes in this order.
     in_flight: VecDeque<InFlight>,
     has_fallen_back: bool,
     /// The recent samples of the round-trip time. Each begins as the round trip of a digest. Until the next sample, any message
     /// that is answered faster lowers it.
     round_trips_ms: VecDeque<u64>,
     sample_at: MonoMs,
-    /// If the link is busy, the time until which it delays the next push: the first beat after the last push.
+    /// If the last push had [many writes](BUSY_WRITES), the time until which the link delays the next push: the first tick of the
+    /// [`BEAT_MS`] timer after the last push.
     held_until: Option<MonoMs>,
     /// How many keys this node's clients have written since the last push.
     pub(super) new_keys: u64,
@@ -77,7 +79,7 @@ pub(super) struct InFlight {
     pub(super) failures: u32,
     /// Whether the peer may lack ops that come before those of this message.
     pub(super) follows_gap: bool,
-    /// The ops that the replica told the shell to send. The message may carry fewer.
+    /// The ops that the replica told the sender to push. The message may carry fewer.
     ops: Vec<OpRange>,
     /// Whether this message is a digest that was sent to sample the round-trip time. It does not delay the next push.
     is_sample: bool,
@@ -119,7 +121,7 @@ impl SendWindow {
         Some(MonoMs(newest.map_or(0, |message| message.sent.0 + spacing_ms.max(MIN_SPACING_MS))))
     }
 
-    /// Returns the time until which a busy link delays its next push to batch more ops. A link that has [fallen
+    /// Returns the time until which a [busy](BUSY_WRITES) link delays its next push to batch more ops. A link that has [fallen
     /// back](Self::fall_back) to one message at a time does not delay it, because it already has enough ops for a full push.
     pub(super) fn held_until(&self) -> Option<MonoMs> {
         self.held_until.filter(|_| !self.has_fallen_back)
@@ -130,7 +132,7 @@ impl SendWindow {
         self.sample_at
     }
 
-    /// Returns the counter of the last op of `origin` that the replica has told the shell to send in a message that is still in
+    /// Returns the counter of the last op of `origin` that the replica has told the sender to push in a message that is still in
     /// flight; 0 if there is no such op.
     pub(super) fn last_ordered(&self, origin: Origin) -> u64 {
         self.in_flight.iter().rev().find_map(|message| range_of(&message.ops, origin)).map_or(0, |range| range.last)
@@ -175,8 +177,8 @@ impl SendWindow {
         message
     }
 
-    /// Records that the peer may lack ops that the replica told the shell to send. The link then sends one message at a time, until
-    /// a new message has carried all ops of its [`SendOrder`](super::SendOrder).
+    /// Records that the peer may lack ops that the replica told the sender to push. The link then sends one message at a time,
+    /// until a new message has carried all ops of its [`SendOrder`](super::SendOrder).
     pub(super) fn fall_back(&mut self) {
         self.has_fallen_back = true;
         self.in_flight.iter_mut().for_each(|message| message.follows_gap = true);

@@ -12,7 +12,8 @@ use super::{KeyStates, Replica, protocol};
 use crate::types::Message;
 
 impl Replica {
-    /// Stages, defers or rejects a client's write. `scans` holds the scans that were made while the write was deferred.
+    /// Stages, defers or rejects a client's write. `scans` holds the progress that the [scans](super::delete_scan) for its bulk
+    /// deletes have made while the write was deferred.
     pub(super) fn write(
         &mut self,
         request: RequestId,

@@ -18,7 +18,7 @@ const SECESSION_MS: u64 = 3_000;
 pub struct Directory {
     /// This node's configured address.
     pub own: Option<ClientAddress>,
-    /// Whether this node serves, or is read-only while no other node serves.
+    /// Whether clients should use this node: it accepts reads and writes, or it is read-only while no other node accepts writes.
     pub is_available: bool,
     /// Whether the clients of active-active databases and caches should use this node. These databases need no quorum.
     pub serves_locally: bool,
@@ -52,7 +52,7 @@ pub struct ListedPeer {
     pub is_down: bool,
 }
 
-/// Keeps the directory up to date.
+/// Keeps the [`Directory`], from which this node answers Sentinel clients, up to date.
 #[derive(Clone, Debug)]
 pub(super) struct Announcer {
     pub(super) directory: Directory,
@@ -98,9 +98,9 @@ impl Announcer {
         let before = &self.directory;
         let has_failed = (before.is_available && !next.is_available) || (before.serves_locally && !next.serves_locally);
         let has_found_substitute = before.substitute.is_none() && next.substitute.is_some();
-        // Use the `SentinelDemand` from before this update. A starting node learns in one update that clients use the name
-        // `nearest`, and that a peer can be its substitute. But it has not given out its own address yet, so it need not disconnect
-        // any client.
+        // Use `demand` (the Sentinel names that clients have asked for) from before this update. A starting node learns in one
+        // update that clients use the name `nearest`, and that it can send them to a peer (its *substitute*). But the node has not
+        // given out its own address yet, so it need not disconnect any client.
         let leaves_nearest = before.demand >= SentinelDemand::Nearest && (has_failed || has_found_substitute);
         let names_itself =
             |directory: &Directory| directory.primary.as_ref().is_some_and(|it| it.node == view.own.node);

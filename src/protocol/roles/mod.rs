@@ -32,8 +32,9 @@ use crate::format::group::reports::{GroupState, GroupStatus, VoterReport};
 use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
 use crate::replica::{LinkId, MonoMs};
 
-/// Enough time for one round of role reports. A node claims the role of primary only after it has been available for this long, so
-/// that its peers know of the node. It waits this long again for each peer that may make the claim unnecessary.
+/// Enough time for all nodes to exchange their [`RoleReport`]s once. A node claims the role of primary only after it has been
+/// available for this long, so that its peers know of the node. It waits this long again for each peer that should claim the role
+/// first, or that still names a primary.
 const CLAIM_DELAY_MS: u64 = 1_000;
 
 /// If `decide` was not called for this long, the process was frozen. Its reports from peers are then too old to justify claiming
@@ -45,14 +46,14 @@ const FROZEN_MS: u64 = 2_000;
 pub enum Fitness {
     Serving,
     /// The node serves reads. It also accepts deletes if its only problem is a full disk. Clients are sent to it only if no node
-    /// serves.
+    /// accepts writes.
     ReadOnly,
-    /// The node serves, but rejects the writes of ordered databases.
+    /// The node accepts reads and writes, but rejects the writes of ordered databases.
     Local,
     /// Both `Local` and `ReadOnly` apply. The node gives out its own address for the Sentinel name `local` only if no peer is
     /// available.
     LocalReadOnly,
-    /// The node catches up, drains or stops.
+    /// Clients should not use the node: it is catching up with its peers, draining or stopping.
     Unfit,
 }
 
@@ -134,7 +135,8 @@ impl RoleView {
         CLAIM_DELAY_MS * self.peer_reports().filter(goes_first).count() as u64
     }
 
-    /// Returns the claim that this node keeps or follows.
+    /// Returns the report of the node that this node accepts as the primary, among the nodes that claim that role. It may be this
+    /// node's own report.
     fn best_claim(&self) -> Option<&RoleReport> {
         let claims = || self.all_reports().filter(|report| report.claims() && self.may_follow(report));
         let duties = |claim: &RoleReport| (claim.address.is_some(), is_appointed(claim));
@@ -200,10 +202,12 @@ impl RoleChoice {
         self.view.own.is_http_only = true;
     }
 
-    /// Sets this node's voter report, and the primary that its group has appointed. Only a node with ordered databases calls this.
+    /// Sets the state that this node reports as a Raft voter, and the primary that its group has appointed. Only a node with
+    /// ordered databases calls this.
     pub fn appoint(&mut self, report: VoterReport, status: &GroupStatus) {
         self.view.own.voter = Some(report);
-        // Keep the last primary while the group searches, so that a short delay does not close the connections of Sentinel clients.
+        // Keep the last primary while this node briefly has no primary, so that a short delay does not close the connections of
+        // Sentinel clients.
         if status.primary.is_some() || status.group_state != GroupState::Searching {
             self.appointed = (status.primary, status.term);
         }

@@ -10,7 +10,7 @@
 //! | layer | job |
 //! |---|---|
 //! | [`record`] | what nodes store and send. It works with dots alone, so nodes with the same ops store the same siblings |
-//! | [`view`] | what readers see: values, their lives, their elements, and what is garbage |
+//! | [`view`] | what readers see: values, their expiries, their elements, and what can be reaped |
 //! | [`mod@write`] | turns a change into an entry |
 //! | [`transaction`] | runs commands on drafts, and turns these into changes |
 //!

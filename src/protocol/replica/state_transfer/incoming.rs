@@ -1,5 +1,5 @@
-//! The receiving side of a state transfer: computes the siblings, the version vector and the totals of the merged
-//! state. The store decides where and how it keeps the keys.
+//! The receiving side of a state transfer: computes the siblings, the version vector and the totals (the numbers of keys, conflicts
+//! and siblings) of the merged state. The store decides where and how it keeps the keys.
 
 use super::merge::StateMerge;
 use crate::causality::{Ancestry, Dot, Hlc, VersionVector};

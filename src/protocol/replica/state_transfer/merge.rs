@@ -11,8 +11,9 @@
 use crate::causality::{Ancestry, Coverage, Dot, VersionVector};
 use crate::types::{CreationDots, Sibling, Siblings};
 
-/// How far the log's positions jump when a state is installed. Far fewer than this many ops arrive during a state
-/// transfer, and no key has half this many siblings.
+/// How far the log's positions jump when a state transfer is merged. Siblings are ordered by the log position of their arrival, so
+/// the jump puts the peer's siblings after the ops that arrive during the transfer. It is large enough: far fewer than this many
+/// ops arrive during a state transfer, and no key has half this many siblings.
 pub const LEAP: u64 = 1 << 32;
 
 /// Merges another node's state into this node's, key by key.
@@ -46,7 +47,7 @@ impl StateMerge {
         self.own.covers(dot) || self.theirs.covers(dot)
     }
 
-    /// Returns the position at which the log continues: after all siblings that came with the state.
+    /// Returns the position at which the log continues: after the arrival positions that the merge gives to the peer's siblings.
     pub fn position(&self) -> u64 {
         self.arrival + LEAP / 2
     }

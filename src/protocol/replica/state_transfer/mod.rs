@@ -2,9 +2,9 @@
 //! contains, or if its own state is damaged. After the store has merged a peer's state, the replica continues from the
 //! result.
 //!
-//! The peer gets one chunk of the state at a time, in place of a push. The shell tracks the progress of the transfer.
-//! The receiver's store merges each chunk with its own keys ([`incoming`], by the rule in [`merge`]), and installs the
-//! result after the last chunk. Newer ops then come from the sender's log.
+//! The peer gets one chunk of the state at a time, in place of a push. The code that sends the chunks, and not the replica, tracks
+//! the progress of the transfer. The receiver's store merges each chunk with its own keys ([`incoming`], by the rule in [`merge`]),
+//! and installs the result after the last chunk. Newer ops then come from the sender's log.
 
 mod incoming;
 mod merge;

@@ -159,7 +159,7 @@ impl NameRange {
         Self::of_tag(if kind == CollectionType::SortedSet { BY_SCORE } else { tag(kind) })
     }
 
-    /// Like [`in_order`](Self::in_order), but without [notes](Name::is_note).
+    /// Like [`in_order`](Self::in_order), but without the [notes](Name::is_note) of a stream, the elements that hold its metadata.
     pub fn listed(kind: CollectionType) -> Self {
         if kind == CollectionType::Stream { Self::with_prefix(kind, &[0]) } else { Self::in_order(kind) }
     }

@@ -35,13 +35,14 @@ pub struct BlockCounts {
     pub(crate) mixed: Option<MixedMembers>,
 }
 
-/// The members of a sorted set whose records have values from several [lives](BlockCounts::since) of the key. The block counts
-/// include each such member once, at the score that results from all its values together.
+/// The members of a sorted set whose records have values from several [lives](BlockCounts::since) of the key, that is, from both
+/// before and after the key expired. The block counts include each such member once, at the score that results from all its values
+/// together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MixedMembers {
     /// An upper bound for the number of these members.
     pub(crate) count: u64,
-    /// No value of these members is from a life of the key that began before this time.
+    /// All values of these members are from [lives](BlockCounts::since) of the key that began at this time or later.
     pub(crate) since: WallMs,
 }
 
@@ -133,7 +134,8 @@ impl BlockCounts {
         Some(self.since).filter(|since| *since > WallMs(0))
     }
 
-    /// Whether each record in a block is known to be a counted element, so that none is left over from before the key last expired.
+    /// Whether the block's count is known, and includes every record in the block. Returns `false` if the collection may still have
+    /// records from before the key last expired, because the counts leave those out.
     pub fn has_only_elements(&self, block: usize) -> bool {
         self.life().is_none() && self.mixed.is_none() && self.count(block).is_some()
     }
@@ -191,7 +193,8 @@ impl BlockCounts {
         self.counts[block] = count.unwrap_or(UNKNOWN);
     }
 
-    /// Cuts a block at ascending fences. If the block's count is unknown, the count of the last new block is unknown, too.
+    /// Splits a block at the addresses in `cuts`, which must be in ascending order. If the block's count is unknown, the count of
+    /// the last new block is unknown, too.
     pub fn split(&mut self, block: usize, cuts: &[BlockCut]) {
         let Some(last) = cuts.last() else { return };
         debug_assert!(cuts.is_sorted_by_key(|cut| &cut.fence) && self.block_of(&last.fence) == block);

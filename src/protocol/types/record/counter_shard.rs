@@ -24,13 +24,13 @@ pub struct CounterShard {
     /// Identifies the shard's *run*: the series of increments that `total` sums up. It is the counter in the dot of the run's first
     /// op. An origin begins a new run after its shard was deleted or reaped.
     pub run: u64,
-    /// The sum of what the origin added in this run. It is decimal once the origin has made a float increment, or has continued
-    /// from one. The shard of a sorted set's [score](crate::types::view::ScoreChange) uses this field and `base` differently: it
-    /// stores the bits of floating-point numbers in them.
+    /// The sum of what the origin added in this [run](Self::run). It is decimal once the origin has made a float increment, or has
+    /// incremented the result of one. The shard of a sorted set's [score](crate::types::view::ScoreChange) uses this field and
+    /// `base` differently: it stores the bits of floating-point numbers in them.
     pub total: Number,
-    /// Set if the run's first op both set the counter and incremented it: the number that it set, with that op's clock reading. An
-    /// op writes only one sibling for a key, so the shard has to carry this number. Readers add it until a reset undoes any
-    /// increment of the run. It is decimal if `total` is.
+    /// Set if the first op of the [run](Self::run) both set the counter and incremented it: the number that it set, with that op's
+    /// clock reading. An op writes only one sibling for a key, so the shard has to carry this number. Readers add it until a reset
+    /// undoes any increment of the run. It is decimal if `total` is.
     pub base: Option<(Hlc, Number)>,
     /// The dot of the string from which the counter continued when the shard was written, as after `SET n 5` and `INCR n`. HTTP
     /// shows that string and the shard as one value.
@@ -42,7 +42,8 @@ pub struct CounterShard {
 }
 
 impl CounterShard {
-    /// Returns a shard with the total 0 that begins a new run. `run` is the counter in the dot of the op that begins it.
+    /// Returns a shard with the total 0 that begins a new [run](Self::run), a series of increments by one origin. `run` is the
+    /// counter in the dot of the op that begins it.
     pub fn empty(run: u64) -> Self {
         Self { run, total: Number::ZERO, base: None, continues: None, is_float: false, packed_shards: None }
     }
@@ -53,7 +54,7 @@ impl CounterShard {
         Self { total, is_float: amount.precision() == Precision::Decimal, ..self }.widened(total.precision())
     }
 
-    /// Returns the same shard with at least this precision.
+    /// Returns the shard with its numbers converted to decimals if `precision` is decimal. A decimal stays a decimal.
     pub(crate) fn widened(self, precision: Precision) -> Self {
         let base = self.base.map(|(hlc, base)| (hlc, base.widened(precision)));
         Self { total: self.total.widened(precision), base, ..self }
@@ -72,11 +73,12 @@ pub struct Reset {
 }
 
 impl Reset {
-    /// How long a reset is kept after its counter shard was replaced, unless the reset is [spent](crate::types::StableOps) earlier.
-    /// After a partition that lasts longer, the increments that the reset had undone may return.
+    /// How long a reset is kept after its counter shard was replaced, unless the node [finds](crate::types::StableOps) earlier that
+    /// no node needs the reset any more. After a partition that lasts longer, the increments that the reset had undone may return.
     pub(super) const TTL_MS: u64 = 7 * DAY_MS;
 
-    /// Whether the reset applies to `shard`, which the op `dot` wrote: both have the same origin and the same run.
+    /// Whether the reset applies to `shard`, which the op `dot` wrote: both have the same origin and the same
+    /// [run](CounterShard::run) of increments.
     pub(crate) fn concerns(&self, dot: Dot, shard: &CounterShard) -> bool {
         self.shard.origin == dot.origin && self.run == shard.run
     }

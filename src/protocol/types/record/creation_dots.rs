@@ -105,14 +105,15 @@ impl Siblings {
         self.iter().any(|sibling| self.is_stale(sibling))
     }
 
-    /// Returns the sibling of a key that has exactly one, unless the key is ended.
+    /// Returns the sibling of a key that has exactly one, unless that sibling is stale: it continues a deleted session.
     #[inline]
     pub(crate) fn sole(&self) -> Option<&Sibling> {
         let [only] = self.as_slice() else { return None };
         (!self.is_stale(only)).then_some(only)
     }
 
-    /// Whether the key has creation dots or [is ended](Self::is_ended). Such a key is deleted and reaped only as a whole.
+    /// Whether the key has creation dots or a stale sibling ([`is_ended`](Self::is_ended)). Such a key is deleted and reaped only
+    /// as a whole.
     pub fn is_session(&self) -> bool {
         !self.creation_dots.is_empty() || self.is_ended()
     }
@@ -127,16 +128,17 @@ impl Siblings {
         self.record_if_ended(position);
     }
 
-    /// If the key [is ended](Self::is_ended), records the log position since which it is ended. The record has no field for that,
-    /// so `position` overwrites the `arrival` of the latest sibling. This is safe: no reader sees that sibling, and the siblings
-    /// keep their order of arrival.
+    /// If a stale sibling [hides the key](Self::is_ended), records the log position since which the key is hidden. The record has
+    /// no field for that, so `position` overwrites the `arrival` of the latest sibling. This is safe: no reader sees that sibling,
+    /// and the siblings keep their order of arrival.
     pub(crate) fn record_if_ended(&mut self, position: u64) {
         if let Some(latest) = self.latest().filter(|latest| latest.arrival < position && self.is_ended()) {
             self.arrived(latest.dot, position);
         }
     }
 
-    /// Returns a position of this node's log at which the key was already [ended](Self::is_ended); `None` if the key is not ended.
+    /// Returns a position of this node's log at which a stale sibling already [hid the key](Self::is_ended); `None` if the key has
+    /// no stale sibling.
     pub(crate) fn ended_at(&self) -> Option<u64> {
         self.latest().filter(|_| self.is_ended()).map(|latest| latest.arrival)
     }

@@ -18,19 +18,19 @@ pub enum RecordClass {
     Dead(WallMs),
     /// A [legacy record](super::legacy), with the time at which it was written.
     Legacy(WallMs),
-    /// Like `Live`, for a [note](super::Name::is_note).
+    /// Like `Live`, for a [note](super::Name::is_note): an element that holds metadata of a stream.
     Note(WallMs),
 }
 
 impl RecordClass {
-    /// Returns the start of the key's [life](Self::Live) in which the record's value was written; `None` if the record has no
-    /// value.
+    /// Returns the start of the key's [life](Self::Live) (the time from its first write until it expires) in which the record's
+    /// value was written; `None` if the record has no value.
     pub fn since(self) -> Option<WallMs> {
         if let Self::Live(since) | Self::Note(since) = self { Some(since) } else { None }
     }
 
-    /// Returns the class of a record that has only tombstones, the last of which has the time `written`. Rounding up to whole days
-    /// keeps the number of groups small.
+    /// Returns the class of a record that has only tombstones, the last of which has the time `written`. The time from which they
+    /// may be reaped is rounded up to a whole day, so that a key has few distinct classes to count.
     pub(super) fn dead(written: WallMs) -> Self {
         let day = written.plus(Reset::TTL_MS).0 / DAY_MS + 1;
         Self::Dead(WallMs(day.saturating_mul(DAY_MS)))
@@ -78,7 +78,7 @@ impl ElementCounts {
         self.groups_of(kind).map(|group| group.count).sum()
     }
 
-    /// Returns the number of records with a value, from any [life](RecordClass::Live) of the key.
+    /// Returns the number of records with a value, including those that were written before the key last expired.
     pub(crate) fn values(&self, kind: CollectionType) -> u64 {
         self.values_since(kind, WallMs(0))
     }
@@ -106,7 +106,7 @@ impl ElementCounts {
         self.values(kind) - self.values_since(kind, time)
     }
 
-    /// Returns the groups of the records that have a value.
+    /// Returns the count of each [`RecordClass`] whose records have a value.
     pub(crate) fn value_groups(&self, kind: CollectionType) -> Vec<RecordGroup> {
         self.groups_of(kind).filter(|group| group.class.since().is_some()).copied().collect()
     }

@@ -25,8 +25,8 @@ pub struct Entry {
     pub key: Key,
     /// The value of the new sibling, if there is one.
     pub value: Option<Value>,
-    /// The siblings that the entry replaces. Their dots are enough: the op depends on everything that its writer held,
-    /// so every replaced op was delivered before.
+    /// The siblings that the entry replaces. Their dots are enough: the op depends on all ops that its writer had, so each node has
+    /// applied the ops of these siblings before it applies this entry.
     pub replaces: Vec<Dot>,
     /// The expiry of the new value, and of the siblings in `touches`.
     pub expiry: Expiry,

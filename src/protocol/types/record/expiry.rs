@@ -6,7 +6,7 @@ use crate::causality::{Hlc, NodeId, WallMs};
 pub const MAX_TTL_MS: u64 = 3_653 * DAY_MS;
 
 /// The limits of the *grace period*, for which an expired value stays in the store. Within these limits, the period equals the
-/// value's time to live. A renewal that a partition delays for less than the grace period still finds the value.
+/// value's time to live. An extension of the expiry that a partition delays for less than the grace period still finds the value.
 pub(crate) const MIN_GRACE_MS: u64 = 60_000;
 const MAX_GRACE_MS: u64 = 7 * DAY_MS;
 
@@ -32,8 +32,8 @@ pub struct Expiry {
     pub ttl_ms: u64,
 }
 
-/// The earliest time at which a sibling of a key may be reaped, and the node that wrote that sibling. Stores keep the reap index in
-/// this order.
+/// The earliest time at which a sibling of a key may be reaped, and the node that wrote that sibling. A store sorts its *reap
+/// index*, the list of keys that have something to reap, in the order of this type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReapTime {
     pub kind: ReapKind,
@@ -41,7 +41,7 @@ pub struct ReapTime {
     pub at: WallMs,
 }
 
-/// The kind of data that is reaped. Each kind has its own range in the reap index.
+/// The kind of data that is reaped. Each kind has its own range in the store's index of keys to reap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ReapKind {
     /// Strings, counters, tombstones and resets.
@@ -60,8 +60,9 @@ pub struct ReapHorizon {
     /// The cluster time up to which the node may reap. The node no longer waits for renewals of expiries that peers made before
     /// this time.
     pub at: WallMs,
-    /// A position in this node's log. The node may reap a deleted session with stale siblings only if it had found them by this
-    /// position. The node has all writes that any member made up to one minimum grace period after the log reached this position.
+    /// A position in this node's log, which limits the reaping of deleted sessions. The node may reap a session with stale siblings
+    /// only if the session already had them at this position. The reason is that a member that lacks the stale write may still use
+    /// the session. The node has all writes that any member made until `MIN_GRACE_MS` after the log reached this position.
     pub settled_position: u64,
     /// Whether the node has stopped waiting for a member because it is low on disk space. Renewals may then be lost.
     pub is_forced: bool,
@@ -95,7 +96,8 @@ impl Expiry {
         self.end().is_none_or(|end| now < end)
     }
 
-    /// Returns when the grace period ends, which may be [never](WallMs::NEVER).
+    /// Returns when the expired value may be reaped: at the end of its [grace period](MIN_GRACE_MS), which may be
+    /// [never](WallMs::NEVER).
     pub(crate) fn reapable_at(self) -> WallMs {
         self.at.plus(self.ttl_ms.clamp(MIN_GRACE_MS, MAX_GRACE_MS))
     }

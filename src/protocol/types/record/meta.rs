@@ -8,9 +8,10 @@ use crate::causality::{Hlc, WallMs};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Meta {
-    /// The beginning of the key's life in which the sibling was written. `view/life.rs` explains lives.
+    /// The start of the key's *life* in which the sibling was written. A life lasts from the key's first write until it expires;
+    /// see `view/life.rs`.
     pub since: WallMs,
-    /// The cluster time of the write. It is never earlier than that of any write of the same life that the writer had seen.
+    /// The cluster time of the write. It is never earlier than that of any write with the same `since` that the writer had seen.
     pub written: WallMs,
     /// The resets that the sibling carries, in the order of their origins.
     pub resets: Vec<Reset>,
@@ -22,10 +23,10 @@ pub struct Meta {
     /// Applies to a field that is also in a [legacy map](super::legacy), which stores a clock reading (a *stamp*) with each field.
     /// This sibling overrides the map's version of the field if that version's stamp is at most `over`.
     pub over: Hlc,
-    /// A field's number in the order of insertion into its hash; in a head, the highest such number so far. Fields that
-    /// release 0.3.0 added have 0.
+    /// A field's number in the order of insertion into its hash. In a *head* (the sibling that represents the hash in its key's
+    /// record), it is the highest such number so far. Fields that release 0.3.0 added have 0.
     pub ordinal: u64,
-    /// Whether the sibling is a valid [HyperLogLog](super::HyperLogLog) that the Redis port wrote, or the renewal of one.
+    /// Whether the sibling is a valid [HyperLogLog](super::HyperLogLog) that the Redis port wrote, or gives one a new expiry.
     pub is_hyperloglog: bool,
     /// The creation dots of the session to which the sibling belongs. An op leaves this field empty, and carries the dots in its
     /// entry's [`CreationDotChange`](super::CreationDotChange). The siblings of elements have no creation dots.

@@ -19,11 +19,11 @@ pub struct Decimal {
 
 impl Decimal {
     pub const ZERO: Self = Self { units: 0 };
-    /// The largest magnitude of a [base](Self::parse_base). 10¹⁹ covers every `i64`, and leaves enough headroom for 80 nodes that
-    /// concurrently increment across that whole range.
+    /// The largest magnitude of a [base](Self::parse_base), a stored number to which float increments are added. 10¹⁹ covers every
+    /// `i64`, and leaves enough headroom for 80 nodes that concurrently increment across that whole range.
     const MAX_BASE_UNITS: u128 = 10_u128.pow(19) * ONE.unsigned_abs();
-    /// The longest string that can be a [base](Self::parse_base). A longer string never counts as a number, because a store
-    /// sometimes returns it [without its bytes](super::Value::NotLoaded).
+    /// The longest string that can be a [base](Self::parse_base), a stored number to which float increments are added. A longer
+    /// string never counts as a number, because a store sometimes returns it [without its bytes](super::Value::NotLoaded).
     const MAX_BASE_BYTES: usize = 64;
 
     /// Parses a float, and drops the places after the 17th.
@@ -62,7 +62,8 @@ impl fmt::Display for Decimal {
     }
 }
 
-/// An amount, a base or a sum. The result of a calculation is decimal if any operand is.
+/// The amount of an increment, the stored number to which it is added, or their sum. The result of a calculation is decimal if any
+/// operand is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Number {
     Whole(i128),
@@ -79,7 +80,7 @@ impl Number {
         }
     }
 
-    /// Returns the same number with at least this precision.
+    /// Converts a whole number to a decimal if `precision` is decimal. A decimal stays a decimal.
     pub(crate) fn widened(self, precision: Precision) -> Self {
         match precision {
             Precision::Whole => self,
@@ -140,8 +141,8 @@ impl fmt::Display for Number {
     }
 }
 
-/// Decides which strings count as numbers. `10.5`, `5.0` and `1e3` are valid bases for decimal counter shards, but are plain text
-/// next to whole-number shards.
+/// Decides which strings count as numbers. Readers add decimal counter shards to strings such as `10.5`, `5.0` and `1e3`. If the
+/// shards are whole numbers, these strings are plain text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Precision {
     Whole,

@@ -12,9 +12,9 @@
 //! Readers treat the packed sibling like any other shard. It has the dot of the newest packed shard, and the sum of all packed
 //! shards.
 //!
-//! Packing is local to a node, like the order of arrival: ops, state transfers and fingerprints never contain packed shards. Code
-//! that treats some of the packed shards differently from the others must [unpack](Siblings::unpacked) the record first. No reset
-//! in a record applies to a packed shard.
+//! Packing is local to a node, like the order in which siblings arrived: ops, state transfers and fingerprints (the hashes by which
+//! nodes' data is compared) never contain packed shards. Code that treats some of the packed shards differently from the others
+//! must [unpack](Siblings::unpacked) the record first. No reset in a record applies to a packed shard.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -31,15 +31,17 @@ use crate::causality::{Dot, Hlc, Incarnation, NodeId, Origin, WallMs};
 
 const INFALLIBLE: &str = "writing to memory can't fail";
 
-/// Old counter shards, encoded into one sibling. None of them carries a base, and all [are alike](Sibling::is_like).
+/// Old counter shards, encoded into one sibling. None of them has a [start value](CounterShard::base), and they [differ
+/// only](Sibling::is_like) in the fields that are encoded for each shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PackedShards {
     pub(crate) count: usize,
-    /// A sequence of CBOR items for each shard. The times and the arrival of a shard are delta-encoded against the previous shard.
+    /// A sequence of CBOR items for each shard. A shard's clock reading, write time and log position are delta-encoded against the
+    /// previous shard.
     pub(crate) bytes: Box<[u8]>,
 }
 
-/// The clock reading of a shard, the time at which it was written, and its arrival.
+/// The clock reading of a shard, the time at which it was written, and the log position at which it arrived on this node.
 type Moments = [u64; 3];
 
 impl PackedShards {
@@ -85,7 +87,8 @@ impl PackedShards {
 }
 
 /// Encodes the total of a shard. A decimal begins with a flag that says whether a float increment wrote it. A large number is
-/// written without its trailing zero bytes, because the total of a score has many such bytes.
+/// written without its trailing zero bytes, because of sorted sets: the increments of a score are stored as counter shards, too.
+/// Their totals hold the bits of two `f64`, and often end in many zero bytes.
 fn write_total(to: &mut Encoder<Vec<u8>>, shard: &CounterShard) {
     let bits = match shard.total {
         Number::Whole(whole) => whole,

@@ -172,7 +172,8 @@ impl Siblings {
         self.iter().filter(|sibling| sibling.value.is_shard())
     }
 
-    /// Iterates over the *heads* of a type: the siblings in a key's record that represent a collection of this type, or renew it.
+    /// Iterates over the *heads* of a type: the siblings in a key's record that represent a collection of this type, or give it a
+    /// new expiry.
     pub(crate) fn heads(&self, kind: CollectionType) -> impl Iterator<Item = &Sibling> + Clone {
         self.iter().filter(move |sibling| sibling.value.collection_type() == Some(kind))
     }
@@ -233,7 +234,7 @@ impl Siblings {
     }
 
     /// Puts empty strings in place of the strings that are not loaded. An unloaded string is too long to be a number, and an empty
-    /// string is not a number either, so the key shows the same types and lives.
+    /// string is not a number either, so the key shows the same types and expiries as with the real strings.
     pub fn blanked(self) -> Self {
         if self.is_loaded() {
             return self;

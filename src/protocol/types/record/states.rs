@@ -28,12 +28,13 @@ pub struct PlainRecord<'a> {
 }
 
 pub enum ElementRecord<'a> {
-    /// A plain record, and the [bytes](Name::as_bytes) of its address. The address contains the element's whole name.
+    /// A record with one sibling (a [`PlainRecord`]), and the [bytes](Name::as_bytes) of its address. The address contains the
+    /// element's whole name.
     Plain(&'a [u8], PlainRecord<'a>),
     Whole(Name, Siblings),
 }
 
-/// Reads the records of a range in place: a plain record borrows its bytes from the store.
+/// Reads the records of a range in place: a record with one sibling (a [`PlainRecord`]) borrows its bytes from the store.
 pub trait RecordCursor {
     fn next(&mut self) -> Result<Option<ElementRecord<'_>>, Unreadable>;
 
@@ -91,10 +92,11 @@ pub trait KeyStates {
     /// replica.
     fn siblings_in_line(&self, key: &str) -> Result<Siblings, Unreadable>;
 
-    /// Returns the digest of a value that was left out, if the store has one.
+    /// Returns the length and the checksum of a string that the store has not loaded, if the store has them.
     fn digest(&self, key: &str, dot: Dot) -> Result<Option<StringDigest>, Unreadable>;
 
-    /// Reads a range of a string that has a [digest](Self::digest). The result includes any further bytes that the store had to read.
+    /// Reads a range of a string for which [`digest`](Self::digest) returns a checksum. The result includes any further bytes that
+    /// the store had to read.
     fn string_chunk(&self, key: &str, dot: Dot, range: Range<usize>) -> Result<StringChunk, Unreadable>;
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable>;
@@ -104,8 +106,8 @@ pub trait KeyStates {
 
     fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_>;
 
-    /// Returns a cursor over the records of [`elements`](Self::elements), if the store has one for this range. A cursor is
-    /// faster, because it does not copy plain records.
+    /// Returns a cursor over the records of [`elements`](Self::elements), if the store has one for this range. A cursor is faster,
+    /// because it does not copy the records that have one sibling ([`PlainRecord`]).
     fn cursor(&self, key: &str, range: &NameRange) -> Option<Box<dyn RecordCursor + '_>>;
 
     /// Lets a store cache the first records of a range, because later commands are likely to need them.

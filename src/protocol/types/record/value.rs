@@ -58,7 +58,7 @@ impl Value {
         if let Self::CounterShard(shard) = self { Some(shard) } else { None }
     }
 
-    /// Parses a string value as the base to which counter shards of this precision are added. Returns `None` if the value is not
+    /// Parses a string value as the number to which counter shards of this precision are added. Returns `None` if the value is not
     /// such a number.
     pub(crate) fn base(&self, precision: Precision) -> Option<Number> {
         precision.parse_base(self.string()?.as_bytes())
@@ -82,7 +82,8 @@ impl Value {
         matches!(self, Self::Tombstone)
     }
 
-    /// Whether a sibling with this value stores the creation dots of its key. Strings, counter shards and heads of hashes do.
+    /// Whether a sibling with this value stores the creation dots of its key. Strings, counter shards and the [`Head`](Self::Head)
+    /// of a hash do.
     pub(crate) fn names_creation_dots(&self) -> bool {
         matches!(self, Self::String(_) | Self::CounterShard(_) | Self::Head(CollectionType::Hash))
     }
@@ -99,7 +100,7 @@ impl Value {
         }
     }
 
-    /// Returns the type of the collection that the value represents or renews in the record of its key.
+    /// For a value in the record of a key, returns the type of the collection that the value represents or gives a new expiry.
     pub fn collection_type(&self) -> Option<CollectionType> {
         if let Some(DataType::Collection(kind)) = self.data_type() { Some(kind) } else { None }
     }

@@ -1,6 +1,6 @@
-//! The information that an op keeps about its commands, besides their effects: the order of their keys and their [causes](KeyCause)
-//! for keyspace notifications, the [invalidations](Invalidation) of deletes in caches, and the [marks](SessionMarks) of writes to
-//! sessions.
+//! The information that an op keeps about its commands, besides their effects: the order of their keys and the command that changed
+//! each key (its [cause](KeyCause)), for keyspace notifications; [whether a delete](Invalidation) in a cache also removes
+//! concurrent values; and [whether a write](SessionMarks) may begin or end a session.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,8 @@ use crate::types::write::{Change, SessionMarks};
 pub(super) struct DraftSource {
     /// How many other keys the transaction had changed before it first changed this key.
     order: usize,
-    /// The common cause of all commands that have changed the key; `None` if their causes differ.
+    /// The [`KeyCause`], such as `Append`, that all commands that have changed the key have in common; `None` if their causes
+    /// differ.
     ///
     /// In two cases, the cause of a [replacement](KeyCause::is_replacement), such as `SUNIONSTORE`, stays although the causes
     /// differ: if a delete came before the replacement, and if a new expiry follows the replacement of a collection. Peers need
@@ -28,7 +29,7 @@ pub(super) struct DraftSource {
 }
 
 impl Keyspace<'_> {
-    /// Sets the cause that is recorded for the following changes.
+    /// Sets the command that the op records as the [cause](KeyCause) of the following changes.
     pub fn set_cause(&mut self, cause: Option<KeyCause>) {
         self.cause = cause;
     }
@@ -43,15 +44,16 @@ impl Keyspace<'_> {
         Ok(had_value)
     }
 
-    /// Marks the end of a flush, which has deleted all keys of the database. The mark is an [`Invalidation::Database`] on the key
-    /// with the empty name. Returns whether the mark was set, which happens only in a cache.
+    /// Marks the end of a flush (such as `FLUSHDB`), which has deleted all keys of the database. The mark is an
+    /// [`Invalidation::Database`] on the key with the empty name. Returns whether the mark was set, which happens only in a cache.
     ///
     /// If the flush took several ops, no write may follow in its last op. Such a write could build on a value that arrived after
     /// the flush had passed its key, and the nodes would not see that this value is stale.
     pub fn invalidate_database(&mut self, database: usize) -> Result<bool> {
         let is_cache = self.op.invalidated.has(database);
         if is_cache {
-            // The key with the empty name is not one of the client's keys, so it must not count against the op's limit on keys.
+            // The key with the empty name only carries the invalidation. It is not one of the client's keys, so it must not count
+            // against the op's limit on keys.
             self.limits.op_keys = self.limits.op_keys.saturating_add(1);
             self.mark(&stored_key(database, b""), Invalidation::Database)?;
         }

@@ -8,10 +8,12 @@ use std::iter;
 use crate::types::record::{Name, NameRange};
 use crate::types::view::{Element, Walk};
 
-/// The shortest run that is recorded. Skipping a run takes about as long as reading this many elements.
+/// The shortest run (of consecutive deleted or replaced elements) that is recorded. Skipping a run takes about as long as reading
+/// this many elements.
 const MIN_RUN: usize = 16;
 
-/// Maps the first address of each run to its last. Runs don't overlap.
+/// The *runs* of consecutive stored elements that the transaction has deleted or replaced. Maps the first address of each run to
+/// its last. Runs don't overlap.
 #[derive(Default)]
 pub(super) struct ChangedRuns(RefCell<BTreeMap<Name, Name>>);
 

@@ -15,7 +15,8 @@ pub(super) const ELEMENT_BYTES: usize = 64;
 
 pub(super) struct CollectionDraft {
     pub(super) changes: ElementChanges,
-    /// For a ranked type, the written elements by their [ranked addresses](Element::ranked_address), once a command has needed them.
+    /// For a list, a stream or a sorted set, the written elements in the [order that clients see](Element::ranked_address). The map
+    /// is built when a command first needs it.
     ranked: OnceCell<BTreeMap<Name, Element>>,
     /// For each [`End`], the last element that was popped there. The draft has changed all stored elements between the end and
     /// that element, so walks skip them.
@@ -135,8 +136,8 @@ impl CollectionDraft {
         }
     }
 
-    /// Returns the stored element that `change` replaces, if it is shown. The result lacks its ordinal: callers need only its
-    /// ranked address.
+    /// Returns the stored element that `change` replaces, if readers see it. The result lacks its `ordinal` (a field's place in the
+    /// order of insertion): callers need only [`Element::ranked_address`].
     fn stored_element(&self, address: &Name, change: &ElementChange) -> Option<Element> {
         let collection = self.changes.continued.as_ref().filter(|_| !self.has_trimmed(address))?;
         let name = change.stored.long_name().map_or_else(|| change.name.clone(), |name| name.clone().into());

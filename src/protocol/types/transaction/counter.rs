@@ -20,8 +20,8 @@ impl Increment {
         Self { amount: Number::Whole(amount), sum: Number::Whole(before + amount) }
     }
 
-    /// Returns the float increment that takes `old` to `sum`; `None` if either is not a valid base, for example because it is too
-    /// large.
+    /// Returns the float increment that takes `old` to `sum`; `None` if either is not a number to which counter shards can be
+    /// added, for example because it is too large.
     fn float(old: Option<&[u8]>, sum: &[u8]) -> Option<Self> {
         let before = Precision::Decimal.parse_base(old.unwrap_or(b"0"))?;
         let sum = Precision::Decimal.parse_base(sum)?;

@@ -47,7 +47,8 @@ impl ExpiryChange {
 }
 
 pub(super) struct Draft {
-    /// `None` if the key has no value. If only its expiry has changed, a string may be [blank](crate::types::Siblings::blanked).
+    /// `None` if the key has no value. If only its expiry has changed, a long string may not have been loaded, and is then
+    /// [replaced by an empty one](crate::types::Siblings::blanked).
     pub(super) item: Option<Item>,
     pub(super) edit: Edit,
     /// What the draft adds to the size of the op.

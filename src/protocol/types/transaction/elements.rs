@@ -73,7 +73,7 @@ impl Keyspace<'_> {
         }
     }
 
-    /// Returns the number of elements, the notes of a stream included.
+    /// Returns the number of elements. For a stream, that includes its *notes*, the elements that hold its metadata.
     pub fn len(&self, key: &str, kind: CollectionType) -> Result<u64> {
         match self.known_len(key, kind)? {
             Some(count) => Ok(count),
@@ -202,7 +202,7 @@ impl Keyspace<'_> {
         }
         slot.stored = match &slot.continued {
             Some(Collection { records: 0, .. }) => Siblings::default(),
-            // Every record is a shown element, so the lookup need not search for records that have only tombstones.
+            // Every record is an element that readers see, so the lookup need not search for records that have only tombstones.
             Some(collection) if collection.count == Some(collection.records) => {
                 self.records.element_with_value(key, &slot.address)?
             }
@@ -235,7 +235,8 @@ impl Keyspace<'_> {
         let NewElement { value, edit, mut cause } = new;
         let kind = address.kind();
         let growth = i64::from(value.is_some()) - i64::from(slot.value.is_some());
-        // If this transaction has pushed the element, a later change of its value keeps the cause of the push.
+        // If this transaction has pushed the element, a later change of its value keeps the push as the element's `Cause`, which
+        // names its keyspace notification.
         if growth == 0 {
             cause = cause.or(slot.cause);
         }
@@ -246,7 +247,8 @@ impl Keyspace<'_> {
             return Err(KeyspaceError::NameCollision);
         }
         // Drop the long strings of the replaced record, to save memory. Keep them for an increment and for a write to a stream's
-        // note: such a change leaves some siblings in place, and the store then writes these siblings again with the whole record.
+        // metadata (a *note*): such a change leaves some siblings in place, and the store then writes these siblings again with the
+        // whole record.
         if !matches!(edit, ElementEdit::Add(_) | ElementEdit::AddScore(_)) && !address.is_note() {
             stored = stored.outlined(|_| true);
         }

@@ -18,12 +18,14 @@ use crate::types::record::{CollectionType, Key, KeyCause, KeyStates, Message, Si
 use crate::types::view::{ShownValue, heads, values};
 use crate::types::write::{Add, Change, ExpiryChange};
 
-/// The number of changed keys and messages at which a keyspace is full. It bounds how long other writes wait while the op is staged.
+/// The number of changed keys and messages at which a keyspace is [full](Keyspace::is_full), so that further commands go into the
+/// next op. It bounds how long other writes wait while the op is staged.
 const FULL_KEYS: usize = 1_024;
-/// A keyspace is also full when it has deleted collections with this many records.
+/// A keyspace is also [full](Keyspace::is_full), and takes no further commands, when it has deleted collections with this many
+/// records.
 const FULL_RECORDS: u64 = 4_096;
-/// A keyspace is [light](Keyspace::is_light) only within two limits: `LIGHT_BYTES` for the weight of its op, and `LIGHT_RECORDS`
-/// for the element records of the collections that it deletes.
+/// A keyspace is [light](Keyspace::is_light), that is, cheap enough to share an op with dozens like it, only within two limits:
+/// `LIGHT_BYTES` for the weight of its op, and `LIGHT_RECORDS` for the element records of the collections that it deletes.
 const LIGHT_BYTES: usize = 16 << 10;
 const LIGHT_RECORDS: u64 = 64;
 
@@ -39,12 +41,13 @@ pub struct Keyspace<'a> {
     pub(super) limits: KeyspaceLimits,
     now: WallMs,
     pub(crate) op: OpSettings,
-    /// How many list positions and stream lanes the commands have allocated. The count makes each new one unique within the op.
+    /// How many ids the commands have allocated: for the positions of list elements, and for stream *lanes* (the entries that one
+    /// process adds). The count makes each new one unique within the op.
     pub(super) positions: u32,
     pub(super) supervisor: Option<&'a dyn Supervisor>,
     pub(super) work: Cell<u64>,
     pub(super) drafts: BTreeMap<Key, Draft>,
-    /// The cause that is recorded for the changes of the current command.
+    /// The kind of the current command, which the op records with each key that the command changes.
     pub(super) cause: Option<KeyCause>,
     pub(super) last_counts: LastCounts,
     /// The cache of list searches. It is created lazily, because few transactions search a list.
@@ -148,7 +151,7 @@ impl<'a> Keyspace<'a> {
         Ok(self.item_of(key, &stored.blanked())?.as_ref().map(Item::outline))
     }
 
-    /// Like [`get`](Self::get), but a long string may be [blank](Siblings::blanked).
+    /// Like [`get`](Self::get), but a long string may not be loaded, and is then [replaced by an empty one](Siblings::blanked).
     pub(super) fn get_blanked(&self, key: &str) -> Result<Option<Item>> {
         self.looked_up(match self.drafts.get(key) {
             Some(draft) => draft.item.clone(),
@@ -367,8 +370,8 @@ impl<'a> Keyspace<'a> {
                 Change::Add(Add { amount, ttl: item.expiry.ttl(), replaces_others: true })
             }
             (Edit::Restart(restart), Some(item)) => Change::Restart(restart, item.expiry),
-            // A `SET` of the same value with a time to live becomes a touch. Many session stores renew like this on every page
-            // view, and a write would undo a concurrent logout on another node.
+            // A `SET` of the same value with a time to live only changes the expiry (a *touch*). Many session stores renew like
+            // this on every page view, and a write would undo a concurrent logout on another node.
             (Edit::Set, Some(Item { value, expiry: ExpiryChange::Set(ttl @ Ttl::Millis(_)) }))
                 if self.holds_only(key, &value)? =>
             {

@@ -14,11 +14,11 @@ pub enum KeyspaceError {
     /// An ordered write is too large for a member. Holds the [weight](super::OpSize::weight) of the largest write for which all
     /// members have enough memory.
     TooLargeForMember(usize),
-    /// A command that writes exceeds this limit on its units of work.
+    /// A command that writes exceeds this limit on its units of work: its lookups, and the records that it iterates over.
     TooMuchWork(usize),
     Unreadable(String),
     Interrupted(Interruption),
-    /// No position is left between two elements of a list.
+    /// An insert into a list found no free position (sort key) between its two neighbours.
     NoPosition,
     /// The collection has another element whose long name has the same address.
     NameCollision,

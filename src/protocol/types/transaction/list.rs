@@ -15,19 +15,23 @@ use crate::types::record::CollectionType::{self, List};
 use crate::types::record::{Cause, End, Name, NameRange, NoteKind};
 use crate::types::view::Element;
 
-/// A position must fit into an address. A longer name would be shortened by a hash, which would lose the order of the list.
+/// A *position*, the name by which a list element sorts, must fit into an address. A longer name would be shortened by a hash,
+/// which would lose the order of the list.
 const MAX_POSITION_BYTES: usize = Name::SHORT_BYTES / PathLevel::BYTES * PathLevel::BYTES;
 
-/// The distance in ticks between the first pushes of two consecutive milliseconds.
+/// A pushed element sorts by its *tick*, a number that follows the time of the push. This is the distance between the ticks of the
+/// first pushes of two consecutive milliseconds.
 const TICKS_PER_MS: u64 = 1 << 16;
-/// The tick for cluster time 0. Pushes at the last end count up from here, and pushes at the first end count down.
+/// The [tick](TICKS_PER_MS) of an element that is pushed at cluster time 0. Pushes at the last end count up from here, and pushes
+/// at the first end count down.
 const MIDDLE: u64 = 1 << 63;
 /// The `index` of the first position that an op allocates. Later ones count up at the last end, and down at the first end.
 const FIRST_INDEX: u32 = 1 << 31;
-/// The distance in ticks between an inserted element and its neighbour, if no element bounds the other side.
+/// The distance in [ticks](TICKS_PER_MS) between an inserted element and its neighbour, if no element bounds the other side.
 const STRIDE: u64 = 1 << 32;
 
-/// One level of a position. Encoded levels sort by `tick`, then by `op_id`, then by `index`.
+/// One component of a *position*, the path by which a list element sorts. Encoded levels sort by `tick`, then by `op_id`, then by
+/// `index`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct PathLevel {
     tick: u64,
@@ -46,7 +50,7 @@ impl PathLevel {
         let Some(other) = outermost.and_then(|element| Self::of(&element.name, 0)) else {
             return self.append_to(Vec::new());
         };
-        // Two positions of one op may share a tick, because their indexes order them.
+        // Two positions of one op may have the same `tick`, because `index` orders them.
         let distance = u64::from(other.op_id != self.op_id);
         let tick = match end {
             End::First => self.tick.min(other.tick.saturating_sub(distance)),
@@ -70,7 +74,8 @@ impl PathLevel {
     }
 }
 
-/// Returns a position between two others, unless it would be too long. Its last level is `last_level` with another tick.
+/// Returns a position between two others, unless it would be too long. The last component of its path is `last_level` with another
+/// `tick`.
 fn between(before: &[u8], after: &[u8], last_level: PathLevel) -> Option<Vec<u8>> {
     let mut path = Vec::new();
     let mut is_bounded = true;
@@ -117,10 +122,11 @@ impl Keyspace<'_> {
     }
 
     /// Deletes all elements except those with the ranks `kept`, without reading the deleted ones. Returns `false` and does nothing
-    /// if the caller must delete them one by one: either they are few, or a legacy clearing hides some of them. For a stream,
-    /// `kept` must include all notes.
+    /// if the caller must delete them one by one: either they are few, or a *clearing* (release 0.3.0's delete of a large
+    /// collection) hides some of them. For a stream, `kept` must include all *notes*, the elements that hold its metadata.
     ///
-    /// Hidden elements of an earlier life are deleted, too, if they lie further out than a deleted element.
+    /// Hidden elements from before the key last expired are deleted, too, if they lie nearer to the end of the list than a deleted
+    /// element.
     pub fn trim_in_bulk(&mut self, key: &str, kind: CollectionType, kept: Range<u64>) -> Result<bool> {
         let item = self.collection(key, kind)?;
         let Some(stored) = self.continued(key, item.as_ref()) else { return Ok(false) };
@@ -178,8 +184,9 @@ impl Keyspace<'_> {
         Ok(self.records.elements(key, &range).next().transpose()?.map(|(address, _)| address))
     }
 
-    /// Returns a level for a new position towards one end, at the current time. Its pair of `op_id` and `index` is unique across
-    /// all lists. It must be, because `COPY` and `RENAME` can bring positions from different lists into one list.
+    /// Returns a [`PathLevel`] for the position of a new element towards one end, at the current time. Its pair of `op_id` and
+    /// `index` is unique across all lists. It must be, because `COPY` and `RENAME` can bring positions from different lists into
+    /// one list.
     fn next_level(&mut self, end: End) -> PathLevel {
         let elapsed = self.now().0.saturating_mul(TICKS_PER_MS).min(MIDDLE / 2);
         let earlier = self.positions;

@@ -20,13 +20,14 @@ use crate::types::record::{End, Key, Name, NameRange};
 use crate::types::view::Element;
 
 const SEGMENT_ELEMENTS: usize = 128;
-/// The maximum number of segments for all lists of a transaction: two million elements, in about 10 MB. Each search reads the
-/// elements beyond the last segment again.
+/// The maximum number of *segments* (ranges of elements whose hashes a search has recorded) for all lists of a transaction: two
+/// million elements, in about 10 MB. Each search reads the elements beyond the last segment again.
 const MAX_SEGMENTS: usize = 16_384;
 
 #[derive(Default)]
 pub(super) struct SearchedLists {
-    /// The consecutive segments from each [`End`].
+    /// For each [`End`] and each list, the *segments* that searches from that end have recorded: consecutive ranges of elements,
+    /// with the hashes of their values.
     lists: [RefCell<BTreeMap<Key, Vec<ListSegment>>>; 2],
     segments: Cell<usize>,
 }

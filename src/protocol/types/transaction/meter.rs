@@ -30,7 +30,8 @@ pub struct OpSize {
 }
 
 impl OpSize {
-    /// The bytes that each key and each element add to the weight. Many small writes take much more memory than their content.
+    /// The bytes that each key and each element add to the op's [weight](Self::weight), which limits of memory count. Many small
+    /// writes take much more memory than their content.
     pub const KEY_WEIGHT: usize = 320;
     const ELEMENT_WEIGHT: usize = 128;
 

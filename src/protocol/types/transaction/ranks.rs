@@ -14,10 +14,11 @@ use super::limits::Result;
 use crate::types::record::{BlockCounts, BlockCut, CollectionType, End, Key, Name, NameRange};
 use crate::types::view::{Collection, Element};
 
-/// The number of elements between the fences that a walk adds. It grows in a block that would get more than [`MAX_CUTS`] fences.
+/// A walk through a block splits it, by adding *fences* (block boundaries) this many elements apart. The distance is greater in a
+/// block that would get more than [`MAX_CUTS`] fences.
 const CUT_DISTANCE: u64 = 32;
 const MAX_CUTS: u64 = 1_024;
-/// Walks add no more fences once a collection has this many blocks.
+/// Walks split no more blocks once a collection has this many blocks.
 const MAX_BLOCKS: usize = 32_768;
 
 /// Caches the block counts of the last unchanged collection that was read by rank. A changed collection keeps its block counts in
@@ -79,8 +80,8 @@ impl Keyspace<'_> {
         bound: &Name,
         end: &Bound<Name>,
     ) -> Result<Option<u64>> {
-        // A read counts as more work the larger its record is, but a cursor's `count` reports no sizes. So this path serves only
-        // sorted sets, the one type whose records are all small.
+        // The limit on a transaction's work charges more for reading a larger record, but a cursor's `count` reports no sizes. So
+        // this path serves only sorted sets, the one type whose records are all small.
         if kind != CollectionType::SortedSet || matches!(self.edit_of(key), Edit::Elements(_)) {
             return Ok(None);
         }

@@ -1,7 +1,8 @@
 //! The order in which Redis 7.0 lists small collections. Redis promises no order, but applications rely on this one.
 //!
-//! A hash lists its fields in the order of insertion. A new field gets the next [ordinal](crate::types::Meta::ordinal) after
-//! those in the heads, and later writes of the field copy it. Names decide between equal ordinals.
+//! A hash lists its fields in the order of insertion. A new field gets the next [ordinal](crate::types::Meta::ordinal) after the
+//! highest so far, which the *heads* store (the siblings that represent the hash in its key's record). Later writes of the field
+//! copy it. Names decide between equal ordinals.
 //!
 //! ```text
 //! command                     head   fields
@@ -20,7 +21,8 @@ use crate::types::view::{Element, ElementRef};
 /// Redis' default for `hash-max-listpack-entries` and for `set-max-intset-entries`. In Redis, larger collections have no
 /// predictable order.
 pub const MAX_SORTED_ELEMENTS: usize = 512;
-/// Limits the names and values that a sort holds in memory. A hash that has an order in Redis has at most 64 KiB.
+/// Limits the names and values that a sort holds in memory. A hash that is small enough for Redis to keep its order of insertion
+/// has at most 64 KiB.
 const MAX_SORTED_BYTES: usize = 256 << 10;
 
 impl Keyspace<'_> {

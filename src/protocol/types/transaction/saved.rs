@@ -2,7 +2,7 @@
 //!
 //! A collection is copied in *pages*, in the order of its addresses. Clients may write to the collection as soon as its first page
 //! is restored, so a later page never replaces an existing element. The first page of a stream also has the stream's state, from
-//! which a new entry gets its id and its lane.
+//! which a new entry gets its id and its *lane* (the series of entries that one process adds).
 
 use super::draft::{Draft, Edit, Item};
 use super::elements::NewElement;
@@ -21,7 +21,7 @@ use crate::types::write::ExpiryChange;
 const KEY_WEIGHT: usize = 512;
 const ELEMENT_WEIGHT: usize = 128;
 
-/// The notes that make up the state of a stream.
+/// The *notes* (metadata elements) that make up the state of a stream.
 const STATE_NOTES: [NoteKind; 3] = [NoteKind::State, NoteKind::OldLanes, NoteKind::Writer];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub enum SavedValue {
     },
 }
 
-/// What an undo must know of a key to check its result.
+/// What `causeway undo` must know of a key to check that it has restored the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyPresence {
     Missing,
@@ -70,7 +70,7 @@ fn is_of_state(address: &Name) -> bool {
 }
 
 impl SavedKey {
-    /// The weight at which a page ends. It is also a good size for one op.
+    /// The [weight](Self::weight) at which a *page*, one part of a copied collection, ends. It is also a good size for one op.
     pub const FULL_WEIGHT: usize = 512 << 10;
 
     pub fn weight(&self) -> usize {
@@ -174,7 +174,8 @@ impl Keyspace<'_> {
         if NoteKind::at(&element.address) != Some(NoteKind::Group) {
             return Ok((!is_of_state(&element.address)).then_some(element));
         }
-        // Save the merged group instead of the note's newest value, which may belong to a destroyed group.
+        // This element holds a consumer group. Save the merge of its concurrent values instead of the newest one, which may belong
+        // to a destroyed group.
         let group = self.group(GroupName { key, name: &element.name[1..] })?;
         Ok(group.map(|group| Element { value: encode_note(&group)[..].into(), ..element }))
     }

@@ -106,7 +106,8 @@ impl Span {
 fn ties_of(member: &Element) -> NameRange {
     let all = Span::all(SortedSet);
     let (mut range, _) = all.ending_with(End::First, member).ending_with(End::Last, member).addresses();
-    // Exclude the member whose whole name is the common prefix of the ties. That name fits into its address, so it is not a tie.
+    // Exclude the member whose whole name is the prefix that the long names share. That name fits into its address, so its address
+    // already gives its order.
     if let Bound::Included(beginning) = range.start {
         range.start = Bound::Excluded(beginning);
     }
@@ -122,8 +123,9 @@ fn skip(mut elements: Elements<'_>, count: u64) -> Result<Elements<'_>> {
 }
 
 impl Keyspace<'_> {
-    /// Iterates over a range in the order that clients see. The range must not begin in the middle of a run of [ties](super::ties),
-    /// unless that run is too large to be sorted. In that case, `unsorted` must be an element of the run.
+    /// Iterates over a range in the order that clients see. The range must not begin in the middle of a run of [ties](super::ties)
+    /// (members whose long names share a prefix, so that their addresses don't give their order), unless that run is too large to
+    /// be sorted. In that case, `unsorted` must be an element of the run.
     fn in_order(
         &self,
         key: &str,
@@ -182,8 +184,8 @@ impl Keyspace<'_> {
         Ok(count)
     }
 
-    /// Returns the ranks of a span's elements. Returns `None` if a bound lies among unsorted ties, or if the span is by name and
-    /// the members have different scores.
+    /// Returns the ranks of a span's elements. Returns `None` if a bound lies among [ties](super::ties) (members whose long names
+    /// share a prefix) that are too many to be sorted, or if the span is by name and the members have different scores.
     fn ranks_of(&self, key: &str, span: &Span) -> Result<Option<Range<u64>>> {
         let Span { kind, is_by_score, start, end } = span;
         let mut score = Vec::new();
@@ -200,8 +202,8 @@ impl Keyspace<'_> {
         Ok(rank(start)?.zip(end).map(|(start, end)| start..end.max(start)))
     }
 
-    /// Returns the number of elements before `sort_key`. Returns `None` if `sort_key` lies within a run of [ties](super::ties) that
-    /// is too large to be sorted.
+    /// Returns the number of elements before `sort_key`. Returns `None` if `sort_key` lies within a run of [ties](super::ties)
+    /// (members whose long names share a prefix) that is too large to be sorted.
     fn count_before(&self, key: &str, kind: CollectionType, sort_key: Vec<u8>) -> Result<Option<u64>> {
         let place = Span { start: sort_key.clone(), end: Some(sort_key), ..Span::all(kind) };
         let (neighbours, is_exact) = place.addresses();

@@ -17,7 +17,8 @@ use crate::causality::{Hlc, WallMs};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LegacyValue {
-    /// Release 0.2.0: what one origin added to a counter. It has no run, so no reset undoes it. The box keeps all values small.
+    /// Release 0.2.0: what one origin added to a counter. A reset names the [run](crate::types::CounterShard::run) of increments
+    /// that it undoes. This form has no run, so no reset undoes it. The `i128` is boxed to keep the enum small.
     CounterShard(Box<i128>),
     /// Release 0.2.0: a whole hash.
     Map(Arc<Map>),
@@ -27,8 +28,8 @@ pub enum LegacyValue {
 }
 
 impl LegacyValue {
-    /// Returns the address of a clearing's record. Each clearing has its own record, so that reaping one clearing can't end
-    /// another.
+    /// Returns the address of the record of a [clearing](Self::Clearing), with which release 0.3.0 deleted a large collection. Each
+    /// clearing has its own record, so that reaping one clearing can't end another.
     pub fn clearing_address(kind: CollectionType, through: WallMs, op: Hlc) -> Name {
         Name::legacy(kind, [through.0, op.0].map(u64::to_be_bytes).as_flattened())
     }
@@ -62,13 +63,15 @@ impl LegacyValue {
     }
 }
 
-/// Returns the class of a clearing's record; `None` if `name` is not the address of a clearing.
+/// Returns the class of the record of a [clearing](LegacyValue::Clearing), release 0.3.0's delete of a large collection; `None` if
+/// `name` is not the address of a clearing.
 pub(super) fn class(name: &Name, written: WallMs) -> Option<RecordClass> {
     name.element_type().is_none().then_some(RecordClass::Legacy(written))
 }
 
 impl ConsumerGroup {
-    /// Whether the group was created by release 0.4.0, which writes no note for the group's [creation](Self::creation).
+    /// Whether the group was created by release 0.4.0, which does not store the [random number](Self::creation) that tells a group
+    /// from others of the same name.
     pub(crate) fn predates_creations(&self) -> bool {
         self.creation() == 0
     }

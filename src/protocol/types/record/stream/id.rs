@@ -48,21 +48,24 @@ impl StreamId {
         name.last_chunk().map_or(Self::ZERO, |bytes| Self::of_number(u128::from_be_bytes(*bytes)))
     }
 
-    /// Returns the name of the entry with this id. Its first byte puts it before all notes.
+    /// Returns the name of the entry with this id. Its first byte puts it before all *notes*, the elements that hold the stream's
+    /// metadata.
     pub(crate) fn entry_name(self) -> [u8; 17] {
         let mut name = [0; 17];
         name[1..].copy_from_slice(&self.to_bytes());
         name
     }
 
-    /// Returns the smallest id after `self` that has the time `ms` and a sequence number in the range of `node`, if there is one.
+    /// Returns the smallest id after `self` that has the time `ms` and a sequence number in the range that is reserved for `node`,
+    /// if there is one.
     pub(crate) fn next_in(self, ms: u64, node: NodeId) -> Option<Self> {
         let range = u64::from(node.0);
         let next = self.successor()?.max(Self { ms, sequence: range << COUNTER_BITS });
         (next.ms == ms && next.sequence >> COUNTER_BITS == range).then_some(next)
     }
 
-    /// Returns the smallest id after `self` that is not before `now` and has a sequence number in the range of `node`.
+    /// Returns the smallest id after `self` that is not before `now` and has a sequence number in the range that is reserved for
+    /// `node`.
     pub(crate) fn next_at(self, now: WallMs, node: NodeId) -> Option<Self> {
         let ms = now.0.max(self.ms);
         self.next_in(ms, node).or_else(|| self.next_in(ms.checked_add(1)?, node))

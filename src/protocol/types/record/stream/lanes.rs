@@ -16,7 +16,8 @@ use minicbor::{Decode, Encode};
 
 use super::id::StreamId;
 
-/// The progress of one lane: the entries that a stream has received from it, or that a consumer group has moved past.
+/// The progress of one *lane*, the entries that one process adds to a stream. It says which of them a stream has received, or which
+/// a consumer group has moved past.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Lane {
     #[n(0)]

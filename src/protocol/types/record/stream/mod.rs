@@ -12,12 +12,14 @@ use minicbor::{Decoder, Encoder};
 pub use notes::{ConsumerGroup, PendingEntry, StreamState};
 pub(crate) use notes::{NoteKind, decode_note, encode_note, merged_note, name_hash};
 
-/// The value of an entry: a sequence of CBOR items, which are its lane, its number in the lane, and its fields and values.
+/// The value of an entry: a sequence of CBOR items, which are the id of its *lane* (the entries that one process adds), its number
+/// in the lane, and its fields and values.
 #[derive(Clone, Copy)]
 pub struct EntryContent<'a>(pub &'a [u8]);
 
 impl<'a> EntryContent<'a> {
-    /// Encodes a new entry. `lane` must already count it as its last entry. `words` are the fields and values.
+    /// Encodes a new entry. `lane`, the progress of the process that adds the entry, must already count it as its last entry.
+    /// `words` are the fields and values.
     pub(crate) fn encode<'w>(lane: &Lane, words: impl Iterator<Item = &'w [u8]>) -> Vec<u8> {
         const INFALLIBLE: &str = "writing to memory can't fail";
         let mut to = Encoder::new(Vec::with_capacity(256));

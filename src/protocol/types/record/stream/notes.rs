@@ -19,11 +19,12 @@ use crate::types::record::Name;
 pub(crate) enum NoteKind {
     /// The [`StreamState`].
     State = 1,
-    /// The old [`Lanes`] that were moved out of the stream's state. Keyed by #group and epoch, the note holds the old lanes of a
-    /// group instead.
+    /// The old [`Lanes`], which were moved out of the stream's state: all but the last lane of each node. (A *lane* is the entries
+    /// that one process adds.) If the note is keyed by #group and the group's [epoch](ConsumerGroup::epoch), it holds that group's
+    /// positions in old lanes instead.
     OldLanes = 2,
-    /// The id of a process's lane, keyed by the process. No other process writes this note, so a delete of the stream ends the lane
-    /// even if the `State` note survives because another node wrote it concurrently.
+    /// The id of a process's *lane* (the entries that it adds to the stream), keyed by the process. No other process writes this
+    /// note, so a delete of the stream ends the lane even if the `State` note survives because another node wrote it concurrently.
     Writer = 3,
     /// A [`ConsumerGroup`], keyed by its name.
     Group = 4,
@@ -33,8 +34,9 @@ pub(crate) enum NoteKind {
     Pending = 6,
     /// An empty note, keyed by #group, #consumer and id. These notes index the pending entries of each consumer.
     ///
-    /// A note of this kind that is keyed by #group alone holds the group's [creation](ConsumerGroup::creation) instead. It shares
-    /// this kind so that release 0.4.0 also deletes it together with its group, and at no other time.
+    /// A note of this kind that is keyed by #group alone holds the group's [creation](ConsumerGroup::creation) instead: the random
+    /// number that tells it from other groups of the same name. It shares this kind so that release 0.4.0 also deletes it together
+    /// with its group, and at no other time.
     Assignment = 7,
 }
 
@@ -80,8 +82,8 @@ pub struct StreamState {
     /// How many times a client has set the number of added entries, with `XSETID`.
     #[n(3)]
     pub(crate) epoch: u64,
-    /// The correction that `XSETID` makes to `entries-added`: the number that clients see, minus the sum of the counts of all
-    /// lanes.
+    /// The correction that `XSETID` makes to `entries-added`: the number that clients see, minus the number of entries that all
+    /// processes have really added (the sum of the counts in `lanes`).
     #[n(4)]
     pub(crate) added_offset: i64,
 }
@@ -96,7 +98,8 @@ pub struct ConsumerGroup {
     pub(crate) floor: StreamId,
     #[n(2)]
     pub(crate) positions: Lanes,
-    /// The upper 32 bits are the [creation](Self::creation), and the lower 32 bits count the [moves](Self::moves).
+    /// The upper 32 bits are the [random number](Self::creation) that tells the group from others of the same name. The lower 32
+    /// bits count [how often](Self::moves) a client has set the group's id.
     #[n(3)]
     pub(crate) epoch: u64,
     /// The number of entries that the group has read, as Redis counts its `entries-read`.
@@ -114,8 +117,9 @@ pub struct PendingEntry {
     pub delivered_ms: u64,
     #[n(2)]
     pub deliveries: u64,
-    /// The other consumers to which nodes delivered the entry concurrently, and which lost to the newest delivery. They have
-    /// assignment notes, too. Only a merge fills this field.
+    /// The other consumers to which nodes delivered the entry concurrently, and which lost to the newest delivery. The
+    /// [index](NoteKind::Assignment) of each consumer's pending entries lists the entry for them, too. Only a merge fills this
+    /// field.
     #[n(3)]
     pub(crate) rivals: Vec<ByteVec>,
 }
@@ -143,15 +147,15 @@ impl ConsumerGroup {
         (self.epoch >> u32::BITS) as u32
     }
 
-    /// Returns how many times a client has set the group's id. A merge keeps the value with more moves, so `XGROUP SETID` wins
-    /// against concurrent reads.
+    /// Returns how many times a client has set the group's id. A merge keeps the version of the group with the higher number, so
+    /// `XGROUP SETID` wins against concurrent reads.
     fn moves(&self) -> u32 {
         self.epoch as u32
     }
 
     /// Whether this version of a group has also moved past the entry `id`, which the concurrent version `other` has delivered. An
-    /// id does not say which lane its entry is in, so this returns `true` only if `self` is past `id` in every lane that may
-    /// contain the entry.
+    /// id does not say which *lane* its entry is in, that is, which process added it. So this returns `true` only if `self` is past
+    /// `id` in every lane that may contain the entry.
     pub(crate) fn has_passed(&self, id: StreamId, other: &Self) -> bool {
         let mut possible = other.positions.iter().filter(|lane| (lane.first..=lane.last).contains(&id));
         self.moves() == other.moves()
@@ -199,7 +203,8 @@ pub(crate) fn decode_note<T: for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Option<T> 
 }
 
 /// Merges the concurrent values of a note, which come oldest first. Returns `None` if the caller must use the newest value
-/// unchanged. Only a transaction can merge the values of a group, because that also needs the note with the group's creation.
+/// unchanged. Only a transaction can merge the values of a group, because that also needs a second note, which says whether the
+/// group still exists.
 pub(crate) fn merged_note(kind: NoteKind, values: &[&[u8]]) -> Option<Vec<u8>> {
     fn reduce<T: Encode<()> + for<'b> Decode<'b, ()>>(values: &[&[u8]], merge: fn(T, T) -> T) -> Option<Vec<u8>> {
         Some(encode_note(&values.iter().copied().filter_map(decode_note).reduce(merge)?))

@@ -26,7 +26,8 @@ pub struct GroupDelivery {
     pub may_have_more: bool,
 }
 
-/// A lane that a consumer group has not read to its end. The remaining entries may have been deleted.
+/// A *lane* (the entries that one process has added) that a consumer group has not read to its end. The remaining entries may have
+/// been deleted.
 pub(super) struct OpenLane {
     pub(super) lane: Lane,
     /// A lower bound for the ids of the lane's undelivered entries.
@@ -61,7 +62,8 @@ fn take(open: &mut [OpenLane], entry: &Element) -> bool {
 }
 
 impl Keyspace<'_> {
-    /// Returns the lanes that the group has not read to their end, in the order of their ids.
+    /// Returns the *lanes* (one for each process that has added entries) that the group has not read to their end, in the order of
+    /// their ids.
     pub(super) fn open_lanes(
         &self,
         at: GroupName<'_>,

@@ -64,7 +64,8 @@ impl Keyspace<'_> {
     /// Returns the id of the entry at one end.
     pub fn outermost_id(&self, key: &str, end: End) -> Result<Option<StreamId>> {
         let mut walk = match end {
-            // A walk from the start of the whole collection is quickest. Entries sort before notes, so it finds the first entry.
+            // A walk from the start of the whole collection is quickest. Entries sort before the stream's metadata (its *notes*),
+            // so it finds the first entry.
             End::First => self.elements(key, Stream, &NameRange::of(Stream))?,
             End::Last => self.entries(key, StreamId::ZERO..=StreamId::MAX, end)?,
         };
@@ -112,14 +113,14 @@ impl Keyspace<'_> {
         }
     }
 
-    /// Returns this process's lane for a new entry with the id `next`. Begins a new lane if the process has none that ends before
-    /// `next`.
+    /// Returns this process's *lane* (the series of entries that it adds, with growing ids) for a new entry with the id `next`.
+    /// Begins a new lane if the process has none that ends before `next`.
     fn own_lane(&mut self, key: &str, state: &StreamState, next: StreamId) -> Result<Lane> {
         let writer = NoteKind::Writer.name(&[&self.op.process.to_be_bytes()]);
         if let Some(id) = self.note(key, &writer)? {
             let lane = match state.lanes.get(id) {
                 // The state keeps only the last lane of each node. Another lane of this node has greater ids, so this process's
-                // lane has moved to the note of old lanes.
+                // lane has moved to the separate element that holds the old lanes.
                 None => self.all_lanes(key, state)?.get(id),
                 recent => recent,
             };

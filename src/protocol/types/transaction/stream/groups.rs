@@ -33,7 +33,8 @@ impl GroupName<'_> {
         NoteKind::Group.name(&[self.name])
     }
 
-    /// Returns the name of a note that belongs to the group. With an empty `rest`, that is the prefix of its notes of this kind.
+    /// Returns the name of a *note* (a metadata element of the stream) that belongs to the group. With an empty `rest`, that is the
+    /// prefix of its notes of this kind.
     pub(super) fn note(self, kind: NoteKind, rest: &[u8]) -> Vec<u8> {
         kind.name(&[&name_hash(self.name), rest])
     }
@@ -65,9 +66,10 @@ impl Keyspace<'_> {
         } else if creations.is_empty() {
             values.retain(ConsumerGroup::predates_creations);
         }
-        // Groups of one name that were created concurrently merge into one group, which exists while any of their creation notes
-        // does. Each epoch has its own note of old lanes, but the merged group keeps only one epoch. So load the positions from all
-        // these notes before the merge.
+        // Groups of one name that were created concurrently merge into one group, which exists while any of the notes that mark
+        // their creations does. A group stores its positions in old lanes (the entries of earlier processes) in a separate note,
+        // whose name includes the group's `epoch`. The merged group keeps only one epoch, and would not find the other notes. So
+        // load the positions from all these notes before the merge.
         if values.windows(2).any(|pair| pair[0].epoch != pair[1].epoch) {
             for value in &mut values {
                 value.positions = self.all_positions(at, value)?;
@@ -76,7 +78,8 @@ impl Keyspace<'_> {
         Ok(values.into_iter().reduce(ConsumerGroup::merged))
     }
 
-    /// Writes the note that marks the creation of a group, and returns the group's first epoch.
+    /// Writes the *note* (a metadata element) that marks the creation of a group, and returns the first value of
+    /// [`ConsumerGroup::epoch`].
     fn put_creation(&mut self, at: GroupName<'_>) -> Result<u64> {
         let creation = (self.op.id as u32).max(1);
         self.put_note(at.key, &at.creation(), &creation)?;
@@ -140,8 +143,9 @@ impl Keyspace<'_> {
         self.put_group(at, group)
     }
 
-    /// Copies the groups of the stream `from` to the stream `to`. Each copy gets a new creation note. Otherwise, if another node
-    /// concurrently read from a group of the overwritten stream, that read could advance the copy.
+    /// Copies the groups of the stream `from` to the stream `to`. Each copy counts as a newly created group, with a new note that
+    /// marks its creation. Otherwise, if another node concurrently read from a group of the overwritten stream, that read could
+    /// advance the copy.
     pub(in crate::types::transaction) fn copy_groups(&mut self, from: &str, to: &str) -> Result<()> {
         let groups = self.groups(from)?.collect::<Result<Vec<_>>>()?;
         for (name, mut group) in groups {
@@ -172,8 +176,8 @@ impl Keyspace<'_> {
         Ok(())
     }
 
-    /// Removes up to `most` pending entries, assignments and consumers of a group. If there were fewer, removes the group itself.
-    /// Returns whether the group is gone.
+    /// Removes up to `most` of a group's pending entries, their index records ([`NoteKind::Assignment`]) and its consumers. If
+    /// there were fewer, removes the group itself. Returns whether the group is gone.
     pub fn destroy_group(&mut self, at: GroupName<'_>, mut most: usize) -> Result<bool> {
         self.keep_stream(at.key)?;
         for kind in [NoteKind::Pending, NoteKind::Assignment, NoteKind::Consumer] {
@@ -188,8 +192,8 @@ impl Keyspace<'_> {
         Ok(true)
     }
 
-    /// Removes up to `most` of a group's notes of one kind, and returns how many it has removed. Never removes the group's creation
-    /// note. These deletes cause no keyspace notifications.
+    /// Removes up to `most` of a group's *notes* (metadata elements) of one kind, and returns how many it has removed. Never
+    /// removes the note that marks the group's creation. These deletes cause no keyspace notifications.
     fn remove_notes(&mut self, at: GroupName<'_>, kind: NoteKind, most: usize) -> Result<usize> {
         let creation = at.creation();
         let is_taken = |note: &Result<Element>| !note.as_ref().is_ok_and(|note| *note.name == *creation);
