@@ -29,8 +29,8 @@ pub trait Observer: Send + Sync + 'static {
     /// Two running processes have the id `node`, which may be this node's own. `seen` is `false` when the duplicate is gone.
     fn duplicate_id(&self, _node: NodeId, _seen: bool) {}
 
-    /// An attempt to reach a peer begins; `ops` are those of [`PushAttempt`]. Returns its span, which is disabled if
-    /// nobody wants one. Threads that serve requests must not call this, because it may read the log.
+    /// An attempt to push to a peer begins; `ops` are as in [`PushAttempt::ops`]. Returns the attempt's tracing span, which is
+    /// disabled if no observer traces it. Threads that serve requests must not call this, because it may read the log.
     fn trying(&self, _peer: Option<NodeId>, _address: &str, _ops: &[OpRange]) -> Span {
         Span::none()
     }
@@ -55,10 +55,11 @@ pub trait Observer: Send + Sync + 'static {
 /// A fault that is a single event, not a lasting state. Operators should learn of it.
 #[derive(Clone, Copy, Debug)]
 pub enum NodeIncident<'a> {
-    /// Consumers at two nodes got the same element.
+    /// Consumers at two nodes have popped or received the same element of this key.
     DuplicateDelivery(&'a Key),
     LostUpdate(&'a Key),
-    /// Two writers have changed a key of an ordered database concurrently. `cause` completes the sentence "At node 1, ".
+    /// Two nodes have changed a key of an ordered database concurrently. `cause` says how that happened. It continues a sentence
+    /// that begins like "At node 1, ".
     ConcurrentOrderedWrite {
         key: &'a Key,
         cause: &'static str,

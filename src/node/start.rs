@@ -146,7 +146,7 @@ pub fn start(
     Ok(RunningNode { handle: NodeHandle { shared: components.into() }, orders, ended, writers, space_watch })
 }
 
-/// Returns the replica's options, with what the identity file says of this node and its peers.
+/// Returns the replica's options, completed with what the data directory stores about this node and its peers.
 fn with_stored_identity(options: &NodeOptions, storage: &dyn Storage) -> ReplicaOptions {
     let caches = storage.disk().peer_caches();
     let sessions = storage.disk().peer_sessions();

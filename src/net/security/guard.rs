@@ -98,8 +98,8 @@ impl PeerGuard {
     }
 
     fn log(&self, RejectedRequest { from, why }: RejectedRequest) {
-        // After each restart of this node, peers first sign their requests for its previous process. They retry at once with the
-        // new challenge, so this rejection needs no log line.
+        // A signature includes a *challenge*, a value that changes when this node restarts. So after each restart, peers first sign
+        // with the old challenge. They retry at once with the new one, so this rejection needs no log line.
         if why == RejectReason::OtherChallenge {
             return;
         }

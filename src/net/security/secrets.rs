@@ -148,7 +148,7 @@ type WasInvalid = bool;
 struct FileWatch {
     paths: Vec<PathBuf>,
     reload: Reload,
-    /// The stamps of the files when they were last read (`read`), and when they were last checked (`seen`).
+    /// The metadata of the files when they were last read (`read`), and when they were last checked (`seen`).
     read: Vec<FileStamp>,
     seen: Vec<FileStamp>,
     invalid_gauge: IntGauge,

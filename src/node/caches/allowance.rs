@@ -26,8 +26,8 @@ impl Allowance {
         self.bytes.load(Relaxed) > 0
     }
 
-    /// Updates the allowance after a commit. `above_hard_limit` is the number of bytes by which the caches now exceed their hard
-    /// limit.
+    /// Updates how many bytes clients may add, from the bytes that a commit has freed and added. `above_hard_limit` is the number
+    /// of bytes by which the caches now exceed their hard limit, the size above which writes wait.
     pub(super) fn record(&self, turnover: Turnover, above_hard_limit: u64) {
         if above_hard_limit == 0 {
             self.bytes.store(0, Relaxed);

@@ -28,8 +28,8 @@ pub(crate) struct Hand {
     database: usize,
     /// The last key that the scan has visited in `database`.
     after: Option<Key>,
-    /// The hand evicts a key whose last use is at or before this log position. In its first pass over the keys, it evicts only
-    /// expired ones.
+    /// A key is evicted if its last read or write is at or before this log position. The first pass over the keys has no threshold
+    /// yet, and evicts only expired keys.
     threshold: u64,
     sample: Vec<u64>,
     spared: usize,
@@ -98,8 +98,8 @@ impl Hand {
         Ok(victims)
     }
 
-    /// Offers the last use of a key that is not evicted to the sample. This is reservoir sampling: each such key has the same
-    /// chance to be in the sample.
+    /// Samples the log position of the last read or write of a key that is not evicted. The sample determines `threshold` for the
+    /// next pass over the keys. This is reservoir sampling: each such key has the same chance to be in the sample.
     fn record_spared(&mut self, last_use: u64) {
         self.spared += 1;
         if self.sample.len() < SAMPLE_SIZE {

@@ -240,8 +240,8 @@ impl Caches {
         self.is_limited_by_disk() && self.size.bytes() > 0
     }
 
-    /// Calls `commit`, which must store the batch. Then updates the size of the caches, the allowance and the count of evicted
-    /// keys.
+    /// Calls `commit`, which must store the batch. Then updates the size of the caches, the count of evicted keys, and the
+    /// [`allowance`]: the bytes that clients may still add to overfull caches.
     pub(crate) fn follow_commit(
         &self,
         batch: &CommitBatch,

@@ -62,8 +62,8 @@ impl CacheSize {
         self.bytes.load(Relaxed).try_into().unwrap_or(0)
     }
 
-    /// Estimates the bytes of the expired keys. Call this regularly, because it also merges old entries of [`Endings`], which keeps
-    /// that map small.
+    /// Estimates the bytes of the expired keys. Call this regularly: [`Endings`] groups the keys by their time of expiry, and this
+    /// call merges the expired groups, which keeps their number small.
     pub(crate) fn expired_bytes(&self, now: WallMs) -> u64 {
         self.endings.lock().expired_bytes(now, self.bytes())
     }
@@ -140,7 +140,8 @@ impl CacheSize {
         Ok(turnover)
     }
 
-    /// Returns the keys of caches that the appends write. Subtracts the old size of each key from `growth.endings`.
+    /// Returns the keys of cache databases that these ops write. Also subtracts the old size of each key from `growth.endings`,
+    /// which has the sizes by time of expiry.
     fn written_keys<'a>(
         &self,
         own: NodeId,

@@ -82,7 +82,8 @@ pub(crate) struct StagingPause<'a> {
 }
 
 impl<'a> StagingPause<'a> {
-    /// Blocks until the caller holds the pool's `large_work_lock` and the backlog has no large op, or the node stops.
+    /// Blocks until the caller holds the memory pool's `large_work_lock` and no large op is staged or being committed, or until the
+    /// node stops.
     pub(crate) fn begin(inbox: &'a Inbox, memory_pool: &MemoryPool) -> Self {
         let _guard = memory_pool.large_work_lock().blocking_lock_owned();
         let (begin, begun) = oneshot::channel();

@@ -25,7 +25,7 @@ pub(crate) type Transaction =
 pub(crate) enum Command {
     Write(Write, AdmittedRequest<WriteReply>),
     Transaction(Transaction, AdmittedRequest<WriteReply>),
-    /// The primary computes the next entry of its group.
+    /// A task with which the primary computes the next Raft entry. The owner runs it on the replica.
     ComputeEntry(ReplicaTask),
     Push(Push, AdmittedRequest<Result<PushAnswer, Rejection>>),
     /// Asks the replica to delete the stale cache values of these keys ([`Input::FoundSuspects`]). The reply is the log position of

@@ -28,7 +28,8 @@ const WAIT_PER_WRITE: Duration = Duration::from_micros(64);
 /// The longest time that a commit waits for more writes. The wait also delays the peers' pushes.
 const MAX_WAIT: Duration = Duration::from_millis(4);
 pub(crate) const MAX_WRITES: usize = MAX_WAIT.div_duration_f64(WAIT_PER_WRITE) as usize;
-/// After this many long waits in a row have ended with too few writes, the node uses only short waits for [`BACKOFF`].
+/// A *long* wait for more writes lasts up to most of the time of a sync. After this many long waits in a row have ended with too
+/// few writes, the node waits at most [`SHORT_WAIT`] per commit, for the duration of [`BACKOFF`].
 const MAX_TIMEOUTS: usize = 3;
 const BACKOFF: Duration = Duration::from_millis(100);
 const BEAT: Duration = Duration::from_millis(BEAT_MS);
@@ -85,8 +86,8 @@ impl GroupCommit {
         self.busy_until.is_some_and(|until| now < until)
     }
 
-    /// Ends a wait because enough writes or bytes are queued, or its deadline has passed. A long wait that ends with too few
-    /// writes counts as a timeout.
+    /// Ends the wait for more writes, because enough writes or bytes are queued, or its deadline has passed. A long wait that ends
+    /// with too few writes counts toward [`MAX_TIMEOUTS`].
     pub(crate) fn finish(&mut self, queued_writes: usize) {
         let Some(awaited) = self.awaited.take().filter(|awaited| awaited.is_long) else { return };
         self.timeouts_in_a_row = if queued_writes < awaited.count { self.timeouts_in_a_row + 1 } else { 0 };
@@ -95,7 +96,7 @@ impl GroupCommit {
         }
     }
 
-    /// Cancels the wait for more writes, without counting a timeout.
+    /// Cancels the wait for more writes. That does not count toward [`MAX_TIMEOUTS`].
     pub(crate) fn end(&mut self) {
         self.awaited = None;
     }

@@ -53,8 +53,8 @@ impl InboxState {
         (self.sleepers.len() == WRITERS && self.group_commit_delay().is_none()) || self.bytes >= GROUP_BYTES
     }
 
-    /// Counts the queued writes of clients, including those that have joined another client's transaction. Stops counting commands
-    /// at `MAX_WRITES`, because a group commit never waits for more writes than that.
+    /// Counts the queued writes of clients, including those that were added to another client's transaction to share its op. Stops
+    /// counting commands at `MAX_WRITES`, because a group commit never waits for more writes than that.
     fn writes(&self) -> usize {
         self.commands.iter().filter(|(command, _)| command.is_write()).take(MAX_WRITES).count() + self.queued_joins
     }
@@ -95,7 +95,7 @@ impl Inbox {
         })
     }
 
-    /// Records that another client's write has joined a queued transaction.
+    /// Records that another client's write was added to a queued transaction, so that group commit counts that write, too.
     pub(crate) fn record_join(&self) {
         // Ignores a closed inbox, because a stopping node needs no group commit.
         let _ = self.change(|state| {

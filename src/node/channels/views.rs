@@ -52,8 +52,8 @@ pub struct Views {
     inbox: Arc<Inbox>,
     /// The zero of the replica's monotonic time.
     epoch: std::time::Instant,
-    /// The number of the *beat*, a timer interval of [`BEAT_MS`], in which the replica last got [`Input::Hurry`]. One such input in
-    /// each beat is enough.
+    /// When the replica last got [`Input::Hurry`], as the monotonic time divided by [`BEAT_MS`]. One such input in each interval of
+    /// that length is enough.
     hurried_beat: AtomicU64,
     /// Wakes the worker that syncs the log.
     pub(crate) sync_requests: Arc<Notify>,
@@ -87,7 +87,8 @@ impl Views {
         self.latest().time.at(self.mono_time())
     }
 
-    /// Returns cluster time, or an earlier time while this node [may be behind](View::present).
+    /// Returns the time up to which the node may send `expired` events. That is the current cluster time, or an earlier time while
+    /// this node [may be behind](View::present).
     pub(crate) fn present(&self) -> WallMs {
         self.latest().present(self.mono_time())
     }
@@ -96,7 +97,8 @@ impl Views {
         self.latest().may_be_behind(self.mono_time())
     }
 
-    /// Returns how much longer requests may wait for the peers.
+    /// Returns how much longer requests may wait for the first contact with the peers; `None` once [`START_WAIT`] has passed since
+    /// the node's start.
     pub(crate) fn start_wait_left(&self) -> Option<Duration> {
         START_WAIT.checked_sub(self.epoch.elapsed())
     }
@@ -151,8 +153,8 @@ impl Views {
         }
     }
 
-    /// Makes busy links push at once instead of batching. Call this when a client waits until a peer has the ops that are visible
-    /// here.
+    /// Tells the replica to push ops at once for a while, instead of delaying them to batch more. Call this when a client waits
+    /// until a peer has the ops that are visible here.
     pub(crate) fn hurry(&self) {
         let beat = self.mono_time().0 / BEAT_MS;
         if self.hurried_beat.swap(beat, Ordering::Relaxed) != beat {
@@ -183,7 +185,8 @@ impl Views {
         let left = || deadline.saturating_duration_since(Instant::now());
         let is_reached = |view: &View| Self::peers_with(view, ops) >= count;
         self.hurry();
-        // Peers acknowledge an op only to the node that pushes it, so any other node must ask them.
+        // A peer acknowledges an op only to the node that pushes it, usually its writer. So for another node's op, this node must
+        // ask the peers whether they have it.
         if ops.iter().any(|dot| dot.origin.node != self.own) {
             for pause in ASK_PAUSES_MS.map(Duration::from_millis) {
                 if is_reached(&self.latest()) || left().is_zero() {
@@ -224,8 +227,8 @@ impl Views {
     }
 }
 
-/// Whether the owner may carry out the effect while `view` is published. An effect may reveal only published ops, and no op may be
-/// staged after a failed commit.
+/// Whether the owner may carry out the effect while `view` is the published view. A response or a push may mention only ops that
+/// are in that view, and no op may be staged after a failed commit.
 pub(crate) fn allows(view: &View, effect: &Effect) -> bool {
     let is_published = |dot| view.is_visible(dot);
     match effect {

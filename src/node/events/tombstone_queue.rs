@@ -56,8 +56,8 @@ impl TombstoneQueue {
         }
     }
 
-    /// Dequeues the next tombstones whose ops are [stable](StableOps), at most as many as one op may reap. Returns the op that
-    /// wrote the last of these tombstones, and their addresses.
+    /// Dequeues the next tombstones whose ops are [stable](StableOps), which implies that all peers have them. Takes at most as
+    /// many as one op may reap. Returns the op that wrote the last of these tombstones, and their addresses.
     pub(crate) fn take(&self, stable: &StableOps) -> Option<(Dot, Vec<Address>)> {
         let mut queue = self.0.lock();
         let mut batch = TombstoneBatch::default();
@@ -75,7 +75,8 @@ impl TombstoneQueue {
         Some((last?, batch.addresses))
     }
 
-    /// Returns and forgets the last op whose tombstones are missing from the queue, once that op is [stable](StableOps).
+    /// Returns and forgets the last op whose tombstones are missing from the queue, once that op is [stable](StableOps). The caller
+    /// must then scan all keys for these tombstones.
     pub(crate) fn take_missed(&self, stable: &StableOps) -> Option<Dot> {
         self.0.lock().missed.take_if(|op| stable.has(*op))
     }

@@ -88,9 +88,9 @@ impl KeyWaiters {
         self.wake(entries, |element| element.name.is_note(), wake_readers);
     }
 
-    /// Calls `wake` with the queues of each entry's key. Skips an entry only if it changes elements, and `is_irrelevant` holds for
-    /// all of them. Even the delete of a key can unblock a waiter, because it can uncover a collection that a concurrent value had
-    /// hidden.
+    /// Calls `wake` with the queues of each key that an op changes; `entries` has the op's change of each key. Skips a key only if
+    /// the op changes some of its elements, and `is_irrelevant` holds for all of them. Even the delete of a key can unblock a
+    /// waiter, because it can uncover a collection that a concurrent value had hidden.
     fn wake(&self, entries: &[Entry], is_irrelevant: fn(&ElementEntry) -> bool, wake: fn(&KeyQueues)) {
         let queues = self.queues.lock();
         let matters = |entry: &&Entry| entry.elements.is_empty() || !entry.elements.iter().all(is_irrelevant);
@@ -128,8 +128,8 @@ impl Waiter {
         &self.awaited
     }
 
-    /// Returns how many waiters ahead of this one are fetching an element of the key from the primary. Returns `None` if some
-    /// waiter ahead of this one is not fetching yet.
+    /// Returns how many waiters ahead of this one are *fetching*: they have asked the primary to pop an element of the key. Returns
+    /// `None` if some waiter ahead of this one has not asked yet.
     pub fn fetchers_before(&self, key: &str) -> Option<usize> {
         let queues = self.waiters.queues.lock();
         let before = queues.get(key)?.get(&self.awaited)?.range(..self.ticket);
@@ -156,7 +156,7 @@ impl Waiter {
         }
     }
 
-    /// Removes the waiter from its queues. In each queue where the turn passes on, wakes the next waiter.
+    /// Removes the waiter from its queues. In each queue where another waiter may now take an element, wakes that waiter.
     pub fn leave(&self) {
         let mut queues = self.waiters.queues.lock();
         for key in &self.keys {

@@ -20,14 +20,15 @@ use crate::admission::SubmitError;
 
 const BATCH: BatchLimit = BatchLimit { ops: 1 << 16, bytes: 4 << 20 };
 
-/// The result of an [`UndoRequest`]. A key that is in neither list was restored, or has expired.
+/// The result of an [`UndoRequest`], with which `causeway undo` restores deleted keys. A key that is in neither `present` nor
+/// `unchecked` was restored, or has expired.
 #[derive(Default)]
 pub struct UndoOutcome {
     pub dot: Option<Dot>,
     /// The keys that were not restored, because they have another value by now.
     pub present: Vec<Key>,
-    /// The keys that were not restored, because an op that the client has not checked may have changed them. The client must
-    /// check the newer ops, too.
+    /// The keys that were not restored, because an op outside [`UndoRequest::checked`] may have changed them. `causeway undo` must
+    /// first check whether these newer ops write to the keys.
     pub unchecked: Vec<Key>,
 }
 
@@ -45,8 +46,9 @@ impl NodeHandle {
                 vector = after;
             }
         }
-        // An idle node without peers renews the horizon of its view only once a second. No ops can come from other nodes,
-        // so the time of this request serves as the horizon.
+        // The backup agent needs the *horizon*: the time up to which this node has all ops of the cluster. A node without peers
+        // always has all ops, so it reports the time of this request. The horizon in its view could be a second old if the node is
+        // idle.
         let horizon = if view.links.is_empty() { Some(Horizon { majority: asked, all: asked }) } else { view.horizon };
         let peers = self.members().addresses.iter().zip(&view.links);
         let with_quorum = self.ordering().settings().filter(|ordered| ordered.needs_majority).unwrap_or_default();
@@ -68,7 +70,8 @@ impl NodeHandle {
         })
     }
 
-    /// Restores the request's keys in one op. Skips a key that has a value, or that an op outside `checked` has changed.
+    /// Restores deleted keys for `causeway undo`, in one op. `checked` has the ops that the command has already examined. Skips a
+    /// key that has a value, or that an op outside `checked` has changed.
     pub async fn put_back<E>(&self, UndoRequest { checked, keys }: UndoRequest) -> Result<UndoOutcome, E>
     where
         E: From<SubmitError> + From<StorageError> + From<KeyspaceError> + Send + 'static,
@@ -77,7 +80,8 @@ impl NodeHandle {
         let _large_reservation = self.memory_pool().reserve_for_write(weight, weight).await;
         let names = keys.iter().map(|saved| saved.key.clone()).collect();
         let node = self.clone();
-        // Searches most of the log before the transaction. The transaction blocks other writes, and then searches only the newest ops.
+        // Searches the log for ops that have changed the keys. Most of the search runs here, before the transaction, because a
+        // transaction blocks other writes. The transaction then searches only the newest ops.
         let searching = spawn_blocking(move || UnchangedKeys::since(node, checked, names));
         let unchanged = searching.await.map_err(|_| SubmitError::Stopping)??;
         let decide = move |reader: &KeyReader<'_>| -> Result<_, E> {
@@ -138,8 +142,8 @@ fn read_lacking(
     Ok(if ops.len() as u64 == lacking { OpSupply::All } else { OpSupply::Partial })
 }
 
-/// Keys that no op has changed between a version vector and a position of the log. If the log lacks an op of that range, any key
-/// may have changed, so the set is empty.
+/// The keys that no op has changed, among the ops that a given version vector lacks, up to the log position `position`. If the log
+/// no longer has one of these ops, any key may have changed, so the set is empty.
 struct UnchangedKeys {
     node: NodeHandle,
     keys: BTreeSet<Key>,

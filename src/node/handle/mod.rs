@@ -43,7 +43,7 @@ use crate::service::health::NodeHealth;
 use crate::service::ordering::OrderedWrites;
 use crate::service::roles::Roles;
 
-/// The timeout for the owner to publish a view with the latest change.
+/// How long a call waits for the owner to publish a view that includes the latest change.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The members of the cluster according to this node's configuration.
@@ -186,7 +186,8 @@ impl NodeHandle {
         self.shared.admission.admit_now(Demand { kind: RequestKind::Announced, bytes })
     }
 
-    /// Writes, and returns once the write is visible on this node. It is durable by then, unless it may skip the sync.
+    /// Performs a write, and returns once it is visible on this node. The write is durable by then, unless its commit may skip the
+    /// sync, as for cache databases.
     pub async fn write(&self, write: Write) -> Result<AcceptedWrite, SubmitError> {
         let bytes = write.size();
         let permit = self.shared.admission.admit(Demand { kind: RequestKind::Write(&write), bytes }).await?;
@@ -245,8 +246,8 @@ impl NodeHandle {
         self.shared.admission.disk_reserve.has_capacity_for_backlogs()
     }
 
-    /// Reports that a push or a chunk from some peer has been arriving for a while, so that this node does not count the peer as
-    /// stalled.
+    /// Reports that the body of a push or of a state transfer's chunk has been arriving for a while. Its sender is not known yet,
+    /// so the replica assumes that any peer may still be sending ops.
     pub fn record_slow_push(&self) {
         self.shared.inbox.feed(Input::SlowPush);
     }
@@ -316,8 +317,8 @@ impl NodeHandle {
         self.shared.max_log_bytes
     }
 
-    /// Returns cluster time, which decides whether a value has expired; see
-    /// [`Siblings::show`](causeway_protocol::types::Siblings::show).
+    /// Returns *cluster time*: the time on which the members' clocks agree, which one wrong clock can't move. It decides whether a
+    /// value has expired; see [`Siblings::show`](causeway_protocol::types::Siblings::show).
     pub fn cluster_time(&self) -> WallMs {
         self.views().cluster_time()
     }
@@ -339,11 +340,12 @@ impl NodeHandle {
         taking.await.map_err(|error| StorageError::Engine(error.to_string()))?
     }
 
-    /// Returns the [`StateHead`] that describes a snapshot in a backup or a state transfer. Returns `None` if the owner does not
-    /// publish a view with the snapshot's last commit in time.
+    /// Returns the header that describes a snapshot in a backup or a state transfer. Waits until the owner publishes a view that
+    /// includes the snapshot's last commit, and returns `None` if that wait times out.
     pub async fn state_head(&self, snapshot: &dyn Snapshot) -> Option<StateHead> {
-        // A snapshot can include a commit a moment before the published view does. The head needs the ancestry of the
-        // incarnations that began in that commit, so this waits for the view.
+        // A snapshot can include a commit a moment before the published view does. That commit may have the first op of a new
+        // incarnation. The header must say which earlier incarnations the new one follows (its *ancestry*), and only the view knows
+        // that. So this waits for the view.
         let includes = |view: &View| view.ancestry.includes(&view.vector, snapshot.vector());
         let view = self.views().until(PUBLISH_TIMEOUT, includes).await.then(|| self.view())?;
         Some(StateHead {

@@ -14,8 +14,9 @@ use crate::service::roles::OrderedRole;
 use crate::service::without_quorum::WithoutQuorumTracker;
 
 impl NodeHandle {
-    /// Turns ordered databases on, before any peer can ask for a report. `address` is this node's own URL, and `seed` is a random
-    /// number of this process. `has_setting` says whether `CAUSEWAY_REDIS_ORDERED` is set. Reads the journal.
+    /// Turns ordered databases on, and reads the Raft journal. Call this before any peer can ask for this node's role report, which
+    /// says whether the node has ordered databases. `address` is this node's own URL, and `seed` is a random number of this
+    /// process. `has_setting` says whether `CAUSEWAY_REDIS_ORDERED` is set.
     pub fn enable_ordering(
         &self,
         settings: OrderedSettings,

@@ -49,7 +49,7 @@ pub struct KeyReader<'a> {
     tentative: Option<StagedState<'a>>,
     /// The sorted keys of `staged` and `tentative`. They are computed only once, because a script may begin thousands of walks.
     staged_keys: OnceCell<BTreeSet<Key>>,
-    /// Cluster time.
+    /// The time that decides which values have expired: [`NodeHandle::cluster_time`].
     pub now: WallMs,
     /// The number of keys in the snapshot. Set only if the reader comes from [`NodeHandle::counted_reader`].
     pub counted: Option<Arc<CountedKeys>>,
@@ -69,7 +69,8 @@ impl KeyReader<'_> {
         }
     }
 
-    /// Returns the settings of a transaction's op. Returns `None` for a reader outside a transaction.
+    /// Returns what a transaction needs to know about the op that its changes will become, such as its unique id. Returns `None`
+    /// for a reader outside a transaction.
     pub fn op(&self) -> Option<OpSettings> {
         self.tentative.or(self.staged).map(StagedState::op)
     }
@@ -163,8 +164,8 @@ impl NodeHandle {
         Ok((result, Some(TransactionOp { dot: accepted.dot, staged })))
     }
 
-    /// Call this when another client's write has joined a transaction that has not begun. For
-    /// [group commit](crate::channels::group_commit), the joined write counts like any other write.
+    /// Call this after adding another client's write to a queued transaction, so that both share one op. For [group
+    /// commit](crate::channels::group_commit), the added write counts like any other write.
     pub fn record_joined_write(&self) {
         self.shared.inbox.record_join();
     }

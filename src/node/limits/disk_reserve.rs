@@ -3,9 +3,9 @@
 //! see [`Spender`].
 //!
 //! Applications often combine a delete with a publish, a rename or a write, for example in one script. Such a write is *exempt*: it
-//! may use the reserve like a delete, but must leave 1.5 times as much space free as a delete. All exempt writes together may add
-//! only a sixteenth of the reserve as new data until the whole reserve is free again, so they don't use up the shares for the
-//! peers' ops and states.
+//! may use the reserve like a delete, but must leave 1.5 times as much space free as a delete. Until the whole reserve is free
+//! again, all exempt writes together may add new data of only a sixteenth of the reserve. So they leave space in the reserve for
+//! the peers' ops and for state transfers.
 //!
 //! Promises: threads that take space wait neither for each other nor for the disk, which may hang. A separate thread measures the
 //! free space at each [`CHECK_INTERVAL`]. Bytes that were admitted since then are subtracted from the result.
@@ -40,8 +40,8 @@ pub struct DiskReserveReached {
     pub min_free: u64,
 }
 
-/// The kinds of writes that take disk space. Each kind may use more of the reserve than the one before, so no kind can starve a
-/// later one.
+/// The kinds of writes that take disk space. Each kind may use more of the reserve than the kind listed above it. So when the disk
+/// is too full for one kind, the kinds below it still have space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Spender {
     ClientWrite,
@@ -119,9 +119,9 @@ impl SpaceDemand {
         Self { bytes, spender: Spender::of_write(write), exempt_growth }
     }
 
-    /// Returns the demand of a peer's ops. If a write was exempt at the peer, and so could use the reserve there, it should be
-    /// exempt here, too. Otherwise it would hold up that peer's later deletes. An op does not say which commands made it, so it
-    /// counts as exempt if it deletes something or adds nothing.
+    /// Returns the space that a peer's ops need. A write that was [exempt](Self::exempt_growth) at the peer could use the reserve
+    /// there, and should be able to use it here, too. Otherwise it would hold up that peer's later deletes. An op does not say
+    /// which commands made it, so it counts as exempt if it deletes something or adds nothing.
     pub(crate) fn of_ops(ops: &[Arc<Op>], bytes: usize) -> Self {
         if ops.iter().all(|op| op.only_removes_or_touches()) {
             return Self::new(bytes, Spender::Delete);
@@ -135,13 +135,13 @@ impl SpaceDemand {
 /// The free space of a disk, and how much of it must stay free.
 pub(crate) struct DiskReserve {
     min_free: u64,
-    /// Returns the free bytes of the disk, less those of the writes that wait for it.
+    /// Measures the free bytes of the disk, and subtracts the bytes of the writes that still wait for their commit.
     ask: Box<dyn Fn() -> u64 + Send + Sync>,
     /// Free bytes, less those admitted since the last measurement.
     free: AtomicU64,
     /// The free bytes that the largest rejected write of a client needed. Reset to 0 once that many bytes are free.
     needed: AtomicU64,
-    /// The bytes of new data that exempt writes have added since the whole reserve was last free.
+    /// The bytes of new data that [exempt](SpaceDemand::exempt_growth) writes have added since the whole reserve was last free.
     exempt_bytes: AtomicU64,
     /// Whether a peer's write or state was rejected, and none was accepted since.
     refuses_peers: AtomicBool,
@@ -203,8 +203,9 @@ impl DiskReserve {
         self.free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left).map(drop)
     }
 
-    /// Takes space for an exempt write, and returns whether there was enough space. The check of the limit on new data is not
-    /// atomic, so concurrent callers may exceed that limit by one write each.
+    /// Takes space for an [exempt](SpaceDemand::exempt_growth) write, and returns whether there was enough space. Exempt writes
+    /// together may add only a sixteenth of the reserve as new data. That check is not atomic, so concurrent callers may exceed the
+    /// limit by one write each.
     fn take_exempt(&self, bytes: u64, growth: u64) -> bool {
         let may_grow = growth == 0 || self.exempt_bytes.load(Ordering::Relaxed) + growth <= self.min_free / 16;
         let is_taken = may_grow && self.subtract(bytes, Spender::Delete.must_leave(self.min_free) * 3 / 2).is_ok();
@@ -250,7 +251,8 @@ impl DiskReserve {
         self.needed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, if_met).is_err()
     }
 
-    /// Measures the free space. If the whole reserve is free, exempt writes get their full allowance again.
+    /// Measures the free space. If the whole reserve is free, also resets the count of the data that
+    /// [exempt](SpaceDemand::exempt_growth) writes have added.
     fn check(&self) {
         let free = (self.ask)();
         self.free.store(free, Ordering::Relaxed);

@@ -18,7 +18,8 @@ use parking_lot::Mutex;
 /// are enough to keep a disk busy.
 const FEW: usize = 64;
 
-/// How long all responses must be late before the number of slots drops. One stalled commit is no overload.
+/// The queue shrinks to [`FEW`] slots only after all responses have taken longer than [`AdmissionLimit::wait`] for this long. So a
+/// single stalled commit does not count as an overload.
 const GRACE: Duration = Duration::from_millis(500);
 
 /// How much may wait for the disk. Writes and pushes are counted separately, so clients can't keep peers out.
@@ -28,7 +29,7 @@ pub struct AdmissionLimit {
     /// Bytes of the waiting keys and values. One request counts as at most three quarters of this limit, so a huge one never
     /// keeps all others out.
     pub bytes: usize,
-    /// A response that takes longer than this counts as late.
+    /// A response that takes longer than this counts as late. While all responses are late, the queue accepts fewer requests.
     pub wait: Duration,
 }
 
@@ -135,7 +136,7 @@ impl RequestQueue {
         self.delayed.load(Relaxed)
     }
 
-    /// Returns the number of slots at the moment.
+    /// Returns how many requests may wait in this queue at the moment.
     pub fn may_wait(&self) -> usize {
         self.may_wait.load(Relaxed)
     }
@@ -149,7 +150,8 @@ pub(crate) struct QueueSlot {
 }
 
 impl QueueSlot {
-    /// Adds bytes to the request. After an error, the transaction must begin again with a larger slot.
+    /// Counts `bytes` more for this request, as when a transaction writes more than its estimate. Fails if the queue's limit of
+    /// bytes does not allow that. The transaction must then begin again, and ask for more bytes.
     pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), Overloaded> {
         let queue = &self.queue;
         let before = self.bytes.counted();

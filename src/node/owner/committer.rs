@@ -22,19 +22,20 @@ pub(crate) enum Work {
     Commit { batch: CommitBatch, checkpoint: Checkpoint, has_large_op: bool },
     /// Drop the log up to a position.
     Trim { through: u64 },
-    /// Close the log's open section, to which ops are appended.
+    /// Close the *section* of the log to which ops are appended, and begin a new one. Trimming drops only whole, closed sections.
     CloseLogSection,
     /// Drop the log up to the end of its damaged range.
     DropDamagedLog,
     /// Replace this node's state with the result of merging it with a peer's state.
     Install { builder: Box<StateBuilder> },
-    /// Change the identity file.
+    /// Change the data directory's identity file; see [`IdentityChange`].
     Identity(IdentityChange),
     /// Check that the data directory is still there, and repeat the changes of the identity file that have failed.
     CheckDirectory,
 }
 
-/// A change of the identity file. It replaces an earlier change of the same kind.
+/// A change of the *identity file*, in which the data directory stores facts about this node, its cluster and its peers. A change
+/// replaces an earlier one of the same kind.
 #[derive(Clone)]
 pub(crate) enum IdentityChange {
     /// The protocol versions that the peers last reported.
@@ -47,7 +48,7 @@ pub(crate) enum IdentityChange {
     ClusterId(ClusterId),
     /// The node is no longer loading.
     Loaded,
-    /// The node has caught up for the first time.
+    /// The node has caught up with a peer for the first time since its data directory was created.
     Joined,
 }
 

@@ -1,5 +1,6 @@
-//! Reports duplicate deliveries, lost updates and concurrent ordered writes as incidents, and logs their counts. No line names a
-//! key, because a key can be a secret, such as a session id. Only findings name keys, to clients whose tokens may read them.
+//! Reports duplicate deliveries, lost updates and concurrent ordered writes as *incidents* (faults that are single events), and
+//! logs their counts. No line names a key, because a key can be a secret, such as a session id. Only findings name keys, to clients
+//! whose tokens may read them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -106,8 +107,9 @@ impl KeyWarnings {
         }
     }
 
-    /// Reports an incident if a state transfer may hide ops that are concurrent with this node's writes without a quorum. `before`
-    /// is the view from before the installation.
+    /// Call this after a state transfer. It may contain writes that are concurrent with this node's writes without a quorum, but it
+    /// has no ops whose keys the node could compare. If that is possible, reports [`NodeIncident::UnknownOverlap`]. `before` is the
+    /// view from before the state was installed.
     pub(crate) fn state_transfer(&self, before: &View) {
         if self.without_quorum.lock().awaits_other_side(before) {
             self.observer.incident(NodeIncident::UnknownOverlap);

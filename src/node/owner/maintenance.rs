@@ -13,8 +13,8 @@ use super::Owner;
 use super::committer::{IdentityChange, Work};
 use crate::clock::wall_now;
 
-/// How long the disk must be low before the owner tells the replica, which then forces reaping. Until then, trimming the log may
-/// free enough space.
+/// How long the disk must be low before the owner tells the replica, which then reaps expired values without waiting for all
+/// members. Until then, trimming the log may free enough space.
 const TRIM_FIRST: Duration = Duration::from_secs(3);
 
 impl Owner {
@@ -42,7 +42,7 @@ impl Owner {
         self.peer_versions.take_changed().map(IdentityChange::PeerVersions)
     }
 
-    /// Passes a cluster id that this node has made to the replica, once the id is stored.
+    /// If this node has generated the cluster's id, passes that id to the replica, but only once it is stored on the disk.
     pub(super) fn record_stored_identity(&mut self) {
         let lacks_id = self.view.borrow().cluster_id.is_none();
         if let Some(id) = self.storage.disk().cluster_id().filter(|_| lacks_id) {

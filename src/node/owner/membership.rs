@@ -1,12 +1,12 @@
-//! Decides when to write to the identity file that the node has finished loading, and which cluster id it has. The replica has the
-//! rules for both.
+//! Decides when to store two facts in the data directory's identity file: that the node has finished loading, and the id of its
+//! cluster. The replica has the rules for both.
 
 use causeway_protocol::replica::{ClusterId, View};
 use causeway_storage::DiskStorage;
 
 use super::committer::IdentityChange;
 
-/// What the identity file says, or will say when the committer has written it.
+/// The loading state and the cluster id that the data directory stores, or will store once the committer has written them.
 pub(crate) struct StoredMembership {
     is_loading: bool,
     cluster_id: Option<ClusterId>,

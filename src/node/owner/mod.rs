@@ -102,7 +102,7 @@ struct Installation {
 }
 
 impl Owner {
-    /// Carries out commands. Returns the next change of the store, unless one is in progress.
+    /// Carries out commands. Returns the next work for the committer, unless the committer is busy.
     pub(crate) fn run_round(&mut self, commands: impl Iterator<Item = Command>) -> Option<Work> {
         for command in commands {
             if self.must_hold(&command) { self.state.backlog.hold(command) } else { self.take(command) }
@@ -120,7 +120,7 @@ impl Owner {
         self.next_work()
     }
 
-    /// Whether the owner may stage ops. During an installation it may not, because their effect depends on the installed state.
+    /// Whether the owner may stage ops. It may not while it installs a peer's state, because an op's effect depends on that state.
     fn may_stage(&self) -> bool {
         self.state.installation.is_none() && !self.state.backlog.is_full()
     }
@@ -280,7 +280,8 @@ impl Owner {
 
     fn take_over(&mut self, installed: Box<InstalledState>) {
         self.advance(installed.checkpoint.position);
-        // This must come first, because the responses below tell peers whether this node still wants a state transfer.
+        // Checks for damage first, because the installed state may have repaired it. The responses below tell the peers whether
+        // this node still wants a state transfer for that repair.
         self.record_damage();
         self.disk_reserve.record_installed_state();
         self.caches.record_installed_state();
@@ -376,7 +377,8 @@ impl Owner {
         match effect {
             Effect::Append(append) => {
                 self.record_own(append.op.dot);
-                // A transaction sees staged ops, so a waiter need not wait for their commit.
+                // A blocked client retries in a transaction, which sees staged ops. So this wakes such clients now, before the
+                // commit.
                 self.waiters.changed(&append.op.entries);
                 self.recent_deletes.record(&append);
                 self.state.backlog.record_staged(&append);

@@ -1,6 +1,7 @@
-//! Trimming: decides when ops leave the log. Ops leave when every configured node has them, and no interrupted watch is likely to
-//! need them. They leave earlier if the log would exceed its size limit. The [backlog](crate::peers::peer_backlogs) of a peer that
-//! is catching up stays beyond that limit.
+//! Trimming: decides when ops leave the log. Ops leave when every configured node has them, and no client is likely to need them to
+//! resume an interrupted `GET /watch`. They leave earlier if the log would exceed its size limit. But while a peer catches up
+//! through a state transfer, the [ops that it lacks](crate::peers::peer_backlogs) stay even beyond that limit. The log consists of
+//! *sections*. Ops are appended to the one *open* section, and trimming drops only whole, closed sections.
 //!
 //! On a disk that is low on space, the log keeps nothing for watches, and its limit is the total size of the keys. If a peer lacks
 //! more than that, a state transfer needs fewer bytes than the log.
@@ -13,12 +14,13 @@ use causeway_storage::LogSection;
 
 use crate::peers::peer_backlogs::PeerBacklogs;
 
-/// Even if every node has an op, the log keeps it for `KEEP_MS`, or until `KEEP_BYTES` of newer ops follow it. So a client whose
-/// watch was interrupted can resume it.
+/// Even if every node has an op, the log keeps it for `KEEP_MS`, or until `KEEP_BYTES` of newer ops follow it. So a client can
+/// resume an interrupted `GET /watch`, which streams the changes from the log.
 const KEEP_MS: u64 = 10 * 60 * 1_000;
 const KEEP_BYTES: u64 = 64 << 20;
 
-/// The log's open section is closed early only if it has at least this size, because closing a section needs a flush.
+/// The log's open section, to which ops are appended, must be closed before it can be trimmed. This policy closes it only if it has
+/// at least this size, because closing a section needs a flush.
 const MIN_SECTION_BYTES: u64 = 1 << 20;
 
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,8 +35,8 @@ pub(crate) struct TrimPolicy {
     /// Whether the disk has enough free space for a log beyond its size limit.
     pub(crate) has_capacity_for_backlogs: bool,
     pub(crate) backlogs: PeerBacklogs,
-    /// Whether the last check closed a section. The next check must then trim, even if the new open section is already large enough
-    /// to close.
+    /// Whether the last check closed the section of the log to which ops were appended. The next check must then trim, even if the
+    /// new section is already large enough to close.
     has_closed: bool,
     next_check: Instant,
     /// Whether the last trim failed.
@@ -56,7 +58,8 @@ impl TrimPolicy {
         }
     }
 
-    /// Whether to close the section that ops are appended to. `last` is the clock reading of its last op.
+    /// Whether to close the section of the log to which ops are appended, so that it can be trimmed. `bytes` is its size, and
+    /// `last` is the timestamp of its last op.
     pub(crate) fn closes(&mut self, bytes: u64, last: Hlc, now: WallMs) -> bool {
         self.has_closed = !self.has_closed && bytes >= MIN_SECTION_BYTES && self.is_old(last, now);
         self.has_closed
@@ -87,7 +90,8 @@ impl TrimPolicy {
         self.backlogs.update(view, sections, self.max_bytes / 2, now);
     }
 
-    /// The position up to which the log can be dropped, if any of it can. `sections` are its closed sections, oldest first.
+    /// Returns the position up to which the log can be dropped, if any of it can. `sections` are the parts of the log to which no
+    /// more ops are appended, oldest first. Each is dropped only as a whole.
     pub(crate) fn through(&self, sections: &[LogSection], view: &View, now: WallMs) -> Option<u64> {
         let mut bytes: u64 = sections.iter().map(|section| section.bytes).sum();
         // The limit for the closed sections leaves space for the open section, to which ops are appended.

@@ -28,10 +28,10 @@ pub enum CatchUp {
     /// A peer has neither responded nor failed yet, or is sending ops that this node missed.
     UnderWay,
     /// This peer responds, but does not send the ops that this node missed. The peer can't reach this node, or does not list it as
-    /// a peer. This node serves the data that it has, unless it is new.
+    /// a peer. This node serves the data that it has, unless it has never caught up on this data directory.
     Stalled(NodeId),
-    /// The node has caught up with no peer, and no peer responds. A new node ignores responses from peers without data. The node
-    /// serves the data that it has.
+    /// The node has caught up with no peer, and no peer responds. If the node has never caught up on this data directory, it
+    /// ignores responses from peers without data. The node serves the data that it has.
     Partitioned,
     /// The node has caught up with a peer, and with all others that respond. Or it has no peers.
     Done,
@@ -66,7 +66,7 @@ pub(crate) struct CatchUpStatus {
 /// Follows the owner's views, and publishes the node's [`CatchUp`].
 pub(crate) struct CatchUpTracker {
     has_joined: bool,
-    /// For each link, whether the peer was empty when this node caught up with it; `None` until this node has caught up with that
+    /// For each peer, whether it had no ops at all when this node caught up with it; `None` until this node has caught up with that
     /// peer.
     was_empty: Vec<Option<bool>>,
     status: watch::Sender<CatchUpStatus>,
@@ -83,7 +83,7 @@ impl CatchUpTracker {
         self.status.subscribe()
     }
 
-    /// Returns `true` once, when a new node has caught up with a peer.
+    /// Returns `true` once, after the node has caught up with a peer for the first time since its data directory was created.
     pub(crate) fn take_joined(&mut self) -> bool {
         std::mem::take(&mut self.has_joined)
     }
@@ -132,8 +132,8 @@ impl CatchUpTracker {
             if before.state == CatchUp::Done && awaits_since.is_none_or(|since| now.since(since) < IN_FLIGHT_MS) {
                 continue;
             }
-            // A new node stays in the state `Stalled` for a while after the peer's last response. The peer may be restarting,
-            // because an operator has just added this node to its list of peers.
+            // A node that has never caught up stays in the state `Stalled` for a while after the peer's last response. The peer may
+            // be restarting, because an operator has just added this node to its list of peers.
             let may_return = is_new && answered.is_some_and(|answered| now.since(answered) < SILENCE_MS);
             match link.contact.flow(now) {
                 PeerFlow::Sending => return CatchUp::UnderWay,

@@ -15,7 +15,8 @@ use causeway_storage::LogSection;
 /// timeout outlasts a short partition or a restart.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The backlog of each peer, in the configured order.
+/// For each peer that is catching up through a state transfer, its *backlog*: the ops that it still lacks, which the log keeps for
+/// it. The peers are in the configured order.
 #[derive(Default)]
 pub(crate) struct PeerBacklogs(Vec<Option<PeerBacklog>>);
 
@@ -26,8 +27,8 @@ struct PeerBacklog {
 }
 
 impl PeerBacklogs {
-    /// Updates the backlogs from the peers' progress. `sections` are the closed sections of the log. A backlog ends once the
-    /// sections with ops that the peer lacks have at most `small_bytes` in total.
+    /// Updates the backlogs from the peers' progress. `sections` are the parts of the log that could be trimmed. The node stops
+    /// keeping a peer's backlog once the sections with ops that the peer lacks have at most `small_bytes` in total.
     pub(crate) fn update(&mut self, view: &View, sections: &[LogSection], small_bytes: u64, now: Instant) {
         self.0.resize_with(view.links.len(), || None);
         for (backlog, link) in self.0.iter_mut().zip(&view.links) {

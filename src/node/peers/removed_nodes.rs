@@ -1,4 +1,5 @@
-//! Stores the replica's [agreed removals](AgreedRemovals), and logs when this node leaves the service or returns to it.
+//! Stores the replica's [agreed removals](AgreedRemovals), and logs when this node stops serving because it is removed, and when it
+//! serves again.
 
 use std::sync::Arc;
 
@@ -11,7 +12,8 @@ use causeway_protocol::replica::{AgreedRemovals, LinkId};
 pub struct NodeRemoved;
 
 pub(crate) struct RemovedNodes {
-    /// The addresses of the peers, by link. The identity file names peers by address, because their order can change.
+    /// The addresses of the peers, in the configured order. The data directory stores peers by address, because their order can
+    /// change.
     addresses: Arc<[String]>,
     pub(crate) stored: AgreedRemovals,
 }

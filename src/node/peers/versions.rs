@@ -37,7 +37,7 @@ pub(crate) struct VersionCheck {
     views: Arc<Views>,
     addresses: Arc<[String]>,
     /// A write that needs at most this protocol version passes without a check of the peers, which saves taking a lock. The value
-    /// rises with [`StoredVersions::held`].
+    /// rises to the newest version of the ops that this node already stores ([`StoredVersions::held`]).
     allowed: AtomicU32,
 }
 
@@ -86,7 +86,8 @@ fn check(needed: u32, stored: StoredVersions, addresses: &[String], links: &[Lin
     }
 }
 
-/// Returns the stored versions of the peers. Leaves out peers that were too old, because they can return only after an upgrade.
+/// Returns the stored protocol versions of the peers. Leaves out a peer whose version is older than all that this node speaks. Such
+/// a peer can reconnect only after an upgrade, so its stored version no longer matters.
 fn known_at_start(stored: StoredVersions) -> KnownVersions {
     stored.peers.into_iter().filter(|(_, newest)| *newest >= Protocol::OWN.oldest).collect()
 }
@@ -98,7 +99,8 @@ fn last_spoken(before: &KnownVersions, addresses: &[String], links: &[LinkView])
     addresses.iter().zip(links).filter_map(|(address, link)| Some((address.clone(), version(address, link)?))).collect()
 }
 
-/// Says why a peer gets no ops, if it can't read some ops that this node holds. `held` is [`StoredVersions::held`].
+/// Returns a message for operators if the peer's release can't read some ops that this node stores, so that the peer gets no ops.
+/// `held` is the newest protocol version that these ops need.
 pub fn unreadable_for(link: &LinkView, held: MinProtocol) -> Option<String> {
     let node = link.node.filter(|_| link.protocol.is_some_and(|spoken| spoken.newest < held as u32))?;
     Some(format!(
@@ -130,8 +132,9 @@ impl PeerVersions {
         }
     }
 
-    /// Returns the newest protocol version that this node may use for a write that it could also encode in an older version. A peer
-    /// that has never responded is assumed to speak the oldest supported version. `held` returns [`StoredVersions::held`].
+    /// Some writes can be encoded in either a newer or an older protocol version. Returns the newest version that this node may use
+    /// for them. A peer that has never responded is assumed to speak the oldest supported version. `held` returns the newest
+    /// version that the stored ops already need.
     pub(crate) fn writable(&self, held: impl FnOnce() -> MinProtocol) -> u32 {
         self.writable_within(Protocol::OWN, held)
     }
@@ -167,7 +170,7 @@ impl PeerVersions {
         (!std::mem::replace(&mut self.is_stored, true)).then(|| self.known.clone())
     }
 
-    /// Returns the caches of the peers, as far as they are known, if they changed since the last call.
+    /// Returns the peers' settings for cache databases, as far as they are known, if they have changed since the last call.
     pub(crate) fn take_changed_caches(
         &mut self,
         view: &watch::Sender<Arc<View>>,

@@ -1,9 +1,10 @@
 //! Draining: a node that is to be stopped permanently accepts no more client writes, so that the other nodes can get all its ops.
 //! Reads and replication go on. Draining is not stored: a restart ends it.
 //!
-//! Only the node that wrote a stale value to a cache is sure to clean it up. So a node with caches drains in three stages. First
-//! the peers get its writes. Then the node gets all ops that the peers have by then, and cleans up. These ops include each delete
-//! that is concurrent with the node's writes. The drain ends when the peers have the clean-ups.
+//! A value in a cache database is stale if it is concurrent with a delete. Only the node that wrote such a value is sure to delete
+//! it (the *clean-up*). So a node with caches drains in three stages. First the peers get its writes. Then the node gets all ops
+//! that the peers have by then, and cleans up. These ops include each delete that is concurrent with the node's writes. The drain
+//! ends when the peers have the deletes of that clean-up.
 
 use std::sync::atomic::Ordering;
 
@@ -132,7 +133,8 @@ fn peers_behind(view: &View, all: &VersionVector, addresses: &[String], contacts
     let behind = view.links.iter().enumerate().filter_map(|(index, link)| {
         let lacks = view.lacks_of(link, all);
         let has_all = link.vector.is_some() && lacks.is_empty();
-        // An unreachable peer may have lost its disk since it last sent its peer state.
+        // An unreachable peer counts as behind even if its last peer state had all ops, because it may have lost its disk since
+        // then.
         let is_heard = link.unreachable_since.is_none();
         (!has_all || !is_heard).then(|| PeerBehind {
             node: link.node,

@@ -29,7 +29,8 @@ pub enum ServiceState {
     /// The node is loading, may lack writes from before its start, or has ordered databases and is not a voter in their group yet.
     CatchingUp,
     Draining,
-    /// A commit failed, the node's id has no incarnation left, the disk reserve is reached, or the node is removed.
+    /// A commit has failed, the node's id has reached its limit of incarnations, the disk reserve is reached, or the node is
+    /// removed.
     ReadOnly,
 }
 
@@ -78,7 +79,8 @@ impl NodeHealth {
         self.awaits_group.load(Ordering::Relaxed)
     }
 
-    /// Returns the state without regard to the group or to a stalled disk. The group detects a stall with its own watchdog.
+    /// Returns the [`ServiceState`], but ignores whether the node still waits for its Raft group, and whether its disk is stalled.
+    /// The group detects a stalled disk with its own watchdog.
     fn state_of_store(&self) -> ServiceState {
         let view = self.views.latest().clone();
         if view.read_only || view.out_of_incarnations || self.has_capacity().is_err() || self.is_removed() {
@@ -92,8 +94,9 @@ impl NodeHealth {
         }
     }
 
-    /// Whether the node is fit to be the group's primary. The node stays fit while it catches up again with a peer that responded
-    /// late. The group has its own log, and the link to that peer may be slow.
+    /// Whether the node is fit to be the group's primary. A node that had caught up stays fit while it [catches up
+    /// again](Self::catches_up_again) with another peer. That may take long on a slow link, and the group need not wait for it,
+    /// because Raft has its own log.
     pub(crate) fn serves_group(&self) -> bool {
         match self.state_of_store() {
             ServiceState::CatchingUp => self.catches_up_again(),
@@ -120,8 +123,8 @@ impl NodeHealth {
         self.admission.disk_reserve.take(0, Spender::ClientWrite)
     }
 
-    /// Fails if the disk is too full to store ops from peers. A write that this node forwards to the primary returns as such an op,
-    /// so the node could not apply it.
+    /// Fails if the disk is too full to store ops from peers. A write that this node forwards to the primary comes back as an op
+    /// from a peer, so the node could not apply it.
     pub(crate) fn check_takes_ops(&self) -> Result<(), SubmitError> {
         if self.admission.disk_reserve.refuses_peers() { Ok(self.has_capacity()?) } else { Ok(()) }
     }

@@ -2,8 +2,8 @@
 //!
 //! A node with a [`ClientAddress`] or ordered databases asks each peer for its [`RoleReport`] several times a second; `replication`
 //! makes the calls. [`causeway_protocol::roles`] has the rule that chooses the roles. The result is the [`Directory`], from which
-//! the Redis port answers Sentinel queries. A role report also carries the voter report for the [consensus group](super::ordering).
-//! If there is a group, the group names the primary. Nothing is stored.
+//! the Redis port answers Sentinel queries. A role report also carries the node's state as a Raft voter (its *voter report*) for
+//! the [consensus group](super::ordering). If there is a group, the group names the primary. Nothing is stored.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -84,9 +84,9 @@ impl Roles {
         self.choose(|choice| choice.hear(link, answer));
     }
 
-    /// Returns what the consensus group learns from a peer's role report. If the report contains no voter report, the peer either
-    /// has no ordered databases (it is an *outsider*), or runs a release that is too old. To rule out the second case, the peer
-    /// counts as an outsider only once it has responded to a push in this node's protocol.
+    /// Returns what the consensus group learns from a peer's role report. If the report says nothing about the peer as a Raft
+    /// voter, the peer either has no ordered databases (it is an *outsider*), or runs a release that is too old. To rule out the
+    /// second case, the peer counts as an outsider only once it has responded to a push in this node's protocol.
     fn news_in(&self, report: &RoleReport, link: LinkId) -> Option<PeerNews> {
         if report.node == self.own.0 {
             return None;
@@ -112,8 +112,8 @@ impl Roles {
         self.directory.borrow().clone()
     }
 
-    /// Subscribes to changes of the [`Directory`] of roles. A change of the node's [health](NodeHealth) reaches the directory only
-    /// at the next call that chooses the roles again, such as [`Self::report`].
+    /// Subscribes to changes of the [`Directory`], which says which node has each Sentinel role. A change of the node's
+    /// [health](NodeHealth) reaches the directory only at the next call that chooses the roles again, such as [`Self::report`].
     pub fn watch_directory(&self) -> watch::Receiver<Directory> {
         self.directory.subscribe()
     }
@@ -128,7 +128,8 @@ impl Roles {
         self.choose(|_| {});
     }
 
-    /// Runs `change`, chooses the roles again, publishes the directory, and returns this node's report.
+    /// Runs `change`, and chooses again which node has each Sentinel role. Publishes the result as the [`Directory`], and returns
+    /// this node's report for its peers.
     pub(crate) fn choose(&self, change: impl FnOnce(&mut RoleChoice)) -> RoleReport {
         let mut choice = self.choice.lock();
         change(&mut choice);

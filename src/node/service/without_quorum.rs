@@ -9,8 +9,9 @@
 //!   ^-- a1 (id) <- a2 (page)      this node wrote without a quorum: it reports `id` when g2 arrives
 //! ```
 //!
-//! In two cases, the node can't tell whether the keys overlap: if it has forgotten the keys of an op that the other writer lacked,
-//! or if a state transfer hides the other side's ops.
+//! In two cases, the node can't tell whether the keys overlap: if it no longer remembers the keys of an own op that the other side
+//! lacked (it remembers at most [`MAX_KEYS`] keys), or if the other side's writes arrive in a state transfer, which has no ops to
+//! compare.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher;
@@ -22,7 +23,8 @@ use causeway_protocol::replica::{Op, OpRange, View};
 use causeway_protocol::types::Key;
 use causeway_storage::{BatchLimit, DiskStorage};
 
-/// An incident ends when the node has not written without a quorum for this long.
+/// After this long with no write without a quorum, the next such write begins a new period: it resets `first_written_ms` in
+/// [`WritesWithoutQuorum`].
 const INCIDENT_GAP_MS: u64 = 60_000;
 /// The most keys that the node remembers. They take about 4 MiB.
 const MAX_KEYS: usize = 100_000;
@@ -36,7 +38,7 @@ pub(crate) struct WithoutQuorumTracker {
     pub(crate) counts: Option<WritesWithoutQuorum>,
     /// The last write without a quorum to each key, by the key's hash.
     keys: HashMap<u64, Dot>,
-    /// This node's ops that may have run without a quorum, and whose keys are unknown.
+    /// This node's ops that may have run without a quorum, but whose keys are not in `keys`, for example because that map was full.
     forgotten: VersionVector,
     /// All of this node's ops that may have run without a quorum: those in `keys`, and those in `forgotten`.
     all: VersionVector,

@@ -2,8 +2,9 @@
 //! write like any other, so it pauses while the node is draining or overloaded. Like every delete, it may use the disk reserve. In
 //! an ordered database, only the primary reaps, through its group.
 //!
-//! If a low disk forces reaping, the worker takes the oldest values first, and only a small share of the keys each second. The
-//! store frees their space a little later, so faster reaping would lose more renewals than necessary.
+//! If the disk is low, reaping is *forced*: the node no longer waits for all members, so it may reap a value whose expiry an
+//! unreachable member has extended. The worker then takes the oldest values first, and only a small share of the keys each second.
+//! The store frees their space only a little later, so a faster worker would reap more values than the disk needs.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -30,7 +31,8 @@ const MAX_BYTES: usize = 256 << 10;
 /// The most bytes of values that the owner reads for one op.
 const MAX_READ_BYTES: usize = 16 << 20;
 
-/// When a low disk forces reaping, the worker reaps about this percentage of the stored keys in one second.
+/// When a low disk forces the node to reap without waiting for all members, the worker reaps about this percentage of the stored
+/// keys in one second.
 const FORCED_PERCENT: u64 = 2;
 
 /// A search through keys that have expired values to reap. Reaping them may take several ops.
@@ -43,9 +45,10 @@ struct GarbageSearch {
     keys: VecDeque<Key>,
     /// Whether the search has hit its limit of keys, so that further keys may be due for reaping.
     is_full: bool,
-    /// Set if the first of `keys` has too many elements for one op: what was due for reaping when the search of that key began, and
-    /// the range of its elements that is not searched yet. The next op does not compute again what is due. A marker that hides
-    /// cleared elements may have become due meanwhile, and reaping it would need a search from the first element on.
+    /// Set if the first of `keys` has too many elements to reap in one op. Holds what was due for reaping when the search of that
+    /// key began, and the range of its elements that is not searched yet. The next op reuses what was due then. If it computed that
+    /// again, it might include a marker that hides the collection's cleared elements. That marker may be reaped only after all
+    /// these elements, so the search would have to restart at the first element.
     begun: Option<(DueGarbage, NameRange)>,
 }
 
@@ -137,7 +140,7 @@ enum Databases<'a> {
     All,
 }
 
-/// Reaps the garbage of one batch of keys. Returns whether more may be due.
+/// Reaps the expired values, tombstones and resets of one batch of keys. Returns whether more may be due.
 async fn remove_expired(node: &NodeHandle, databases: Databases<'_>) -> bool {
     let searching = node.clone();
     let ordered = node.ordering().removed_by_primary().databases;
@@ -163,8 +166,8 @@ async fn remove_expired(node: &NodeHandle, databases: Databases<'_>) -> bool {
         match remove(node, proposal, Write { may_skip_sync: true, ..Write::new(entries) }).await {
             Ok(()) => has_removed = true,
             Err(SubmitError::Refused(WriteError::NothingExpired)) => {}
-            // Aborts the search. Otherwise a later op would reap the key's clearing, the marker that hides its cleared elements,
-            // while the elements of this failed op are still stored.
+            // Aborts the search. A cleared collection has a marker that hides its old elements. If the search went on, a later op
+            // would reap that marker, while the elements that this op has failed to reap are still stored.
             Err(error) => {
                 tracing::debug!(%error, "no expired values were removed");
                 return false;
@@ -188,8 +191,8 @@ fn begin_search(node: &NodeHandle, wanted: DatabaseSet, is_ordered: bool) -> Res
     let snapshot = node.snapshot()?;
     let mut keys = Vec::new();
     let mut is_full = false;
-    // The reap index has one range for each node that wrote values. Each range gets its own limit of keys, so that ended sessions
-    // that can't be reaped yet don't delay the keys of other ranges.
+    // The store's index of the keys to reap has one range for each node that wrote values. Each range gets its own limit of keys.
+    // So if one range is full of deleted sessions that can't be reaped yet, they don't delay the keys of other ranges.
     for through in if is_ordered { view.all_due_reap_times() } else { view.due_reap_times(node.members().own) } {
         let due = snapshot.keys_to_reap(through, MAX_KEYS, &|key| wanted.has_key(key))?;
         is_full |= due.len() == MAX_KEYS;

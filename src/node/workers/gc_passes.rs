@@ -1,6 +1,6 @@
 //! The worker that runs the store's *GC passes*. A GC pass rewrites element records in rounds, to free the space of a bulk delete,
-//! or to migrate the records from directory format 8. The worker writes no ops, so it also runs on a node that is partitioned or
-//! draining.
+//! or to convert them from the layout of an older data directory (format 8) to the current one. The worker writes no ops, so it
+//! also runs on a node that is partitioned or draining.
 
 use std::time::{Duration, Instant};
 

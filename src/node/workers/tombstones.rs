@@ -1,5 +1,5 @@
 //! The worker that reaps the tombstones of counters as soon as they are *spent*: no increment that needs their resets can still
-//! arrive (see [`StableOps`]). Otherwise [`expiry`](super::expiry) reaps them after a week.
+//! arrive (see [`StableOps`]). If this worker does not reap a tombstone, [`expiry`](super::expiry) reaps it after a week.
 //!
 //! Each node [queues](crate::events::tombstone_queue) the tombstones that it writes. If the queue has overflowed, for example while
 //! a member is unreachable, the node walks over all keys once the peers have caught up. The replica checks each tombstone again, so
@@ -18,7 +18,7 @@ use crate::events::tombstone_queue::TombstoneBatch;
 use crate::handle::NodeHandle;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The most records that a walk reads from one snapshot.
+/// The most records that one call of [`walk`] reads. Each call takes a new snapshot.
 const MAX_VISITS: usize = 4_096;
 
 pub(super) struct TombstoneWorker {
@@ -98,7 +98,8 @@ fn walk(
                 return Ok((batch.addresses, Some(address)));
             }
         }
-        // Visits the key's own record after its elements, so that a round that resumes after this address can begin with the next key.
+        // Visits the key's own record after its elements. If this call ends at that record, the whole key is done, and the next
+        // call can begin with the next key.
         let address = Address::from(key);
         if is_last(&address, &siblings) {
             return Ok((batch.addresses, Some(address)));

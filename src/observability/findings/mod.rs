@@ -1,5 +1,5 @@
-//! The periodic check for findings. It passes the symptoms of components outside the `node` crate to the node, and logs the
-//! findings.
+//! The periodic check for findings. It collects the faults (*symptoms*) of components outside the `node` crate, passes them to the
+//! [`Inspector`], and logs the findings.
 
 mod log;
 mod rules;
@@ -50,7 +50,7 @@ impl Worker for FindingWorker {
         // Fetches fresh reports from the peers in three cases:
         // - There are findings. A peer's last report may be some seconds old, and name a fault that is over.
         // - The disk is stalled. The node must know whether a peer still serves clients.
-        // - The backup seems stale. The backup agent may have reported a newer horizon to a peer.
+        // - The backup seems out of date. The backup agent may have reported its newer progress to a peer.
         if self.log.has_findings() || inspector.node().health().disk_stall().is_some() || inspector.is_backup_stale() {
             inspector.ask_reachable_peers().await;
         }
@@ -76,7 +76,8 @@ impl Worker for PartitionWorker {
     const START_DELAY: Duration = EXTRA_INTERVAL;
 
     async fn work(&mut self) -> WorkerState {
-        // If this process was paused, its own links show no change, but its peers have seen it as unreachable.
+        // A long sleep means that this process was paused. That counts like a partition: its own links show no change, but its
+        // peers have seen it as unreachable.
         let was_frozen = self.fell_asleep.elapsed() > INTERVAL;
         let are_unreachable =
             Vec::from_iter(self.inspector.node().view().links.iter().map(|link| link.unreachable_since.is_some()));

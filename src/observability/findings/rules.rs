@@ -16,12 +16,14 @@ use prometheus::{IntCounter, IntCounterVec};
 use crate::register::counts_by_label;
 
 const CERTIFICATE_NOTICE_SECONDS: i64 = 7 * 24 * 3600;
-/// How long a voter must lag before that is a symptom. A busy voter may lag for a moment.
+/// How long a Raft voter must be unresponsive or behind the primary before the node reports it. A busy voter may lag for a moment.
 const VOTER_LAG_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the symptom lasts after the last lost span. Lost spans harm no client, so this is shorter than the lifetime of an incident.
+/// How long the node reports dropped tracing spans after the last one was dropped. Lost spans harm no client, so they are reported
+/// for a shorter time than other faults that are single events.
 const LOST_SPANS_LIFETIME: Duration = Duration::from_secs(30);
 
-/// The metrics of the components that have no `NodeHandle`, and so can't report their own symptoms.
+/// The metrics of the components that have no `NodeHandle`, and so can't report their own faults. The periodic check derives
+/// findings from these metrics.
 pub struct SymptomSources {
     pub files: FileGauges,
     pub peer_refusals: IntCounterVec,
@@ -31,7 +33,7 @@ pub struct SymptomSources {
 
 #[derive(Default)]
 pub(super) struct SymptomRules {
-    /// The number of events at the last check, by the text of their symptom.
+    /// For each kind of fault, by its message: how often it had occurred by the last check.
     counts: BTreeMap<String, u64>,
     spans_lost: Option<Instant>,
     lagging_since: BTreeMap<NodeId, Instant>,
@@ -85,7 +87,7 @@ impl SymptomRules {
         record(FindingKind::DamageFound, "reads have found damaged records", inspector.node().damage().found);
     }
 
-    /// Returns by how much the count of a symptom's events has grown since the last check.
+    /// Returns how often the fault with the message `text` has occurred since the last check. `count` is its total so far.
     fn increase(&mut self, text: &str, count: u64) -> u64 {
         count.saturating_sub(self.counts.insert(text.to_owned(), count).unwrap_or(0))
     }

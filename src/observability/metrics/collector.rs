@@ -76,7 +76,8 @@ impl NodeCollector {
             let value = (state == present).into();
             scrape.gauge("causeway_service_state", "1 for the state that the node is in.", &labels, value);
         }
-        // The gauge shows how near a node is to its limit of incarnations. The group has no limit, so it is left out.
+        // The gauge shows how near a node is to its limit of incarnations. The Raft group writes its ops under a node id of its
+        // own, which has no such limit and is left out.
         let of_nodes = view.incarnations().into_iter().filter(|(node, _)| *node != NodeId::GROUP);
         let incarnations = of_nodes.map(|(_, count)| count).max().unwrap_or(0) as f64;
         let ahead = seconds_since(wall_now(), self.metrics.newest_timestamp());

@@ -67,7 +67,7 @@ struct PeerMetrics {
 }
 
 impl PeerMetrics {
-    /// `node` is `None` if only the peer's port is configured.
+    /// `node` is `None` if only the peer's address is configured, without its id.
     fn register(registry: &Registry, node: Option<NodeId>, address: &str) -> Self {
         let label = node.map_or_else(|| address.to_owned(), |node| format!("node{node}"));
         let opts = |name, help| Opts::new(name, help).const_label("peer", label.clone());
@@ -131,7 +131,8 @@ impl Observer for NodeMetrics {
         if visible.from.is_none() {
             self.newest_own_timestamp.store(timestamp.0, Ordering::Relaxed);
         }
-        // Skips the primary's own ordered writes, whose `from` is this node.
+        // Measures the latency only for ops from other nodes. An ordered op that this node has computed as the primary has a
+        // `from`, too, but that is this node.
         if visible.from.is_some_and(|from| from != self.options.replica.node) {
             self.apply_seconds.observe(seconds_since(timestamp, wall_now()));
         }

@@ -15,7 +15,8 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// How many attempts are remembered for each peer. That covers the last half hour if the peer stays unreachable.
 const MAX_REMEMBERED: usize = 4096;
 
-/// A span has events for this many of the first failed attempts during its time, and for this many of the last.
+/// The span of an op's replication shows the failed pushes to the peer as events. It shows at most this many of the earliest
+/// failures, and this many of the latest.
 const MAX_SHOWN: usize = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

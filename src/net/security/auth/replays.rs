@@ -29,7 +29,7 @@ impl ReplayFilter {
         Self { challenge: Challenge { boot, epoch: 0 }, windows: BTreeMap::new() }
     }
 
-    /// The challenge that requests must name.
+    /// The value that each request's signature must currently include.
     pub(super) fn challenge(&self) -> Challenge {
         self.challenge
     }

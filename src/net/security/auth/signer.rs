@@ -34,7 +34,7 @@ pub enum UnverifiedAnswer {
 }
 
 impl RequestSigner {
-    /// `from` is the id of this node. `series` must be a random number.
+    /// `from` is the id of this node. `series` must be a random number: it identifies this signer's sequence of request numbers.
     pub fn new(from: u32, series: u64) -> Self {
         Self { from, series, number: 0.into() }
     }
@@ -84,7 +84,8 @@ impl SignedCall {
         if is_proven { Ok(()) } else { Err(UnverifiedAnswer::WrongMac) }
     }
 
-    /// Reads the challenge in the response to a hello. The response must be verified already.
+    /// Parses the peer's [`Challenge`] from the response to a *hello*, the request that asks for it. The response must be verified
+    /// already.
     pub fn challenge(body: &[u8]) -> Result<Challenge, UnverifiedAnswer> {
         std::str::from_utf8(body).ok().and_then(|text| text.parse().ok()).ok_or(UnverifiedAnswer::NoChallenge)
     }

@@ -1,4 +1,5 @@
-//! The receiver's side: verifies a request by its head, then its body piece by piece, and signs the response.
+//! The receiver's side: verifies a request by its method, path and signature header, then checks its body piece by piece, and signs
+//! the response.
 
 use std::sync::Arc;
 
@@ -35,7 +36,8 @@ pub enum RejectReason {
     Malformed,
     #[error("the request does not match its signature")]
     WrongMac,
-    /// The request is signed for another process. The sender reacts by asking for the current challenge.
+    /// The signature does not include this process's current [`Challenge`], for example because the node has restarted. The sender
+    /// reacts by asking for the current challenge.
     #[error("the request is signed for another process, or for this node before its restart")]
     OtherChallenge,
     /// The request was accepted before, or its number is so old that the replay filter can no longer tell.
@@ -86,7 +88,7 @@ pub enum VerifiedRequest {
     Signed(VerifiedHead),
 }
 
-/// The verified head of a signed request.
+/// A request whose signature header is verified. Its body must still be checked against the signed digest.
 #[derive(Clone, Debug)]
 pub struct VerifiedHead {
     signature: RequestSignature,
@@ -100,7 +102,8 @@ impl RequestVerifier {
         Self { keys, replays: Mutex::new(ReplayFilter::new(boot)) }
     }
 
-    /// Verifies a request by its head. A signed request is accepted only once.
+    /// Verifies a request by its method, its path and its signature header, without the body. A signed request is accepted only
+    /// once.
     pub fn admit(&self, method: &str, path: &str, header: Option<&str>) -> Result<VerifiedRequest, RejectedRequest> {
         let Some((claim, key)) = self.identify(method, path, header)? else { return Ok(VerifiedRequest::Unsigned) };
         let refused = |why| RejectedRequest { from: Some(claim.from), why };

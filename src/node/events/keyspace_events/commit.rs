@@ -1,4 +1,5 @@
-//! Derives the events of a commit from its entries, and from the states before and after it.
+//! Derives the events of a commit from its ops, and from the states of their keys before and after it. In this file, an *entry* is
+//! an op's change of one key.
 
 use std::collections::HashMap;
 
@@ -11,22 +12,22 @@ use super::schedule::ExpirySchedule;
 pub(super) struct CommitEvents<'a> {
     pub(super) before: &'a dyn KeyStates,
     pub(super) after: &'a dyn KeyStates,
-    /// Cluster time, or the time that the expiry schedule has reached, if that is later.
+    /// The current time for expiries (*cluster time*). If the expiry schedule has already reached a later time, that time is used.
     pub(super) now: WallMs,
     /// The time up to which expiries may be announced. It equals `now`, unless the node may be behind: then it is earlier, because
     /// an op that is still in flight may renew a key that expired between the two times.
     pub(super) present: WallMs,
     pub(super) schedule: &'a mut ExpirySchedule,
-    /// The keys that earlier entries of the commit have written.
+    /// The keys that the commit's earlier changes have written, each with its new siblings.
     pub(super) written: HashMap<&'a str, &'a Siblings>,
 }
 
 impl<'a> CommitEvents<'a> {
-    /// Returns the events of the next entry, and corrects the schedule.
+    /// Returns the events for `entry`, an op's change of one key, and updates that key in the expiry schedule.
     ///
     /// Subscribers get one `expired` event each time a key expires. Normally the expiry schedule causes that event. This function
-    /// returns it instead in two cases: the entry replaces an expired value that is not announced yet, or the entry's own value
-    /// expires at a time that both the schedule and `present` have already passed.
+    /// returns it instead in two cases: the change replaces an expired value whose event was not sent yet, or the new value expires
+    /// at a time that both the schedule and [`Self::present`] have already passed.
     pub(super) fn of_entry(
         &mut self,
         op: &Op,

@@ -2,11 +2,12 @@
 //! them.
 //!
 //! The committer derives the events of each [`commit`]. The events wait in a queue until the owner makes their op visible, and are
-//! delivered just before the op's pub/sub messages. A worker announces the keys that expire, from a [`schedule`]. Its events join
-//! the same queue, so the events of a key keep their order.
+//! delivered just before the op's pub/sub messages. A worker *announces* the keys that expire: it takes them from a [`schedule`],
+//! and sends the event `expired` for each. Its events join the same queue, so the events of a key keep their order.
 //!
-//! A node that may be behind announces only the expiries before its [present](causeway_protocol::replica::View::present), because
-//! renewals of the other keys may be in flight.
+//! A node that may be behind announces only the keys that expired before an [earlier
+//! time](causeway_protocol::replica::View::present). For a key that expired later, an op that extends its expiry may still be in
+//! flight.
 //!
 //! The committer and that worker also send invalidations to the clients that track keys. Invalidations need no order, so they skip
 //! the queue.
@@ -38,8 +39,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const BATCH_KEYS: usize = 256;
 /// The pause between two batches of expired keys. It gives subscribers time to read while many keys expire at once.
 const BATCH_PAUSE: Duration = Duration::from_millis(1);
-/// If cluster time goes back by more than this, the schedule is rebuilt: expired keys are visible again, so their expiry must be
-/// announced again.
+/// If the time by which keys expire (*cluster time*) goes back by more than this, the expiry schedule is rebuilt. Expired keys are
+/// then visible again, so each needs another `expired` event.
 const MAX_CLOCK_STEP_BACK_MS: u64 = 1_000;
 /// A node that may be behind delays its `expired` events, although reads already hide the expired keys. So that client-side caches
 /// don't keep these keys meanwhile, the node invalidates all keys that clients track, at this interval.
@@ -55,7 +56,8 @@ pub struct KeyspaceEvents {
 
 struct EventState {
     schedule: ExpirySchedule,
-    /// During a commit, the snapshot from before the commit. A walk must use it, because the schedule does not reflect the commit yet.
+    /// During a commit, the snapshot from before the commit. A scan that fills the schedule must read this snapshot. The commit's
+    /// changes are applied to the schedule afterwards, and would otherwise count twice.
     before_commit: Option<Arc<dyn Snapshot>>,
     /// Events, each with the op that must be visible first. Events from the schedule have no op, and wait only for earlier events.
     queue: VecDeque<(Option<Dot>, Key, KeyEvent)>,
@@ -74,7 +76,8 @@ impl KeyspaceEvents {
         EventFlags(self.flags.load(SeqCst))
     }
 
-    /// Replaces the flags, if `may_replace` allows it for the current flags. Returns whether it did.
+    /// Replaces the flags that select which events are sent, as in Redis's `notify-keyspace-events`, if `may_replace` allows it for
+    /// the current flags. Returns whether it did.
     pub fn set_flags(&self, flags: EventFlags, may_replace: impl Fn(EventFlags) -> bool) -> bool {
         let replace = |old| may_replace(EventFlags(old)).then_some(flags.0);
         self.flags.fetch_update(SeqCst, SeqCst, replace).is_ok()
@@ -85,7 +88,7 @@ impl KeyspaceEvents {
         ExpiryAnnouncer { events: self.clone(), walk: None }.spawn();
     }
 
-    /// Returns the flags, or empty flags if no client has subscribed to events.
+    /// Returns the flags that select which events are sent. They are empty if no client has subscribed to events.
     fn wanted(&self) -> EventFlags {
         let has_subscribers = self.outlet.sink().is_some_and(|sink| sink.has_event_subscribers());
         EventFlags(if has_subscribers { self.flags.load(SeqCst) } else { 0 })
@@ -177,7 +180,7 @@ impl KeyspaceEvents {
         is_full
     }
 
-    /// Returns the snapshot to scan, if the schedule needs a walk.
+    /// Returns the snapshot to scan, if the expiry schedule needs to be filled by a scan of all keys.
     fn begin_walk(&self) -> Option<Arc<dyn Snapshot>> {
         let mut state = self.needs_schedule().then(|| self.state.lock())?;
         let snapshot = state.before_commit.clone().or_else(|| self.storage.disk().snapshot().ok())?;
@@ -249,8 +252,9 @@ impl EventState {
                 if entry.removes_only_tombstones() {
                     continue;
                 }
-                // A delete without events needs no invalidation of its key. Either it deletes a value whose expiry was announced
-                // already, or it belongs to a flush, which invalidates all keys below.
+                // A delete without events needs no invalidation of its key. Either it deletes an expired value, whose key was
+                // invalidated with its `expired` event. Or it belongs to a `FLUSHDB` or `FLUSHALL`, for which the code below
+                // invalidates all keys.
                 let is_silent_delete = events.is_empty() && update.after.values == 0;
                 changed.extend(trackers.filter(|_| !is_silent_delete).map(|_| update.key.clone()));
                 let wanted = events.into_iter().filter(|event| flags.sends(*event));

@@ -1,8 +1,8 @@
 //! The schedule: the keys that expire next, kept in a bounded amount of memory. A worker *takes* each expired key out of the
 //! schedule, and announces it: it sends the event `expired` to the subscribers.
 //!
-//! A walk over all keys fills the schedule, and each commit corrects it. If not all keys fit, the schedule keeps those that expire
-//! first, and another walk finds the next ones before they are due.
+//! A scan of all stored keys, called a *walk*, fills the schedule, and each commit corrects it. If not all keys fit, the schedule
+//! keeps those that expire first, and another walk finds the next ones before they are due.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,8 @@ use causeway_protocol::types::Key;
 pub(super) const MAX_BYTES: usize = 8 << 20;
 /// The memory of an entry, besides the bytes of its key.
 const ENTRY_BYTES: usize = 96;
-/// A walk to refill the schedule begins only when the bound `complete` is at most this far in the future.
+/// If not all keys fit into the schedule, another scan of all keys must refill it. That scan begins at most this long before the
+/// time up to which the schedule is complete.
 const WALK_LEAD_MS: u64 = 120_000;
 
 /// The time at which a key expires (its *end*), and the key. Many keys may expire at the same time, so a bound between them must
@@ -27,8 +28,9 @@ fn bound_after(now: WallMs) -> Deadline {
 
 /// Invariant: `taken <= complete <= known`, and all entries of `counts` lie between `taken` and `known`.
 pub(super) struct ExpirySchedule {
-    /// The scheduled keys, each with the count 1. During a walk, the count is -1 if a commit has cancelled the deadline before the
-    /// walk has found it. The walk then adds 1, which removes the entry.
+    /// The scheduled keys, each with the count 1. A *walk* (the scan that fills the schedule) reads an older snapshot, so a commit
+    /// may cancel a deadline before the walk finds it. The count is then -1. When the walk finds the deadline, it adds 1, which
+    /// removes the entry.
     counts: BTreeMap<Deadline, i8>,
     bytes: usize,
     max_bytes: usize,
@@ -37,7 +39,7 @@ pub(super) struct ExpirySchedule {
     taken: Deadline,
     /// The schedule has all keys that expire before this bound.
     complete: Deadline,
-    /// Once the current walk has ended, the schedule has all keys that expire before this bound.
+    /// Once the current scan of all keys has ended, the schedule will have all keys that expire before this bound.
     known: Deadline,
     is_walking: bool,
     /// Keys that expire before the bound `taken`, but still need an `expired` event. Their ops arrived after the schedule had
@@ -47,7 +49,8 @@ pub(super) struct ExpirySchedule {
 }
 
 impl ExpirySchedule {
-    /// Returns an empty schedule for the keys that expire after `now`. A walk over all keys must fill it.
+    /// Returns an empty schedule for the keys that expire after `now`. The caller must fill it by a scan of all keys: see
+    /// [`Self::begin_walk`].
     pub(super) fn new(now: WallMs, max_bytes: usize) -> Self {
         let [taken, complete, known] = [now; 3].map(bound_after);
         Self {
@@ -63,7 +66,7 @@ impl ExpirySchedule {
         }
     }
 
-    /// Forgets all keys, and aborts the current walk, if there is one.
+    /// Forgets all keys, and aborts the scan that fills the schedule, if one is running.
     pub(super) fn clear(&mut self) {
         if self.known != self.taken {
             self.counts.clear();
@@ -146,17 +149,17 @@ impl ExpirySchedule {
             }
             let (deadline, count) = first.remove_entry();
             self.bytes -= size_of(&deadline);
-            // Skips negative counts. They remain if a walk has stopped at a damaged record, before it found the cancelled
-            // deadlines.
+            // Skips negative counts, which stand for deadlines that a commit has cancelled. Such a count remains if the scan that
+            // fills the schedule has stopped at a damaged record, before it reached the key.
             keys.extend((count > 0).then_some(deadline.1));
         }
         self.taken = bound;
         keys
     }
 
-    /// Removes and returns the late keys that have expired at `now`. If the remaining late keys need too much memory, also returns
-    /// the earliest of those, ahead of time. The ops that this node has missed arrive roughly in the order of time, so an op that
-    /// is still in flight is least likely to renew the earliest keys.
+    /// Removes and returns the [late](Self::add_late) keys that have expired at `now`. If the remaining late keys need too much
+    /// memory, also returns those that expire first, although they are not due yet. They are the safest choice: the ops that this
+    /// node has missed arrive roughly in the order of time, so an op that is still in flight is least likely to renew these keys.
     fn take_late(&mut self, now: WallMs, limit: usize) -> Vec<Key> {
         let mut keys = Vec::new();
         while keys.len() < limit
@@ -169,7 +172,8 @@ impl ExpirySchedule {
         keys
     }
 
-    /// Begins a walk if one is due. The walk must read the state after the last [`change`](Self::change).
+    /// Begins a *walk*, the scan of all keys that fills the schedule, if one is due. Returns whether it did. The caller must then
+    /// scan a snapshot that includes exactly the commits that were passed to [`change`](Self::change).
     pub(super) fn begin_walk(&mut self, now: WallMs) -> bool {
         let is_due = self.bytes <= self.max_bytes / 2 && self.complete.0.0 <= now.0.saturating_add(WALK_LEAD_MS);
         if is_due {
@@ -178,7 +182,7 @@ impl ExpirySchedule {
         is_due
     }
 
-    /// Adds keys that the walk has found. Returns whether the walk should continue.
+    /// Adds keys that the scan of all keys has found. Returns whether the scan should continue.
     pub(super) fn add_walked(&mut self, deadlines: Vec<Deadline>) -> bool {
         for deadline in deadlines {
             if deadline >= self.complete {

@@ -8,7 +8,7 @@ use causeway_storage::{Snapshot, Storage};
 
 use super::POOL_READ_BYTES;
 
-/// How many elements a load reads at one end of a collection.
+/// How many of a collection's first or last elements the read pool loads into the caches.
 const END_RECORDS: usize = 8;
 
 pub struct WantedRecord {
@@ -23,7 +23,8 @@ pub enum KeyPart {
     /// The key's long string values, and the first elements of a collection.
     Value,
     Element(Name),
-    /// The first and the last elements of a collection. The elements of a small collection share one block of an LSM table.
+    /// The first and the last elements of a collection. For a small collection, this loads all elements, because they share one
+    /// block of an LSM table.
     Ends,
 }
 

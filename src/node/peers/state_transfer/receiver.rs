@@ -88,7 +88,7 @@ struct OpenTransfer {
     builder: Box<StateBuilder>,
     /// The peer's version vector, which includes ops that this node lacks. `None` if the transfer replaces damaged keys.
     lacked: Option<VersionVector>,
-    /// All records up to this one were received.
+    /// The address of the last record that was received. Records arrive in order, so all earlier ones were received, too.
     through: Option<Address>,
     progress: TransferProgress,
 }
@@ -129,8 +129,9 @@ impl TransferReceiver {
         view: &View,
         storage: &dyn Storage,
     ) -> bool {
-        // Declines a state that contains no op that this node lacks. Otherwise the node would respond that it has the whole state
-        // while it still asks for a transfer, and the peer would send the same state again at once.
+        // A state is useless if this node already has all its ops, and has no damaged keys to replace. If the node did not decline
+        // it, the node would respond that it has the whole state. But the node still asks for a transfer, so the peer would send
+        // the same state again at once.
         let is_useless =
             |head: &StateHead| !storage.damage().keys && view.ancestry.includes(&view.vector, &head.vector);
         match space {

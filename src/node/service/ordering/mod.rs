@@ -31,10 +31,11 @@ use crate::admission::SubmitError;
 use crate::channels::views::Views;
 use crate::peers::catch_up::StalledJoin;
 
-/// The pause after a batch was declined, before the caller tries again. Also how often a resigning node checks if it is still needed.
+/// The pause before the caller sends a batch again that was declined, and so has not run. Also how often a node that is stopping
+/// checks whether other nodes still depend on it.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// A node that stops has `RESIGN_TIMEOUT` to hand its role over, and `STOP_TIMEOUT` for the handover and its clients' last writes
-/// together. The whole stop then stays under Docker's ten seconds.
+/// A node that stops has `RESIGN_TIMEOUT` to hand the role of primary over, and `STOP_TIMEOUT` for the handover and its clients'
+/// last writes together. The whole stop then takes less than the ten seconds after which Docker kills a container.
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(3);
 const STOP_TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -80,7 +81,7 @@ pub struct OrderedWrites {
     pub(crate) lacks_setting: AtomicBool,
 }
 
-/// A client's write for which the node has chosen a route.
+/// A client's ordered write, with its [`WriteRoute`], which says which node will run it.
 pub struct OrderedWrite<'a> {
     group: &'a ConsensusGroup,
     route: WriteRoute,
@@ -101,7 +102,8 @@ impl OrderedWrites {
         }
     }
 
-    /// Whether the node may have required a quorum for ordered writes before, and has now started without `CAUSEWAY_REDIS_ORDERED`.
+    /// Whether `CAUSEWAY_REDIS_ORDERED` is unset, although the node's ordered writes may have required a quorum before this start.
+    /// The operator may have dropped the setting by mistake, so the node reports a finding.
     pub fn lacks_setting(&self) -> bool {
         self.lacks_setting.load(Ordering::Relaxed)
     }
@@ -160,9 +162,10 @@ impl OrderedWrites {
         tokio::join!(group.run(network), announcing);
     }
 
-    /// Waits until there is a route for a client's write. The node must have ordered databases.
+    /// Waits until it is known which node runs a client's ordered write (the write's *route*). This node must have ordered
+    /// databases.
     pub async fn open(&self) -> Result<OrderedWrite<'_>, OrderRefusal> {
-        /// How often a waiting write checks the node's health, which can change while the route stays the same.
+        /// How often a waiting write checks the node's health again. A change of the health does not wake the write.
         const CHECK_INTERVAL: Duration = Duration::from_millis(250);
         let OrderedRole { group, settings } = self.roles.ordered().expect("only an ordered database forwards");
         let mut changes = None;
@@ -179,14 +182,14 @@ impl OrderedWrites {
             }
             drop(gate);
             match &mut changes {
-                // Subscribes to the group's views only now, because most writes have a route at once.
+                // Subscribes to changes of the group only now, because most writes need not wait.
                 None => changes = Some(group.views()),
                 Some(views) => _ = timeout(CHECK_INTERVAL, views.changed()).await,
             }
         }
     }
 
-    /// Returns the node that runs a write on this route; `None` if the write must wait.
+    /// Returns the node that runs an ordered write, according to `route`; `None` if the write must wait.
     fn runner_on(&self, route: WriteRoute, needs_majority: bool) -> Result<Option<NodeId>, OrderRefusal> {
         match route {
             WriteRoute::Primary(leader) => Ok(Some(leader.voter.node)),

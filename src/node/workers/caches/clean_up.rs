@@ -1,6 +1,6 @@
-//! The worker that searches the caches for values that may be stale, after a flush or a state transfer. The replica has
-//! [the rule](causeway_protocol::replica::Suspects), and deletes the keys. The replica does so even while the node is draining or
-//! its disk is full.
+//! The worker that searches the caches for values that may be stale, after a `FLUSHDB`, a `FLUSHALL` or a state transfer. The
+//! replica decides [which values these are](causeway_protocol::replica::Suspects), and deletes their keys. The replica does so even
+//! while the node is draining or its disk is full.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ const MAX_RECORDS: u64 = 256;
 #[derive(Default)]
 struct SearchPage {
     found: Vec<Key>,
-    /// The last key that the walk has passed; `None` at the end of the database.
+    /// The last key that the search has read; `None` at the end of the database.
     after: Option<Key>,
 }
 

@@ -56,8 +56,9 @@ impl Worker for EvictionWorker {
         }
         let searching = node.clone();
         let mut hand = std::mem::take(&mut self.hand);
-        // If the hand has passed all keys twice without finding an expired one, cluster time has gone back. The hand must then pick
-        // live keys.
+        // While expired keys take much space, the `hand` (the cursor that chooses the keys to evict) picks only these. But if it
+        // has passed all keys twice without finding one, the time by which keys expire has gone back. It must then pick live keys,
+        // too.
         let spares_live_keys = expired_bytes > limit / EXPIRED_DIVISOR && hand.idle_laps < 2;
         let round = move || (find_victims(&searching, &mut hand, own_limit, spares_live_keys), hand);
         let Ok((victims, hand)) = spawn_blocking(round).await else { return WorkerState::Failed };
@@ -121,8 +122,8 @@ fn find_victims(
 
 /// Deletes the keys that were chosen for eviction, except those that were written since they were chosen.
 async fn evict(node: &NodeHandle, mut victims: Vec<Victim>) -> Result<(), EvictionFailure> {
-    // In an op, the evictions must come before all other entries. The delete of an expired key is no eviction, so these keys go
-    // last.
+    // An op must list its evictions first, because `Op::evicted_keys` counts only the leading ones. The delete of an expired key
+    // does not count as an eviction, so these keys go last.
     victims.sort_by_key(|victim| victim.has_expired);
     let keys = victims.iter().map(|victim| victim.key.clone()).collect();
     node.disk_reads().load_for_delete(keys).await.map_err(SubmitError::from)?;

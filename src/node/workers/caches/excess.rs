@@ -17,7 +17,7 @@ const EXCESS_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) struct ExcessLog {
     observer: Arc<dyn Observer>,
     warnings: Throttle,
-    /// While the excess lasts, the number of keys that were evicted before it.
+    /// The total of evicted keys at the time of the last warning; `None` once the caches are within their limit again.
     evicted_before: Option<u64>,
 }
 

@@ -29,8 +29,8 @@ const COUNT_PAUSE_FACTOR: u32 = 10;
 /// need, at most `MAX_COMPACTION_BYTES`, plus `UNDER_WAY_BYTES` for the writes in flight.
 const MAX_COMPACTION_BYTES: u64 = 1_280 << 20;
 const UNDER_WAY_BYTES: u64 = 64 << 20;
-/// While the free disk space is near the headroom, the limit of the caches falls by an eighth once in this interval. The store
-/// needs that time to give the space of evicted keys back.
+/// While the disk has little more free space than the caches must leave (the *headroom*), the limit of the caches falls by an
+/// eighth once in this interval. The store needs that time to give the space of evicted keys back.
 const SHRINK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts the workers of the caches, if the node has any caches.
