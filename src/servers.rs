@@ -118,7 +118,8 @@ pub(super) fn serve(
         async move { drop(stopping.wait_for(|stop| *stop).await) }
     };
     let mut servers = Vec::new();
-    // The thread for role reports serves the port that peers use: their own port, or else that of the clients.
+    // One thread, apart from those for clients, serves the peers' calls for Raft and for Sentinel roles. It takes connections from
+    // the port that peers use: their own port, or else that of the clients.
     let mut express = roles.cloned();
     match listeners.peers {
         None => clients = clients.merge(peers),
@@ -168,8 +169,8 @@ fn listen_options(config: &Config, registry: &Registry, workers: &Arc<Workers>, 
     }
 }
 
-/// Tells the inspector how to measure the usage for node reports. The usage is the sum of existing metric counters, so requests
-/// need no extra counter.
+/// Tells the inspector how to measure the process's requests and memory for node reports. The number of requests is the sum of
+/// existing metric counters, so requests need no extra counter.
 fn measure_usage(config: &Config, inspector: &Inspector, api: &HttpOptions, redis: Option<Arc<RedisMetrics>>) {
     let http = api.metrics.clone();
     let max_memory_bytes = config.memory.0;

@@ -38,9 +38,9 @@ pub(crate) struct BatchDemand {
 pub(crate) enum MultiOpMode {
     #[default]
     None,
-    /// No multi-op command can run while the batch runs.
+    /// The batch shares the lock. While it runs, no command that needs several ops, such as `FLUSHDB`, can run.
     Shared,
-    /// The batch may run a multi-op command.
+    /// The batch holds the lock alone, and so may run a command that needs several ops.
     Exclusive,
 }
 
@@ -82,7 +82,8 @@ impl RetryReason {
         Self::Split(NonZeroUsize::new(step))
     }
 
-    /// Whether the failed step must run without the other steps. They must neither wait for a scarce permit, nor hold it.
+    /// Whether the failed step must run in a batch of its own. Otherwise the other steps would wait for the scarce permit that this
+    /// step needs, and would prolong its use.
     pub(crate) fn isolates_step(self) -> bool {
         match self {
             Self::Resources(demand) => demand.is_long || demand.is_large || demand.multi_op == MultiOpMode::Exclusive,

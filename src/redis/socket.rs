@@ -26,7 +26,8 @@ use crate::wire::byte_queue::ByteQueue;
 const READ_BYTES: usize = 64 << 10;
 /// After writing this many bytes of a large reply, the task yields to the other connections of its thread.
 const WRITE_BYTES: usize = 128 << 10;
-/// If neither side reads for this long, the node suspects a deadlock: the client may read only after it has sent its whole pipeline.
+/// If neither the node nor the client reads for this long, the node suspects a deadlock: the client may read only after it has sent
+/// its whole pipeline.
 const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 thread_local! {
@@ -48,9 +49,10 @@ pub(crate) struct Socket<'a> {
     is_flushed: bool,
     /// Whether the client will send nothing more.
     pub(crate) has_ended: bool,
-    /// Whether the client may use more memory than its allowance.
+    /// Whether the client is authenticated. Only then may its buffers use the memory budget, beyond the small
+    /// [allowance](crate::limits::memory) that every buffer has.
     pub(crate) is_trusted: bool,
-    /// Whether the output ends in the middle of a channel's message. Nothing but the rest of it may follow.
+    /// Whether the output ends in the middle of a pub/sub message. Nothing but the rest of that message may follow.
     pub(crate) is_inside_message: bool,
 }
 
@@ -152,7 +154,8 @@ impl<'a> Socket<'a> {
         capacity: &mut Option<BoxFuture<'a, ()>>,
     ) -> Poll<io::Result<()>> {
         if self.poll_write(context)?.is_ready() && self.send_notices()? {
-            // Write the notices that were just added. No loop is needed, because any further notice wakes the task again.
+            // Write the invalidations and `MONITOR` lines that were just added. No loop is needed, because any further one wakes
+            // the task again.
             let _ = self.poll_write(context)?;
         }
         while !condition(self) {
@@ -169,7 +172,7 @@ impl<'a> Socket<'a> {
         Poll::Ready(Ok(()))
     }
 
-    /// Adds the client's notices to the output. Returns whether there were any.
+    /// Adds the client's queued notices (invalidations and `MONITOR` lines) to the output. Returns whether there were any.
     pub(crate) fn send_notices(&mut self) -> io::Result<bool> {
         let has_notices = !self.client.notices.is_empty() && !self.is_inside_message;
         if has_notices { self.push_notices().map(|()| true) } else { Ok(false) }

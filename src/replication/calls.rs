@@ -16,11 +16,13 @@ use parking_lot::Mutex;
 use super::connection::{CallBody, PeerConnection, PeerReply};
 use super::failure::PushFailure;
 
-/// Digests of larger bodies are not computed on the threads that serve requests.
+/// The hash of a larger body, which its signature needs, is computed on a blocking thread, and not on a thread that serves
+/// requests.
 const MAX_DIGESTED_INLINE_BYTES: usize = 256 << 10;
 
-/// The maximum number of attempts for one request. A retry is needed if the peer's challenge has changed: the peer has restarted,
-/// or another process has taken its address.
+/// The maximum number of attempts for one request. A signed request must include the peer's *challenge*, a value that identifies
+/// the peer's process. A retry is needed if the challenge has changed: the peer has restarted, or another process has taken its
+/// address.
 const TRIES: usize = 3;
 
 const METHOD: &str = "POST";
@@ -28,10 +30,11 @@ const METHOD: &str = "POST";
 pub(super) struct PeerCalls {
     keys: SharedKeyring,
     own: NodeId,
-    /// The peer's challenge, if it is known.
+    /// The value that identifies the peer's process, and that signed requests must include; `None` while it is unknown.
     challenge: Mutex<Option<Challenge>>,
-    /// The signers that no request is using. Each request in flight has its own signer. With a shared one, the peer would reject
-    /// a request as a replay if many later requests had overtaken it.
+    /// The signers that no request is using. A signer numbers its requests, so that the peer can detect replays. Each request in
+    /// flight has its own signer. With a shared one, the peer would reject a request as a replay if many later requests had
+    /// overtaken it.
     idle_signers: Mutex<Vec<RequestSigner>>,
 }
 

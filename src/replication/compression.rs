@@ -28,9 +28,10 @@ const MAGIC: [u8; 4] = zstd::zstd_safe::MAGICNUMBER.to_le_bytes();
 const FAST_ROUND_TRIP: Duration = Duration::from_millis(5);
 const FAST_BYTES_PER_SECOND: f64 = 50e6;
 
-/// The number of slow exchanges in a row after which a link counts as long. A busy processor alone can cause a shorter series.
+/// After this many slow exchanges (a request and its response) in a row, a link counts as having a high latency. A busy processor
+/// alone can cause a shorter series.
 const LONG_AFTER: u32 = 4;
-/// The number of slow exchanges of large bodies in a row after which a link counts as slow.
+/// After this many slow exchanges of large bodies in a row, a link counts as having a low bandwidth.
 const SLOW_AFTER: u32 = 2;
 
 /// Decides whether to compress the bodies for one peer, from the times of recent exchanges.

@@ -1,5 +1,5 @@
-//! Sends the calls of the consensus group. They run on the thread of the role reports, which serves no clients, so that load from
-//! clients does not delay heartbeats and cause an election.
+//! Sends the calls of the consensus group. They run on a thread that serves no clients, so that load from clients does not delay
+//! heartbeats and cause an election. The polls for [Sentinel roles](super::roles) share that thread.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

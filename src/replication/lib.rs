@@ -61,8 +61,8 @@ pub const REPORT_CALL: &str = "/replication/v1/facts";
 /// The path of the call that asks for a *role report*, from which the nodes decide which one is the primary for Sentinel clients.
 pub const ROLE_CALL: &str = "/replication/v1/role";
 
-/// The text that marks a connection for role reports or for the group. It is in the connection's first packet, so that the peer
-/// can serve the connection on another thread than its clients.
+/// The text that marks a connection for the Raft group, or for the calls that choose the primary for Sentinel clients. It is in the
+/// connection's first packet, so that the peer can serve the connection on another thread than its clients.
 pub const ROLE_MARK: &str = "causeway-roles";
 
 /// The path of the calls between the members of the consensus group.
@@ -90,7 +90,8 @@ pub struct SenderOptions {
     pub keys: SharedKeyring,
     /// The certificates for `https://`: the trusted CAs, and this node's client certificate.
     pub tls: ActiveTls,
-    /// The runtime on which the node asks for role reports and runs its group. `None`: the runtime of the senders.
+    /// The runtime on which the node runs its Raft group, and polls its peers to choose the primary for Sentinel clients. `None`:
+    /// the runtime of the senders.
     pub role_runtime: Option<Handle>,
 }
 

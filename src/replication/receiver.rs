@@ -31,8 +31,8 @@ use super::{CALL, GROUP_CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL,
 /// The bytes by which a push may exceed the size limit of one op.
 const ENVELOPE_BYTES: usize = 1 << 20;
 
-/// The bytes that a call of the group may have besides its largest op: for earlier entries, and for the earlier ops and replies
-/// of that op's entry.
+/// A call of the group may exceed the size limit of one op by this much. Besides its largest op, the call can carry earlier Raft
+/// entries, and the earlier ops and the replies of that op's own entry.
 const ENTRY_ENVELOPE_BYTES: usize = 64 << 20;
 
 /// Every node accepts a chunk of a state transfer up to this size, whatever its settings. The limit is high because a chunk has
@@ -71,7 +71,8 @@ struct Endpoint {
 pub fn router(node: NodeHandle, inspector: Inspector, guard: PeerGuard, max_op_bytes: usize) -> Router {
     let max_push_bytes = max_op_bytes + ENVELOPE_BYTES;
     let max_body_bytes = max_push_bytes.max(COMMON_BODY_BYTES);
-    // The calls of the group have a budget of their own. A call may wait for a push, so it must not hold the memory that the push needs.
+    // The calls of the group have a budget of their own. Such a call may wait for ops that arrive in a push, so it must not hold
+    // the memory that the push needs.
     let [budget, group_budget] = [(); 2].map(|()| node.memory_pool().budget(node.memory_pool().size() / 4));
     let report = Router::new().route(REPORT_CALL, post(reports::answer)).with_state(ReportEndpoint::new(inspector));
     let role = Router::new().route(ROLE_CALL, post(roles::answer)).with_state(node.clone());
@@ -140,8 +141,8 @@ async fn chunk(State(endpoint): State<Endpoint>, request: Request) -> Result<Res
     .await
 }
 
-/// Runs `work`. For a long body, the work runs in a task of its own, and so continues even if the sender disconnects. The node then
-/// still holds the decoded body, so its memory reservation must not be dropped early.
+/// Runs `work`, which handles a body of `length` bytes. The node keeps holding a decoded body even if the sender disconnects. So
+/// for a long body, the work runs in a task of its own, which a disconnect does not cancel. This keeps the body's memory reserved.
 async fn to_its_end(
     length: usize,
     work: impl Future<Output = Result<Response, CallRefusal>> + Send + 'static,
@@ -202,7 +203,8 @@ impl Endpoint {
             .map_err(|error| CallRefusal::Bad(StatusCode::BAD_REQUEST, format!("the body can't be unpacked: {error}")))
     }
 
-    /// Logs why a message was rejected, if its version is the cause and this was not logged yet.
+    /// Logs that a message was rejected because it is of another version of the protocol. Logs each such error once, and ignores
+    /// others.
     fn log_refusal(&self, error: &FormatError) {
         if !error.is_of_another_version() {
             return;

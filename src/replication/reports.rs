@@ -114,7 +114,7 @@ pub(super) async fn read_request(node: &NodeHandle, request: Request) -> Result<
         return refused(StatusCode::FORBIDDEN, Rejection::OtherCluster(ForeignCluster { id }));
     }
     if node.members().removed.contains(&NodeId(request.from)) {
-        // Only the response to a push tells the sender whether most nodes agree on its removal.
+        // `is_agreed` is always `false` here: a removed node learns only from the response to a push that its removal is agreed.
         return refused(StatusCode::FORBIDDEN, Rejection::Removed { by: own, is_agreed: false });
     }
     if request.to.is_some_and(|to| NodeId(to) != own) {

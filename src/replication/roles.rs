@@ -1,5 +1,5 @@
-//! Role reports between peers. They have their own connection and thread, and don't wait for the disk. So load from clients does
-//! not cause a failover.
+//! Exchanges *role reports*, from which the nodes decide which one is the primary for Sentinel clients. These calls have their own
+//! connection and thread, and don't wait for the disk. So load from clients does not cause a failover.
 
 use std::time::{Duration, Instant};
 

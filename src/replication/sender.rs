@@ -1,8 +1,8 @@
-//! The sender, which executes the replica's orders for one peer.
+//! The sender, which executes the replica's *orders* for one peer. Each order asks for one push, or one chunk of a state transfer.
 //!
-//! Several pushes may be in flight, each on its own connection. The sender reports their outcomes in the order in which they
-//! began. It begins no push while the pushes in flight together reach the batch limit. It sends a chunk of a state transfer only
-//! when no push is in flight.
+//! Several pushes may be in flight, each on its own connection. The sender reports their outcomes in the order in which they began.
+//! It begins no push while the pushes in flight together reach the *batch limit*, the size limit of one push. It sends a chunk of a
+//! state transfer only when no push is in flight.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -27,7 +27,7 @@ use super::failure::PushFailure;
 use super::state_transfer::{self, EncodedChunk, MAX_IDLE, MAX_WAIT, TransferPace, TransferSender};
 use super::transport::Transport;
 
-/// The smallest batch limit, for connections that are too slow for larger batches.
+/// The lowest value to which the size limit of a push shrinks, for connections that are too slow for larger pushes.
 const MIN_BATCH_BYTES: usize = 4 << 10;
 
 /// If a push has a single op above this size, its body shares the op's bytes instead of copying them.
@@ -40,8 +40,8 @@ pub(super) struct Sender {
     under_way: VecDeque<OpenPush>,
     handle: NodeHandle,
     observer: Arc<dyn Observer>,
-    /// The current batch limit. It is halved after a push has stalled: if the size was the reason, every push of that size would
-    /// stall.
+    /// The current size limit of a push or a chunk. It is halved after a push has stalled: if the size was the reason, every push
+    /// of that size would stall.
     limit: BatchLimit,
     /// The state transfer to the peer, if any.
     transfer: Option<TransferSender>,
@@ -87,7 +87,7 @@ impl Sender {
         }
     }
 
-    /// Executes orders until the node stops.
+    /// Sends the pushes and chunks that the replica asks for in `orders`, until the node stops.
     pub(super) async fn run(mut self, mut orders: mpsc::Receiver<SendOrder>) {
         loop {
             let has_capacity = self.under_way.iter().map(|push| push.bytes).sum::<usize>() < self.limit.bytes;
@@ -111,9 +111,9 @@ impl Sender {
         Some(ended.unwrap_or_else(|error| Err(PushFailure::unreadable(error))))
     }
 
-    /// Reports the outcome of the oldest push to the replica. If that push has failed, reports all later pushes and queued orders
-    /// as failed, too. The peer could not apply their ops without those of the failed push, and the replica retries only when all
-    /// its orders have ended.
+    /// Reports the outcome of the oldest push to the replica. If that push has failed, reports all later pushes as failed, too,
+    /// including those that are still queued in `orders`. The peer could not apply their ops without those of the failed push, and
+    /// the replica retries only when it has the outcome of every push that it has asked for.
     fn end_oldest(&mut self, outcome: Result<PushAnswer, PushFailure>, orders: &mut mpsc::Receiver<SendOrder>) {
         let Some(push) = self.under_way.pop_front() else { return };
         if !push.carried.is_empty() {
@@ -129,7 +129,8 @@ impl Sender {
                 if let PushFailure::Unexpected(StatusCode::PAYLOAD_TOO_LARGE, _) = failure {
                     self.oversized = push.carried.first().map(|range| range.origin.dot(range.last));
                 }
-                // Drop the queued orders before reporting the failure, or the replica's next attempt could be among them.
+                // Drop the queued pushes before reporting the failure. The report can make the replica queue a new attempt, which
+                // must not be dropped with them.
                 let not_begun = std::iter::from_fn(|| orders.try_recv().ok()).count();
                 for push in std::iter::once(push).chain(std::mem::take(&mut self.under_way)) {
                     // If the push was empty, report the failure for the ops that the peer still lacks (`wanted`).
@@ -172,7 +173,7 @@ impl Sender {
     fn is_over(&self, transfer: &TransferSender, order: &SendOrder) -> bool {
         let gets_ops = !order.probe && !order.ops.is_empty();
         let view = self.handle.view();
-        // If the peer itself asks for a state transfer, it still needs one, whichever ops it has or this order sends.
+        // If the peer itself asks for a state transfer, it still needs one, whichever ops it has or is about to get.
         let link = view.links.get(self.link.0).filter(|link| !link.wants_state);
         link.is_some_and(|link| gets_ops || view.has(link, transfer.vector()))
     }
@@ -180,8 +181,8 @@ impl Sender {
     /// Waits until the next chunk may be sent, but at most [`MAX_WAIT`]. Returns whether the chunk may be sent now.
     async fn wait_for_turn(&self) -> bool {
         if self.transfer.is_none() && is_receiving_state(&self.handle, self.link) {
-            // The peer is receiving another transfer, and would decline this one. Taking a snapshot for it could make commits
-            // wait for a flush.
+            // The peer is receiving another transfer, and would decline this one. So don't begin it: taking its snapshot could make
+            // this node's commits wait until the LSM tree has flushed.
             sleep(MAX_WAIT).await;
             return false;
         }
@@ -342,8 +343,8 @@ impl Sender {
         batch.unwrap_or_else(|error| (Err(PushFailure::Unreadable(error)), Span::none()))
     }
 
-    /// Adapts the batch limit to the outcome of the last push or chunk: a success doubles it, up to the configured limit, and a
-    /// stall halves it.
+    /// Adapts the size limit of pushes and chunks to the outcome of the last one: a success doubles it, up to the configured limit,
+    /// and a stall halves it.
     fn adapt(&mut self, failure: Option<&PushFailure>) {
         let BatchLimit { ops, bytes } = self.limit;
         let full = self.transport.options.batch;
@@ -369,8 +370,8 @@ impl Sender {
     ) {
         let contacts = self.handle.contacts();
         contacts.tried(self.link, outcome.err().map(PushFailure::to_string));
-        // This needs its own warning: if the peer is already unreachable for another reason, no other line of the log names the
-        // cause.
+        // Log the incompatible version here. If the peer already counts as unreachable for another reason, no other log line would
+        // name this cause.
         if let Err(failure @ PushFailure::Incompatible) = outcome
             && contacts.record_incompatible(self.link)
         {

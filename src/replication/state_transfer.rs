@@ -27,14 +27,15 @@ use tracing::{Span, info_span};
 use super::calls::unique_number;
 use super::failure::PushFailure;
 
-/// The sender aborts a transfer if the replica sends it no order for this long.
+/// The sender aborts a transfer if the replica asks for no push or chunk for this long.
 pub(super) const MAX_IDLE: Duration = Duration::from_secs(60);
 
 /// The maximum number of records in one chunk.
 const MAX_KEYS: usize = 1 << 16;
 
-/// The longest time that the sender delays an order of the replica for the rate limit. Chunks are sized to take at most this long
-/// at the configured rate. Each response carries the receiver's peer state, which would become outdated during longer waits.
+/// The longest time that the sender delays a chunk for the rate limit. After that, it sends an empty push instead, because each
+/// response carries the receiver's peer state, which would otherwise become outdated. Chunks are sized to take at most this long at
+/// the configured rate.
 pub(super) const MAX_WAIT: Duration = Duration::from_millis(250);
 
 pub(super) struct TransferSender {

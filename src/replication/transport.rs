@@ -24,9 +24,9 @@ use super::freeze::repeat_after_freeze;
 use super::resolver::SystemResolver;
 use super::{CALL, GROUP_CALL, REPORT_CALL, ROLE_CALL, SenderOptions, TRANSFER_CALL};
 
-/// How long sent data may remain unacknowledged by the peer's TCP stack (`TCP_USER_TIMEOUT`). This is shorter than the progress
-/// timeout, so that a partition is detected soon. A peer with a slow disk still acknowledges data, and so gets the longer
-/// timeout.
+/// How long sent data may remain unacknowledged by the peer's TCP stack (`TCP_USER_TIMEOUT`). This is shorter than
+/// [`SenderOptions::progress_timeout`], so that a partition is detected soon. A peer with a slow disk still acknowledges data, and
+/// so gets the longer timeout.
 #[cfg(target_os = "linux")]
 const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -143,8 +143,9 @@ impl Transport {
         reply.and_then(PeerReply::accepted).inspect_err(|_| self.forget_peer())
     }
 
-    /// Compresses a body if that is worthwhile on this link. In effect, only pushes and chunks are compressed: the choice depends
-    /// on the processing times that only their responses report, and other calls use separate transports.
+    /// Compresses a body if that is worthwhile on this link. In effect, only pushes and chunks are compressed. The choice needs the
+    /// peer's processing time, which only the responses to pushes and chunks report. Other calls use separate transports, which
+    /// never learn that time.
     async fn compressed(&self, body: CallBody) -> CallBody {
         if !self.options.compresses || !self.compression.lock().compresses(body.len()) {
             return body;

@@ -39,11 +39,11 @@ pub struct NodeStatus {
     pub waiting_requests: usize,
     /// The bytes of the keys and values in the waiting requests.
     pub waiting_bytes: usize,
-    /// How many writes may wait at the moment.
+    /// The current limit on the number of writes that wait for the disk. It is lower while the node is overloaded.
     pub may_wait: usize,
     /// Requests rejected because too many were waiting.
     pub refused_requests: u64,
-    /// Transactions that had to wait for a permit.
+    /// Transactions that had to wait for a slot in the queue for the disk.
     pub delayed_requests: u64,
     /// State transfers to peers, in the configured order.
     pub sending: Vec<Option<TransferProgress>>,
@@ -150,8 +150,8 @@ impl Inspector {
         })
     }
 
-    /// Sets the function that measures the usage for each later report. Until then, reports have no usage. Only the first call has
-    /// an effect.
+    /// Sets the function that measures the process's requests and memory for each later node report. Until then, reports lack these
+    /// figures. Only the first call has an effect.
     pub fn measure_usage_with(&self, source: impl Fn() -> ProcessUsage + Send + Sync + 'static) {
         self.state.usage.get_or_init(|| Box::new(source));
     }
@@ -179,8 +179,8 @@ impl Inspector {
         let is_visible = view.is_visible(dot);
         let has = is_visible && (view.has_synced(dot) || self.node.disk().sync_log().is_ok());
         let waits_for = if has { Vec::new() } else { view.waiting_for.iter().copied().collect() };
-        // After a commit, the timings know the write a moment before the view includes it. So report `visible_ms` only if `has` is
-        // true, too.
+        // After a commit, the recorded timings have the write a moment before the view includes it. So report `visible_ms` only if
+        // `has` is true, too.
         Ok(WriteReceipt { dot, has, visible_ms: visible.filter(|_| has).map(|at| at.0), waits_for })
     }
 

@@ -92,7 +92,8 @@ impl PeerSlot {
             return None;
         }
         let report = self.send(request).await;
-        // A caller that stops waiting never gets here, so the next caller asks again.
+        // Record the time only after the request has ended. If this caller is cancelled before that, the next caller asks the peer
+        // again.
         *asked = Some(Instant::now());
         report
     }

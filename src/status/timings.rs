@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 /// How many commits are remembered. All ops of a commit become visible at the same time.
 const MAX_COMMITS: usize = 65_536;
 
-/// The length of a latency interval, and how many intervals are kept.
+/// The latencies of writes are summarized in intervals of this length. The node keeps the last `MAX_INTERVALS` of them.
 pub const STEP_MS: u64 = 5_000;
 const MAX_INTERVALS: usize = 180;
 
@@ -103,7 +103,7 @@ impl LatencyInterval {
     }
 }
 
-/// The intervals that are at most `count` intervals old.
+/// Iterates over the intervals of the last `count` × [`STEP_MS`] milliseconds, and the current one.
 fn since(intervals: &VecDeque<LatencyInterval>, now: WallMs, count: u64) -> impl Iterator<Item = &LatencyInterval> {
     let first = (now.0 / STEP_MS).saturating_sub(count);
     intervals.iter().filter(move |interval| interval.number >= first)
@@ -144,7 +144,7 @@ fn class(us: u64) -> usize {
     class.min(CLASSES - 1)
 }
 
-/// Returns the upper bound of a class, in microseconds.
+/// Returns the upper bound of a bucket of the latency histogram, in microseconds.
 fn end_us(class: usize) -> u64 {
     if class == 0 {
         return FIRST_CLASS_US;

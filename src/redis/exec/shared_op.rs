@@ -33,8 +33,9 @@ use crate::server::ServerState;
 const MAX_BATCHES: usize = 64;
 /// The longest command that joins a shared op. For a longer command, the overhead of a separate op matters little.
 const MAX_COMMAND_BYTES: usize = 2 << 10;
-/// The size that a shared op announces to the node before its commands are known. The estimate is low, because a busy node stops
-/// collecting writes for a commit once many bytes are announced, and each serving thread announces an op of its own.
+/// The size that a shared op states to the node's admission, before its commands are known. The estimate is low on purpose. A busy
+/// node waits briefly for more writes to share a sync, but stops once the stated sizes add up to many bytes. Each serving thread
+/// states this size for a shared op of its own.
 const EXPECTED_OP_BYTES: usize = 256;
 
 thread_local! {
@@ -55,7 +56,7 @@ type MovedBatch = Box<CommandBatch>;
 type ResultSender = oneshot::Sender<Result<MovedBatch>>;
 
 struct OpenOp {
-    /// The `run_id` of the server that has opened the op.
+    /// Identifies the Redis server that has opened the op, by its [`run_id`](ServerState::run_id).
     server: u128,
     keys: Vec<JoiningKey>,
     members: SharedMembers,
@@ -95,7 +96,7 @@ pub(crate) fn join(
             return true;
         }
         let members = Arc::new(Mutex::new(Some(Members { batches: vec![batch], results: vec![sender] })));
-        // The transaction gets a task of its own, because any of the connections may be killed.
+        // The transaction gets a task of its own, so that it still runs for the other clients if this connection is killed.
         tokio::spawn(transact(server.node.clone(), members.clone()));
         *newest = Some(OpenOp { server: server.run_id, keys: vec![key], members });
         false
@@ -107,7 +108,8 @@ pub(crate) fn join(
 }
 
 async fn transact(node: NodeHandle, members: SharedMembers) {
-    // The closure returns the senders through a channel, because the node drops the closure's result if it refuses the op.
+    // Each batch has a sender for its result. The closure passes these senders out through a channel, and not in its return value,
+    // because the node drops that value if it refuses the op.
     let (give_back, mut given_back) = oneshot::channel();
     let taken = members.clone();
     let outcome = node.transact(EXPECTED_OP_BYTES, None, move |reader| {

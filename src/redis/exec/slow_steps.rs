@@ -7,7 +7,7 @@ use crate::commands::{Access, Invocation, Step};
 use crate::server::ServerState;
 use crate::server::slow_log::SlowLog;
 
-/// An entry is shortened to the same sizes as in Redis.
+/// An entry of the slow log keeps at most this many words (a command's name and arguments), and shortens long words, as Redis does.
 const MAX_WORDS: usize = 32;
 const MAX_WORD_BYTES: usize = 128;
 
@@ -22,7 +22,8 @@ fn public_words(command: &Invocation) -> impl Iterator<Item = &[u8]> {
     command.raw.words().take(if command.spec.access == Access::Open { 1 } else { usize::MAX })
 }
 
-/// The words of a transaction are `EXEC` and those of its commands.
+/// Returns the step's command name and arguments, shortened for the slow log. For a transaction, returns `EXEC`, followed by the
+/// names and arguments of its commands.
 fn shortened_words(step: &Step) -> Vec<Vec<u8>> {
     let exec = matches!(step, Step::Exec(_)).then_some(&b"EXEC"[..]);
     let mut all = exec.into_iter().chain(step.commands().iter().flat_map(public_words));

@@ -44,7 +44,8 @@ impl<'a> BatchStats<'a> {
         self.clock = Instant::now();
     }
 
-    /// Adds the counts to the totals, and returns the lookups. The counts of a failed attempt are dropped instead.
+    /// Adds the batch's counts to the server's totals, and returns its hits and misses. A failed attempt does not call this, so its
+    /// counts are dropped.
     pub(crate) fn finish(&self) -> Lookups {
         self.add_time();
         self.totals.hits.add(self.lookups.hits);

@@ -36,17 +36,19 @@ pub(crate) struct StepRunner<'r, 'a> {
     pub(crate) reader: &'a KeyReader<'a>,
     pub(crate) stats: &'r mut BatchStats<'a>,
     pub(crate) supervisor: &'a BatchSupervisor<'a>,
-    /// Whether steps that write must stay out of the ordered databases.
+    /// Whether a step that writes must not use an ordered database in this batch, because such a step has to run at the primary.
     pub(crate) guards_order: bool,
     /// The first step without a reply.
     pub(crate) next: usize,
-    /// The most bytes that the snapshot may read from files, if it is limited.
+    /// Set if the batch reads from a limited snapshot: the most bytes that it may read from files. Beyond that, the attempt fails,
+    /// and the batch runs again on another thread.
     pub(crate) read_limit: Option<usize>,
 }
 
 impl StepRunner<'_, '_> {
-    /// Runs the steps, and returns the timing of the last one that ran. Stops early at the size limit of a batch, at the end of
-    /// the [`TIME_SLICE`], at a flush, at an unfinished command, and after a transaction that has timed out.
+    /// Runs the steps, and returns the timing of the last one that ran. Stops early at the size limit of a batch, at the end of the
+    /// [`TIME_SLICE`], before and after `FLUSHDB` or `FLUSHALL`, at a command that has blocked or needs further ops, and after a
+    /// transaction that has timed out.
     pub(crate) fn steps(&mut self, steps: &[Step]) -> Result<StepTime> {
         let first_began = self.stats.clock();
         loop {
@@ -65,7 +67,8 @@ impl StepRunner<'_, '_> {
                 Err(error @ CommandError { scope: ErrorScope::Retry(_), .. }) => return Err(error.clone()),
                 Err(_) => {}
             }
-            // A flush shares no op with other steps, so that `causeway undo` can tell its deletes from theirs.
+            // `FLUSHDB` and `FLUSHALL` share no op with other steps, so that `causeway undo` can tell their deletes from those of
+            // other steps.
             let meets_flush = || steps[index..].iter().take(2).any(|step| step.has(CommandSpec::flushes));
             let is_over = self.next == steps.len() || self.is_large() || ended - first_began > TIME_SLICE;
             if result.is_ok() && (is_over || steps[index].has_timed_out() || meets_flush()) {
@@ -81,7 +84,8 @@ impl StepRunner<'_, '_> {
     }
 
     fn step(&mut self, step: &Step) -> Result<()> {
-        // Only a read can move to another thread when it has done much work. Scripts and transactions have a time limit.
+        // Limit the work of a read with a short permit: beyond the limit, it runs again on another thread. This applies only to
+        // reads, because other steps can't move there. Scripts and transactions have a time limit.
         let only_reads = |command: &Invocation| !command.spec.access.writes() && !command.spec.is_about_scripts();
         if !self.supervisor.is_long() && step.commands().iter().all(only_reads) {
             self.supervisor.max_work.set(Some(self.keys.work() + SHORT_WORK));

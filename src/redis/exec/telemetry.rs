@@ -1,9 +1,10 @@
 //! Records the metrics and the spans of a batch (docs/operating/observability.md). A span never shows a value, and names a key
 //! only with `CAUSEWAY_TRACE_KEYS`.
 //!
-//! The trace of an ordered write begins with the command's span at the client's node. Its child is a span of the same name at
-//! the primary, which has the child `commit`. Each node adds `apply`, and there is no `replicate`. A command's `error.type` is
-//! the code of a refusal, `in-doubt` or `abandoned`.
+//! The trace of an ordered write begins with the command's span at the client's node. Its child is a span of the same name at the
+//! primary, which has the child span `commit`. That takes the place of the span `replicate` of other writes. Each node adds a span
+//! `apply`. A command's `error.type` is the code of the error that refused it, `in-doubt` if its outcome is unknown, or `abandoned`
+//! if the node cancelled it because its client had left.
 
 use std::time::Instant;
 
@@ -132,8 +133,8 @@ impl Drop for CommitSpan {
     }
 }
 
-/// Returns the label of a batch in the metrics, as an index and a name. If only one step uses keys, they are those of its command
-/// in the table; if several do, the name is `pipeline`. Returns `None` if the batch uses no keys.
+/// Returns the label of a batch in the metrics, as an index and a name. If only one step uses keys, returns its command's index in
+/// the command table, and that command's name. If several do, the name is `pipeline`. Returns `None` if the batch uses no keys.
 fn label_of(steps: &[Step]) -> Option<(usize, &'static str)> {
     let mut with_keys = steps.iter().filter_map(|step| match step {
         Step::Command(command) if !matches!(command.spec.access, Access::Open | Access::Keyless) => Some(command.spec),

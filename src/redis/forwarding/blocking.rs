@@ -15,11 +15,12 @@ use crate::exec::batch::{BatchResult, bug};
 use crate::server::ServerState;
 
 /// Returns whether a woken blocking command should try again at the primary, because this node now has an element for it. If so,
-/// marks its waiter as *fetching*, which lets the next waiter in the queue look for an element, too.
+/// marks the command as *fetching* (asking the primary for an element). The next blocked command in the key's queue may then look
+/// for an element, too.
 pub(super) async fn may_fetch(server: &ServerState, pop: &Arc<BlockedPop>) -> bool {
     let limits = server.options.limits.of_keyspace();
     let asked = pop.clone();
-    // Only a transaction sees the staged op that has woken the waiter.
+    // Look for the element in a transaction: the op that has woken this command may only be staged, so a snapshot would lack it.
     let found = server.node.transact(0, None, move |reader| {
         let found = reader.with_records(|records| has_element(&Keyspace::new(records, limits, reader.now), &asked))?;
         Ok::<_, CommandError>((found, Write::new(Vec::new())))
@@ -60,8 +61,8 @@ fn has_more_than(keys: &Keyspace, key: &str, awaited: &WaitTarget, count: usize)
     }
 }
 
-/// Blocks the session if the primary found no element for the next step. A command that has waited before keeps its place in the
-/// queue of waiters, and its deadline.
+/// Makes the client wait if the next step is a blocking command for which the primary found no element. A command that has waited
+/// before keeps its place in the queue of blocked commands, and its deadline.
 pub(super) fn after_attempt(server: &ServerState, result: &mut BatchResult, awaited: Option<AwaitedKeys>) {
     let mut earlier = result.session.take_blocked();
     if let Some(served) = earlier.take_if(|_| result.finished > 0) {
@@ -70,8 +71,8 @@ pub(super) fn after_attempt(server: &ServerState, result: &mut BatchResult, awai
     let Some(awaited) = awaited else { return };
     match earlier.map_or_else(|| block(server, awaited), Ok) {
         Ok(pop) => {
-            // Mark the waiter as waiting. If it is first in its queue, this also wakes it, because an element may have arrived
-            // since the attempt.
+            // The command no longer asks the primary, and waits again. If it is the first waiting command in its queue, this call
+            // also wakes it, because an element may have arrived since the attempt.
             pop.waiter.set_fetching(false);
             result.session.unfinished = Some(UnfinishedCommand::Pop(pop));
         }

@@ -1,13 +1,13 @@
 //! Decides when the node cancels an ordered write that has not reached the primary yet.
 //!
-//! The write of a client that has timed out should not run: it could take a job or a lock that the client never learns
-//! of, and the client may have sent it again. But such a client looks like one that closes its side right after
-//! sending, as `nc` does, and Redis runs the writes of those.
+//! The write of a client that has timed out should not run: it could take a job or a lock that the client never learns of, and the
+//! client may have sent it again. But such a client looks like one that half-closes its connection right after sending, as `nc`
+//! does, and Redis runs the writes of those.
 //!
 //! | the write waits | the node cancels it |
 //! |---|---|
 //! | for a primary, or after one has declined it | when the input ends, when the connection closes, or at the timeout of a blocking command that has found nothing before |
-//! | for a bundle, or for memory | if its client *gives up*: it waits silently for a while, and then closes its side |
+//! | for a bundle, or for memory | if its client *gives up*: it waits silently for a while, and then half-closes its connection |
 //!
 //! A *bundle* is one request that carries several batches to the primary.
 
@@ -75,7 +75,8 @@ impl WriteCancellation {
         self.awaits_reply && socket.has_ended && socket.input.is_empty()
     }
 
-    /// Drives the socket until the client has given up. Is cancel safe.
+    /// Keeps reading and writing the socket until the client has given up: it has waited silently for its reply, and then
+    /// half-closed its connection. Is cancel safe.
     pub(super) async fn until_given_up(&mut self, socket: &mut Socket<'_>) {
         if timeout_at(self.began + SILENCE, until_input(socket)).await.is_err() {
             self.awaits_reply = true;

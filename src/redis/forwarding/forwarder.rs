@@ -23,8 +23,8 @@ use crate::socket::Socket;
 
 /// Every forwarded batch may have replies of this size without a reservation.
 const MIN_REPLY_BYTES: usize = 2 * ALLOWANCE_BYTES;
-/// The size limit for the replies of a batch that holds one of the
-/// [`PREPAID_BATCHES`](crate::server::forwarding::PREPAID_BATCHES) permits.
+/// The size limit for the replies of a batch that gets extra memory in advance, to avoid a second round trip. At most
+/// [`PREPAID_BATCHES`](crate::server::forwarding::PREPAID_BATCHES) batches have that memory at a time.
 const PREPAID_REPLY_BYTES: usize = 256 << 10;
 
 /// A connection that waits for one batch, local or forwarded. It keeps reading and writing while it waits for memory or
@@ -114,7 +114,8 @@ impl Forwarder {
             reservation = wait_to_forward(server, steps) => reservation,
             () = cancellation.until_given_up(socket) => return Ok(Attempt::Refused(ABANDONED)),
         };
-        // Encoding may compile a script, which can take long. So encode before `open` chooses the route to the primary.
+        // Encoding may compile a script, which can take long. So encode before `open` chooses the route to the primary, or that
+        // route could be outdated when the batch is sent.
         let mut batch = message::encode(server, steps, session, missing_scripts).await;
         if cancellation.has_given_up(socket) {
             return Ok(Attempt::Refused(ABANDONED));
@@ -143,7 +144,8 @@ impl Forwarder {
                 *missing_scripts = scripts;
                 Attempt::Retry(RetryReason::Primary)
             }
-            // The replies of a transaction grow with each command. Doubling the reservation saves many round trips.
+            // The primary reports only the size that the replies had reached, and those of a transaction grow with each further
+            // command. So reserve at least twice as much as before, which saves many round trips.
             BatchOutcome::NeedsReplyCapacity(bytes) => {
                 Attempt::Retry(RetryReason::Resources(BatchDemand::for_replies(bytes.max(2 * reply_bytes))))
             }
@@ -153,7 +155,8 @@ impl Forwarder {
     fn result(&self, server: &ServerState, before: &SharedSession, replies: BatchReplies) -> BatchResult {
         let BatchReplies { finished, bytes, errors, dot, database, watches, mut awaited } = replies;
         if let (0, Some(awaited), Some(left)) = (finished, &mut awaited, self.cancellation.time_left()) {
-            // The wait for the primary counts towards the timeout.
+            // The blocking command has found nothing. The time that it has spent waiting for the primary counts towards its
+            // timeout.
             awaited.timeout_ms = left.as_micros().div_ceil(1_000) as u64;
         }
         let mut session = before.clone();

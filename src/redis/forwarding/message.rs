@@ -94,7 +94,8 @@ async fn cache_script(server: &ServerState, command: &Invocation) -> bool {
     true
 }
 
-/// Returns the command with an empty SHA-1. No script has that name, so the primary answers `NOSCRIPT`.
+/// Returns a command such as `EVALSHA` with its SHA-1 replaced by an empty string. No script has that SHA-1, so the primary answers
+/// `NOSCRIPT`.
 fn without_script(command: &Invocation) -> ByteVec {
     let mut unknown = RawCommand::default();
     for (index, word) in command.raw.words().enumerate() {

@@ -66,7 +66,8 @@ async fn run(server: &Arc<ServerState>, batch: ForwardedBatch, mode: RunMode) ->
     outcome
 }
 
-/// Runs the steps that can be one local batch. The client's node sends the others again.
+/// Runs as many of the forwarded steps, from the first, as the executor can put into one batch. The client's node sends the
+/// remaining steps again.
 async fn run_first_steps(
     server: &ServerState,
     mut executor: Executor<'_>,
@@ -75,10 +76,11 @@ async fn run_first_steps(
 ) -> BatchOutcome {
     let mut total = BatchResult::empty(session);
     let mut range = executor.plan.batch_at(0, &executor.steps);
-    // A multi-op command takes one batch for each op.
+    // A command that needs several ops, such as `FLUSHDB`, takes one iteration for each op.
     loop {
         executor.plan.begin(range, false);
-        // The client's node can't resume a partly written command, so the primary must not decline one.
+        // Declining makes the client's node send the batch again. But that node can't resume a command that has written only some
+        // of its ops, so the primary must not decline such a command.
         let may_decline = !total.session.is_partly_written();
         match executor.finish(&total.session, None, &mut requester).await {
             Ok(Ok(result)) => total.append(result),
@@ -90,9 +92,9 @@ async fn run_first_steps(
                 let error = CommandError { code, ..error };
                 total.append(BatchResult::refusal(executor.refused_steps(&error), &error, total.session.clone()));
             }
-            // Return the finished steps, and let the client's node send the rest again. The step that needs more memory may be
-            // partly written only if it is an `XREADGROUP`. Its earlier ops have then delivered no entries, so it can safely start
-            // over.
+            // The next step needs more memory for its reply. Return the finished steps, and let the client's node send the rest
+            // again. The only command that can have written some of its ops at this point is `XREADGROUP`. These ops have delivered
+            // no stream entries, so it can safely start over.
             Err(BatchOutcome::NeedsReplyCapacity(_)) if total.finished > 0 => break,
             Err(outcome) => {
                 let has_run = !may_decline || total.finished > 0;

@@ -26,7 +26,8 @@ pub(crate) async fn until_pipeline_capacity(budget: &Budget) {
     budget.until(|| has_pipeline_capacity(budget).then_some(())).await;
 }
 
-/// Drops the spare capacity of a buffer that is counted by its length. `shrink_to_fit` may keep the whole allocation.
+/// Drops the spare capacity of a buffer, because the budget counts only the buffer's length. Copies the buffer, since
+/// `shrink_to_fit` may keep the whole allocation.
 pub(crate) fn compact(bytes: Vec<u8>) -> Vec<u8> {
     const TOLERATED_BYTES: usize = 128;
     if bytes.capacity() - bytes.len() > TOLERATED_BYTES + bytes.len() / 16 { bytes.clone() } else { bytes }
@@ -106,8 +107,8 @@ impl ReplyMemory {
         Ok(())
     }
 
-    /// Takes the reservation if it is large, and so must last until the replies are sent. The socket counts smaller
-    /// replies itself.
+    /// Takes the reservation if it is large: the caller must keep it until the replies are sent. Smaller replies need no such
+    /// reservation, because the socket's output queue counts them against the budget.
     pub(crate) fn take_large_reply_reservation(&mut self) -> Option<Reservation> {
         self.reservation.take_if(|reservation| reservation.is_overdraft() || self.bytes > ORDINARY_BYTES)
     }

@@ -53,8 +53,8 @@ impl RedisLimits {
         self.scripts.time.max(MIN_TRANSACTION_TIME)
     }
 
-    /// Returns the maximum units of work of a command that writes. A command at this limit delays all other writes by
-    /// some seconds.
+    /// Returns how many [units of work](permit), such as lookups, a command that writes may do. A command at this limit delays all
+    /// other writes by some seconds.
     pub(crate) fn write_work(&self) -> usize {
         (self.result_bytes / 16).max(MIN_WRITE_WORK)
     }
@@ -77,8 +77,8 @@ impl RefusalLog {
         Self { counts, lines: Throttle::new(LOG_INTERVAL) }
     }
 
-    /// Counts a refusal by a limit, records it as an incident, and logs at most one line per setting and
-    /// [`LOG_INTERVAL`]. Ignores all other errors.
+    /// If `error` says that a command has exceeded a limit, counts it, reports it for a finding, and logs it. Logs at most one line
+    /// per setting and [`LOG_INTERVAL`]. Ignores all other errors.
     pub(crate) fn record(&self, error: &CommandError, incidents: &Incidents) {
         let Some(LimitRefusal { setting, command, key, database }) = error.limit.as_deref() else { return };
         debug_assert!(SETTINGS.contains(setting), "{setting}");

@@ -29,8 +29,8 @@ use super::RedisLimits;
 use crate::error::{CommandError, RESULT_SETTING, Result, refusal, within};
 use crate::retry::{BatchDemand, MultiOpMode, RetryReason};
 
-/// The maximum units of work of a read with a short permit. The limit is low, because each long read first does this
-/// much work on a serving thread, and many can begin at once.
+/// How many units of work, such as lookups, a read with a short permit may do. The limit is low, because each long read first does
+/// this much work on a serving thread, and many can begin at once.
 pub(crate) const SHORT_WORK: u64 = 1_024;
 /// A read whose reply exceeds this size needs a long permit to continue.
 const SHORT_REPLY_BYTES: usize = 2 << 20;
@@ -54,8 +54,8 @@ pub(crate) struct PermitQueues {
     long_reads: Arc<Semaphore>,
     /// The queue of long scripts. Holds the time at which the next script may begin.
     long_script: Arc<Mutex<Option<Instant>>>,
-    /// A separate queue for the scripts of proposed batches. These scripts wait while their primary is partitioned, and
-    /// must not block scripts in other databases.
+    /// A separate queue for the long scripts that the primary runs for a Raft entry. These scripts wait while the primary is
+    /// partitioned, and must not block scripts in other databases.
     long_proposed_script: Arc<Mutex<Option<Instant>>>,
     memory_pool: Arc<MemoryPool>,
 }
@@ -65,12 +65,13 @@ pub(crate) struct PermitQueues {
 #[derive(Default)]
 pub(crate) struct BatchPermit {
     pub(crate) is_long: bool,
-    /// Whether the node has counted its keys for the batch.
+    /// Whether admission has counted the node's keys, because a command of the batch reports the number of keys.
     pub(crate) has_key_count: bool,
     pub(crate) multi_op: MultiOpMode,
-    /// The guard for [`MultiOpMode::Shared`]. The executor keeps an exclusive guard, because that spans several batches.
+    /// The guard of the multi-op lock for [`MultiOpMode::Shared`]. An exclusive guard is kept by the executor instead, because it
+    /// must last for several batches.
     pub(crate) shared_lock: Option<OwnedRwLockReadGuard<()>>,
-    /// The right to read on a thread of its own.
+    /// The batch's slot among the scans or long reads that may run at once, each on a thread of its own.
     pub(crate) reader: Option<OwnedSemaphorePermit>,
     script: Option<LongScriptPermit>,
     pub(crate) large: LargePermit,
@@ -164,18 +165,20 @@ pub(crate) struct BatchSupervisor<'a> {
     pub(crate) write_refusal: Option<&'a CommandError>,
     /// Once the keyspace has counted more units of work than this, the running read needs a long permit.
     pub(crate) max_work: Cell<Option<u64>>,
-    /// Set if the running step is a single write command, which delays the node's other writes: the keyspace's count of work when
-    /// the step began. The work since then must stay within [`RedisLimits::write_work`].
+    /// Set if the running step is a single write command. Holds the units of work, such as lookups, that the keyspace had counted
+    /// when the step began. The step delays the node's other writes, so it may add at most [`RedisLimits::write_work`] units.
     pub(crate) work_before_write: Cell<Option<u64>>,
     /// When the running script or transaction must end.
     pub(crate) deadline: Cell<Option<Instant>>,
     /// Whether a script runs. The replies of its commands count as its memory.
     pub(crate) runs_script: Cell<bool>,
-    /// How the commands that have run so far can make the data grow.
+    /// Whether the commands that have run so far can add data, or only delete, move or publish. This decides whether the write may
+    /// use the disk reserve.
     pub(crate) growth: Cell<Growth>,
     /// If the running step uses one of these ordered databases, it must run at the primary instead of in this batch.
     pub(crate) primary_only: Cell<OrderedSettings>,
-    /// Whether blocking commands enter this node's queues of waiters. Forwarded commands wait at their client's node instead.
+    /// Whether a blocking command that finds nothing joins this node's queue of blocked commands for its keys. A forwarded command
+    /// waits at its client's node instead.
     pub(crate) queues_waiters: bool,
     /// Whether the node was still loading its data before the batch took its snapshot.
     pub(crate) is_loading: bool,

@@ -20,7 +20,8 @@ const RUN_BYTES: usize = 64 << 10;
 pub(crate) enum Job {
     /// Delivers messages. The reservation counts their memory against the budget of the broker's queue.
     Deliver(Vec<Message>, Reservation),
-    /// Disconnects the subscribers of messages that can't be delivered.
+    /// Disconnects the subscribers of these messages, which have arrived too late to be delivered. So they learn that they have
+    /// missed messages.
     Skip(Vec<Message>, Reservation),
     Change(SubscriptionChange, oneshot::Sender<Result<ChangeOutcome, SubscriptionLimit>>),
     /// A barrier: the dispatcher drops the sender when all earlier jobs are done.
@@ -40,7 +41,7 @@ pub(crate) struct SubscriptionChange {
 }
 
 pub(crate) struct ChangeOutcome {
-    /// Each name, with the connection's numbers of subscriptions after its change.
+    /// Each channel or pattern that was changed, with the connection's number of subscriptions of each [`Topic`] after that change.
     pub(crate) confirmations: Vec<(Name, [usize; 3])>,
     /// The number of the last [`MessageRun`] that was delivered before the change.
     pub(crate) last_run: u64,
@@ -87,7 +88,8 @@ impl Dispatcher {
     fn deliver(&mut self, messages: &[Message]) {
         let registry = self.shared.registry.read();
         let audiences: Vec<_> = registry.audiences_of(&messages[0]).collect();
-        // A subscriber with two matching subscriptions gets each message twice in a row.
+        // A subscriber with two matching subscriptions must get each message twice in a row (a, a, b, b, and not a, b, a, b). So
+        // deliver the messages one by one.
         if audiences.len() > 1 && messages.len() > 1 {
             drop(audiences);
             drop(registry);

@@ -14,7 +14,7 @@ use crate::wire::reply::{ReplyBuffer, Resp};
 
 /// Consecutive messages of one channel.
 pub(super) struct MessageRun {
-    /// The sequence number of the run among all runs of the node.
+    /// The sequence number of this group of messages. The dispatcher numbers the groups of all channels in the order of delivery.
     pub(super) number: u64,
     /// Never empty.
     pub(super) messages: Vec<Message>,
@@ -80,8 +80,8 @@ impl Mailbox {
         }
     }
 
-    /// Encodes and removes the next few KiB of messages, from runs up to the number `through`. Also returns whether the
-    /// bytes end in the middle of a message.
+    /// Encodes and removes the next few KiB of messages. Takes only those whose [`MessageRun::number`] is at most `through`. Also
+    /// returns whether the bytes end in the middle of a message.
     pub(crate) fn take(&self, through: u64, resp: Resp) -> (Vec<u8>, bool) {
         let mut guard = self.content.lock();
         let mut output = ReplyBuffer::new();
@@ -117,8 +117,8 @@ impl Mailbox {
 }
 
 impl Delivery {
-    /// Returns the encoded bytes that precede each payload of the run: the push header, the kind of message, any pattern, and the
-    /// channel.
+    /// Returns the encoded bytes that precede the payload of each message in this delivery: the header of a RESP push, the kind of
+    /// message, any pattern, and the channel.
     fn head(&self, resp: Resp) -> Vec<u8> {
         let first = &self.run.messages[0];
         let mut head = ReplyBuffer::new();

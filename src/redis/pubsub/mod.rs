@@ -44,7 +44,7 @@ const MESSAGE_BYTES: usize = 96;
 pub(crate) struct Broker {
     jobs: mpsc::Sender<Job>,
     shared: Arc<BrokerState>,
-    /// Counts the messages in `jobs`.
+    /// The memory budget for the messages that wait in `jobs`.
     pub(crate) queue: Arc<Budget>,
     tracking: Arc<TrackingTable>,
 }

@@ -10,7 +10,7 @@ use crate::wire::reply::{Reply, ReplyBuffer, Resp};
 
 /// A table at this depth of a result becomes an error. Tables may contain themselves.
 const MAX_DEPTH: usize = 128;
-/// The encoder reads the clock once for this many values.
+/// The encoder checks the script's time limit once for this many values.
 const VALUES_PER_CLOCK_READING: usize = 256;
 /// The error codes that have a label in the metrics. Any other code of a script counts as `ERR`.
 const COUNTED_CODES: [&str; 2] = ["ERR", "WRONGTYPE"];

@@ -3,7 +3,7 @@
 
 use super::compiler::lexer::{Lexeme, LexemeKind, Lexer, with_plain_line_breaks};
 
-/// A bitmap of the entries among the first 64 `KEYS` that a script increments.
+/// A bitmap that says which of the first 64 `KEYS` a script increments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct IncrementedKeys(u64);
 

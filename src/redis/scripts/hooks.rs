@@ -24,11 +24,12 @@ thread_local! {
     static INSTRUCTIONS: Cell<u8> = const { Cell::new(0) };
     static INSTRUCTIONS_AT_INTERRUPT: Cell<u8> = const { Cell::new(0) };
     static CHECKED_HEAP_BYTES: Cell<usize> = const { Cell::new(0) };
-    /// The hook of mlua, which checks all limits.
+    /// The interrupt handler that mlua has installed, which checks all limits. This module's faster [`interrupt`] replaces it, and
+    /// calls it only when needed.
     static FULL_CHECK: Cell<Option<InterruptHook>> = const { Cell::new(None) };
 }
 
-/// Installs the hooks. They apply to all code that the state runs from now on, and to its new coroutines.
+/// Installs the hooks that check the limits. They apply to all code that `lua` runs from now on, and to its new coroutines.
 pub(super) fn watch(lua: &Lua) -> Result<()> {
     lua.set_interrupt(|lua| check_time().and_then(|()| collect_if_short(lua)).map(|()| VmState::Continue));
     // SAFETY: mlua passes a valid state. The calls only set fields of it, and leave its stack alone.

@@ -27,7 +27,7 @@ thread_local! {
 
 pub(crate) struct Interpreter {
     pub(crate) lua: Lua,
-    /// The function that prelude.lua returns.
+    /// The Lua function that runs a script and catches its errors. `prelude.lua` defines it.
     pub(crate) driver: Function,
     loaded: HashMap<Sha, LoadedScript, foldhash::fast::RandomState>,
 }
@@ -55,7 +55,7 @@ impl Interpreter {
     fn new() -> Result<Box<Self>> {
         let lua = libraries::new_lua()?;
         let sha1hex = lua.create_function(|lua, text: LuaString| lua.create_string(sha_of(&text.as_bytes())))?;
-        // Without line numbers, errors do not name places in the prelude.
+        // Compile `prelude.lua` without line numbers, so that no error message points to one of its lines.
         let compiler = libraries::compiler().set_debug_level(0);
         let prelude = lua.load(include_str!("prelude.lua")).set_name("=library").set_compiler(compiler);
         let script_line = lua.create_function(script_line)?;

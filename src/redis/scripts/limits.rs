@@ -45,7 +45,7 @@ pub(crate) fn collect_if_short(lua: &Lua) -> Result<()> {
 pub(crate) fn end(lua: &Lua) -> Option<StopReason> {
     DEADLINE.set(None);
     HEAP_BYTES.set((usize::MAX, usize::MAX));
-    // This fails only for a state with a foreign allocator.
+    // This fails only for a Lua state whose allocator mlua did not install.
     let _ = lua.set_memory_limit(0);
     STOP.take()
 }
@@ -82,7 +82,7 @@ pub(crate) fn check_caught(lua: &Lua, (error, lacks_memory): (Value, bool)) -> R
     let Value::Error(error) = error else { return Ok(error) };
     match cause(&error) {
         Error::MemoryError(_) => Err(stop(StopReason::Memory)),
-        // mlua's own handler of the error had no memory.
+        // This error means that mlua ran out of memory while it handled another error.
         Error::RuntimeError(text) if text == "error in error handling" => Err(stop(StopReason::Memory)),
         Error::RuntimeError(text) => lua.create_string(text).map(Value::String),
         other => lua.create_string(other.to_string()).map(Value::String),

@@ -20,7 +20,8 @@ const NUMBER_COUNT: u64 = NUMBERS.end - NUMBERS.start;
 pub(crate) struct ScanCursors(Mutex<CursorQueue>);
 
 struct CursorQueue {
-    /// The offset of the first key's cursor within the [`NUMBERS`].
+    /// The cursor of the first item of `keys`, as an offset from the start of [`NUMBERS`]. The other items have the following
+    /// numbers.
     first: u64,
     keys: VecDeque<Arc<[u8]>>,
     bytes: usize,
@@ -28,7 +29,8 @@ struct CursorQueue {
 
 impl ScanCursors {
     pub(crate) fn new() -> Self {
-        // A cursor of another node or process is valid here with a chance of less than 1 in 500 million.
+        // Begin at a random number. Then a cursor of another node or process is valid here with a chance of less than 1 in 500
+        // million.
         Self::beginning_at(fastrand::u64(..NUMBER_COUNT))
     }
 

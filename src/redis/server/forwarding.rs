@@ -15,16 +15,16 @@ pub(crate) const PREPAID_BATCHES: usize = 128;
 pub(crate) struct Forwarding {
     /// The databases whose writes go to the primary. Empty on a node without peers, which orders all writes by itself.
     pub(crate) settings: OrderedSettings,
-    /// The ordered databases of a node without peers. Their batches use the forwarder only if they must take or await the
-    /// [multi-op lock](crate::limits::multi_op).
+    /// The ordered databases of a node without peers. Their batches run like any other local batch. They go through
+    /// [forwarding](crate::forwarding) only if they must take or await the [multi-op lock](crate::limits::multi_op).
     pub(crate) standalone: OrderedSettings,
     pub(crate) prepaid_batches: Semaphore,
     /// Limits the bytes of the batches that this node has forwarded, and that have no outcome yet. The primary holds a copy of each
     /// such batch, so the limit is this node's share of an eighth of the memory pool.
     pub(crate) in_flight: Arc<Budget>,
     pub(crate) multi_op: MultiOpLock,
-    /// A separate lock for proposed batches. They wait while their primary is partitioned, and must not block writes
-    /// that bypass Raft.
+    /// A separate multi-op lock for the batches that the primary runs for a Raft entry. These batches wait while the primary is
+    /// partitioned, and must not block writes that bypass Raft.
     pub(crate) proposed_multi_op: MultiOpLock,
 }
 

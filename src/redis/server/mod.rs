@@ -45,8 +45,8 @@ pub struct RedisOptions {
     pub bodies: Arc<Budget>,
     /// The memory budget for the replies to all clients.
     pub answers: Arc<Budget>,
-    /// The memory limit for subscriptions and unread messages. Tracked keys and unread notices each have a separate budget of
-    /// half this size.
+    /// The memory limit for subscriptions and unread messages. Two separate budgets each have half this size: one for the keys of
+    /// `CLIENT TRACKING`, and one for unread invalidations and `MONITOR` lines.
     pub pubsub_bytes: usize,
     /// The port that `INFO` names.
     pub port: u16,
@@ -63,7 +63,7 @@ pub struct RedisOptions {
     pub allows_anonymous: bool,
     /// Decides which batches get a span. With `None`, no batch gets one.
     pub sampler: Option<Sampler>,
-    /// Whether a span names its first key.
+    /// Whether the tracing span of a batch includes the name of the batch's first key.
     pub traces_keys: bool,
     pub metrics: Arc<RedisMetrics>,
 }

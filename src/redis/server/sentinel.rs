@@ -57,7 +57,8 @@ pub(crate) fn is_pattern(pattern: &[u8]) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MasterKind {
     Nearest,
-    /// Like `Nearest`, except that a node gives clients its own address even while it refuses ordered writes.
+    /// Like `Nearest` (the node that the client asks, or a peer if that node does not serve clients), except that a node gives
+    /// clients its own address even while it refuses ordered writes.
     Local,
     Primary,
 }

@@ -88,7 +88,7 @@ impl TableContent {
         for key in keys {
             let name = name_of(key);
             // The table has key names without their database. If a client's token can't read the changed key, the client may have
-            // read the same name in another database. So it stays in the table.
+            // read the same name in another database. So that client stays in the table as a reader of the name.
             let mut recipients = self.remove_readers(&name, |_, tracker| tracker.is_none_or(|it| it.may_read(key)));
             recipients.retain(|id| self.trackers.get(id).is_some_and(|it| it.options.mode != TrackingMode::Broadcast));
             recipients.extend(self.prefixes.listeners(&name).into_iter().filter(|id| self.trackers[id].may_read(key)));

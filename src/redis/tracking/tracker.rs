@@ -15,7 +15,7 @@ use crate::clients::tracking_options::{KeyName, TrackingMode, TrackingOptions};
 /// name counts as its length plus 64 bytes.
 const MAX_DEFERRED_BYTES: usize = 512 << 10;
 
-/// Turns changes of keys into invalidations for one connection. The table calls it, on any thread.
+/// Turns changes of keys into invalidations for one connection. The [tracking table](super::table) calls it, on any thread.
 pub(crate) struct Tracker {
     pub(crate) client: Arc<ClientEntry>,
     pub(crate) options: Arc<TrackingOptions>,
@@ -38,7 +38,8 @@ impl Tracker {
         self.client.id
     }
 
-    /// Whether the client's token may read the key, which is given in its stored form.
+    /// Whether the client's token may read the key. `key` is given as the store has it: escaped, and with the prefix of its
+    /// database.
     pub(super) fn may_read(&self, key: &str) -> bool {
         self.grant.as_ref().is_none_or(|grant| grant.has(Scope::Read) && grant.is_for(key))
     }
@@ -91,7 +92,8 @@ impl Tracker {
         self.notify(Notice::InvalidationOfAll);
     }
 
-    /// Queues a notice for the client or the target of its redirect. Returns `false` if that queue overflowed and lost its notices.
+    /// Queues an invalidation for the client, or for the connection that the client has named with `REDIRECT`. Returns `false` if
+    /// that queue overflowed and lost its content.
     fn notify(&self, notice: Notice) -> bool {
         let target = self.options.redirect.as_ref().unwrap_or(&self.client);
         if target.has_ended() {

@@ -22,7 +22,7 @@ pub(crate) struct ByteQueue {
     /// The reservation that came with a large reply. Until the queue is empty, the reply's bytes count against it, and not against
     /// `reservation`.
     pub(crate) large_reply_reservation: Option<Reservation>,
-    /// The reservation for queued notices, which have a budget of their own.
+    /// The reservation for queued notices (invalidations and `MONITOR` lines), which have a budget of their own.
     notice_reservation: Option<Reservation>,
     spare: Vec<u8>,
 }
@@ -93,7 +93,7 @@ impl ByteQueue {
         match self.chunks.back_mut() {
             _ if chunk.is_empty() => {}
             Some(last) if last.len() + chunk.len() <= MIN_CHUNK_BYTES => last.extend(chunk),
-            // A short chunk at the front usually leaves at once, so compacting it is not worth a copy.
+            // A short chunk at the front usually leaves at once, so it is not worth a copy to drop its spare capacity.
             None if chunk.capacity() <= 2 * ALLOWANCE_BYTES => self.chunks.push_back(chunk),
             // Don't compact the chunk: the large reply's reservation already covers its spare capacity.
             _ if self.large_reply_reservation.is_some() => self.chunks.push_back(chunk),

@@ -211,7 +211,8 @@ impl ElementList {
                 "*2\r\n$99\r\n\r\n$24\r\n-2.2250738585072014e-308\r\n".len() - size_of::<Score>()
             }
         };
-        // `framing` allows two digits for a string's length. A longer string needs at most one more digit for each 100 bytes.
+        // `framing` is the RESP overhead of one element, and allows two digits for a string's length. A longer string needs at most
+        // one more digit for each 100 bytes.
         self.bytes.len() + self.bytes.len() / 100 + self.len() * framing
     }
 

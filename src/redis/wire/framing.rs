@@ -10,7 +10,8 @@ use crate::limits::memory::{ALLOWANCE_BYTES, compact};
 
 /// The longest inline command, as in Redis.
 const MAX_LINE_BYTES: usize = 64 << 10;
-/// Redis closes the connection of a client that sends a larger command.
+/// The parser skips an oversized command only up to this size. Redis, too, closes the connection of a client that sends a larger
+/// one.
 const MAX_SKIPPED_BYTES: usize = 1 << 30;
 /// The parser allocates the buffer for a large word only after this many bytes of the command have arrived. So a client
 /// can't make it allocate by sending only a length.
@@ -20,7 +21,7 @@ const LENGTH_BYTES: usize = size_of::<u32>();
 const USUAL_BYTES: usize = 128;
 /// How many words the parser keeps of a command that is too large. They include its first key.
 const BEGINNING_WORDS: usize = 8;
-/// Extra capacity for the options that may follow a value.
+/// Extra capacity in the buffer of a large value, for the options that may follow it, such as `EX 60` in `SET`.
 const OPTION_BYTES: usize = 32;
 
 pub(crate) enum Request {
@@ -82,7 +83,8 @@ impl RawCommand {
         Words { bytes: &self.bytes, left: self.words }
     }
 
-    /// Returns the size that limits apply to.
+    /// Returns the size that counts towards the size limits: the command's name and arguments, plus four bytes for the length of
+    /// each.
     pub(crate) fn size(&self) -> usize {
         self.bytes.len()
     }
@@ -142,8 +144,8 @@ pub(crate) struct Parser {
 }
 
 impl Parser {
-    /// Takes bytes from `input` until a request is complete, or a large word is [announced](Self::announced_bytes). After
-    /// an error, the connection must end.
+    /// Takes bytes from `input` until a request is complete. Also stops just before it would allocate the buffer for a large
+    /// argument, so that the caller can [reserve that memory](Self::announced_bytes). After an error, the connection must end.
     pub(crate) fn parse(&mut self, input: &mut &[u8], limit: SizeLimit) -> Result<Option<Request>> {
         while !input.is_empty() {
             if self.missing_bytes > 0 {

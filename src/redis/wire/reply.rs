@@ -34,7 +34,7 @@ pub(crate) enum Reply {
     Set(Vec<Reply>),
     Map(Vec<(Reply, Reply)>),
     Elements(Box<ElementList>, Grouping),
-    /// An array of [entries](Self::entry).
+    /// An array of the [entries](Self::entry) of a stream.
     Entries(Box<ElementList>),
     /// The result of a script.
     Encoded(Box<ReplyBuffer>),
@@ -148,7 +148,7 @@ pub(crate) struct ReplyBuffer {
     pub(crate) bytes: Vec<u8>,
     /// The codes of the error replies.
     pub(crate) errors: Vec<Cow<'static, str>>,
-    /// The errors that are refusals by a limit.
+    /// The errors of the commands that have exceeded a configured limit.
     pub(crate) refusals: Vec<CommandError>,
 }
 

@@ -25,8 +25,8 @@ use parking_lot::Mutex;
 use super::{Finding, FindingKind};
 use crate::Inspector;
 
-/// An unknown backup is a finding once a node has run this long, or as long as the limit on the backup's age if that is shorter. A
-/// backup agent needs some seconds to find a node again after a restart of the cluster.
+/// If the nodes have heard of no continuous backup, that becomes a finding once a node has run this long, or as long as the limit
+/// on the backup's age if that is shorter. A backup agent needs some seconds to find a node again after a restart of the cluster.
 const AGENT_TIMEOUT_MS: u64 = 60_000;
 
 pub(super) struct BackupTracker {
@@ -63,8 +63,9 @@ fn aged(progress: BackupProgress, by: Duration) -> BackupProgress {
     BackupProgress { age_ms: progress.age_ms.saturating_add(by.as_millis() as u64), ..progress }
 }
 
-/// Whether the newly `heard` backup replaces the `known` one. If their horizons differ, the smaller age wins. If the horizons are
-/// equal, the greater age wins, so that a backup that has not advanced never becomes younger.
+/// Whether the newly `heard` backup replaces the `known` one. If their horizons (the times up to which they have the writes)
+/// differ, the smaller age wins. If the horizons are equal, the greater age wins, so that a backup that has not advanced never
+/// becomes younger.
 fn replaces(heard: BackupProgress, known: BackupProgress) -> bool {
     if heard.horizon_ms == known.horizon_ms { heard.age_ms > known.age_ms } else { heard.age_ms < known.age_ms }
 }
@@ -101,7 +102,7 @@ impl Inspector {
         merged
     }
 
-    /// Whether the backup is a finding, by the last reports of the peers.
+    /// Whether the continuous backup is too old or missing, so that it causes a finding. Uses the last reports of the peers.
     pub fn is_backup_stale(&self) -> bool {
         finding(self.backup()).is_some()
     }

@@ -25,7 +25,7 @@ struct RateMeasurement {
     /// The bytes that clients had written when the measurement began.
     first_written: Option<u64>,
     last: Option<ByteCounts>,
-    /// The bytes per second that the peer has received, and that clients have written, in the last window.
+    /// The bytes per second that the peer has received, and that clients have written, over the last [`WINDOW`] or more.
     rates: Option<[f64; 2]>,
 }
 
@@ -38,7 +38,7 @@ struct ByteCounts {
 
 #[derive(Clone, Copy)]
 enum CatchUpPhase {
-    /// This node sends its state, and has sent this many bytes of the state.
+    /// This node sends the peer a state transfer, and has sent this many bytes of it.
     State(u64),
     /// The peer gets ops, and still lacks this many bytes of ops.
     Ops(u64),
@@ -107,7 +107,8 @@ impl RateMeasurement {
             (CatchUpPhase::Ops(before), CatchUpPhase::Ops(after)) => Some((before + written).saturating_sub(after)),
             _ => None,
         };
-        // If the phase has changed between the two samples, their byte counts can't be compared. The previous rates then stay.
+        // If the peer has switched between a state transfer and ops since the last sample, the byte counts of the two samples can't
+        // be compared. The same holds if either count is unknown. The previous rates then stay.
         let rates =
             received.map(|received| [received, written].map(|bytes| bytes as f64 / (now.at - last.at).as_secs_f64()));
         (self.last, self.rates) = (Some(now), rates.or(self.rates));

@@ -1,8 +1,9 @@
 //! Finds the conflicts that a person must resolve by choosing a value. Equal values need no choice, HyperLogLogs merge, and any
 //! value in a cache is good enough.
 //!
-//! The store's index has all keys with several values, which can be millions. So each walk reads only one range of the index, and
-//! the next walk resumes the count after that range.
+//! The store's index has all keys with several values, which can be millions. So each *walk* (one scan of the index) reads only a
+//! limited number of keys, and the next walk resumes the count after them. A *lap* is a series of walks that covers the whole
+//! index.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use causeway_storage::{Snapshot, StoredKeys};
 
 use super::{Finding, FindingKind, add_key};
 
-/// The most keys that one walk reads.
+/// The most keys that one [`ConflictWalk`] reads from the index of conflicts.
 const MAX_VISITS: usize = 1_000;
 
 /// Iterates over the keys that begin with `prefix`, and have a conflict that a person must resolve by choosing a value.
@@ -43,7 +44,8 @@ impl<'a> ConflictWalk<'a> {
         }
     }
 
-    /// Returns the next key that needs a choice; `None` at the end, and when the walk has [stopped](Self::stopped_at).
+    /// Returns the next key whose conflict a person must resolve. Returns `None` at the end, and when the walk has
+    /// [reached its limit of keys](Self::stopped_at).
     pub fn next_conflict(&mut self) -> Result<Option<(Key, Siblings)>, Unreadable> {
         while self.visits < MAX_VISITS
             && let Some((key, stored)) = self.stored.next().transpose()?
@@ -82,21 +84,22 @@ pub(super) struct ConflictCounter {
 }
 
 impl ConflictCounter {
-    /// Counts the next range of the index, and returns a finding for each database with conflicts. If the index is larger than one
-    /// walk reads, the result can be a lap old.
+    /// Counts the conflicts in the next range of the index, and returns a finding for each database with conflicts. If the index
+    /// needs several calls, the result can be as old as the last complete pass over it.
     pub(super) fn findings(&mut self, node: &NodeHandle) -> Vec<Finding> {
         if node.view().totals.conflicts == 0 {
             *self = Self::default();
             return Vec::new();
         }
         let is_new_lap = self.after.is_none();
-        // If the walk meets damaged data, end the lap and ignore the error. Damage has its own finding, and an error here must not
-        // hide the other findings.
+        // If the scan meets damaged data, end this pass over the index, and ignore the error. Damage has its own finding, and an
+        // error here must not hide the other findings.
         self.after = self.walk(node).unwrap_or(None);
         if self.after.is_none() {
             self.last_lap = std::mem::take(&mut self.this_lap);
         }
-        // A lap of several walks misses the conflicts that arise in the ranges that it has already passed.
+        // The counts are exact only if this call has read the whole index. A pass that takes several calls misses the conflicts
+        // that arise in the ranges that it has already read.
         let is_exact = is_new_lap && self.after.is_none();
         let mut known = self.last_lap.clone();
         for (database, so_far) in &self.this_lap {
@@ -115,8 +118,8 @@ impl ConflictCounter {
         findings
     }
 
-    /// Counts the conflicts in the next range of the index. Returns the key after which the next walk resumes; `None` if the lap is
-    /// complete.
+    /// Counts the conflicts in the next range of the index. Returns the key after which the next call resumes; `None` at the end of
+    /// the index.
     fn walk(&mut self, node: &NodeHandle) -> Result<Option<Key>, Unreadable> {
         let snapshot = node.snapshot()?;
         let mut walk = ConflictWalk::new(node, &*snapshot, "", self.after.as_deref());

@@ -14,8 +14,8 @@ const MIN_DURATION_MS: u64 = 2_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndedFinding {
-    /// The finding in the form that it had for the longest time. The form can change, because a partition begins and ends link by
-    /// link.
+    /// The version of the finding that lasted longest. A finding's message and nodes can change while it lasts, for example because
+    /// a partition begins and ends link by link.
     pub finding: Finding,
     pub began: WallMs,
     pub ended: WallMs,
@@ -110,7 +110,7 @@ impl FindingHistory {
             // Ignore that time, so that the partition is not recorded twice.
             FindingKind::Unreachable if is_cut_known => now,
             // The finding's `since_ms` is the time of the oldest write that the peer lacks. If the peer was wiped or partitioned,
-            // that write is older than the lag.
+            // that write was made long before the lag began. So use the current time.
             FindingKind::ReplicationLags => now,
             _ => since,
         }

@@ -36,7 +36,8 @@ impl Incidents {
         self.lifetime
     }
 
-    /// Records events at this node. See [`FindingKind::at`] for the text.
+    /// Records that a fault of this kind has occurred `events` times at this node. `text` completes a sentence that begins with "At
+    /// node 1, ".
     pub fn record(&self, kind: FindingKind, text: &str, key: Option<&str>, events: u64) {
         let database = key.map(|key| database_of(key) as u32);
         let now = Instant::now();

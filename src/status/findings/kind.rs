@@ -215,7 +215,7 @@ kinds! {
 
 impl FindingKind {
     /// Returns the remedy for a cluster of `members` nodes. A node that requires a quorum does not start with fewer than three
-    /// members, so a remedy that could lead to that case gets a further sentence.
+    /// members. So if following the remedy could lead to that case, this adds a sentence that says so.
     pub(super) fn remedy_in(self, members: usize, needs_majority: bool) -> String {
         let condition = match self {
             Self::WritingWithoutQuorum

@@ -38,7 +38,7 @@ pub use self::incidents::Incidents;
 pub use self::kind::{FindingKind, Severity};
 use crate::Inspector;
 
-/// The verdict ignores a peer's report that is older than this. A node asks its peers for reports every 15 s.
+/// The findings ignore a peer's report that is older than this. A node asks its peers for reports every 15 s.
 const MAX_REPORT_AGE: Duration = Duration::from_secs(20);
 /// A finding names at most this many keys, and leaves out keys that are longer than [`MAX_KEY_BYTES`].
 const MAX_KEYS: usize = 5;
@@ -147,7 +147,7 @@ impl Inspector {
         Ok(findings)
     }
 
-    /// Returns what has happened up to the last [`findings`](Self::findings).
+    /// Returns the findings that have ended and the changes of the primary, as of the last call of [`findings`](Self::findings).
     pub fn past_events(&self) -> PastEvents {
         self.state.findings.history.lock().past.clone()
     }

@@ -72,7 +72,8 @@ pub(super) fn symptoms(inspector: &Inspector, data_bytes: u64) -> Vec<Symptom> {
     symptoms
 }
 
-/// Returns a symptom if a member has delayed the reaping of expired values for at least `expiry_wait_ms`.
+/// Returns a symptom if a member has delayed the reaping of expired values for at least [`View::expiry_wait_ms`], the time after
+/// which a node with a low disk stops waiting for that member.
 fn delayed_reaping(node: &NodeHandle, view: &View) -> Option<Symptom> {
     let peers = node.peers_that_delay_reaping(view);
     if peers.is_empty() {

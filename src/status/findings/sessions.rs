@@ -1,4 +1,5 @@
-//! The symptoms of session databases that are not protected yet, because a peer has not confirmed the setting.
+//! The symptoms of session databases in which a delete does not win over concurrent writes yet, because a peer has not confirmed
+//! that they are session databases.
 
 use causeway_node::{NodeHandle, peer_name};
 use causeway_protocol::format::report::Symptom;

@@ -92,7 +92,8 @@ fn merge(symptoms: &[Symptom]) -> Vec<Finding> {
 
 fn member_list(report: &NodeReport, made: WallMs) -> MemberList {
     let members = &report.members;
-    // Only recent senders count: a node remembers an unlisted sender until its own restart, even if that sender was stopped long ago.
+    // `unknown` has the nodes that have pushed to the reporting node, although they are not in its list of members. Only those
+    // heard recently count, because a node remembers them until its own restart, even if they were stopped long ago.
     let recent_ms = made.0.saturating_sub(MAX_REPORT_AGE.as_millis() as u64);
     let running = members.unknown.iter().filter(|unknown| unknown.heard_ms >= recent_ms);
     MemberList {

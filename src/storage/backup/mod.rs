@@ -38,7 +38,8 @@ pub struct BackupSummary {
     pub cluster: String,
     /// The node that made the backup.
     pub node: u32,
-    /// When the backup was taken, in cluster time.
+    /// When the backup was taken, in [cluster time](causeway_protocol::replica::ClusterTime) (the time on which most nodes' clocks
+    /// agree).
     pub taken: SystemTime,
     /// The version vector: for each origin, the last op that the backup includes.
     pub vector: BTreeMap<String, u64>,
@@ -111,7 +112,7 @@ pub fn check(path: &Path) -> Result<BackupSummary, BackupError> {
     checked.summary()
 }
 
-/// Reads only the head of a backup.
+/// Reads only the header of a backup.
 pub fn read_head(path: &Path) -> Result<BackupHead, BackupError> {
     let mut checked = BackupCheck::new(path);
     let mut blocks = BackupBlocks::open(path)?;
@@ -199,7 +200,7 @@ impl BackupCheck {
         Ok(())
     }
 
-    /// Checks that the backup is complete, and returns its head.
+    /// Checks that the backup is complete, and returns its header.
     fn whole_head(&self) -> Result<&BackupHead, BackupError> {
         self.reader.check_whole().map_err(|problem| self.damaged(problem))?;
         Ok(self.head.as_ref().expect("a whole backup has a head"))
@@ -238,8 +239,8 @@ pub fn has_op(head: &BackupHead, dot: Dot) -> bool {
     head.state.ancestry.covers(&head.state.vector, dot)
 }
 
-/// Returns the earliest ops that the state in a backup includes. They identify the backup's cluster better than its name does,
-/// because many clusters have the default name.
+/// Returns the earliest ops that the state in a backup includes. Two copies of one cluster's data have such an op in common. So
+/// these ops identify the backup's cluster better than its name does, because many clusters have the default name.
 pub fn first_ops(head: &BackupHead) -> BTreeSet<Dot> {
     head.state.ancestry.first_ops(&head.state.vector)
 }

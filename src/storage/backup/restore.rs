@@ -66,9 +66,10 @@ pub(super) struct Restoration {
     builder: DirectoryBuilder,
     summary: BackupSummary,
     cluster_id: Option<ClusterId>,
-    /// The version vector and the ancestry of the ops that the store has so far.
+    /// Which ops the store has so far: its version vector, and the *ancestry* (which ops of a node's earlier incarnations each
+    /// later incarnation implies).
     state: TransferredState,
-    /// The cluster time of `state`.
+    /// The time that the restored state has reached, in [cluster time](causeway_protocol::replica::ClusterTime).
     pub(super) time: WallMs,
     ops: u64,
 }
@@ -150,7 +151,7 @@ struct RemovedOnDrop(PathBuf);
 
 impl Drop for RemovedOnDrop {
     fn drop(&mut self) {
-        // If this fails, the next temporary state removes the remaining files.
+        // If this fails, the next `TemporaryState` in this directory removes the remaining files.
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }

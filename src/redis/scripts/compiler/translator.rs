@@ -59,7 +59,7 @@ struct Translator<'s> {
     names_len: bool,
 }
 
-/// Tokens and output.
+/// The methods that read tokens and write the output.
 impl Translator<'_> {
     fn fail<T>(&self, message: &str) -> Result<T> {
         Err(syntax_error(self.next.last_line, message, &self.next.text))
@@ -142,7 +142,7 @@ impl Translator<'_> {
     }
 }
 
-/// Statements.
+/// The grammar of statements.
 impl Translator<'_> {
     fn is_at_end_of_block(&self) -> bool {
         self.next.kind == LexemeKind::End || matches!(&*self.next.text, b"else" | b"elseif" | b"end" | b"until")

@@ -12,10 +12,10 @@ pub(super) const MAX_VALUES: usize = 8_000;
 /// for each level.
 pub(super) const MAX_NESTING: usize = MAX_VALUES / 2;
 
-/// The meter checks the limits after this many bytes.
+/// A [`ScriptMeter`] checks the script's limits each time it has counted this many bytes.
 const BYTES_PER_CHECK: usize = 16 << 10;
-/// The meter adds this many bytes for each operation, so that it checks the limits at least every 32 operations. Even an operation
-/// on few bytes can take milliseconds, if it makes a large table grow.
+/// A [`ScriptMeter`] adds this many bytes for each operation, so that it checks the limits at least every 32 operations. Even an
+/// operation on few bytes can take milliseconds, if it makes a large table grow.
 const CALL_BYTES: usize = BYTES_PER_CHECK / 32;
 
 impl StackValue<'_> {

@@ -6,10 +6,12 @@ use mlua::{Error, Function, Lua, Result};
 use super::native::MAX_VALUES;
 use super::stack::{CallStack, StackValue, create_shortcut};
 
-/// A plain search in a text of up to this many bytes is fast with any pattern.
+/// `string.find` with the flag `plain` uses Luau's built-in function only for a text of up to this many bytes. In such a text, any
+/// search is fast.
 const MAX_SEARCHED_BYTES: usize = 4 << 10;
 
-/// Returns a function that calls `builtin` if it can, and otherwise `replacement`.
+/// Returns a function that calls Luau's `builtin` if that gives Lua 5.1's result for the arguments, and otherwise calls the slower
+/// `replacement`.
 pub(super) fn shortcut(lua: &Lua, (name, builtin, replacement): (String, Function, Function)) -> Result<Function> {
     let applies: fn(&CallStack) -> bool = match &name[..] {
         "sub" | "rep" => |stack| length(stack, 1).is_some() && is_int(stack, 2) && is_int_or_nil(stack, 3),

@@ -1,9 +1,10 @@
 //! Functions in Rust that work on Luau's stack, with a safe interface.
 //!
-//! mlua keeps a counted reference for each string and table. Through it, `cjson` and `cmsgpack` reach only a fifth to a third
-//! of Redis' speed with short values. So this module uses Luau's C API.
+//! mlua's safe API keeps a counted reference for each string and table. With that API, `cjson` and `cmsgpack` reach only a fifth to
+//! a third of Redis' speed with short values. So this module uses Luau's C API.
 //!
-//! The stack of a call holds its arguments, then the values that it has pushed, then the entries that it is visiting.
+//! The stack of a call holds its arguments, then the values that it has pushed, then the table entries that it is visiting. A
+//! *visit* passes one entry of a table to a closure, as [`CallStack::for_each_pair`] does.
 //! - A [`StackValue`] lives no longer than its slot, so the collector can't free what it refers to. No function removes an
 //!   argument, and a visit lends its entry only to a closure.
 //! - A visit borrows the [`CallStack`], and a push needs it mutably. So no push can happen during a visit.
@@ -108,10 +109,11 @@ unsafe extern "C-unwind" fn call_shortcut(state: *mut ffi::lua_State) -> c_int {
     }
 }
 
-/// Reading.
+/// The methods that read values from the stack.
 impl<'s> CallStack<'s> {
     /// # Safety
-    /// The state must be that of a running C function, which outlasts `'s` and leaves its stack to the result.
+    /// The state must be that of a running C function, which outlasts `'s`. That function must leave its stack to the returned
+    /// `CallStack` alone.
     unsafe fn new(state: *mut ffi::lua_State, function_name: &'static str) -> Self {
         // SAFETY: the state is valid.
         let arguments = unsafe { ffi::lua_gettop(state) };
@@ -200,7 +202,7 @@ impl<'s> CallStack<'s> {
     }
 }
 
-/// Writing.
+/// The methods that push values onto the stack.
 impl CallStack<'_> {
     /// Grows the stack by one slot for a value, which the caller must push to the returned state.
     fn claim_slot(&mut self) -> *mut ffi::lua_State {

@@ -14,8 +14,9 @@ use super::timeline::{ArchiveTimeline, BatchWindow, DatedWalk, TOLERANCE_MS};
 use super::{Archive, ArchiveEvent, ArchivePlace, OPS};
 use crate::backup::BackupError;
 
-/// The widest [`BatchWindow`] while the backup agent keeps up. In a wider window, a writer's wrong clock can shift an
-/// op's date by a large amount.
+/// While the backup agent keeps up, the period in which a batch's ops have reached the archive ([`BatchWindow`]) is at most this
+/// long. An op's own timestamp is clamped only to that period. So in a longer one, a writer's wrong clock can misdate the op by a
+/// large amount.
 const USUAL_WINDOW_MS: u64 = 3_000;
 /// A node counts as partitioned if its horizon (the time up to which it has its peers' ops) is more than this behind its own clock.
 pub const PARTITIONED_MS: u64 = 10_000;
@@ -23,7 +24,7 @@ pub const PARTITIONED_MS: u64 = 10_000;
 /// Why a restore may differ from the cluster at the moment that was asked for.
 #[derive(Debug)]
 pub enum RestoreDoubt {
-    /// The chain has all writes only up to this time.
+    /// The backup and its op files have all writes only up to this time, which is before the requested one.
     Uncovered(WallMs),
     /// The last op file names a successor that is missing. That happens if the archive was copied just when a new file began.
     Unfinished(BackupError),
@@ -33,14 +34,14 @@ pub enum RestoreDoubt {
     WrongClock,
 }
 
-/// The point in a chain at which a restore ends.
+/// The point at which a restore stops replaying the ops of a [chain](super) (a backup and the op files that follow it).
 #[derive(Debug)]
 pub struct ChainCut {
     /// The place after the last batch that the restore includes completely.
     pub place: ArchivePlace,
-    /// The first op that the restore leaves out, if the chain has one.
+    /// The first op that the restore leaves out, if the op files have one.
     pub next: Option<Dot>,
-    /// The moment that the restore reaches: the requested one, or an earlier one if the chain has all writes only up to then.
+    /// The moment that the restore reaches: the requested one, or an earlier one if the op files have all writes only up to then.
     pub(super) time: WallMs,
     pub doubts: Vec<RestoreDoubt>,
 }
@@ -49,19 +50,20 @@ struct CutSearch<'a> {
     walk: DatedWalk<'a>,
     moment: WallMs,
     next: Option<Dot>,
-    /// The origins that have an op beyond the cut. Their later ops have later times, so the search need not decode these ops.
+    /// The origins that have an op after the end of the restore. Their later ops have later times, so the search need not decode
+    /// these ops.
     passed: BTreeSet<Origin>,
     earlier_write: Option<WallMs>,
     has_wrong_clock: bool,
-    /// The origin and the writer's time of the newest op before the cut.
+    /// The origin of the newest op that the restore includes, and that op's time by its writer's clock.
     newest: Option<(Origin, WallMs)>,
-    /// Set if the writer of the last op before the cut may have had a [slow clock](Self::record_included): the latest time at which
-    /// that op can really have been written.
+    /// Set if the writer of the last op that the restore includes may have had a [slow clock](Self::record_included): the latest
+    /// time at which that op can really have been written.
     slow_op_before: Option<WallMs>,
 }
 
 impl CutSearch<'_> {
-    /// Processes the next batch or op file of the archive. Returns `false` at the end of the chain.
+    /// Processes the next batch or op file of the archive. Returns `false` at the end of the archive, or at a gap in its op files.
     fn advance(&mut self) -> Result<bool, BackupError> {
         match self.walk.advance()? {
             Some(ArchiveEvent::Batch(batch)) => self.record(&batch).map(|()| true),
@@ -114,8 +116,8 @@ impl CutSearch<'_> {
 }
 
 impl Archive {
-    /// Returns the cut of chain `number` for a restore to `moment`. `moment` must not be before `beginning`, the time at which the
-    /// chain begins.
+    /// Returns where a restore to `moment` must stop replaying the op files that follow the backup `number`. `moment` must not be
+    /// before `beginning`, the earliest time to which that backup can restore.
     pub(super) fn cut_at(
         &self,
         number: u64,
@@ -162,7 +164,7 @@ impl Archive {
         Ok(ChainCut { place, next: search.next, time: moment.min(covered), doubts })
     }
 
-    /// Whether the walk has failed only because the last op file, which is intact, names a successor that is missing.
+    /// Whether reading the op files has failed only because the last one, which is intact, names a successor that is missing.
     fn lacks_only_the_next_file(&self, walk: &DatedWalk<'_>) -> bool {
         let last = self.last_number();
         let is_whole = |mut reader: OpFileReader| reader.read_to_end().is_ok() && reader.has_ended;

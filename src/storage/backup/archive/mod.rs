@@ -68,7 +68,7 @@ impl Archive {
         self.first_number().is_none()
     }
 
-    /// Returns the end of the archive, as the head that the next op file would get. Reads only the last op file.
+    /// Returns the end of the archive, as the header that the next op file would get. Reads only the last op file.
     pub fn end(&self) -> Result<OpFileHead, BackupError> {
         let last = self.op_files.last().ok_or_else(|| self.no_chain())?;
         let mut end = OpFileReader::open(self.path(*last, OPS))?.read_to_end()?;
@@ -82,7 +82,7 @@ impl Archive {
         path.metadata().and_then(|metadata| metadata.modified()).map_err(BackupError::file(&path))
     }
 
-    /// Returns the place at which the chain of the newest intact backup begins, and the head of that backup. If an op is in the
+    /// Returns the place at which the op files of the newest intact backup begin, and the header of that backup. If an op is in the
     /// archive before that place, but not in that backup, the cluster has lost it, for example when all nodes were restored.
     pub fn newest_backup(&self) -> Option<(ArchivePlace, BackupHead)> {
         let head = |number: &u64| Some((ArchivePlace::start_of(*number), self.backup_head(*number).ok()?));
@@ -103,8 +103,8 @@ impl Archive {
         Ok(())
     }
 
-    /// Returns the earliest ops that the state of the newest chain includes. They identify the cluster: each of its nodes has one of
-    /// these ops, unless the node is empty.
+    /// Returns the earliest ops that the newest backup includes, or if it has none, the first ops of the op files after it. These
+    /// ops identify the cluster: each of its nodes has one of them, unless the node is empty.
     pub fn first_ops(&self) -> Result<BTreeSet<Dot>, BackupError> {
         let Some(newest) = self.backups.last() else { return Ok(BTreeSet::new()) };
         let mut first = first_ops(&self.backup_head(*newest)?);
@@ -139,7 +139,7 @@ impl Archive {
         read_head(&existing(self.path(number, BACKUP))?)
     }
 
-    /// Returns the numbers of all chains, including the chains whose backup is missing.
+    /// Returns the numbers of all backups, including missing ones that the header of an op file refers to.
     fn chains(&self) -> BTreeSet<u64> {
         let named = self.op_files.iter().filter_map(|number| self.head(*number)?.backup);
         named.filter(|number| Some(*number) >= self.first_number()).chain(self.backups.iter().copied()).collect()

@@ -12,9 +12,9 @@ use crate::backup::BackupError;
 
 pub(super) struct OpFileReader {
     pub(super) frames: OpFileFrames,
-    /// The file's head. The reader advances the head's `start` to the end of each batch that it reads.
+    /// The file's header. The reader advances its `start` (a version vector and its times) to the end of each batch that it reads.
     pub(super) head: OpFileHead,
-    /// How many bytes the head and the batches that were read so far take in the file.
+    /// How many bytes the header and the batches that were read so far take in the file.
     pub(super) bytes: u64,
     /// Whether the reader has reached an `End` frame, which means that another op file follows.
     pub(super) has_ended: bool,
@@ -45,7 +45,8 @@ impl OpFileReader {
         }
     }
 
-    /// Reads the remaining batches. Returns the file's head, with `start` set to the moment after the last batch.
+    /// Reads the remaining batches. Returns the file's header, with `start` set to the archive's version vector and times after the
+    /// last batch.
     pub(super) fn read_to_end(&mut self) -> Result<OpFileHead, BackupError> {
         while self.next()?.is_some() {}
         Ok(self.head.clone())

@@ -24,11 +24,11 @@ const TEMPORARY: &str = "undo.tmp";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestorePoint {
     Before(Dot),
-    /// The moment before the first op whose date is after this time.
+    /// The moment before the first op whose [corrected timestamp](super::timeline) is after this time.
     Until(WallMs),
 }
 
-/// A chain whose files are intact up to a [`RestorePoint`].
+/// A backup and the op files that follow it, all intact up to a [`RestorePoint`].
 pub struct ArchiveChain {
     pub number: u64,
     point: RestorePoint,
@@ -38,8 +38,8 @@ pub struct ArchiveChain {
 }
 
 impl Archive {
-    /// Finds the newest chain from which `point` can be restored. If a chain's backup is damaged, falls back to an older chain,
-    /// unless the op files have a gap between the two.
+    /// Finds the newest chain (a backup and the op files that follow it) from which `point` can be restored. If a chain's backup is
+    /// damaged, falls back to an older chain, unless the op files have a gap between the two.
     pub fn chain_to(&self, point: RestorePoint) -> Result<ArchiveChain, BackupError> {
         let timeline = if matches!(point, RestorePoint::Until(_)) {
             ArchiveTimeline::of(self)
@@ -49,7 +49,7 @@ impl Archive {
         self.find_chain(point, &timeline, &mut BTreeSet::new())
     }
 
-    /// Finds a chain to the moment before each dot, and reads each intact backup only once.
+    /// For each dot, finds a backup and op files that restore the state just before that op. Reads each intact backup only once.
     pub fn chains_before(&self, dots: &[Dot]) -> Result<Vec<ArchiveChain>, BackupError> {
         let mut intact_backups = BTreeSet::new();
         dots.iter()
@@ -64,14 +64,15 @@ impl Archive {
         intact_backups: &mut BTreeSet<u64>,
     ) -> Result<ArchiveChain, BackupError> {
         let mut faults = Vec::new();
-        // The number of the newest damaged backup. An older chain can replace it only if that chain reaches the op file with this number.
+        // The number of the newest damaged backup. An older backup can replace it only if the op files have no gap from the older
+        // backup to the op file with this number.
         let mut needed_file = 0;
         // The op files from this number on were already searched for the dot, without success.
         let mut searched_from = u64::MAX;
         for number in self.chains().into_iter().rev() {
             let cut = match point {
                 RestorePoint::Until(time) => {
-                    // If the backup can't be read, assume that the chain begins when its first op file does.
+                    // If the backup can't be read, assume that it was taken when the op file with its number began.
                     let of_file = |_| self.head(number).map_or(WallMs(0), |head| head.start.time);
                     let beginning = self.beginning(number, timeline).unwrap_or_else(of_file);
                     if beginning > time {
@@ -117,8 +118,8 @@ impl Archive {
         )
     }
 
-    /// Returns the point in chain `number` at which a restore must end, so that it stops just before the op `dot`. Searches only the
-    /// op files with numbers below `end`.
+    /// Returns where a restore from the backup `number` must stop replaying, so that it ends just before the op `dot`. Searches
+    /// only the op files with numbers below `end`.
     fn cut_before(&self, number: u64, dot: Dot, end: u64) -> Result<Option<ChainCut>, BackupError> {
         let timeline = ArchiveTimeline::default();
         let mut walk = DatedWalk::new(self, &timeline, number);
@@ -172,9 +173,9 @@ impl Archive {
         state.finish(now)
     }
 
-    /// Builds a temporary store with the keys that `has_key` accepts. `filter` may remove entries from each op before it is applied.
-    /// Replays the chain until it has applied all `wanted` ops, or reaches a gap in the archive. `deletes` is a subset of `wanted`
-    /// that is mandatory: the call fails if one of these ops lies beyond a gap.
+    /// Builds a temporary store with the keys that `has_key` accepts. `filter` may remove entries from each op before it is
+    /// applied. Replays the op files after the backup until it has applied all `wanted` ops, or reaches a gap in the archive.
+    /// `deletes` is a subset of `wanted` that is mandatory: the call fails if one of these ops lies beyond a gap.
     pub fn temporary_state(
         &self,
         chain: &ArchiveChain,

@@ -40,7 +40,8 @@ pub struct ArchiveSurvey {
     pub covered: Vec<RangeInclusive<WallMs>>,
     pub deletes: Vec<ListedDelete>,
     pub faults: Vec<BackupError>,
-    /// Whether further batches extend the last range in `covered`.
+    /// Whether the survey has passed a backup since the last gap or unreadable batch. Only then do further batches extend the last
+    /// range in `covered`.
     is_in_chain: bool,
 }
 
@@ -83,7 +84,8 @@ impl ArchiveSurvey {
         timeline: &ArchiveTimeline,
         depth: SurveyDepth<'_>,
     ) -> Result<(), BackupError> {
-        // A missing backup is not a fault if an older chain can restore the same times, and the archive has a newer backup.
+        // A missing backup is not a fault if an older backup and its op files can restore the same times, and the archive has a
+        // newer backup.
         if self.is_in_chain && !archive.backups.contains(&number) && archive.backups.last() > Some(&number) {
             return Ok(());
         }

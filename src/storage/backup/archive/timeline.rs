@@ -1,9 +1,10 @@
 //! Assigns a time, its *date*, to each op of an archive. The list of database flushes, the time ranges that the archive covers, and a
 //! restore to a point in time all use these dates, so they agree.
 //!
-//! An op carries only the time of its writer's clock, which may be wrong. But the op reached the archive within a *window* of cluster
-//! time. The window begins at the *horizon* of the previous batch: the time up to which the archive then had all ops that a majority
-//! of the nodes had. It ends at the end time of the op's own batch. The op's date is its writer's time, clamped to that window.
+//! An op carries only the time of its writer's clock, which may be wrong. But the op reached the archive within a *window* of
+//! *cluster time*, the time on which most nodes' clocks agree. The window begins at the *horizon* of the previous batch: the time
+//! up to which the archive then had all ops that a majority of the nodes had. It ends at the end time of the op's own batch. The
+//! op's date is its writer's time, clamped to that window.
 //!
 //! Cluster time can be wrong, too, if most clocks jump. The end times of the batches then step back once: when a jump ahead ends,
 //! or when a jump back begins. The batches on one side of that step are wrong, and get the time of the nearest batch on the other
@@ -22,7 +23,7 @@ use causeway_protocol::format::archive::ArchivedMoment;
 use super::{Archive, ArchiveEvent, ArchivePlace, ArchiveWalk};
 use crate::backup::{BackupError, has_op};
 
-/// The cluster times of two nodes can differ by this much.
+/// Two nodes can disagree on the [cluster time](causeway_protocol::replica::ClusterTime) by this much.
 pub(super) const TOLERANCE_MS: u64 = 1_000;
 /// If a clock jumps and is later corrected, the times of the batches show one leap forward and one step back. The leap may exceed the
 /// step by this much, because real time passes between two batches (usually two seconds).
@@ -100,7 +101,7 @@ fn wrong_side(times: &[(ArchivePlace, WallMs)], step: usize) -> (Range<usize>, W
     if was_ahead { (step - too_late..step, low) } else { (step..step + too_early, high) }
 }
 
-/// The cluster times between which the ops of a batch have reached the archive.
+/// The period, in [cluster time](causeway_protocol::replica::ClusterTime), in which the ops of a batch have reached the archive.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct BatchWindow {
     pub(super) earliest: WallMs,
@@ -108,17 +109,18 @@ pub(super) struct BatchWindow {
 }
 
 impl BatchWindow {
-    /// Returns the date of an op that has this time by its writer's clock.
+    /// Returns an op's *date*: `written`, its time by its writer's clock, clamped to this period.
     pub(super) fn date(self, written: WallMs) -> WallMs {
         written.clamp(self.earliest, self.latest)
     }
 }
 
-/// An [`ArchiveWalk`] that tracks the corrected window and horizon of each batch.
+/// An [`ArchiveWalk`] that tracks when each batch has reached the archive, and up to which time the archive is complete. It
+/// corrects both for clock jumps.
 pub(super) struct DatedWalk<'a> {
     pub(super) files: ArchiveWalk<'a>,
     timeline: &'a ArchiveTimeline,
-    /// The window of the last batch.
+    /// The period in which the ops of the last batch have reached the archive.
     pub(super) window: BatchWindow,
     /// The latest time for which the archive is complete so far: the walk has passed every op that a majority of the nodes had at
     /// that time.
@@ -143,8 +145,9 @@ impl<'a> DatedWalk<'a> {
 }
 
 impl Archive {
-    /// Returns the earliest time to which the chain `number` can restore. That is the time of the chain's backup, or later: the
-    /// backup agent may have received the backup's last ops a little after the backup was taken, and these ops then have later dates.
+    /// Returns the earliest time that can be restored from the backup `number`. That is the time of the backup, or later: the
+    /// backup agent may have received the backup's last ops a little after the backup was taken, and the archive then assigns later
+    /// times to these ops.
     pub(super) fn beginning(&self, number: u64, timeline: &ArchiveTimeline) -> Result<WallMs, BackupError> {
         let head = self.backup_head(number)?;
         let mut beginning = timeline.time_at(ArchivePlace::start_of(number), head.taken);

@@ -1,4 +1,4 @@
-//! Writes an archive: appends batches of ops, and begins new chains.
+//! Writes an archive: appends batches of ops, and begins new *chains*. A chain is a backup and the op files that follow it.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, TryLockError};
@@ -30,18 +30,18 @@ const FILE_MS: u64 = 60 * 60 * 1_000;
 /// check `--max-age`.
 const IDLE_MS: u64 = 2_000;
 
-/// A chain's op files may reach this size before a new backup is due, however small the chain's backup is. Replaying
-/// that much is quick.
+/// The op files after a backup may reach this size before a new backup is due, however small the last backup is. Replaying that
+/// much is quick.
 pub(super) const MIN_CHAIN_BYTES: u64 = 4 << 20;
 
 pub struct ArchiveWriter {
     archive: Archive,
     /// `None` if the archive has no file that can be continued.
     last: Option<GrowingFile>,
-    /// The size of the op files of the newest chain, without the last one.
+    /// The total size of the op files since the newest backup, without the last file.
     chain_bytes: u64,
     /// The [`Ancestry`] (which earlier ops each incarnation of a node builds on) of the incarnations that are new since the last
-    /// chain began.
+    /// backup began.
     ancestry: Ancestry,
     _lock: File,
 }
@@ -51,11 +51,11 @@ struct GrowingFile {
     file: File,
     bytes: u64,
     began: WallMs,
-    /// The file's head, with `start` set to the moment after the last batch.
+    /// The file's header, with `start` set to the archive's version vector and times after the last batch.
     end: OpFileHead,
 }
 
-/// A new chain: its first op file exists, but its backup is not finished yet.
+/// A new chain (a backup and the op files that follow it). Its first op file exists, but its backup is not finished yet.
 pub struct BegunChain {
     pub backup: BackupFile,
     number: u64,
@@ -107,7 +107,7 @@ impl ArchiveWriter {
         })
     }
 
-    /// Prepares to append to the last op file. After an error, the writer is still usable, but must begin a new chain.
+    /// Prepares to append to the last op file. After an error, the writer is still usable, but must start over with a new backup.
     pub fn resume(&mut self) -> Result<(), BackupError> {
         if self.archive.is_empty() {
             return Ok(());
@@ -141,7 +141,8 @@ impl ArchiveWriter {
         self.end().cloned().or_else(of_files).map(|head| head.cluster)
     }
 
-    /// Returns the end of the archive, as the head that the next op file would get. Returns `None` if no op file can be continued.
+    /// Returns the end of the archive, as the header that the next op file would get. Returns `None` if no op file can be
+    /// continued.
     pub fn end(&self) -> Option<&OpFileHead> {
         self.last.as_ref().map(|last| &last.end)
     }
@@ -171,7 +172,8 @@ impl ArchiveWriter {
         {
             return Ok(());
         }
-        // Ignore the previous horizon if it lies after the response's time, because it then came from a clock that was ahead.
+        // The horizon is the time up to which the archive is complete. Ignore the previous one if it lies after the response's
+        // time, because it then came from a clock that was ahead.
         let known = Some(before.horizon).filter(|known| *known <= answer.time.plus(TOLERANCE_MS)).unwrap_or_default();
         let horizon = horizon.max(known).min(answer.time);
         let end = ArchivedMoment { vector: answer.vector.clone(), time: answer.time, horizon };
@@ -214,8 +216,8 @@ impl ArchiveWriter {
         backup.is_none_or(|backup| self.chain_bytes + last.bytes > backup.len().max(MIN_CHAIN_BYTES))
     }
 
-    /// Begins a new chain at the archive's [end](Self::end). The caller must take the chain's backup after this call, from a node
-    /// that has all ops of the archive, such as the node whose response was appended last.
+    /// Begins a new chain (a backup and the op files that follow it) at the archive's [end](Self::end). The caller must take the
+    /// backup after this call, from a node that has all ops of the archive, such as the node whose response was appended last.
     pub fn begin_chain(&mut self) -> Result<BegunChain, BackupError> {
         let start = self.end().expect("a chain begins at an end").start.vector.clone();
         self.continue_in_new_file(None)?;
@@ -224,15 +226,15 @@ impl ArchiveWriter {
         Ok(BegunChain { backup: BackupFile::create_compressed(&self.archive.path(number, BACKUP))?, number, start })
     }
 
-    /// Whether the op files have caught up with `backup`, the backup of the new chain, and so have all its ops. Until then, these ops
-    /// may be lost if their node fails.
+    /// Whether the op files have caught up with the new `backup`, and so have all its ops. Until then, these ops may be lost if
+    /// their node fails.
     pub fn has_reached(&self, backup: &BackupHead) -> bool {
         let mut ancestry = backup.state.ancestry.clone();
         self.ancestry.iter().for_each(|(origin, parents)| ancestry.insert(origin, parents));
         self.end().is_some_and(|end| ancestry.includes(&end.start.vector, &backup.state.vector))
     }
 
-    /// Gives the backup its final name, and begins an op file whose head refers to the backup. Call this before
+    /// Gives the backup its final name, and begins an op file whose header refers to the backup. Call this before
     /// [`restart_at`](Self::restart_at) leaves a gap in the archive.
     pub fn finish_chain(&mut self, chain: BegunChain) -> Result<BackupSummary, BackupError> {
         let summary = chain.backup.finish()?;

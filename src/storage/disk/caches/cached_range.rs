@@ -1,4 +1,5 @@
-//! A *cached range* has all records of one key in a range of addresses. The records lie in one buffer, in their stored encoding.
+//! A *cached range* has all element records of one key in a range of addresses. An element's *address* is a tag byte for the type
+//! of its collection, followed by its name. The records lie in one buffer, in their stored encoding.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -27,8 +28,8 @@ struct RecordOffsets {
 }
 
 impl CachedRange {
-    /// The size at which a walk ends a cached range and begins the next. It is small, because a commit must copy a range in order to
-    /// change it while a reader holds it.
+    /// The size at which a scan ends a cached range and begins the next. It is small, because a commit must copy a range in order
+    /// to change it while a reader holds it.
     pub(crate) const FULL_BYTES: usize = 16 << 10;
     /// The size limit of a cached record. The engine reads a larger record about as quickly as the cache would.
     pub(crate) const MAX_RECORD_BYTES: usize = 4 << 10;
@@ -78,7 +79,7 @@ impl CachedRange {
         RecordOffsets { address: start, encoding: start + address.len() as u32, end: self.bytes.len() as u32 }
     }
 
-    /// Adds the next record of a walk.
+    /// Adds the next record of a scan: at the end, or at the front if the scan runs in reverse.
     pub(crate) fn push(&mut self, address: &[u8], encoding: &[u8], is_reverse: bool) {
         let offsets = self.store(address, encoding);
         if is_reverse { self.records.push_front(offsets) } else { self.records.push_back(offsets) }

@@ -9,7 +9,8 @@ const UNARY_PRIORITY: u8 = 8;
 struct OperatorChain {
     start: usize,
     links: usize,
-    /// The `}` after the last piece that was split off.
+    /// A long chain is split into pieces, which the output lists in `_51_take{…}`. This is the offset of that `}`; `None` until the
+    /// first split.
     closing_brace: Option<usize>,
 }
 
@@ -65,8 +66,9 @@ impl Translator<'_> {
         Ok(())
     }
 
-    /// Counts the next link of a chain. After every [`LINKS_PER_PIECE`] links, wraps the links so far in a call of `_51_hold`, so
-    /// that Luau does not nest the chain too deeply.
+    /// Counts the next operator or suffix of a chain such as `a + b + c`. Luau limits how deeply a chain nests. So after every
+    /// [`LINKS_PER_PIECE`] of them, this wraps the output so far in a call of the helper `_51_hold`, which stores the intermediate
+    /// result for the rest of the chain.
     fn begin_link(&mut self, chain: &mut OperatorChain) {
         chain.links += 1;
         if !chain.links.is_multiple_of(LINKS_PER_PIECE) {
