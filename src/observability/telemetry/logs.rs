@@ -83,7 +83,7 @@ fn targets(filter: &str) -> (Targets, Vec<String>) {
         // Rejects directives with brackets, which select spans or fields. The log filter does not support them.
         let parsed = directive.parse::<Targets>().ok().filter(|_| !directive.contains('['));
         let level = parsed.as_ref().and_then(Targets::default_level);
-        // `Targets` takes any bare word for a module, but the word may be a misspelled level.
+        // `Targets` treats any word without `=` as the name of a module, but the word may be a misspelled level.
         let is_unknown_word = level.is_none() && !directive.contains('=') && !directive.starts_with("causeway");
         if parsed.is_none() || is_unknown_word {
             warnings.push(format!("'{directive}' is neither off, error, warn, info, debug or trace, nor MODULE=LEVEL"));

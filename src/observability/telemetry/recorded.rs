@@ -22,7 +22,7 @@ pub(super) struct SampledOp {
 }
 
 impl SampledOp {
-    /// Returns `None` if the op's trace is not recorded.
+    /// Returns `None` if the op has no trace, or its trace is not sampled.
     pub(super) fn of(op: &Op) -> Option<Self> {
         let trace = op.trace.filter(TraceContext::is_sampled)?;
         Some(Self {

@@ -90,13 +90,14 @@ pub(super) fn push(own: NodeId, peer: &str, address: &str, ops: &[SampledOp]) ->
         causeway.ops = Empty,
         causeway.left_out = Empty,
     );
-    // This fails if there are no traces.
+    // This fails if the export of traces is off.
     let _ = span.set_parent(Context::new().with_remote_span_context(span_context(&first.trace)));
     others.iter().for_each(|op| span.add_link(span_context(&op.trace)));
     span
 }
 
-/// Spans with this attribute are not exported. Sampling can't do this, because the decision depends on how the attempt ends.
+/// Spans with this attribute are not exported. A sampler can't make that decision, because it decides when a span begins, and the
+/// decision depends on how the push attempt ends.
 pub(super) const LEFT_OUT: &str = "causeway.left_out";
 
 pub(super) fn name(peer: NodeId) -> String {

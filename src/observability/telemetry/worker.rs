@@ -20,7 +20,8 @@ use super::observer::SpanQueue;
 use super::recorded::{RecordedOps, SampledOp};
 use super::spans::{LEFT_OUT, Spans, time};
 
-/// How many events may wait for this thread. Each is small, whatever the ops contain.
+/// How many events of the node, such as an op that became visible, may wait for this thread to make their spans. Each event is
+/// small, whatever the ops contain.
 const MAX_EVENTS: usize = 16_384;
 
 /// The least time between two log lines about lost events.
@@ -150,7 +151,7 @@ impl ExportBackpressure {
     }
 }
 
-/// Logs that events were lost, at most once in [`LOST_LOG_INTERVAL`].
+/// Logs that events got no spans because this thread's queue was full, at most once in [`LOST_LOG_INTERVAL`].
 struct LostEvents {
     count: IntCounter,
     /// How many lost events were logged.

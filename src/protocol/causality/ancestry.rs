@@ -66,8 +66,8 @@ impl Ancestry {
         })
     }
 
-    /// Returns the newest part of the ancestry: for each node, at most `limit` incarnations with their parents. The search begins
-    /// at the entries of `vector`, and follows the parents breadth-first. Incarnations without parents are left out.
+    /// Returns the most recent incarnations: for each node, at most `limit` incarnations with their parents. The search begins at
+    /// the entries of `vector`, and follows the parents breadth-first. Incarnations without parents are left out.
     pub fn nearest(&self, vector: &VersionVector, limit: usize) -> BTreeMap<Origin, &[Dot]> {
         let mut nearest = BTreeMap::new();
         for (node, lineage) in &self.0 {
@@ -98,10 +98,11 @@ impl Ancestry {
         lineage.map_or(0, |lineage| lineage.len()) + vector.entries_of(node).filter(is_new).count()
     }
 
-    /// The last op of `origin` that `vector` includes, by an entry or by implication; 0 if there is none.
+    /// Returns the counter of the last op of `origin` that `vector` includes; 0 if there is none. The vector may list `origin`
+    /// itself, or a later incarnation that depends on it.
     pub fn covered_up_to(&self, vector: &VersionVector, origin: Origin) -> u64 {
-        // A vector in normal form (see `fold`) keeps an entry only if it is higher than what the other entries imply. So an
-        // existing entry is the answer.
+        // A vector in normal form (see `fold`) lists an origin only if it has more of its ops than the later incarnations in the
+        // vector depend on. So an existing entry is the answer.
         match vector.get(origin) {
             0 => self.implied_up_to(vector, origin),
             counter => counter,
@@ -131,7 +132,8 @@ impl Ancestry {
         other.entries().all(|dot| self.covers(vector, dot))
     }
 
-    /// Adds an op to `vector`, which must include its predecessors, and drops the entries that the op implies.
+    /// Adds an op to `vector`, which must include the op's predecessors. If the op begins an incarnation, this drops the entries of
+    /// the earlier incarnations that it depends on.
     pub fn advance(&self, vector: &mut VersionVector, dot: Dot) {
         vector.raise(dot);
         if dot.counter == 1 {
@@ -149,7 +151,8 @@ impl Ancestry {
         self.fold(vector);
     }
 
-    /// Drops every entry that others imply. In this normal form, equal sets of ops have equal vectors.
+    /// Drops each entry whose ops are all dependencies of a later incarnation in the vector. In this *normal form*, equal sets of
+    /// ops have equal vectors.
     fn fold(&self, vector: &mut VersionVector) {
         let implied: Vec<Dot> =
             vector.entries().filter(|dot| self.implied_up_to(vector, dot.origin) >= dot.counter).collect();
@@ -158,7 +161,7 @@ impl Ancestry {
         }
     }
 
-    /// The highest counter of `origin` that the *other* entries of its node imply.
+    /// Returns the highest counter of `origin` that the *other* incarnations of its node in `vector` depend on.
     fn implied_up_to(&self, vector: &VersionVector, origin: Origin) -> u64 {
         let others = vector.entries_of(origin.node).map(|last| last.origin.incarnation);
         let mut others = others.filter(|other| *other != origin.incarnation).peekable();

@@ -6,11 +6,11 @@ use super::{Ancestry, Dot, VersionVector};
 /// that its client has seen, but never replaces one that the client has not seen.
 pub const MAX_SEEN_DOTS: usize = 8;
 
-/// The ops that a client has seen. `wait` and `seen` can differ, because a read must sometimes wait for an op whose value the
-/// client has never read, and so must not replace with its next write.
+/// The ops that a client has seen. `wait` and `seen` can differ. Sometimes a client's reads must wait for an op whose value the
+/// client has never read. That op is only in `wait`, because the client's next write must not replace that value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CausalContext {
-    /// The ops that a state must include before it answers this client.
+    /// The ops that a node must have before it answers this client.
     pub wait: VersionVector,
     /// The ops whose values a write of this client replaces.
     pub seen: SeenOps,
@@ -53,8 +53,9 @@ impl SeenOps {
     }
 
     fn add(&mut self, dot: Dot) {
-        // If the vector's entry ends just before this op, raise the entry. But an origin's first op must go into `dots`: an entry
-        // in the vector would also cover the ops of the origin's parent incarnations, and the client has not seen all of those.
+        // If the vector's entry ends just before this op, raise the entry. But an origin's first op must go into `dots`. An entry
+        // in the vector would also cover the ops of the node's earlier incarnations that this origin depends on, and the client has
+        // not seen all of those.
         let entry = self.vector.get(dot.origin);
         if entry > 0 && entry + 1 == dot.counter {
             self.vector.raise(dot);

@@ -10,7 +10,7 @@ use minicbor::{Decode, Encode};
 #[cbor(transparent)]
 pub struct NodeId(#[n(0)] pub u32);
 
-/// A random id for one run of a node's op counter, which begins at 1 in each incarnation.
+/// A random id for one sequence of a node's ops. The op counter begins at 1 in each incarnation.
 ///
 /// Each start of a node begins a new incarnation with its first write. Its bits never come from a clock or from stored
 /// data, because a restored copy of a volume would repeat them.

@@ -16,12 +16,13 @@ use super::{Dot, Incarnation};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lineage {
     notes: ChunkedMap<Incarnation, ParentList>,
-    /// Derived from `notes`. An insert out of causal order drops the index, and the next query builds it again. So loading many
-    /// incarnations in the order of their random ids builds the index only once.
+    /// An index over the parents in `notes`. Inserting an incarnation after one of its children drops the index, and the next query
+    /// builds it again. So loading many incarnations in the order of their random ids builds the index only once.
     index: OnceLock<ChainIndex>,
 }
 
-/// The parents of one incarnation. There is nearly always one, which needs no allocation.
+/// The *parents* of one incarnation: the earlier incarnations that its first op depends on. There is nearly always one, which needs
+/// no allocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum ParentList {
     One(Dot),
@@ -84,7 +85,8 @@ impl Lineage {
         self.index().spot(own).is_some()
     }
 
-    /// Returns the counter of the last op of the incarnation `of` that the incarnations in `from` imply; 0 if they imply none.
+    /// Returns the counter of the last op of the incarnation `of` that the incarnations in `from` depend on, directly or through
+    /// their ancestors; 0 if they depend on none.
     pub(super) fn implied_up_to(&self, from: impl Iterator<Item = Incarnation>, of: Incarnation) -> u64 {
         self.index().implied_up_to(from, of)
     }
@@ -108,8 +110,8 @@ struct ChainPosition {
     place: u32,
 }
 
-/// The position of an incarnation in the index. `named` is the counter of the last of its ops that the next incarnation in the
-/// chain depends on; 0 if there is no next one.
+/// The position of an incarnation in the index, which arranges incarnations in *chains*: each one is a parent of the next. `named`
+/// is the counter of the last of its ops that the next incarnation in the chain depends on; 0 if there is no next one.
 #[derive(Clone, Copy, Debug)]
 struct ChainEntry {
     spot: ChainPosition,
@@ -119,10 +121,11 @@ struct ChainEntry {
 #[derive(Clone, Debug, Default)]
 struct ChainIndex {
     places: ChunkedMap<Incarnation, ChainEntry>,
-    /// The last incarnation of each chain.
+    /// The last incarnation of each *chain*, a sequence of incarnations in which each one is a parent of the next.
     ends: ChunkedMap<u32, Incarnation>,
-    /// `(chain, other chain, place)` → `other place`: an incarnation at `place` of `chain`, or later, implies the other chain up to
-    /// `other place`. For a given pair of chains, a greater `place` always maps to a greater `other place`.
+    /// The dependencies between chains, as `(chain, other chain, place)` → `other place`. A place is an index within a chain. An
+    /// incarnation at `place` of `chain`, or later, descends from all incarnations of the other chain up to `other place`. For a
+    /// given pair of chains, a greater `place` always maps to a greater `other place`.
     crossings: ChunkedMap<(u32, u32, u32), u32>,
     /// `(parent, position of a child)` → the counter of the parent's last op that the child depends on. The child that continues
     /// the parent's own chain is not listed here, but in `ChainEntry::named`.
@@ -177,7 +180,7 @@ impl ChainIndex {
         }
     }
 
-    /// The position of a parent. An unknown parent begins a new chain.
+    /// Returns the position of a parent in the index. A parent that is not in the index yet is added, as the start of a new chain.
     fn found(&mut self, parent: Dot) -> ChainPosition {
         let own = parent.origin.incarnation;
         self.spot(own).unwrap_or_else(|| {
@@ -197,14 +200,16 @@ impl ChainIndex {
         self.ends.insert(spot.chain, own);
     }
 
-    /// Records that `from`, the last position of its chain, implies another chain up to `to`.
+    /// Records that the incarnation at `from`, the last one of its chain, descends from the incarnations of another chain up to
+    /// `to`.
     fn cross(&mut self, from: ChainPosition, to: ChainPosition) {
         if self.crossed(ChainPosition { place: u32::MAX, ..from }, to.chain).is_none_or(|before| before < to.place) {
             self.crossings.insert((from.chain, to.chain, from.place), to.place);
         }
     }
 
-    /// The last place in chain `to` that is implied by the crossings at or before `from`.
+    /// Returns the last place in the chain `to` that holds a parent of the incarnation at `from`, or of an earlier one in its
+    /// chain.
     fn crossed(&self, from: ChainPosition, to: u32) -> Option<u32> {
         let last = self.crossings.last_up_to((from.chain, to, from.place));
         last.filter(|((chain, other, _), _)| (*chain, *other) == (from.chain, to)).map(|(_, place)| *place)
@@ -220,7 +225,7 @@ impl ChainIndex {
         forks.filter(|((_, spot), _)| is_reached(spot)).map(|(_, counter)| *counter).fold(by_next, u64::max)
     }
 
-    /// For each chain, the last place that the positions in `open` imply.
+    /// Returns, for each chain, the last place that holds one of the incarnations at the positions `open`, or an ancestor of one.
     fn reached(&self, mut open: Vec<ChainPosition>) -> BTreeMap<u32, u32> {
         let mut reached: BTreeMap<u32, u32> = BTreeMap::new();
         while let Some(from) = open.pop() {

@@ -1,5 +1,5 @@
-//! Encodes the parents of incarnations. A record of the store has the parents of one incarnation, and the head of a state transfer
-//! or a backup has those of all.
+//! Encodes the *parents* of incarnations: the earlier incarnations of the same node that each one depends on. A record of the store
+//! has the parents of one incarnation, and the header of a state transfer or a backup has those of all.
 
 use minicbor::decode::{self, Decoder};
 use minicbor::encode::{self, Encoder, Write};

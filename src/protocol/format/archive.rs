@@ -1,7 +1,8 @@
 //! The op files of a continuous backup.
 //!
-//! A file consists of frames: a head, batches, and an end once the next file exists. Each frame is preceded by its length and the
-//! complement of that length, each in 4 bytes, little endian. So a damaged length does not look like a torn write.
+//! A file consists of frames: a header, batches of ops, and an end frame once the next file exists. Each frame is preceded by its
+//! length and the complement of that length, each in 4 bytes, little endian. The complement reveals a damaged length, which could
+//! otherwise look like a frame that a crash has cut short.
 
 use minicbor::{Decode, Encode};
 
@@ -18,8 +19,8 @@ const VERSION: u8 = 1;
 
 /// The longest pause between two ops of one `FLUSHDB` or `FLUSHALL`. An op after a longer pause counts as another flush.
 const MAX_FLUSH_PAUSE_MS: u64 = 10_000;
-/// The longest pause between two ops of one flush, if they delete from different databases. It is shorter than the pause above,
-/// because such a pair is rare within one `FLUSHALL`: an op rarely ends exactly with the last key of a database.
+/// The longest pause between two ops of one `FLUSHALL`, if they delete from different databases. It is shorter than the pause
+/// above, because such a pair is rare within one `FLUSHALL`: an op rarely ends exactly with the last key of a database.
 const MAX_PAUSE_BETWEEN_DATABASES_MS: u64 = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -46,7 +47,7 @@ pub struct OpFileHead {
     /// The length of the previous file without its end frame; 0 if that is unknown.
     #[n(3)]
     pub previous_bytes: u64,
-    /// The number of the newest finished backup since the last gap.
+    /// The number of the newest finished full backup since the archive last had a gap in its ops.
     #[n(4)]
     pub backup: Option<u64>,
 }
@@ -89,7 +90,7 @@ impl ArchivedBatch {
     }
 }
 
-/// A summary of the keys that were deleted by one op, or by all ops of one flush.
+/// A summary of the keys that were deleted by one op, or by all ops of one `FLUSHDB` or `FLUSHALL`.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct KeyDeletes {
     /// The first op.
@@ -109,7 +110,8 @@ pub struct KeyDeletes {
 }
 
 impl KeyDeletes {
-    /// Returns a summary of the keys that the op deletes in the entries that `filter` accepts; `None` if there are no such keys.
+    /// Returns a summary of the keys that the op deletes; `None` if there are none. `filter` gets the op's change to each key, and
+    /// chooses the changes that count.
     pub fn of(op: &Op, filter: impl Fn(&Entry) -> bool) -> Option<Self> {
         let keys = op.entries.iter().filter(|entry| filter(entry) && entry.deletes_key()).map(|entry| &*entry.key);
         Some(Self {
@@ -125,8 +127,8 @@ impl KeyDeletes {
         Self::of(op, Entry::is_of_flush)
     }
 
-    /// Merges `next` into this summary if it continues the same flush, and returns whether it does. A flush deletes keys in
-    /// ascending order, so the keys of `next` must follow all keys so far.
+    /// Merges `next` into this summary if it continues the same `FLUSHDB` or `FLUSHALL`, and returns whether it does. These
+    /// commands delete keys in ascending order, so the keys of `next` must follow all keys so far.
     pub fn extend(&mut self, next: &Self) -> bool {
         let max_pause_ms =
             if self.databases & next.databases == 0 { MAX_PAUSE_BETWEEN_DATABASES_MS } else { MAX_FLUSH_PAUSE_MS };

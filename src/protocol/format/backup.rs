@@ -21,8 +21,8 @@ pub const CONTENT_TYPE: &str = "application/vnd.causeway.backup";
 /// The maximum size of a frame. Most are far smaller, but a key is never split.
 pub const MAX_FRAME_BYTES: usize = 1 << 30;
 
-/// The maximum size of a head. With this limit, the reader rejects a text file at once: four printable characters, read as a
-/// length, exceed it.
+/// The maximum size of a backup's first frame. With this limit, the reader rejects a text file at once: four printable characters,
+/// read as a length, exceed it.
 const MAX_HEAD_BYTES: usize = 0x1fff_ffff;
 
 const WHOLE: &str = "backup";
@@ -132,7 +132,7 @@ impl BackupWriter {
     /// Begins a backup, and returns its first bytes.
     pub fn begin(head: &BackupHead) -> (Self, Vec<u8>) {
         let mut writer = Self { hash: Xxh3::new(), keys: 0 };
-        // The size needs no check: a head with the maximum number of incarnations is still smaller than `MAX_HEAD_BYTES`.
+        // The size needs no check: even with the maximum number of incarnations, the first frame is smaller than `MAX_HEAD_BYTES`.
         let bytes = behind_length(encode_head(head));
         writer.hash.update(&bytes);
         (writer, bytes)

@@ -13,7 +13,8 @@ const VERSION: u8 = 1;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Base {
-    /// The number of the copy of the keys to which the log's ops apply.
+    /// The number of the directory with the keys to which the log's ops apply. A node can have several such copies of its keys,
+    /// called generations.
     #[n(0)]
     pub generation: u64,
     /// The node's version vector before the file's first op.
@@ -25,8 +26,8 @@ pub struct Base {
     /// The highest reading of the hybrid logical clock before the file's first op.
     #[n(3)]
     pub hlc: Hlc,
-    /// Whether the file follows a state transfer. The log positions before the file then stand for the received state, and
-    /// have no ops in the log.
+    /// Whether the file follows a state transfer. A state transfer makes the log positions jump ahead, so the positions just before
+    /// this file belong to the received keys, and have no ops in the log.
     #[n(4)]
     pub leaped: bool,
 }

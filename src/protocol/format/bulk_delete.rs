@@ -56,9 +56,10 @@ pub(super) fn problem(BulkDelete { kind, seen, spared, is_total }: &BulkDelete, 
 /// The remaining work of a GC pass: the element records that the store must still rewrite.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GcPass {
-    /// The bulk delete that hides some of these records. `None` if the pass only migrates the records to the layout of format 9.
+    /// The bulk delete that hides some of these records. `None` if the pass deletes nothing, and only rewrites the records in the
+    /// layout that format 9 of the data directory has introduced.
     pub delete: Option<BulkDelete>,
-    /// The ranges of engine keys to rewrite. The pass handles the last range of this list next.
+    /// The ranges to rewrite, as keys of the LSM tree. The pass handles the last range of this list next.
     pub ranges: Vec<Range<Vec<u8>>>,
 }
 

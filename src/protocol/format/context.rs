@@ -17,9 +17,9 @@ pub const MAX_CONTEXT_CHARS: usize = 16 * 1024;
 const WHAT: &str = "context";
 const VERSION: u8 = 1;
 
-/// The field *seen* equals the *wait* vector and is left out.
+/// The first byte of the payload if [`CausalContext::seen`] equals [`CausalContext::wait`], and is left out.
 const SHAPE_STATE: u8 = 0;
-/// The field *seen* follows.
+/// The first byte of the payload if [`CausalContext::seen`] is encoded, too.
 const SHAPE_SEEN: u8 = 1;
 
 /// A text that is not an encoded context.

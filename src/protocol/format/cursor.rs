@@ -52,7 +52,7 @@ impl<'a> CborCursor<'a> {
         Ok(*taken)
     }
 
-    /// Reads the head of an item: a number, or a definite length.
+    /// Reads the head (CBOR's term for the header) of an item, and returns its number or its definite length.
     #[inline(always)]
     pub(super) fn head(&mut self, major: MajorType) -> Result<u64> {
         let [first] = self.take()?;

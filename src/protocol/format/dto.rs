@@ -45,7 +45,7 @@ pub(super) fn seal_sharing<T: Encode<()>>(version: u8, value: &T, shared: Vec<By
 }
 
 struct SharingWriter {
-    /// The byte strings that the encoder has not reached yet.
+    /// The large byte strings that become buffers of their own, and that the encoder has not reached yet.
     shared: VecDeque<Bytes>,
     pieces: Vec<Bytes>,
     /// The bytes that were written since the last piece ended. They become the next piece.

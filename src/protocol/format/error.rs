@@ -27,7 +27,7 @@ pub enum FormatError {
     /// The checksum matches, but the payload is not a valid record of this kind.
     #[error("{what} is malformed: {problem}")]
     Malformed { what: &'static str, problem: String },
-    /// The payload is an op that breaks a rule for ops.
+    /// The payload is an op that no correct node can have made.
     #[error("op {dot} is not well formed: {problem}")]
     IllFormedOp { dot: Dot, problem: &'static str },
 }

@@ -9,14 +9,15 @@ impl Sibling {
         field(self.dot.to_string().as_bytes());
         field(&self.value.bytes());
         if let Value::Legacy(LegacyValue::Map(map)) = &self.value {
-            // The bytes of a legacy map include neither the timestamps of its fields nor its deleted fields, so this adds them.
+            // A legacy map is a whole hash in one value, as release 0.2.0 stored it. Its bytes include neither the timestamps of
+            // its fields nor its deleted fields, so this adds them.
             for (name, stored) in map.stored() {
                 field(name);
                 field(&stored.stamp.0.to_be_bytes());
             }
         }
         if self.min_protocol() >= MinProtocol::V3 {
-            // A legacy counter shard has the same bytes as a string, so a flag tells them apart.
+            // A counter shard in the form of release 0.2.0 can have the same bytes as a string, so a flag tells them apart.
             let is_old_shard = matches!(self.value, Value::Legacy(LegacyValue::CounterShard(_)));
             let Expiry { stamp, at, ttl_ms } = self.expiry;
             field([is_old_shard.into(), stamp.0, at.0, ttl_ms].map(u64::to_be_bytes).as_flattened());

@@ -1,5 +1,5 @@
 //! The writes of ordered databases on their way to the primary, and their replies. The [calls of the group](super::group::calls)
-//! carry them. The primary keeps no session between two batches.
+//! carry them. The primary keeps no state of a client's connection between two batches.
 
 pub use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};

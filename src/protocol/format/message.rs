@@ -79,7 +79,8 @@ struct PeerStateDto {
     removed: BTreeSet<NodeId>,
     #[n(18)]
     max_cache_bytes: Option<u64>,
-    /// Whether the sender's capacity for cache writes is exhausted. If this is set, `holds_cache_writes` is set, too.
+    /// Whether the sender's disk has no space left for cache writes. If this is set, `holds_cache_writes`, which makes such writes
+    /// wait, is set, too.
     #[cbor(n(19), skip_if = "std::ops::Not::not")]
     refuses_cache_writes: bool,
     #[n(20)]
@@ -140,7 +141,7 @@ pub fn encode_push(push: &Push, ops: &[impl AsRef<[u8]>]) -> Vec<u8> {
     dto::seal(VERSION, &write_push(push, ops))
 }
 
-/// Encodes a push of one op, in pieces. The op is not copied, so the pushes to all peers share it.
+/// Encodes a push of one op, as a list of buffers. The op is not copied, so the pushes to all peers share it.
 pub fn encode_push_sharing(push: &Push, op: &Bytes) -> Vec<Bytes> {
     dto::seal_sharing(VERSION, &write_push(push, &[op]), vec![op.clone()])
 }

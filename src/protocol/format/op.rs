@@ -219,7 +219,8 @@ impl<'b, C> Decode<'b, C> for Entry {
     }
 }
 
-/// An op encodes the [`Cause`] of an element's change, the kind of command that made it, as an index into this array.
+/// An op stores the [`Cause`] of an element's change, which is the kind of command that made the change. It is encoded as an index
+/// into this array.
 const CAUSES: [Cause; 5] =
     [Cause::Push(End::First), Cause::Push(End::Last), Cause::Pop(End::First), Cause::Pop(End::Last), Cause::Trim];
 
@@ -308,16 +309,17 @@ impl From<OpDto<'_>> for Op {
 }
 
 pub fn encode(op: &Op) -> Vec<u8> {
-    /// The approximate encoded size of an entry without its key and value.
+    /// The approximate encoded size of an op's change to one key, without the key and the value.
     const ENTRY_BYTES: usize = 32;
-    /// This many bytes of entries fit into the default capacity of a frame's buffer. Only a larger op needs more capacity.
+    /// An op whose changes take up to this many bytes fits into the default capacity of a frame's buffer. Only a larger op needs
+    /// more capacity.
     const USUAL_BYTES: usize = 128;
     let bytes = op.entries.len() * ENTRY_BYTES + op.size();
     dto::seal_with_capacity(version_of(op), bytes.saturating_sub(USUAL_BYTES), &OpDto::from(op))
 }
 
-/// Returns, for each entry, the offset in the bytes of [`encode()`] at which the entry's value ends. The encoding of a text or a
-/// binary value ends with the raw bytes of the value. So the caller finds their start by subtracting the value's length.
+/// Returns, for each key that the op writes, the offset in the bytes of [`encode()`] at which its value ends. The encoding of a
+/// text or a binary value ends with the raw bytes of the value. So the caller finds their start by subtracting the value's length.
 pub fn value_ends(op: &Op) -> impl Iterator<Item = usize> {
     let through_entries =
         OpDto { trace: None, idempotency_key: None, request: None, publication: None, is_ordered: false, ..op.into() };
@@ -341,7 +343,7 @@ fn version_of(op: &Op) -> u8 {
     }
 }
 
-/// Decodes an op and checks all rules for ops, so that no later code can fail because of the op's content.
+/// Decodes an op and checks that it is well-formed, so that no later code can fail because of the op's content.
 pub fn decode(bytes: &[u8]) -> Result<Op, FormatError> {
     let (version, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_8, bytes)?;
     let dto: OpDto<'_> = dto::read(WHAT, payload)?;
@@ -392,7 +394,7 @@ struct EntryOutline<'a> {
 }
 
 impl<'a> OpOutline<'a> {
-    /// Returns the key of each entry.
+    /// Returns the keys that the op writes.
     pub fn keys(&self) -> impl ExactSizeIterator<Item = &'a str> + Clone {
         self.entries.iter().map(|entry| entry.key)
     }
@@ -402,7 +404,8 @@ impl<'a> OpOutline<'a> {
     }
 }
 
-/// Reads an op of this node's log without its values and elements. Verifies the checksum, but not the rules for ops.
+/// Reads an op of this node's log without its values and elements. Verifies the checksum, but does not check that the op is
+/// well-formed.
 pub fn outline(bytes: &[u8]) -> Result<OpOutline<'_>, FormatError> {
     let (_, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_8, bytes)?;
     dto::read(WHAT, payload)

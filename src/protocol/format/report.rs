@@ -21,7 +21,7 @@ const VERSION: u8 = 1;
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ReportRequest {
-    /// The sender's cluster. Nodes of other clusters reject the request.
+    /// The name of the sender's cluster. Nodes of other clusters reject the request.
     #[n(0)]
     pub cluster: String,
     /// The receiver's id; `None` while the sender knows only its address.
@@ -119,7 +119,7 @@ pub struct NodeReport {
     /// `None` until the process has begun to measure its usage.
     #[n(25)]
     pub usage: Option<UsageReport>,
-    /// The faults that the other fields don't show.
+    /// The problems that the node has detected, except those that can be derived from the other fields.
     #[cbor(n(26), skip_if = "Vec::is_empty")]
     pub symptoms: Vec<Symptom>,
     /// The settings that all nodes should share, by the names of their variables.
@@ -246,7 +246,7 @@ pub struct CacheReport {
     pub evicted_keys: u64,
 }
 
-/// The encoding of [`TwoPrimaries`].
+/// The encoding of [`TwoPrimaries`]: the concurrent writes to ordered databases that a node has noticed.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct TwoPrimariesReport {
@@ -260,7 +260,8 @@ pub struct TwoPrimariesReport {
     pub last_written_ms: u64,
     #[n(4)]
     pub noticed_ms: u64,
-    /// Up to five keys that the concurrent ops of the latest incident wrote, as the store names them. Each has at most 1 KiB.
+    /// Up to five keys that the most recent series of concurrent ordered ops wrote, as the store names them. Each has at most 1
+    /// KiB.
     #[n(5)]
     #[cbor(default)]
     #[cbor(skip_if = "Vec::is_empty")]
@@ -292,7 +293,7 @@ pub struct DamageReport {
     pub log: bool,
 }
 
-/// The members that a node knows of, besides itself and its links.
+/// The nodes that a node knows of, besides itself and its configured peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct MembersReport {

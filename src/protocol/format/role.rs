@@ -1,4 +1,5 @@
-//! Role reports, with which nodes choose the primary for Sentinel clients, and find the members of their group. Their request is a
+//! A *role report* tells a node's peers which node it regards as the primary, and its state in the group. With these reports, nodes
+//! choose the primary for Sentinel clients, and find the members of their group. A node asks for one with a
 //! [`ReportRequest`](super::report::ReportRequest). Replication does not depend on them.
 
 use minicbor::{Decode, Encode};
@@ -24,8 +25,8 @@ pub struct RoleReport {
     /// The primary, according to this node. A node that names itself *claims* the role.
     #[n(3)]
     pub primary: Option<u32>,
-    /// Orders the claims to the role of primary: a newer claim has a higher number. This is the number of the node's own claim, or
-    /// else the highest number that the node has seen.
+    /// Orders the nodes' claims to be the primary: a newer claim has a higher number. If this node names itself as the primary,
+    /// this is the number of its own claim. Otherwise it is the highest number that the node has seen.
     #[n(4)]
     pub term: u64,
     /// How many peers name this node as the primary.
@@ -103,8 +104,9 @@ pub struct ClientAddress {
     pub port: u16,
 }
 
-/// The Sentinel names that clients have asked for, at any node. Each variant includes the ones before it. Role reports spread this
-/// value to all nodes. If no client has asked for a name, no node closes connections when that name moves to another node.
+/// The names for which Sentinel clients have asked, at any node: none, `nearest`, or also `primary`. Each variant includes the ones
+/// before it. Nodes pass this value on in their role reports. When a name begins to stand for another node, nodes close client
+/// connections only if some client has asked for that name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
 pub enum SentinelDemand {

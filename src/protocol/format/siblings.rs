@@ -31,11 +31,12 @@ const ONLY_SIBLING: &[u8] = &[0xa1, 0x00, 0x81];
 /// A key as the store keeps it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyRecord {
-    /// Out-of-line values [are missing](Value::NotLoaded).
+    /// The siblings, without the *out-of-line* values: large values that are stored outside of this record. Each of those is
+    /// [`Value::NotLoaded`].
     pub siblings: Siblings,
-    /// The locations of the out-of-line values that are in the op log. Other out-of-line values have records of their own.
+    /// The locations of the large values that are stored in the op log. The key's other large values have records of their own.
     pub pointers: Vec<ValuePointer>,
-    /// The digests of the out-of-line values that have records of their own. Release 0.2.0 wrote no digests.
+    /// The hashes of the large values that are stored in records of their own. Release 0.2.0 wrote no such hashes.
     pub digests: Vec<(Dot, StringDigest)>,
 }
 
@@ -44,7 +45,7 @@ pub struct KeyRecord {
 pub struct ValuePointer {
     #[n(0)]
     pub dot: Dot,
-    /// The position of the file's first op.
+    /// Identifies the log file, by the log position of its first op.
     #[n(1)]
     pub file: u64,
     #[n(2)]
@@ -134,8 +135,9 @@ impl<'a> EncodedRecord<'a> {
         if siblings.is_loaded() { Ok(siblings) } else { Err(FormatError::malformed(WHAT, "it lacks a value")) }
     }
 
-    /// The fast path for an element: reads a record in place if its only sibling is a string, a member or a score, and its `address`
-    /// has the whole name. Returns `None` for any other record, for which the caller must decode all [`siblings`](Self::siblings).
+    /// The fast path for an element: reads a record in place if its only sibling is a string, a member of a set or a score. The
+    /// element's name must be short enough to fit whole into its `address`, its key in the store. Returns `None` for any other
+    /// record, for which the caller must decode all [`siblings`](Self::siblings).
     pub fn plain_at(self, address: &[u8]) -> Option<PlainRecord<'a>> {
         if address.len() > Name::SHORT_BYTES {
             return None;

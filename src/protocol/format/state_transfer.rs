@@ -39,7 +39,7 @@ pub struct StateHead {
     /// All ops that the state includes.
     #[n(0)]
     pub vector: VersionVector,
-    /// The incarnations that the sender knows.
+    /// The incarnations that the sender knows, with the earlier incarnations that each one depends on.
     #[n(1)]
     pub ancestry: Ancestry,
     /// The approximate number of keys.
@@ -117,8 +117,8 @@ enum ChunkOutcomeDto<'a> {
     All,
 }
 
-/// Encodes a chunk with `keys`, each with its siblings as stored (see [`siblings::encode`]). The chunk begins after the
-/// key `after`; the first chunk has a `head` instead.
+/// Encodes a chunk with `keys`, each with its siblings as stored (see [`siblings::encode`]). The chunk begins after the key
+/// `after`. The first chunk has no such key, and has `head`, the description of the whole state, instead.
 pub fn encode_chunk(
     push: &Push,
     transfer: u64,
@@ -139,8 +139,8 @@ pub fn encode_chunk(
     dto::seal(VERSION, &dto)
 }
 
-/// Decodes a chunk. Its keys must be in order and greater than `after`, only the last chunk may have no keys, and only
-/// the first has a head.
+/// Decodes a chunk. Its keys must be in order and greater than `after`, only the last chunk may have no keys, and only the first
+/// has a [`StateHead`].
 pub fn decode_chunk(bytes: &[u8]) -> Result<TransferChunk, FormatError> {
     let dto: ChunkDto<'_> = dto::open(CHUNK, VERSION, bytes)?;
     let malformed = |problem: &str| Err(FormatError::malformed(CHUNK, problem));

@@ -11,8 +11,8 @@ use crate::types::{CollectionType, Expiry, MAX_KEY_BYTES, Number, SavedKey, Save
 const WHAT: &str = "list of saved keys";
 const VERSION: u8 = 1;
 
-/// The trace context of all ops that bring keys back. No spans are recorded for it: it only lets an undo tell these ops
-/// from the ops of clients.
+/// The trace context of all ops with which `causeway undo` restores deleted keys. No spans are recorded for it: it only lets that
+/// command tell these ops from the ops of clients.
 pub const TRACE: TraceContext = TraceContext { trace_id: *b"causeway undo op", span_id: *b"returned", flags: 0 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -19,13 +19,16 @@ use crate::types::{
 /// A text value is encoded as a CBOR text string. Every other value is `[kind, bytes]`, where `kind` is one of these constants.
 const BINARY: u8 = 0;
 const OLD_SHARD: u8 = 1;
-/// The bytes are a sequence of `[name, stamp, value or null]`, in the order of the names.
+/// A whole hash in one value, as release 0.2.0 stored it. The bytes are a sequence of `[name, timestamp, value or null]`, in the
+/// order of the names.
 const OLD_MAP: u8 = 2;
 /// The bytes are a [`CounterShardDto`].
 const SHARD: u8 = 3;
-/// The head of a collection. The only byte is the type of the collection.
+/// A [`Value::Head`]: the sibling that represents a collection in the record of its key. The only byte is the type of the
+/// collection.
 const HEAD: u8 = 4;
-/// The bytes have the type of the renewed value: one byte for a collection type, 0 for a string, and no byte for a counter.
+/// A [`Value::Renewal`]: a sibling that gives an existing value another expiry. The bytes have the type of that value: one byte for
+/// a collection type, 0 for a string, and no byte for a counter.
 const RENEWAL: u8 = 5;
 const MEMBER: u8 = 6;
 const TOMBSTONE: u8 = 7;
@@ -38,7 +41,7 @@ const DECIMAL_SHARD: u8 = 10;
 /// A number of 128 bits, big endian.
 pub(super) type Wide = ByteArray<16>;
 
-/// The fields `run`, `total`, `base` and `continues` of a [`CounterShard`] with a whole total.
+/// The fields `run`, `total`, `base` and `continues` of a [`CounterShard`] whose total is an integer.
 type CounterShardDto = (u64, Wide, Option<(u64, i64)>, Option<Dot>);
 /// The fields `run`, `total`, `base`, `continues` and `is_float` of a [`CounterShard`] with a decimal total.
 type DecimalShardDto = (u64, Decimal, Option<(u64, Decimal)>, Option<Dot>, bool);

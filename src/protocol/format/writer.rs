@@ -5,7 +5,7 @@ use minicbor::encode::{Encode, Encoder, Error, Write};
 
 use super::cursor::{MajorType, NULL};
 
-/// Returns a head of `N` bytes: the byte `first`, and then `number` in big endian.
+/// Returns a CBOR head (the header of an item) of `N` bytes: the byte `first`, and then `number` in big endian.
 #[inline(always)]
 fn long_head<const N: usize>(first: u8, number: u64) -> [u8; N] {
     let mut head = [first; N];
@@ -20,7 +20,7 @@ pub(super) trait CborWriter<W: Write> {
     /// written. If it is 0, the array has ended, and nothing is written.
     fn optional(&mut self, further: &mut u64, field: Option<impl Encode<()>>) -> Result<&mut Self, Error<W::Error>>;
 
-    /// Writes the head of an item: a number, or a length.
+    /// Writes the head (CBOR's term for the header) of an item, with its number or its length.
     #[inline(always)]
     fn head(&mut self, major: MajorType, number: u64) -> Result<&mut Self, Error<W::Error>> {
         let major = (major as u8) << 5;

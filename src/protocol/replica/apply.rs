@@ -1,4 +1,5 @@
-//! Applies an entry to the records of its key. Staging and the replay of a log both do that here.
+//! Applies an [`Entry`], the part of an op that changes one key, to the records of that key. Both the staging of an op and the
+//! replay of a log use this module.
 //!
 //! Applying an entry needs memory for the entry, but not for the values that it replaces. However, a record is always written
 //! whole. So the concurrent values that stay in the record are in memory, too: the entry *keeps* them. [`KeptBytes`] limits their
@@ -45,7 +46,7 @@ pub struct KeptBytes {
 }
 
 impl KeptBytes {
-    /// The limit for one op.
+    /// The default limit for the concurrent values that one op may load, in bytes.
     pub const DEFAULT_LIMIT: usize = 64 << 20;
 
     pub fn at_most(most: usize) -> Self {
@@ -68,7 +69,7 @@ impl KeptBytes {
     }
 }
 
-/// The state of each key before an op, in the order of the op's entries.
+/// The state of each key that an op writes, before that op, in the order of `op.entries`.
 pub(super) struct OpBefore {
     pub(super) keys: Vec<KeyBefore>,
     pub(super) kept: KeptBytes,
@@ -80,15 +81,15 @@ impl OpBefore {
     }
 }
 
-/// A key as it is before an entry that writes it.
+/// The state of a key before an op changes it.
 #[derive(Debug)]
 pub struct KeyBefore {
     pub(super) summary: KeySummary,
-    /// The key's siblings; may be empty if the entry replaces them all.
+    /// The key's siblings; may be empty if the op replaces them all, because they need not be read then.
     pub(super) siblings: Siblings,
-    /// The record of each element that the entry names.
+    /// The record of each element that the op lists for this key.
     pub(super) elements: Vec<Siblings>,
-    /// The finished scan of each of the entry's bulk deletes.
+    /// For each of the op's bulk deletes in this key, the finished scan that has found out which records it deletes.
     scans: Vec<DeleteScan>,
     /// The changes of the score index for the members of a sorted set that survive the bulk deletes, and so may get another score.
     /// The members that are deleted entirely need no changes, because the deletes' masks hide their records.
@@ -103,7 +104,8 @@ impl KeyBefore {
         Self { summary, siblings, elements, scans: Vec::new(), rescored: Vec::new(), least_packed: None }
     }
 
-    /// Reads all records that an entry needs. Scans its bulk deletes to their end in this one call, however long that takes.
+    /// Reads all records that are needed to apply `entry`, an op's change to one key. If the change has bulk deletes, this one call
+    /// scans all their records, however long that takes.
     pub fn read(
         entry: &Entry,
         records: &dyn KeyStates,
@@ -119,7 +121,8 @@ impl KeyBefore {
         Ok(key)
     }
 
-    /// Reads the key's record, and the records of the elements that the entry lists. Does not scan the entry's bulk deletes.
+    /// Reads the key's record, and the records of the elements that the op lists for this key (`entry`). Does not scan the records
+    /// that its bulk deletes cover.
     pub(super) fn read_named(entry: &Entry, records: &dyn KeyStates, kept: &mut KeptBytes) -> Result<Self, ApplyError> {
         let siblings = records.siblings_in_line(&entry.key)?;
         let mut elements = vec![Siblings::default(); entry.elements.len()];
@@ -132,7 +135,7 @@ impl KeyBefore {
         Ok(Self::new(siblings.summary(), siblings, elements))
     }
 
-    /// Adds the finished scan of one of the entry's bulk deletes.
+    /// Adds the finished scan of one of the op's bulk deletes in this key.
     pub(super) fn add_scan(
         &mut self,
         scan: DeleteScan,
@@ -149,7 +152,8 @@ impl KeyBefore {
         Ok(())
     }
 
-    /// Applies the entry of an op that has this position in the log: first its bulk deletes, then the rest.
+    /// Applies `entry`, the change of `op` to this key: first its bulk deletes, then its other changes. `position` is the op's
+    /// position in the log.
     pub fn apply(self, op: &Op, position: u64, entry: &Entry) -> KeyUpdate {
         let Self { summary, mut siblings, elements: stored, scans, rescored: mut changes, least_packed } = self;
         debug_assert_eq!(scans.len(), entry.bulk_deletes.len());
@@ -202,8 +206,8 @@ fn pack_incremented(entry: &Entry, key: &mut Siblings, records: &mut [Siblings],
     }
 }
 
-/// Reduces an element's record to what is needed to apply `element`: drops the long strings that `element` replaces. Returns an
-/// empty record if `element` would not change it.
+/// Reduces an element's record to the parts that are needed to apply the change `element`. It drops the long strings that the
+/// change replaces. Returns an empty record if the change would not affect it.
 fn needed_siblings(element: &ElementEntry, record: Siblings) -> Siblings {
     let is_replaced = |dot| element.replaces.contains(&dot);
     if element.value.is_none() && !record.is_packed() && !record.dots().any(is_replaced) {

@@ -11,8 +11,8 @@
 //! ```
 //!
 //! A [`PeerState`](super::PeerState) has both version vectors. Links use the applied vector to decide what to push. A
-//! [`LinkView`](super::LinkView) shows only the synced one, so acknowledgements, drains and trims never count on an op that a peer
-//! may lose. While a client waits for peers, pushes ask for a sync.
+//! [`LinkView`](super::LinkView) shows only the synced one, so `acks`, the drain of a node and log trimming never count on an op
+//! that a peer may lose. While a client waits for peers, pushes ask for a sync.
 
 use super::effect::View;
 use super::op::Op;

@@ -1,6 +1,6 @@
 //! Cluster time: the time by which values expire. One wrong wall clock must not hide or remove values.
 //!
-//! Cluster time is the monotonic clock plus an offset. It passes through three states in the life of a process:
+//! Cluster time is the monotonic clock plus an offset. It passes through three states while a process runs:
 //!
 //! | state | from when | the offset |
 //! |---|---|---|
@@ -20,7 +20,7 @@ use crate::causality::WallMs;
 /// Wall clocks agree if they differ by at most this much.
 pub const CLOCK_AGREEMENT_MS: u64 = 60_000;
 
-/// The maximum error of a confirmed time.
+/// How far cluster time may differ from the clocks of a majority when it becomes *confirmed* (see the top of this module).
 const PRECISION_MS: i64 = 1_000;
 
 /// Smaller changes of a clock are ignored, so that rounding does not move cluster time back and forth.
@@ -32,11 +32,12 @@ const MAX_ROUND_TRIP_MS: u64 = 10_000;
 /// The assumed maximum network delay of a push.
 const PUSH_DELAY_MS: u64 = 1_000;
 
-/// Converts this process's monotonic time to cluster time.
+/// Converts this process's monotonic time to [cluster time](self), the time by which values expire.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterTime {
     offset_ms: i64,
-    /// Whether the clocks of a majority have agreed since the start. A confirmed time is agreed, too.
+    /// Whether the wall clocks of a majority have agreed within a minute at some point since this node's start. Always set if
+    /// `is_confirmed` is set.
     pub is_agreed: bool,
     pub is_confirmed: bool,
     /// How far this node's wall clock is ahead of the median of all known wall clocks of members, its own included.
@@ -140,9 +141,9 @@ impl ClusterClock {
         }
     }
 
-    /// Adopts a peer's confirmed cluster time. If this node's wall clock is within [`PRECISION_MS`] of that time, the node uses its
-    /// own clock's reading instead, which has no network delay. Otherwise the delays would add up as restarted nodes adopt the time
-    /// from each other.
+    /// Adopts a peer's cluster time, which the clocks of a majority have confirmed. If this node's wall clock is within
+    /// [`PRECISION_MS`] of that time, the node uses its own clock's reading instead, which has no network delay. Otherwise the
+    /// delays would add up as restarted nodes adopt the time from each other.
     fn adopt(&mut self, offset_ms: i64) {
         let own = self.own.filter(|own| own.abs_diff(offset_ms) <= PRECISION_MS.unsigned_abs());
         self.set_offset(own.unwrap_or(offset_ms));

@@ -2,7 +2,7 @@
 //!
 //! A node without an id works with any peer, and adopts the first id that it hears. Only the member with the lowest node id makes
 //! one, and only when all members answer with the same list of members, and have no id. So two wiped nodes can't make a new id that
-//! excludes the third node. The shell stores a new id before the replica uses it: after a crash, the node could otherwise make a
+//! excludes the third node. The node stores a new id before the replica uses it: after a crash, the node could otherwise make a
 //! second one.
 //!
 //! A backup of release 0.8.0 or older has no id. A node that was restored from one names its first ops instead. A peer that has
@@ -24,7 +24,8 @@ use crate::causality::{Dot, NodeId};
 pub struct ClusterId(#[n(0)] pub u64);
 
 impl ClusterId {
-    /// Returns the id of a copy of this cluster with another name. All nodes of the copy get the same id, in all releases.
+    /// Returns the cluster id for a copy of this cluster's data that runs under the new cluster name `name`. All nodes of the copy
+    /// compute the same id, in all releases.
     pub fn renamed(self, name: &str) -> Self {
         Self(xxh3_64_with_seed(name.as_bytes(), self.0))
     }
@@ -60,8 +61,9 @@ impl Replica {
             return own == theirs;
         }
         let Some(WithoutClusterId { restored_ops, .. }) = &peer.without_cluster_id else { return true };
-        // If this node is loading, its ops may all come from its own clients, so they don't identify the cluster. It then accepts a
-        // peer that was restored from a backup as its source of data, unless another peer has the cluster's data.
+        // If this node is loading, its ops may all come from its own clients, so they don't identify the cluster. So it accepts a
+        // peer that was restored from a backup even without a common op, and loads that peer's data. The exception is when another
+        // reachable peer already has a cluster id and has finished loading.
         let is_source = |other: &PeerState| other.node != peer.node && !other.is_loading && other.cluster_id.is_some();
         let has_ops = match self.own_state.is_loading {
             true => self.links.answering_peer_states().any(is_source),

@@ -1,9 +1,12 @@
 //! Work that would hold up other writes, or take too much memory, if the replica did it at once.
 //!
-//! A peer's op, or a write with a context, waits here while its bulk deletes are [scanned](super::delete_scan). Each
-//! [`Input::Resume`](super::Input) reads one slice, or stages one slice of the ops that waited in the delivery buffer. An op also
-//! waits while the staged ones [keep](super::apply) too much in memory. If one op alone keeps too much, the node asks for a peer's
-//! state, which it merges record by record.
+//! A peer's op, or a write with a causal context, waits here while the replica [scans](super::delete_scan) the records that its
+//! bulk deletes cover. Each [`Input::Resume`](super::Input) reads a limited number of records, or stages a limited number of the
+//! ops that waited for their dependencies.
+//!
+//! Applying an op also [loads the concurrent values](super::apply) in the records that it rewrites. An op waits while these values
+//! of the staged ops take too much memory. If those of one op alone take too much, the node asks a peer for a state transfer,
+//! which it merges record by record.
 //!
 //! Nothing here is acknowledged, so losing it is safe.
 
@@ -72,14 +75,16 @@ impl DeferredWork {
         }
     }
 
-    /// Restarts all scans and forgets the oversized ops. Call this when the records that the scans have read are no longer valid.
+    /// Restarts all scans, and forgets which ops needed too much memory. Call this when the records that the scans have read are no
+    /// longer valid.
     pub(super) fn restart(&mut self) {
         self.oversized.clear();
         self.scans().for_each(DeleteScan::restart);
     }
 }
 
-/// Returns a scan for each bulk delete of the entries: one of `earlier`, or a new one.
+/// Returns a scan for each bulk delete in an op's changes (`entries`). It reuses a matching scan from `earlier`, and otherwise
+/// makes a new one.
 pub(super) fn scans_for(entries: &[Entry], mut earlier: Scans, ancestry: &Arc<Ancestry>) -> Scans {
     let mut scans = Vec::new();
     // After the reversal, the next scan to reuse is usually the last item, which is cheap to find and to remove.
@@ -106,15 +111,17 @@ impl ReplicaOptions {
         ScanLimits { slice_records: self.scan_slice_records, kept_bytes: self.max_kept_bytes }
     }
 
-    /// Returns the limits for one op. An op of the consensus group has no memory limit: a state transfer could not replace it,
-    /// because every node must apply the op before any state includes it.
+    /// Returns the limits for one op. If a peer's op needs too much memory, a node gets it by state transfer from a node that has
+    /// applied it, such as its writer. An op of the consensus group is committed before any node has applied it, so there may be
+    /// no such node. Therefore such an op has no memory limit.
     pub(super) fn scan_limits_of(&self, op: Dot) -> ScanLimits {
         let limits = self.scan_limits();
         if op.origin.node == NodeId::GROUP { ScanLimits { kept_bytes: usize::MAX, ..limits } } else { limits }
     }
 }
 
-/// Advances the scans by one slice of records. Returns whether all scans are done.
+/// Advances the scans by at most `limits.slice_records` records, or a multiple for a restarted scan. Returns whether all scans are
+/// done.
 pub(super) fn advance_scans(
     scans: &mut Scans,
     records: &dyn KeyStates,
@@ -131,7 +138,7 @@ pub(super) fn advance_scans(
     Ok(true)
 }
 
-/// Adds each finished scan to the state in `before` of the key that it has scanned.
+/// Hands each finished scan to the item of `before` that belongs to the scanned key.
 pub(super) fn add_scans(
     entries: &[Entry],
     before: &mut OpBefore,

@@ -1,8 +1,9 @@
 //! Finds out which of this node's records a [bulk delete](crate::types::BulkDelete) deletes, and which values survive it.
 //!
 //! The key's [`ElementCounts`] needs the number of removed records. Readers need the [gaps](Gap), or they would walk over all
-//! removed records. If the writer had seen all that the key holds, the scan reads only the ends of the collection. Otherwise it
-//! reads every record once, in slices. Other ops may change the key between two slices; the scan then corrects its results.
+//! removed records. If the deleting node had seen all values of the key, none survives, and the scan reads only the first and the
+//! last record. Otherwise it reads every record once, a limited number (a *slice*) at a time. Other ops may change the key between
+//! two slices; the scan then corrects its results.
 //!
 //! A client's write is deferred until its scan ends only if it has a causal context, as an HTTP delete does.
 
@@ -17,9 +18,9 @@ use crate::types::{
     RecordGroup, Siblings, Unreadable,
 };
 
-/// If a scan has more gaps than this, it drops the shorter half of them.
+/// A scan remembers the ranges in which no value survives ([`Gap`]). If it has more than this many, it drops the shorter half.
 const MAX_GAPS: usize = 4_096;
-/// In a scan's budget, this many bytes of a record count as one more record.
+/// A scan may read a limited number of records at a time. A large record counts as one more record for each this many bytes.
 const BYTES_PER_RECORD: usize = 4 << 10;
 
 #[derive(Debug)]
@@ -27,20 +28,20 @@ pub(super) struct DeleteScan {
     pub(super) key: Key,
     pub(super) mask: Arc<DeleteMask>,
     progress: ScanProgress,
-    /// How many records the scan may read for each unit of its budget. Each restart doubles the pace, so that the scan ends even if
+    /// A factor for the number of records that the scan may read at a time. Each restart doubles it, so that the scan ends even if
     /// other bulk deletes keep restarting it.
     pace: usize,
-    /// The records from which the delete removes values. `taken` counts them by their class before the delete, and `left` by their
-    /// class after it.
+    /// Counts of the records from which the delete removes values, by their [`RecordClass`] (for example live, or only tombstones).
+    /// `taken` uses each record's class before the delete, and `left` its class afterwards.
     taken: ElementCounts,
     left: ElementCounts,
     /// The members of a sorted set that lose some of their values but not all, and so may get another score. This is an upper
     /// bound: it may also list members whose score does not change.
     pub(super) rescored: BTreeSet<Name>,
     ranges: Vec<ScannedRange>,
-    /// The finished gaps, in ascending order.
+    /// The finished ranges in which no value survives the delete, in ascending order.
     gaps: Vec<Gap>,
-    /// The gap that ends with the last record that was read.
+    /// The range without surviving values that ends with the last record that was read. The next record may extend it.
     open_gap: Option<Gap>,
 }
 
@@ -114,8 +115,9 @@ impl DeleteScan {
         Ok(())
     }
 
-    /// Finishes the scan for a trim that this node writes, without reading the deleted records, if that is quicker. `count` has the
-    /// lower and the upper bound for the number of records that the trim keeps.
+    /// Finishes the scan for a *trim* that this node writes: a bulk delete that keeps one range of the elements, as `LTRIM` does.
+    /// If that is quicker, it derives the results from the element counts or from the kept records, and does not read the deleted
+    /// ones. Otherwise it does nothing. `count` has the lower and the upper bound for the number of records that the trim keeps.
     pub(super) fn skip_own_trim(
         &mut self,
         count: &RangeInclusive<u64>,
@@ -126,7 +128,7 @@ impl DeleteScan {
         };
         let mut taken =
             ElementCounts::from(records.siblings_in_line(&self.key)?.element_counts.value_groups(self.kind()));
-        // A trim never deletes the notes of a stream.
+        // A trim deletes only the entries of a stream, and never its notes: the records with metadata, such as consumer groups.
         let mut groups = taken.groups().iter().filter(|group| !matches!(group.class, RecordClass::Note(_)));
         if let (Some(&only), None) = (groups.next(), groups.next())
             && count.start() == count.end()
@@ -232,7 +234,7 @@ impl DeleteScan {
         }
     }
 
-    /// Splits the gap that contains `name`, because that record now has a value that survives.
+    /// Splits the range without surviving values that contains `name`, because that record now has a value that survives.
     fn split_gap(&mut self, name: &Name) {
         if self.open_gap.as_ref().is_some_and(|gap| gap.names.contains(name)) {
             self.close_gap();
@@ -263,8 +265,9 @@ impl DeleteScan {
         }
     }
 
-    /// Applies the delete to a record that the same entry also writes, and returns the siblings that survive. A skipped scan has
-    /// not counted what survives. In that case only such a record can still have a tombstone, so this function counts it.
+    /// Applies the bulk delete to the record of an element that the same op also writes, and returns the siblings that survive. If
+    /// the scan has skipped reading the records, it has not counted those that remain. Only a record that the op writes can then
+    /// remain, with a tombstone, so this function counts it.
     pub(super) fn apply_to_named(&mut self, name: &Name, record: Siblings) -> Siblings {
         let siblings = record.unpacked_len();
         let left = self.mask.apply(name, record);

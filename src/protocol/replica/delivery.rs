@@ -28,8 +28,8 @@ pub(super) struct DeliveryBuffer {
     bytes: usize,
     max_ops: usize,
     max_bytes: usize,
-    /// Whether an op was rejected since the buffer was last half empty. Only `insert` updates this, because ops that were taken out
-    /// may be put back.
+    /// Whether an op was rejected since the buffer was last half empty. Only `insert` updates this. Taking ops out does not clear
+    /// it, because the caller may put them back.
     refused: bool,
 }
 

@@ -17,7 +17,7 @@ use crate::types::{Expiry, Key, KeySummary, Siblings};
 
 /// The memory of one hash table (shard) at its full size. The table needs one control byte for each slot, besides the entry.
 const SHARD_BYTES: usize = 4_096 * (size_of::<CachedDot>() + 1);
-/// The summary that every key in the cache has.
+/// The [`KeySummary`] that all keys in the cache share: one short value that never expires.
 const PLAIN: KeySummary = KeySummary {
     values: 1,
     reap_time: None,

@@ -28,8 +28,8 @@ pub(super) struct DuplicateDeliveries {
 }
 
 impl DuplicateDeliveries {
-    /// Counts the duplicate deliveries in an entry, and returns an effect if there are any. For an entry of this node, it only
-    /// remembers the key. `before` has the records of the entry's elements.
+    /// Counts the duplicate deliveries in an op's change to one key (`entry`), and returns an effect if there are any. For an op of
+    /// this node, it only remembers the key. `before` has the earlier records of the elements that the op changes.
     pub(super) fn record(&mut self, entry: &Entry, before: &[Siblings], is_own: bool) -> Option<Effect> {
         let mut pops = entry.elements.iter().zip(before).filter(|(element, _)| element.is_pop()).peekable();
         if pops.peek().is_none() && !entry.advances_group() {

@@ -42,14 +42,15 @@ struct HeardProcess {
     boot: u64,
     /// How many peer states this node had made when it first heard the process.
     first_contact: u64,
-    /// The sequence number of this node's newest peer state that the process has echoed in a push; 0 if it has echoed none.
+    /// The sequence number of the newest peer state of this node that the process has named in a push ([`Echo`]), which proves that
+    /// it received that peer state. 0 if it has named none.
     echoed: u64,
     /// When `echoed` last grew: the process was alive then.
     alive: MonoMs,
     heard: MonoMs,
 }
 
-/// A claim that two live processes have one node id.
+/// A detected duplicate node id: this node has proof that two live processes have that id.
 #[derive(Clone, Copy, Debug)]
 struct DuplicateId {
     since: WallMs,
@@ -117,7 +118,7 @@ impl DuplicateIds {
         Some(process.alive)
     }
 
-    /// Returns when the next claim of a duplicate node id expires, unless a new proof extends it.
+    /// Returns when the next detected duplicate node id counts as gone, unless new proof arrives that both processes are alive.
     pub(super) fn due(&self) -> Option<MonoMs> {
         self.claims.values().map(|claim| MonoMs(claim.proven.0 + PROOF_MS)).min()
     }
@@ -141,13 +142,13 @@ impl DuplicateIds {
             // This process has pushed to itself: a configured peer address leads to this node.
             return None;
         }
-        // Ignore an echo of a peer state that this node made before its restart. It does not prove that the sender was alive
-        // recently.
+        // `echo` names the last peer state that the sender got from this node. Ignore it if this node made that peer state before
+        // its restart: it then does not prove that the sender was alive recently.
         let echoed = echo.filter(|echo| echo.boot == self.boot).map_or(0, |echo| echo.number);
         self.hear(now.mono, sender, echoed, peer_state_count);
         if node == self.node {
-            // The sender has this node's id. If it has echoed a peer state of this process, both were alive at once. The answer
-            // need not report the duplicate: the sender notices it from its own node id in that answer.
+            // The sender has this node's id. If its pushes have named a peer state of this process, both were alive at once. The
+            // answer need not report the duplicate: the sender notices it from its own node id in that answer.
             let alive = self.alive(node, boot);
             alive.into_iter().for_each(|alive| self.claim(now, node, alive, effects));
             return None;
@@ -168,8 +169,9 @@ impl DuplicateIds {
     /// Records a peer's report that another process with this node's id was proven to be alive `age_ms` ago.
     pub(super) fn record_report(&mut self, now: Now, age_ms: u64, effects: &mut Vec<Effect>) {
         let proven = MonoMs(now.mono.0.saturating_sub(age_ms));
-        // `age_ms` does not include the network delay of the answer, so a slow answer makes a proof look newer. Let an old proof
-        // only extend an existing claim of a duplicate id. Otherwise it could bring back a claim that has just expired.
+        // `age_ms` does not include the network delay of the answer, so a slow answer makes the report look newer than it is. So an
+        // old report may only extend a duplicate that this node already knows of. Otherwise it could bring back a duplicate that
+        // has just expired.
         let has_claim = self.claims.contains_key(&self.node);
         let max_age_ms = if has_claim { PROOF_MS } else { PROOF_MS / 2 };
         if age_ms < max_age_ms {
@@ -188,7 +190,7 @@ impl DuplicateIds {
         claim.proven = claim.proven.max(proven);
     }
 
-    /// Drops each claim of a duplicate node id that has no recent proof, and reports that the duplicate is gone.
+    /// Forgets each duplicate node id without recent proof that both processes are alive, and reports that the duplicate is gone.
     pub(super) fn expire(&mut self, now: MonoMs, effects: &mut Vec<Effect>) {
         self.claims.retain(|node, claim| {
             let holds = now.since(claim.proven) < PROOF_MS;

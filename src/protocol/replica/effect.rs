@@ -1,4 +1,5 @@
-//! The inputs and the effects of a replica. Both are closed sets.
+//! The inputs that a replica takes, and the effects that it returns. It has no other kinds of either. The *caller* is the code that
+//! runs the replica: it passes the inputs to [`Replica::handle`](super::Replica::handle), and performs the effects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,16 +34,16 @@ impl MonoMs {
     }
 }
 
-/// The time of an input, on both clocks.
+/// The time of an input, on the monotonic clock and on the wall clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
-    /// For intervals.
+    /// The monotonic clock, which measures intervals.
     pub mono: MonoMs,
     /// This node's wall clock.
     pub wall: WallMs,
 }
 
-/// Identifies a request that waits for an answer. The shell chooses the number.
+/// Identifies a request that waits for an answer. The code that runs the replica chooses the number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
@@ -50,15 +51,15 @@ pub struct RequestId(pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub usize);
 
-/// Something that happened.
+/// An event that the replica must handle, such as a client's write or the end of a commit.
 #[derive(Clone, Debug)]
 pub enum Input {
     /// A client sent a write.
     Write { request: RequestId, write: Write },
     /// A peer sent a push to this node.
     Push { request: RequestId, push: Push },
-    /// The consensus group has committed these ops of a [tentative entry](super::TentativeEntry). There is no answer: the shell
-    /// feeds the ops again until the view includes them.
+    /// The consensus group has committed these ops of a [tentative entry](super::TentativeEntry). The replica does not acknowledge
+    /// this input, so the caller passes the ops again until the view includes them.
     Committed { primary: NodeId, ops: Vec<Arc<Op>> },
     /// A peer answered a push that [`Effect::Send`] requested.
     Answered {
@@ -69,7 +70,7 @@ pub enum Input {
     },
     /// A push that [`Effect::Send`] requested has failed: it could not be sent, got no answer in time, or was rejected.
     SendFailed { link: LinkId, rejection: Option<Rejection> },
-    /// A peer answered a chunk of this node's state that [`Effect::Send`] requested.
+    /// A peer answered a chunk of a state transfer, which this node sent because of an [`Effect::Send`].
     ChunkAnswered {
         link: LinkId,
         /// The peer's answer to the push that accompanies the chunk. That push has no ops.
@@ -80,10 +81,10 @@ pub enum Input {
     },
     /// The log was trimmed. It no longer contains the ops that `log_start_vector` includes.
     Trimmed { log_start_vector: VersionVector },
-    /// The store merged a peer's state into its own and continues from the result. Valid only while all staged ops are
-    /// persisted.
+    /// A state transfer has finished: the store has merged a peer's keys into its own, and the replica must continue from the
+    /// result. Valid only while all staged ops are persisted.
     Installed(Box<InstalledState>),
-    /// Whether stored keys are damaged, so that this node needs a peer's whole state.
+    /// Whether stored keys are damaged, so that this node needs a state transfer from a peer.
     WantsState(bool),
     /// Everything appended up to this position of the log is durable.
     Persisted { through: u64 },
@@ -96,21 +97,21 @@ pub enum Input {
     /// A [search](View::suspect_search) for possibly stale values in caches has found these keys. Like a write or a push, this
     /// input may stage ops.
     FoundSuspects(Vec<Key>),
-    /// The search for these possibly stale values has finished. The shell has already fed all keys that it found, as
-    /// [`Input::FoundSuspects`].
+    /// The [search](View::suspect_search) for these possibly stale values has finished. The caller has already passed all keys that
+    /// it found to the replica, as [`Input::FoundSuspects`].
     Searched(Suspects),
     /// A commit failed. Ops appended but not persisted are lost to this process, though a restart may bring them back.
     /// Nothing more may be appended.
     PersistFailed,
-    /// A sample of a link's round-trip time: the peer answered a digest after `took_ms`. The shell feeds this input at once,
-    /// whereas [`Input::Answered`] must wait for the outcomes of earlier pushes. A link without such samples has one push in flight
-    /// at a time.
+    /// A sample of the round-trip time to a peer: the peer answered a digest after `took_ms`. The caller passes this input to the
+    /// replica at once, whereas [`Input::Answered`] must wait for the outcomes of earlier pushes. Without such samples, the replica
+    /// sends the peer only one push at a time.
     RoundTrip { link: LinkId, took_ms: u64 },
     /// A request waits for a new peer state from this peer. As soon as the link allows, the replica sends the peer ops or a digest.
     Ask { link: LinkId },
     /// A client waits until peers have this node's ops, so replicate faster. For the next [`HURRY_MS`](super::HURRY_MS), no link
     /// delays a push to batch more ops. For one digest interval, the replica sends digests more often to each peer that has ops in
-    /// its delivery buffer.
+    /// its [delivery buffer](super::delivery).
     Hurry,
     /// This node relays calls of the consensus group between peers that don't reach each other, and these calls wait for ops. For
     /// the next second, this node forwards the ops that other nodes wrote without the usual delay.
@@ -120,15 +121,15 @@ pub enum Input {
     SlowPush,
     /// An operator has ended the [loading](super::loading).
     EndLoading,
-    /// The shell has [made](View::makes_cluster_id) this cluster id, and has stored it.
+    /// The caller has generated and stored this cluster id, as [`View::makes_cluster_id`] asked it to.
     ClusterId(ClusterId),
-    /// Time has passed. The shell must feed this when the replica is [due](super::Replica::due).
+    /// Time has passed. The caller must pass this input at the time that [`Replica::due`](super::Replica::due) returns.
     Tick,
     /// Do the next round of the [deferred work](super::Replica::has_deferred_work). Like a write or a push, this may stage ops.
     Resume,
 }
 
-/// An action for the shell, which carries them out in order.
+/// An action that the replica asks its caller to perform. The caller performs the effects in order.
 #[derive(Clone, Debug)]
 #[must_use]
 pub enum Effect {
@@ -141,10 +142,10 @@ pub enum Effect {
     Written { request: RequestId, outcome: Result<AcceptedWrite, WriteError> },
     /// Answer a peer's push.
     Pushed { request: RequestId, outcome: Result<PushAnswer, Rejection> },
-    /// Send a push to a peer, with ops from the log or a chunk of the state. Then feed exactly one of [`Input::Answered`],
-    /// [`Input::ChunkAnswered`] and [`Input::SendFailed`], once. A link may have [several
-    /// orders](super::ReplicaOptions::max_in_flight) at once. The pushes may overtake each other, but their outcomes must be fed in
-    /// the order of the effects.
+    /// Send a push to a peer, with ops from the log or a chunk of a state transfer. Then report the outcome to the replica exactly
+    /// once, as [`Input::Answered`], [`Input::ChunkAnswered`] or [`Input::SendFailed`]. [Several
+    /// pushes](super::ReplicaOptions::max_in_flight) to one peer may be in flight at once. They may overtake each other, but the
+    /// caller must report their outcomes in the order of the effects.
     Send(SendOrder),
     /// An op became visible on this node.
     Visible(Visible),
@@ -167,12 +168,13 @@ pub enum Effect {
     DuplicateDelivery { key: Key },
     /// A write of a peer has revealed a [lost update](super::statistics). Reported each time.
     LostUpdate { key: Key },
-    /// This node has deleted so many incremented elements of a key that one op [can't carry a reset](crate::types::DeleteBudgets)
-    /// for each of them. The op leaves some of these resets out.
+    /// A write deletes many elements of this key that clients had incremented. Each of them needs a reset, but the op [has no
+    /// space](crate::types::DeleteBudgets) for all these resets, and leaves some out.
     ResetsLeftOut { key: Key },
 }
 
-/// A client's write, already checked for sizes: at least one entry or message, and no key is empty or appears twice.
+/// A client's write, whose sizes the caller has already checked. It changes at least one key or publishes a message, and no key is
+/// empty or appears twice.
 #[derive(Clone, Debug)]
 pub struct Write {
     pub entries: Vec<(Key, Change)>,
@@ -240,8 +242,8 @@ pub struct IdempotentRequest {
 pub enum Replaces {
     /// All siblings that this node holds for the key.
     Held,
-    /// Only the siblings that the client has seen. Before it feeds the write, the shell waits until this node has all ops of the
-    /// context.
+    /// Only the siblings that the client has seen. The caller must wait until this node has all ops of the context before it passes
+    /// the write to the replica.
     Seen(CausalContext),
 }
 
@@ -253,7 +255,7 @@ pub struct AcceptedWrite {
     pub context: CausalContext,
     /// Whether an earlier request with the same idempotency key made this write.
     pub replayed: bool,
-    /// `None` if the write has no add, no touch and no time to live.
+    /// `None` if the write neither increments a counter nor sets or changes an expiry.
     pub results: Option<Arc<WriteResults>>,
 }
 
@@ -269,8 +271,8 @@ pub struct WriteResults {
 }
 
 impl WriteResults {
-    /// Returns `None` if the entries neither increment a counter nor set an expiry. `sums` has the counter's new sum for each entry
-    /// that increments one.
+    /// Returns the results of an op whose changes to its keys are `entries`; `None` if they neither increment a counter nor set an
+    /// expiry. `sums` has the counter's new sum for each change that increments one.
     pub(super) fn of(entries: &[Entry], sums: &[i128]) -> Option<Arc<Self>> {
         if sums.is_empty() && !entries.iter().any(|entry| entry.expiry.is_set()) {
             return None;
@@ -298,7 +300,7 @@ pub enum WriteError {
         "with the names of all that it replaces, the write is over the limit of {limit} bytes that peers take: split it"
     )]
     OpTooLarge {
-        /// The key of the largest entry.
+        /// The key whose change is the largest part of the op.
         key: Key,
         limit: usize,
     },
@@ -343,35 +345,37 @@ impl From<ChangeError> for WriteError {
     }
 }
 
-/// One op to be made durable, with the key states that result from it.
+/// One op to be made durable, with the new records of the keys that it writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Append {
     /// The op's position in this node's log. Positions start at 1 and have no gaps, except that they jump when a peer's
     /// state is installed ([`LEAP`](super::LEAP)).
     pub position: u64,
     pub op: Arc<Op>,
-    /// One for each entry of the op.
+    /// One update for each key that the op writes, in the order of `op.entries`.
     pub states: Vec<KeyUpdate>,
 }
 
-/// The effect of an entry on its key.
+/// The effect of an op on one of its keys. The part of the op that changes this key is called an [`Entry`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyUpdate {
     pub key: Key,
     pub before: KeySummary,
-    /// The summary of `siblings`. The replica and the store need it several times for each write.
+    /// The [`KeySummary`] of `siblings`. It is computed once, because the replica and the store need it several times for each
+    /// write.
     pub after: KeySummary,
     /// The siblings after the op. Empty: the key is deleted.
     pub siblings: Siblings,
-    /// The entry's bulk deletes. From now on, the store must apply their masks to the key's records.
+    /// The op's bulk deletes in this key. From now on, the store must hide the deleted elements with the masks of these deletes.
     pub bulk_deletes: Vec<AppliedDelete>,
     /// The changed records of elements and of the score index. Of two changes of a record, the later one counts.
     pub elements: Vec<RecordChange>,
     /// The sum of the counter on this node after an increment, a delete or a reset, if there is one. The sum depends on the order
-    /// in which ops arrive, so the log stores it beside the op, for watches.
+    /// in which ops arrive, so the log stores it beside the op, for clients that watch the changes of keys.
     pub sum: Option<Number>,
-    /// Set if the key is a session that is [ended](Siblings::is_ended) after the entry, or if the entry makes an ended session
-    /// visible again. Like `sum`, this depends on the order in which ops arrive, so the log stores it for watches.
+    /// Set if, after the op, the key is an [ended](Siblings::is_ended) session: one that a stale sibling hides. Also set if the op
+    /// makes such a session visible again. Like `sum`, this depends on the order in which ops arrive, so the log stores it for
+    /// clients that watch the changes of keys.
     pub ending: Option<Box<KeyEnding>>,
 }
 
@@ -381,7 +385,7 @@ pub struct AppliedDelete {
     pub mask: Arc<DeleteMask>,
     /// The mask changes no record outside of these ranges.
     pub extents: Vec<NameRange>,
-    /// The gaps that the delete has left, in ascending order.
+    /// The ranges in which the delete has left no value, in ascending order.
     pub gaps: Vec<Gap>,
 }
 
@@ -398,7 +402,7 @@ impl AppliedDelete {
 }
 
 /// A range of elements in which a bulk delete has left no value, so that readers can skip the stored records there. The range may
-/// get new values, from the same entry as the delete or from later entries.
+/// get new values, from the same op as the delete or from later ops.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
     pub names: NameRange,
@@ -419,7 +423,7 @@ pub struct Checkpoint {
     pub suspects: Suspects,
 }
 
-/// Counts over all keys of a state.
+/// Counts over all keys that a node stores.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
     /// Keys that have a value.
@@ -433,23 +437,24 @@ pub struct Totals {
 #[derive(Clone, Debug, Default)]
 pub struct Recovered {
     pub checkpoint: Checkpoint,
-    /// The parents of every incarnation ever applied.
+    /// The [parents](crate::causality::Ancestry) (earlier incarnations of the same node) of every incarnation whose ops this node
+    /// has ever applied.
     pub ancestry: Ancestry,
     /// The newest ops of the log that have an idempotency key.
     pub keyed: KeyedOps,
-    /// The ops that the state includes but the log does not contain.
+    /// The ops whose effects are in the stored keys, but which the log does not contain.
     pub log_start_vector: VersionVector,
 }
 
 /// What a store holds after it merged another node's state into its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InstalledState {
-    /// The checkpoint of the merged state. Its position is far ahead of the last op's, because the positions in between are
-    /// reserved for the siblings that came with the state.
+    /// The checkpoint after the merge. Its log position is [far ahead](super::LEAP) of the last op's. Each sibling records the log
+    /// position at which it arrived, and the positions in between are reserved for the siblings that came by state transfer.
     pub checkpoint: Checkpoint,
-    /// The parents of every incarnation that either state knew.
+    /// The [parents](crate::causality::Ancestry) of every incarnation that this node or the sending peer knew.
     pub ancestry: Ancestry,
-    /// The ops that the merged state includes but the log does not contain.
+    /// The ops whose effects are in the merged keys, but which the log does not contain.
     pub log_start_vector: VersionVector,
 }
 
@@ -471,17 +476,17 @@ impl OpRange {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SendOrder {
     pub link: LinkId,
-    /// The push. The shell adds the ops.
+    /// The push, still without ops. The caller reads them from the log and adds them.
     pub push: Push,
-    /// The ops that the peer should get, all durable. If neither `probe` nor `state` is set, the log contains them, and
-    /// the shell sends as many as fit a batch, in order of their positions.
+    /// The ops that the peer should get, all durable. If neither `probe` nor `state` is set, the log contains them, and the caller
+    /// sends as many as fit into one push, in the order of the log.
     pub ops: Vec<OpRange>,
     /// Whether to send only a digest, without ops. If the peer is unreachable, `ops` still lists the ops that wait to be sent to
     /// the peer, but only for logs and traces.
     pub probe: bool,
-    /// Whether to send the next chunk of this node's whole state instead of ops, because the log no longer contains
-    /// some of `ops` or the peer's state is damaged. Then feed [`Input::ChunkAnswered`] or [`Input::SendFailed`]. If no
-    /// chunk is ready, send a digest. Never set together with `probe`.
+    /// Whether to send the next chunk of a state transfer instead of ops, because the log no longer contains some of `ops` or the
+    /// peer has asked for a state transfer. The caller then reports [`Input::ChunkAnswered`] or [`Input::SendFailed`]. If no chunk
+    /// is ready, it sends a digest. Never set together with `probe`.
     pub state: bool,
 }
 
@@ -493,14 +498,14 @@ pub struct Visible {
     pub from: Option<NodeId>,
     /// When this node first received the op.
     pub received: WallMs,
-    /// Whether the op has messages that are [too old](super::ReplicaOptions::max_message_age_ms) to be delivered.
+    /// Whether the op has pub/sub messages that are [too old](super::ReplicaOptions::max_message_age_ms) to be delivered.
     pub is_late: bool,
     /// For an ordered op, an earlier ordered op that its writer lacked. If set, [two primaries](super::two_primaries) have written.
     pub concurrent_with: Option<Dot>,
 }
 
 impl Visible {
-    /// Returns the messages that this node's subscribers get now.
+    /// Returns the op's pub/sub messages for this node's subscribers; none if the op came too late.
     pub fn messages(&self) -> &[Message] {
         if self.is_late { &[] } else { self.op.messages() }
     }
@@ -520,7 +525,8 @@ pub enum PeerChange {
     },
 }
 
-/// What a replica knows. The shell publishes it after each commit, for status pages and waiting requests.
+/// A copy of the replica's state for other threads, such as those of status pages and waiting requests. The node publishes one
+/// after each commit.
 #[derive(Clone, Debug, Default)]
 pub struct View {
     /// All ops that are visible.
@@ -540,8 +546,8 @@ pub struct View {
     pub confirmed_sessions: DatabaseSet,
     /// The values in caches that may be stale, and that a [search](Self::suspect_search) has yet to find.
     pub suspects: Suspects,
-    /// The parents of the incarnations in `vector`. They tell which ops of earlier incarnations the vector includes without listing
-    /// them.
+    /// The *parents* of the incarnations in `vector`: the earlier incarnations of the same node that each one depends on. They tell
+    /// which ops of earlier incarnations the vector includes without listing them.
     pub ancestry: Arc<Ancestry>,
     /// The visible ops that the log does not contain.
     pub log_start_vector: VersionVector,
@@ -550,16 +556,18 @@ pub struct View {
     pub totals: Totals,
     /// Whether a commit failed.
     pub read_only: bool,
-    /// Whether the next write would open an incarnation although this node has already had the maximum.
+    /// Whether this node rejects writes because the next one would begin a new incarnation, and the node has already had the
+    /// maximum number of incarnations.
     pub out_of_incarnations: bool,
     pub waiting_ops: usize,
-    /// The bytes of the keys, values and messages of the ops in the delivery buffer.
+    /// The bytes of the keys, values and pub/sub messages of the received ops that wait for their dependencies.
     pub waiting_bytes: usize,
-    /// Whether the delivery buffer has rejected ops and is still more than half full.
+    /// Whether the [buffer](super::delivery) for received ops that wait for their dependencies has rejected ops, and is still more
+    /// than half full.
     pub buffer_full: bool,
     /// Whether the node asks for a state transfer because an op [needs too much memory](super::deferred).
     pub has_oversized_op: bool,
-    /// The missing ops that block the delivery buffer; only the first few.
+    /// The first few missing dependencies for which received ops are waiting.
     pub waiting_for: BTreeSet<Dot>,
     /// Ops that peers sent, including those that this node already had.
     pub received_ops: u64,
@@ -567,7 +575,7 @@ pub struct View {
     pub redundant_ops: u64,
     /// Pushes that carried ops.
     pub received_pushes: u64,
-    /// How many peers' states were merged into this node's since the start.
+    /// How many incoming state transfers this node has completed since its start.
     pub installations: u64,
     /// The duplicate node ids, this node's or others', and since when each is known.
     pub duplicate_ids: BTreeMap<NodeId, WallMs>,
@@ -575,17 +583,17 @@ pub struct View {
     pub unknown_members: BTreeMap<NodeId, WallMs>,
     pub agreed_removals: AgreedRemovals,
     pub time: ClusterTime,
-    /// The cluster times up to which this node has the ops of other members; `None` if they are unknown.
+    /// The [horizons](Horizon): the times up to which this node has all ops of other members. `None` if they are unknown.
     pub horizon: Option<Horizon>,
     /// The time up to which this node may [reap](super::reaping) expired values; `None` if it must not reap anything.
     pub reap_horizon: Option<ReapHorizon>,
     /// See [`ReplicaOptions::expiry_wait_ms`](super::ReplicaOptions::expiry_wait_ms).
     pub expiry_wait_ms: u64,
-    /// Whether the node is [loading](super::loading). When the loading ends, the shell stores that fact.
+    /// Whether the node is [loading](super::loading). When the loading ends, the caller of the replica must store that fact.
     pub is_loading: bool,
-    /// The node's cluster id. When the node adopts the id of a peer, the shell stores it.
+    /// The node's cluster id. When the replica adopts the id of a peer, its caller must store that id.
     pub cluster_id: Option<ClusterId>,
-    /// Whether the shell must generate a random cluster id, store it, and then feed [`Input::ClusterId`].
+    /// Whether the caller of the replica must generate a random cluster id, store it, and then pass it as [`Input::ClusterId`].
     pub makes_cluster_id: bool,
     /// The ops that all peers have, according to their peer states; `None` if that is unknown.
     pub stable_ops: Option<StableOps>,
@@ -596,7 +604,7 @@ pub struct View {
     /// How many writes to sessions have become [stale](Siblings::stale) since the start. Only those count that became stale when
     /// this node applied an op.
     pub stale_writes: u64,
-    /// How many messages this node has dropped since the start, because they came too late.
+    /// How many pub/sub messages this node has dropped since the start, because they came too late.
     pub late_messages: u64,
     /// How many [duplicate deliveries](super::duplicate_deliveries) of popped elements this node has noticed since the start.
     pub duplicate_deliveries: u64,
@@ -643,9 +651,9 @@ pub struct LinkView {
     pub has_answered: bool,
     /// The ops that the peer has on its disk, according to the newest peer state.
     pub vector: Option<VersionVector>,
-    /// The ops that the peer has reported to have although its vector does not list them, because a later incarnation implies them.
-    /// Only the last such op of each origin is listed. With these dots, [`View::lacks`] computes on demand what the peer lacks, so
-    /// the replica need not compute that for each view.
+    /// Further ops that the peer has reported to have. Its `vector` omits them, because it has a later incarnation of the same node
+    /// that depends on them. Only the last such op of each origin is listed. With these dots, [`View::lacks`] computes on demand
+    /// what the peer lacks, so the replica need not compute that for each view.
     pub implied: Vec<Dot>,
     /// The protocol versions that the peer speaks, if it was ever heard.
     pub protocol: Option<Protocol>,
@@ -653,7 +661,8 @@ pub struct LinkView {
     pub wants_state: bool,
     /// See [`PeerState::is_receiving_state`](super::PeerState::is_receiving_state).
     pub is_receiving_state: bool,
-    /// The cache settings that the peer last reported; `None` if it has reported none, or may have got other settings since.
+    /// The cache settings that the peer last reported; `None` if it has reported none, or may have restarted with other settings
+    /// since.
     pub caches: Option<CacheSettings>,
     /// The session databases that the peer last reported, maybe before this node's start.
     pub sessions: DatabaseSet,

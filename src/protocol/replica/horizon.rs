@@ -25,14 +25,14 @@ use super::members::majority;
 use super::message::{Echo, PeerState};
 use crate::causality::{Dot, WallMs};
 
-/// A healthy peer's horizon is at most one digest interval plus this long old. The value matches the 2 s after which a peer aborts
-/// a stalled push.
+/// The horizon for a healthy peer lags behind the present by at most one digest interval plus this time. The value matches the 2 s
+/// after which a peer aborts a stalled push.
 const LAG_MS: u64 = 2_000;
 
 /// If a peer pushes nothing for this long, this node assumes that the peer can't reach it.
 pub const SILENCE_MS: u64 = 5_000;
 
-/// The cluster times up to which a node has all ops of other members.
+/// The times up to which a node has all ops of other members, in [cluster time](super::cluster_clock).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Horizon {
     pub majority: WallMs,
@@ -47,15 +47,16 @@ pub enum PeerFlow {
     Current,
     /// The peer may be sending ops that this node lacks.
     Sending,
-    /// The peer answers, but does not send what this node lacks: it can't reach this node, or does not list it.
+    /// The peer answers, but does not send the ops that this node lacks: it can't reach this node, or does not have this node in
+    /// its list of members.
     Stalled,
     Unreachable,
-    /// This node has not tried to reach the peer lately, as after a start or a freeze.
+    /// This node has not tried to reach the peer lately, as after its start or after its process was paused.
     Unknown,
 }
 
-/// The times of this node's last contacts with a peer. They are timestamps and not flags, so a view from before a freeze of the
-/// process does not look current after the freeze.
+/// The times of this node's last contacts with a peer. They are timestamps and not flags, so that a view that was published before
+/// the process was paused does not look current afterwards.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PeerContact {
     /// Whether this node has caught up with the peer since its start: it has had all ops that one peer state listed.
@@ -63,8 +64,8 @@ pub struct PeerContact {
     /// The horizon for this peer. `None` if there is none yet, or if cluster time has jumped forward since, as after a suspension
     /// of the host.
     pub horizon: Option<MonoMs>,
-    /// The last moment up to which this node has the peer's ops, and the peer has this node's ops. Only forced reaping goes beyond
-    /// this moment.
+    /// The last moment up to which this node has the peer's ops, and the peer has this node's ops. The node [reaps](super::reaping)
+    /// nothing that became due after this moment, unless its disk is low.
     pub shared: Option<MonoMs>,
     /// Since when this node has been waiting for ops that the peer is known to have.
     pub awaits_since: Option<MonoMs>,
@@ -157,9 +158,9 @@ pub(super) struct PeerHorizon {
     /// The pending value of `delivered`: a moment, and this node's last op at that moment. Once the peer has that op, `delivered`
     /// advances to that moment.
     delivering: Option<(MonoMs, Dot)>,
-    /// Gives later pushes of the peer a minimum send time. The moment is the arrival of an earlier push of the peer, and the `Echo`
-    /// identifies the first peer state that this node made afterwards. A push that echoes that peer state was sent after that
-    /// moment.
+    /// Lets this node bound the age of the peer's later pushes. The moment is the arrival of an earlier push of the peer, and the
+    /// `Echo` identifies the first peer state that this node made afterwards. Each push names the last peer state that its sender
+    /// got in an answer. So a push that names this peer state, or a later one, was sent after that moment.
     next_echo: Option<(Echo, MonoMs)>,
     pushed: Option<MonoMs>,
     answered: Option<MonoMs>,
@@ -209,8 +210,9 @@ impl PeerHorizon {
         if let Some((moment, _)) = self.delivering.take_if(has_arrived) {
             self.delivered = self.delivered.max(Some(moment));
         }
-        // After a restart of either node, the peer can lack the ops of several incarnations. `delivered` advances only when the
-        // peer lacks ops of at most one incarnation.
+        // After a restart of either node, the peer can lack ops of several incarnations of this node. `delivering` tracks only one
+        // op, so it tracks the last incarnation in `lacks`. `delivered` advances only when the peer lacks ops of at most one
+        // incarnation.
         self.delivering.take_if(|(_, last)| last.origin != newest.origin);
         self.delivering.get_or_insert((sent, newest.origin.dot(newest.last)));
     }
@@ -236,7 +238,8 @@ impl PeerHorizon {
         echoed.map(|(_, moment)| moment)
     }
 
-    /// Records a push whose sender is not known yet. The sender may be any peer whose ops this node awaits.
+    /// Records that a push is arriving slowly, and that its sender is not known yet. If this node waits for ops of this peer, it
+    /// assumes that the peer is the sender.
     pub(super) fn record_slow_push(&mut self, now: MonoMs) {
         if self.awaited.is_some() {
             self.pushed = Some(now);
@@ -250,7 +253,7 @@ impl PeerHorizon {
             return self.reach(asked, peer_state.clone());
         }
         self.check_awaited(log);
-        // A restarted peer may have lost the awaited ops.
+        // Keep waiting for the ops of the earlier peer state, unless the peer has restarted: it may then have lost these ops.
         if self.awaited.as_ref().is_none_or(|awaited| awaited.peer_state.boot != peer_state.boot) {
             self.awaited = Some(AwaitedPeerState { peer_state: peer_state.clone(), asked, arrived: now });
         }
@@ -273,7 +276,8 @@ impl PeerHorizon {
 
     fn reach(&mut self, moment: MonoMs, peer_state: PeerState) {
         self.reached = self.reached.max(Some(moment));
-        // Answers come in the order of their pushes. If a push has overtaken another, the later answer has the older peer state.
+        // This node handles answers in the order in which it sent the pushes. If a push has overtaken another in the network, the
+        // answer that is handled later has the older peer state. Keep the newer one.
         let is_newer = |known: &PeerState| known.boot == peer_state.boot && known.number > peer_state.number;
         if !self.received.as_ref().is_some_and(is_newer) {
             self.received = Some(peer_state);

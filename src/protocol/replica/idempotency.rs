@@ -41,7 +41,7 @@ pub struct KeyedOps {
 }
 
 impl KeyedOps {
-    /// Adds the next op of the log, if it has a key.
+    /// Adds the next op of the log, if it has an idempotency key.
     pub fn record(&mut self, position: u64, op: &Op) {
         let Some(key) = key_of(op) else { return };
         let cached = IdempotencyEntry::of(position, op);
@@ -76,7 +76,8 @@ impl IdempotencyEntry {
         Self { dot: op.dot, position, hash, results }
     }
 
-    /// Returns how much the entry counts against [`MAX_KEYS`]: 1, or more if it has many results.
+    /// Returns how much the entry counts against [`MAX_KEYS`]: 1, or more if it stores many results for the response, such as the
+    /// sums of counters.
     fn weight(&self) -> usize {
         let Some(results) = &self.results else { return 1 };
         let keys = results.sums.iter().map(|(key, _)| key).chain(&results.missing);
@@ -89,7 +90,7 @@ impl IdempotencyEntry {
 pub(super) struct IdempotencyCache {
     entries: BTreeMap<Arc<str>, IdempotencyEntry>,
     weight: usize,
-    /// When each key expires, in order of arrival.
+    /// When each idempotency key expires, in order of arrival.
     order: VecDeque<(MonoMs, Arc<str>)>,
     /// The ops that were read from the log at the start. They enter the cache at its first use, because only then is the time
     /// known.
@@ -110,7 +111,7 @@ impl IdempotencyCache {
         Self { entries: BTreeMap::new(), weight: 0, order: VecDeque::new(), earlier, waiting: Vec::new() }
     }
 
-    /// Adds an op that was just staged, if it has a key.
+    /// Adds an op that was just staged, if it has an idempotency key.
     pub(super) fn record(&mut self, now: Now, position: u64, op: &Op) {
         let Some(key) = key_of(op) else { return };
         self.forget_old(now);
@@ -159,7 +160,8 @@ impl IdempotencyCache {
         }
     }
 
-    /// Answers a write whose key is cached, as soon as the cached op is durable. Returns whether the key is cached.
+    /// Answers a write whose idempotency key is in the cache, as soon as the op of the original request is durable. Returns whether
+    /// the key is in the cache.
     pub(super) fn repeat(
         &mut self,
         now: Now,
@@ -209,9 +211,9 @@ fn key_of(op: &Op) -> Option<&Arc<str>> {
     op.idempotency_key.as_ref().filter(|key| key.len() <= MAX_IDEMPOTENCY_KEY_BYTES)
 }
 
-/// Hashes keys and changes regardless of their order, because JSON defines none. No key appears twice, so a sum is
-/// enough. Two different writes collide with a probability of 2⁻¹²⁸. A client that provokes a collision deceives only
-/// itself.
+/// Hashes the keys and changes of a write regardless of their order, because the members of a JSON object have no order. No key
+/// appears twice, so the sum of the hashes of all changes is enough. Two different writes collide with a probability of 2⁻¹²⁸. A
+/// client that provokes a collision deceives only itself.
 pub(super) fn request_hash(changes: &[(Key, Change)]) -> u128 {
     changes.iter().map(|(key, change)| change_hash(key, change)).fold(0, u128::wrapping_add)
 }
@@ -219,7 +221,8 @@ pub(super) fn request_hash(changes: &[(Key, Change)]) -> u128 {
 /// Hashes one key and its change. Ops store the result, so the hash function must stay the same in later releases.
 fn change_hash(key: &str, change: &Change) -> u128 {
     let (kind, amount, ttl) = match change {
-        // Except for `Delete`, only transactions and the node itself make these changes, and neither uses idempotency keys.
+        // These changes can share one hash. Except for `Delete`, only transactions and the node itself make them, and neither uses
+        // idempotency keys.
         Change::Delete
         | Change::Restart(..)
         | Change::HyperLogLog(_)

@@ -20,8 +20,9 @@
 //! | the key has a [suspect](Suspects) value | a flush names only the keys that its node had, and a state transfer has no invalidations |
 //! | a write builds on a suspect value, as an increment does | the result has a new dot, so the search for suspects would miss it |
 //!
-//! The shell finds the keys of the third case with a scan of the cache. In the other cases, the clean-up is staged together with
-//! its cause, so one commit has both. The suspects are a part of the checkpoint. So no crash can lose a clean-up that is due.
+//! In the third case, the node finds the keys with a scan of the cache, outside of the replica. In the other cases, the clean-up is
+//! staged together with the op that makes it necessary, so one commit has both. The suspects are a part of the checkpoint. So no
+//! crash can lose a clean-up that is due.
 //!
 //! # Members whose settings are unknown
 //! A wiped or restored node does not know whether its peers have configured the same databases as caches. Two rules say what it
@@ -53,13 +54,13 @@ const MAX_KEYS: usize = 256;
 /// The *suspect* values: those in caches that may be stale. They are described by the ops that wrote them, and not by their keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Suspects {
-    /// For each flushed database, all ops that this node had before the flush.
+    /// For each database that a client has emptied, as with `FLUSHDB`: all ops that this node had before that op.
     pub flushed: BTreeMap<usize, VersionVector>,
-    /// All ops that this node had when it last completed an incoming state transfer, or when a `postponed` cache was confirmed. Of
-    /// these ops, only those that this node wrote itself make their values suspect.
+    /// All ops that this node had when it last completed an incoming state transfer, or when all members had reported a `postponed`
+    /// database as a cache. A value may be stale if this node itself wrote it in one of these ops.
     pub merged: Option<VersionVector>,
     /// The caches whose clean-up is postponed until all members have reported them as caches. When that happens for one of them,
-    /// the values that this node wrote become suspect.
+    /// the values that this node wrote count as possibly stale.
     pub postponed: DatabaseSet,
 }
 
@@ -82,7 +83,8 @@ impl Suspects {
         }
     }
 
-    /// Forgets the suspects that a finished search has looked for. Suspects that were recorded after the search began stay.
+    /// Forgets the possibly stale values that a finished search has looked for (`walked`). Those that were recorded after the
+    /// search began stay.
     pub(super) fn remove(&mut self, walked: &Self) {
         self.flushed.retain(|database, ops| walked.flushed.get(database) != Some(ops));
         self.merged.take_if(|ops| walked.merged.as_ref() == Some(ops));
@@ -101,8 +103,8 @@ impl Suspects {
         self.merged.take_if(|_| caches.named.is_empty());
         self.postponed = self.postponed.common(caches.named);
         if self.merged.is_some() {
-            // The search for the `merged` suspects may skip a cache that is unconfirmed now, even if the cache is confirmed before
-            // the search ends. So that cache needs a search of its own later.
+            // The search for the values in `merged` skips each database that not all members have reported as a cache. It may skip
+            // one even if the last report arrives before the search ends. So such a database needs a search of its own later.
             self.postpone(unconfirmed);
         } else if !self.postponed.common(caches.confirmed).is_empty() {
             self.merged = Some(staged.clone());
@@ -120,7 +122,7 @@ pub struct SuspectSearch<'a> {
 }
 
 impl SuspectSearch<'_> {
-    /// Iterates over the databases that may have a suspect value.
+    /// Iterates over the databases that may have a stale value.
     pub fn databases(&self) -> impl Iterator<Item = usize> {
         let has_suspects =
             |database: &usize| self.merged_in(*database).is_some() || self.suspects.flushed.contains_key(database);
@@ -142,14 +144,16 @@ impl SuspectSearch<'_> {
         record.unpacked().deletable().any(|dot| self.is_suspect(key, dot))
     }
 
-    /// Whether a collection may have suspect elements although no *head* (a sibling in the key's own record) is suspect. That can't
-    /// happen after a flush: a later write to the collection replaces a suspect head, which causes a clean-up. But after a state
-    /// transfer, a peer's head may stand for elements that this node wrote.
+    /// Whether a collection may have [suspect](Suspects) elements although no *head* is suspect. A head is a sibling that
+    /// represents the collection in the key's own record. That can't happen after a `FLUSHDB`: a later write to the collection
+    /// replaces a suspect head, which causes a clean-up. But after a state transfer, the only head may be a peer's, while some
+    /// elements were written by this node.
     fn may_hide_suspect(&self, key: &str, siblings: &Siblings) -> bool {
         self.merged_in(database_of(key)).is_some() && !siblings.element_counts.is_empty()
     }
 
-    /// Whether a key of the [`databases`](Self::databases) has a suspect value. This function may read all elements of the key.
+    /// Whether a key of the [`databases`](Self::databases) has a [suspect](Suspects) (possibly stale) value. This function may read
+    /// all elements of the key.
     pub fn finds(&self, key: &str, siblings: &Siblings, records: &dyn KeyStates) -> Result<bool, Unreadable> {
         if self.has_suspect(key, siblings) {
             return Ok(true);
@@ -165,7 +169,8 @@ impl SuspectSearch<'_> {
         Ok(false)
     }
 
-    /// Whether an entry builds on a suspect value, as an increment does, so that the stale data would survive under a new dot.
+    /// Whether an op's change to one key (`entry`) builds on a possibly stale value, as an increment does. The stale data would
+    /// then survive under a new dot.
     fn is_continued_by(&self, entry: &Entry, before: &KeyBefore) -> bool {
         let replaces_suspect = |replaced: &[Dot], record: &Siblings| {
             record.unpacked().deletable().any(|dot| replaced.contains(&dot) && self.is_suspect(&entry.key, dot))
@@ -174,9 +179,9 @@ impl SuspectSearch<'_> {
         let adds_to_suspect = elements.any(|(element, record)| {
             matches!(element.value, Some(Value::CounterShard(_))) && replaces_suspect(&element.replaces, record)
         });
-        // If an entry replaces all values of a key, the replica does not read the key's record. So in that case, assume that each
-        // replaced dot was a value. That assumption would be wrong for an element, whose record the replica always reads: if that
-        // record is empty, the replaced dot may be a tombstone that this node has reaped.
+        // If an op replaces all values of a key, the replica does not read the key's record. So in that case, assume that each
+        // replaced dot was a value, and not a tombstone. That assumption would be wrong for an element, whose record the replica
+        // always reads: if that record is empty, the replaced dot may be a tombstone that this node has reaped.
         let replaces_unread =
             before.siblings.is_empty() && entry.replaces.iter().any(|dot| self.is_suspect(&entry.key, *dot));
         before.summary.values > 0
@@ -186,13 +191,14 @@ impl SuspectSearch<'_> {
 }
 
 impl View {
-    /// Returns the search that the shell of the node `own` must make, on a state that has at least the ops of this view. The shell
-    /// then feeds the keys that it finds, followed by [`Input::Searched`](super::Input::Searched).
+    /// Returns the search for possibly stale values that the node `own` must run now, if there is one. The caller runs it on a
+    /// snapshot that has at least the ops of this view. It then passes the keys that it finds to the replica, followed by
+    /// [`Input::Searched`](super::Input::Searched).
     pub fn suspect_search(&self, own: NodeId) -> Option<SuspectSearch<'_>> {
         let Suspects { flushed, merged, .. } = &self.suspects;
-        // Wait until the op that flushes the database is visible; in the log, it comes right after the ops of `before`. An earlier
-        // search would also find the keys that the flush deletes, and the node could remove what clients write to these keys
-        // afterwards.
+        // Wait until the op that empties the database (`FLUSHDB`) is visible; in the log, it comes right after the ops of `before`.
+        // An earlier search would also find the keys that this op deletes. Their clean-up could then delete values that clients
+        // write to these keys after the `FLUSHDB`.
         let has_flush = |before: &VersionVector| self.includes(before) && self.vector != *before;
         let is_visible = flushed.values().all(has_flush) && merged.iter().all(|ops| self.includes(ops));
         let search =
@@ -211,7 +217,8 @@ impl Replica {
         }
     }
 
-    /// Marks the key of an entry for a clean-up if it needs one. Call this before the entry is staged.
+    /// Marks a key for a clean-up if the op's change to that key (`entry`) leaves a value that may be stale. Call this before the
+    /// op is staged.
     pub(super) fn record_stale_key(&mut self, op: &Op, entry: &Entry, before: &KeyBefore, source: &OpSource) {
         if !self.options.caches.databases.has_key(&entry.key) {
             return;
@@ -231,7 +238,7 @@ impl Replica {
         }
     }
 
-    /// Schedules a clean-up for the keys that a search has found, unless their suspect values were overwritten meanwhile.
+    /// Schedules a clean-up for the keys that a search has found, unless their possibly stale values were overwritten meanwhile.
     pub(super) fn record_found_keys(&mut self, mut keys: Vec<Key>, states: &dyn KeyStates) {
         let search = self.suspect_search();
         keys.retain(|key| {
@@ -254,7 +261,7 @@ impl Replica {
         for chunk in keys.chunks(MAX_KEYS) {
             if !self.delete_stale(chunk, states, effects) {
                 // The op was too large, or a key is damaged: try each key alone. It is safe to skip a damaged key. A state transfer
-                // will repair it, and will also make this node's values suspect again.
+                // will repair it, and each state transfer causes a new search for stale values among those that this node wrote.
                 for key in chunk.chunks(1) {
                     self.delete_stale(key, states, effects);
                 }

@@ -31,18 +31,19 @@ const FIRST_RETRY_MS: u64 = 50;
 /// A time that never comes: nothing is due until an event.
 const NEVER: MonoMs = MonoMs(u64::MAX);
 
-/// Ops that the peer buffered but did not deliver are sent again after this long without progress, because the peer's
-/// delivery buffer is volatile.
+/// A peer keeps ops that wait for their dependencies only in memory, and may lose them. So this node sends such ops again if the
+/// peer has made no progress on them for this long.
 const RESEND_AFTER_MS: u64 = 1_000;
 
-/// Nodes with higher ids wait longer before they forward, by multiples of this time, so that few forward at once.
+/// When a peer lacks the ops of a third node, any node that has them may forward them. Nodes with higher ids wait longer first, by
+/// multiples of this time, so that few send the same ops at once.
 const FORWARD_STAGGER_MS: u64 = 100;
 const MAX_FORWARD_STAGGER_MS: u64 = 1_000;
 
 /// How long an [`Input::Relaying`](super::Input::Relaying) lasts.
 const RELAYING_MS: u64 = 1_000;
 
-/// How many earlier boots of a peer are remembered, so that delayed peer states from those processes are recognized.
+/// How many earlier processes of a peer are remembered, so that delayed peer states from those processes are recognized.
 const MAX_OLD_BOOTS: usize = 8;
 
 /// The links to all configured peers.
@@ -54,8 +55,8 @@ pub(super) struct Links {
     hurried: Option<MonoMs>,
     /// Until this time, the links forward the ops that other nodes wrote without the usual delay, because this node is a relay.
     relays_until: MonoMs,
-    /// The cache databases that the sender of the last received push has reported. As long as no link has cache settings of its own
-    /// peer, this set stands in for them.
+    /// The cache databases that the sender of the last received push has reported. While no link knows its peer's cache settings,
+    /// the node uses this set as the peers' settings.
     caches_of_sender: Option<DatabaseSet>,
 }
 
@@ -67,7 +68,8 @@ struct Link {
     progress: Option<PeerProgress>,
     horizon: PeerHorizon,
     old_boots: VecDeque<u64>,
-    /// The ops that the peer has received, but that its newest peer state does not include yet. They may be in its delivery buffer.
+    /// The ops that the peer has received, but that its newest peer state does not include yet. They may be waiting there for their
+    /// dependencies.
     sent: BTreeMap<Origin, SentOps>,
     window: SendWindow,
     /// Whether a request waits for a new peer state.
@@ -89,14 +91,16 @@ struct Link {
     in_state_transfer: bool,
     /// When something was last sent.
     last_sent: Option<MonoMs>,
-    /// The next time at which the link may have something to send. Any event that may give it something earlier resets this time.
+    /// The next time at which the link may have something to send. Any event after which it may have to send sooner resets this
+    /// time.
     due: MonoMs,
     /// Since when the peer is unreachable. A single quick failure does not count.
     unreachable: Option<Now>,
     heard: Option<WallMs>,
     /// Set if the last attempt has found a node of another cluster at the peer's address.
     foreign: Option<ForeignCluster>,
-    /// Identifies the last peer state that came in an answer from the peer's address. The next push echoes it.
+    /// Identifies the last peer state that came in an answer from the peer's address. The next push carries this id, as proof that
+    /// this node sent the push after that answer.
     echo: Option<Echo>,
     /// For each origin of which the peer lacks ops: the last op of that origin that the peer has, and since when it has been the
     /// last.
@@ -110,8 +114,8 @@ struct Link {
 #[derive(Clone, Copy, Debug)]
 struct SentOps {
     last: u64,
-    /// When the peer received the first of these ops. The resend timer starts here, and not at [`OriginLag::since`]: that time may
-    /// be long ago, and would cause a resend after each answer.
+    /// When the peer received the first of these ops. The resend timer starts here, and not when the peer last made progress
+    /// ([`OriginLag::since`]): that may be long ago, and would cause a resend after each answer.
     since: MonoMs,
 }
 
@@ -124,7 +128,7 @@ struct OriginLag {
 enum LinkAction {
     /// Send these ops. Send a digest instead if the list is empty, or if the peer does not answer.
     Send(Vec<OpRange>),
-    /// Send a chunk of the state: the log lacks some of these ops, or the peer needs the state.
+    /// Send a chunk of a state transfer: the log lacks some of these ops, or the peer has asked for a state transfer.
     State(Vec<OpRange>),
     /// Send nothing before this time, unless something happens.
     Wait(MonoMs),
@@ -134,8 +138,9 @@ impl Link {
     fn view(&self, contact: PeerContact) -> LinkView {
         let progress = self.progress.as_ref();
         let peer_state = progress.map(|progress| &progress.peer_state);
-        // The view shows only ops that the peer has synced. The peer has the `implied` ops through a later incarnation, which may
-        // not be synced yet. So leave the `implied` ops out while the peer has unsynced ops.
+        // The view shows only ops that the peer has synced. `implied` lists ops that the peer's vector omits because it has a later
+        // incarnation that depends on them. The ops of that incarnation may not be synced yet. So leave the `implied` ops out while
+        // the peer has unsynced ops.
         let implied = progress.filter(|_| !self.has_unsynced_ops()).map(|progress| progress.implied.clone());
         LinkView {
             node: self.node,
@@ -169,8 +174,8 @@ impl Link {
             .map_or_else(Default::default, |progress| progress.lacks(&log.applied().vector, log.ancestry()))
     }
 
-    /// Whether `peer_state` is newer than the one that the link has. A peer state from an earlier process (boot) of the peer counts
-    /// as newer only if it came in an answer (`answers`), because only an answer proves which process is at the peer's address.
+    /// Whether `peer_state` is newer than the one that the link has. A peer state from an earlier process of the peer counts as
+    /// newer only if it came in an answer (`answers`), because only an answer proves which process is at the peer's address.
     fn is_newer(&self, peer_state: &PeerState, answers: bool) -> bool {
         match &self.progress {
             Some(progress) if progress.peer_state.boot == peer_state.boot => {
@@ -189,11 +194,12 @@ impl Link {
             answered |= old.answered;
             let newer: BTreeSet<Origin> = implied.iter().map(|dot| dot.origin).collect();
             implied.extend(old.implied.into_iter().filter(|dot| !newer.contains(&dot.origin)));
-            // This node need not remember an implied dot that it can now derive itself, from the peer's vector and the ancestry.
+            // Forget the `implied` ops that this node can now derive itself, from the peer's vector and the parents of its
+            // incarnations.
             implied.retain(|dot| !ancestry.covers(&peer_state.vector, *dot));
         }
         let boot = peer_state.boot;
-        // If an old peer state is still there, it belongs to another boot: the peer has restarted.
+        // If an old peer state is still there, it comes from another process: the peer has restarted.
         if let Some(old) = self.progress.replace(PeerProgress::new(peer_state, implied, answered)) {
             self.old_boots.retain(|old| *old != boot);
             self.old_boots.push_back(old.peer_state.boot);
@@ -242,8 +248,9 @@ impl Link {
         lacks.iter().filter(is_wanted).copied().collect()
     }
 
-    /// Whether this node forwards the ops of `origin`. A relay forwards all ops at once, except those of the consensus group,
-    /// because the relayed calls carry them.
+    /// Whether this node sends the peer the ops of `origin`, which belongs to another node. While this node is a relay, it forwards
+    /// all ops without the usual delay. The exception is the ops of the consensus group, because the relayed Raft calls already
+    /// carry them.
     fn forwards(&self, origin: Origin, is_relaying: bool) -> bool {
         self.forward.contains(&origin) || (is_relaying && origin.node != NodeId::GROUP)
     }
@@ -258,7 +265,8 @@ impl Link {
         rest.filter(|range| range.count() > 0).collect()
     }
 
-    /// Returns when the link needs a tick. The time is rounded up to a multiple of [`TICK_MS`], unless the window is pacing pushes.
+    /// Returns when the link next needs an [`Input::Tick`](super::Input::Tick). The time is rounded up to a multiple of
+    /// [`TICK_MS`], unless a message is in flight or the link is delaying a push to batch more ops.
     fn due(&self) -> Option<MonoMs> {
         let is_spaced = !self.window.is_empty() || self.window.held_until() == Some(self.due);
         let resolution_ms = if is_spaced { 1 } else { TICK_MS };
@@ -276,8 +284,9 @@ impl Link {
         if now < send_at {
             return LinkAction::Wait(send_at);
         }
-        // When a sample is due, send a digest in place of the ops: only a digest measures a round trip without the peer's commit.
-        // Otherwise a busy link to a peer with a slow disk could count as a long link forever.
+        // When a new sample of the round-trip time is due, send a digest in place of the ops: only the answer to a digest does not
+        // wait for the peer's disk. Otherwise a busy link to a peer with a slow disk could count as a link with a high network
+        // latency forever.
         LinkAction::Send(if sample_at <= now { Vec::new() } else { ops })
     }
 
@@ -375,7 +384,7 @@ impl Links {
         self.links.iter_mut().for_each(|link| link.window.new_keys += count as u64);
     }
 
-    /// Makes all links due, so that the replica decides again what to send.
+    /// Makes the replica decide again, for each link, what to send.
     pub(super) fn make_all_due(&mut self) {
         self.links.iter_mut().for_each(Link::make_due);
     }
@@ -402,8 +411,9 @@ impl Links {
         self.make_all_due();
     }
 
-    /// Sends every peer what it should get now. This runs after almost every input, so it must be very cheap for links that are not
-    /// due. If `is_damaged` is set, it sends no chunks, because a node whose own keys are damaged can't send its state.
+    /// Sends every peer what it should get now. This runs after almost every input, so it must be very cheap for links whose `due`
+    /// time has not come. If `is_damaged` is set, it sends no chunks of a state transfer, because a node whose own keys are damaged
+    /// can't send them.
     pub(super) fn offer_all(
         &mut self,
         now: MonoMs,
@@ -452,7 +462,7 @@ impl Links {
         let is_trimmed = peer_progress::is_trimmed(&wanted, log.log_start_vector(), log.ancestry());
         let needs_state = is_trimmed || link.wants_state();
         if !link.window.is_empty() {
-            // A chunk of the state is sent only when no other message is in flight.
+            // A chunk of a state transfer is sent only when no other message is in flight.
             return if needs_state {
                 LinkAction::Wait(NEVER)
             } else {
@@ -462,7 +472,7 @@ impl Links {
         if needs_state && state_at <= now {
             return LinkAction::State(wanted);
         }
-        // If the peer lacks trimmed ops, send no later ops: the peer could not deliver them.
+        // If the peer lacks trimmed ops, send no later ops: they depend on the trimmed ones, so the peer could not apply them.
         let ops = if is_trimmed { Vec::new() } else { link.unsent(wanted) };
         if !ops.is_empty() || link.is_asked || digest_at <= now {
             return LinkAction::Send(ops);
@@ -474,12 +484,13 @@ impl Links {
     fn digest_at(&self, link: &Link) -> MonoMs {
         let Some(last_sent) = link.last_sent else { return MonoMs(0) };
         let interval_ms = self.options.digest_interval_ms;
-        // A peer that had to buffer some ops sends no message when it applies them later. So while a client waits for peers, poll
-        // the peer with a digest every `BEAT_MS`.
+        // If ops had to wait for their dependencies at the peer, the peer sends no message when it applies them later. So while a
+        // client waits for peers to have its write, poll the peer with a digest every `BEAT_MS`.
         if !link.sent.is_empty() && self.hurried.is_some_and(|at| last_sent.0 < at.0 + interval_ms) {
             return MonoMs(last_sent.0 + BEAT_MS);
         }
-        // The last message left before a client began to wait, and did not ask the peer for a sync. Ask for one at once.
+        // A client has begun to wait for peers to have its write on disk. The peer has unsynced ops, and the last message, sent
+        // before that wait, did not ask it for a sync. Ask for one at once.
         if link.lacks_sync_request() && self.hurried.is_some_and(|at| last_sent <= at) {
             return MonoMs(0);
         }

@@ -1,4 +1,4 @@
-//! A node that has created its data directory is *loading*: it may lack all data, so the shell rejects most requests.
+//! A node that has created its data directory is *loading*: it may lack all data, so it rejects most requests.
 //!
 //! | the node has all ops of | loading |
 //! |---|---|

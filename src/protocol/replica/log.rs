@@ -47,7 +47,7 @@ pub(super) struct StagedOp {
     pub(super) op: Arc<Op>,
     pub(super) source: OpSource,
     pub(super) received: WallMs,
-    /// The totals after this op.
+    /// The counts of keys, conflicts and values after this op.
     totals: Totals,
     kept_bytes: usize,
 }
@@ -58,8 +58,8 @@ pub(super) enum OpSource {
     Client(RequestId, Replaces, Option<Arc<WriteResults>>),
     /// This node itself, when it deletes [stale values](super::invalidation) from a cache.
     CleanUp,
-    /// A peer, or the primary that proposed an op of the group. The op carries no request to answer: a `PendingAnswer` answers the
-    /// whole push once the log is durable up to some position.
+    /// A peer, or the primary that proposed an op of the group. Unlike `Client`, this has no request id, because the peer gets one
+    /// answer for its whole push. A `PendingAnswer` sends that answer once the log is durable far enough.
     Peer(NodeId),
 }
 
@@ -225,7 +225,7 @@ impl LogState {
         self.ancestry.join(&mut self.log_start_vector, log_start_vector);
     }
 
-    /// Continues from a merged state.
+    /// Continues from the state that the store has after a state transfer.
     pub(super) fn install(&mut self, checkpoint: Checkpoint, ancestry: Ancestry, log_start_vector: VersionVector) {
         debug_assert!(self.pending.is_empty(), "a state is installed only while all staged ops are durable");
         *self = Self { read_only: self.read_only, ..Self::new(checkpoint, ancestry, log_start_vector) };

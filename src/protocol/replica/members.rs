@@ -4,8 +4,8 @@
 //!
 //! The pushes of a *removed* node are rejected. Its removal is *agreed* once a majority of the rejecting node's member list, and at
 //! least two nodes, have configured it as removed. A node that learns of its agreed removal stops serving, because no peer would
-//! accept its writes. The majority ensures that one wrong setting can't have that effect. Both sides store an agreed removal. It
-//! ends when the rejecting node drops the id from its settings.
+//! accept its writes. The majority ensures that one wrong setting can't have that effect. Both the removed and the rejecting node
+//! store an agreed removal. It ends when the rejecting node drops the id from its settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,7 +53,7 @@ impl AgreedRemovals {
 /// How many unknown ids a node remembers. This many are enough to show an operator that something is wrong.
 const MAX_UNKNOWN: usize = 16;
 
-/// The unknown nodes that have pushed to this node, and when each was last heard.
+/// The nodes that have pushed to this node but are not in its list of members, and when each was last heard.
 #[derive(Debug, Default)]
 pub(super) struct UnknownMembers(BTreeMap<NodeId, WallMs>);
 

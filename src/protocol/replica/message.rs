@@ -12,29 +12,29 @@ use super::protocol::Protocol;
 use crate::causality::{Dot, Incarnation, NodeId, Origin, VersionVector, WallMs};
 use crate::types::DatabaseSet;
 
-/// A node's message about its own state. Of two peer states of one boot, the one with the higher `number` *replaces* the other.
-/// Peer states are never merged, because the vector of a restored node goes back.
+/// A node's message about its own state. Of two peer states of one process, the one with the higher `number` *replaces* the other.
+/// Peer states are never merged, because a node that was restored from an older copy has fewer ops than it reported before.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerState {
     pub node: NodeId,
     /// Random bits that identify this process among all starts of its node.
     pub boot: u64,
-    /// The sequence number among the peer states of this boot, from 1.
+    /// The sequence number among the peer states of this process, from 1.
     pub number: u64,
     /// All ops that are visible on the node.
     pub vector: VersionVector,
-    /// The last incarnation that this process has opened; `None` before its first write.
+    /// The last incarnation under which this process has written; `None` before its first write.
     pub incarnation: Option<Incarnation>,
     /// The protocol versions that the node speaks.
     pub protocol: Protocol,
-    /// Whether the node needs the whole state of a peer: its stored data is damaged, its disk has no space for the ops, or an op
+    /// Whether the node needs a state transfer from a peer: its stored data is damaged, its disk has no space for the ops, or an op
     /// needs too much memory to be applied.
     pub wants_state: bool,
     /// Whether the node's disk has no space for the ops of its peers, and so none for clients' writes either.
     pub is_full: bool,
     /// The node's own wall clock; `None` if the peer state does not include it.
     pub clock: Option<WallMs>,
-    /// The node's [cluster time](super::cluster_clock), if that is confirmed.
+    /// The node's [cluster time](super::cluster_clock), if the clocks of a majority have confirmed it to within a second.
     pub confirmed_time: Option<WallMs>,
     /// The ids that the node's settings name as removed.
     pub removed: BTreeSet<NodeId>,
@@ -88,11 +88,11 @@ impl PeerState {
     }
 }
 
-/// Ops for a peer, in an order in which the peer can deliver them, as far as the sender knows. A push without ops is a *digest*: it
-/// asks for the receiver's peer state.
+/// Ops for a peer. As far as the sender knows, the peer has each op's dependencies, or gets them earlier in the push. A push
+/// without ops is a *digest*: it asks for the receiver's peer state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Push {
-    /// The sender's cluster. A node of another cluster rejects the push.
+    /// The name of the sender's cluster. A node of another cluster rejects the push.
     pub cluster: Arc<str>,
     /// The intended receiver; `None` while the sender knows only the peer's address.
     pub to: Option<NodeId>,
@@ -110,17 +110,18 @@ pub struct Echo {
     pub number: u64,
 }
 
-/// The answer to a [`Push`], given once all of its ops that could be delivered are committed and visible.
+/// The answer to a [`Push`]. The receiver sends it when all ops of the push are committed and visible, except those that still wait
+/// for their dependencies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PushAnswer {
     /// The receiver's peer state. It acknowledges all ops that its vector includes.
     pub receiver: PeerState,
-    /// Ops that the receiver has although its vector does not list their origins, because a later incarnation implies them. For
-    /// each such origin that the push mentions, this list has the receiver's last op. The sender may not know the parents of that
-    /// later incarnation, and so may be unable to derive these ops itself.
+    /// Ops that the receiver has although its vector does not list their origins. A vector omits an incarnation if it has a later
+    /// one of the same node that depends on it. For each such origin that the push mentions, this list has the receiver's last op.
+    /// The sender may not know which incarnations the later one depends on, and so may be unable to derive these ops itself.
     pub implied: Vec<Dot>,
-    /// The missing dependencies that the sender must push first. Set if the receiver rejected ops because its delivery buffer was
-    /// full.
+    /// The missing dependencies that the sender must push first. Set if the receiver rejected ops because its
+    /// [buffer](super::delivery) for ops that wait for their dependencies was full.
     pub missing: Vec<Dot>,
     /// How many of the ops the receiver already had.
     pub redundant: u64,
@@ -146,10 +147,10 @@ pub enum Rejection {
     /// A commit failed on the receiver. It takes no ops until it is restarted.
     #[error("this node is read-only: a commit failed")]
     ReadOnly,
-    /// The op names an impossible dot, parent or dependency.
+    /// The op's dot, one of its dependencies, or one of the earlier incarnations that it names as parents is impossible.
     #[error("op {dot} is not well formed: {problem}")]
     Malformed { dot: Dot, problem: Cow<'static, str> },
-    /// The receiver could not read a stored record, so it could not compute the new key states.
+    /// The receiver could not read a stored record, so it could not apply the ops to their keys.
     #[error("a stored record can't be read: {0}")]
     Unreadable(String),
 }

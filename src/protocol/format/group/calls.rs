@@ -19,7 +19,8 @@ const VERSION: u8 = 1;
 pub struct GroupRequest {
     #[n(0)]
     pub from: VoterId,
-    /// The intended receiver. Any other voter rejects the request, so it can't affect a node of another cluster.
+    /// The intended receiver. Any other voter rejects the request, so a request that reaches a node of another cluster has no
+    /// effect.
     #[n(1)]
     pub to: VoterId,
     /// The random id of the sender's group; `None` if the call needs no group.
@@ -62,7 +63,8 @@ pub enum GroupCall {
 }
 
 /// Asks the receiver to pass a request on to one of its peers, and to return that peer's answer. A request is relayed only once.
-/// This call addresses a node and not a voter, so `from` and `to` of the enclosing [`GroupRequest`] have no `identity`.
+/// This call addresses a node, whichever journal it has. So the voter ids `from` and `to` of the enclosing [`GroupRequest`] have no
+/// `identity`.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct RelayCall {
     #[n(0)]
@@ -97,7 +99,7 @@ pub struct VoteCall {
     /// The candidate's last entry.
     #[n(1)]
     pub last: Option<GroupEntryId>,
-    /// Set if the primary with this ballot has asked the candidate to take over.
+    /// Set if a primary has asked the candidate to take over: the vote by which that primary was elected.
     #[n(2)]
     pub predecessor: Option<Ballot>,
     #[n(3)]
@@ -141,7 +143,8 @@ pub struct ProposalBundle {
     /// The id of the first batch; the other batches have the next numbers. This id also identifies the bundle if it is sent again.
     #[n(1)]
     pub first: BatchId,
-    /// The sender no longer waits for any of its bundles with a number below this one: each was answered or abandoned.
+    /// The sender no longer waits for any of its earlier calls of this kind whose number is below this one: each was answered or
+    /// abandoned.
     #[n(2)]
     pub settled_before: u64,
     /// The sender's version vector. The primary runs the batches only once it has all these ops.

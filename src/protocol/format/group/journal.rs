@@ -29,7 +29,7 @@ pub struct JournalRecord {
     pub inviter: VoterId,
     #[n(3)]
     pub ballot: Option<Ballot>,
-    /// A snapshot that stands for the entries whose ops are durable in this node's store.
+    /// The Raft snapshot that replaces the entries whose ops are durable in this node's store.
     #[n(4)]
     pub applied: GroupSnapshot,
     /// The index of the first of `entries`. They replace all entries of earlier records from this index on.
@@ -39,12 +39,12 @@ pub struct JournalRecord {
     pub entries: Vec<GroupEntry>,
 }
 
-/// Returns the record in pieces. Long ops are not copied.
+/// Encodes the record as a list of buffers. Long ops are shared, and not copied.
 pub fn encode(record: &JournalRecord) -> Vec<Bytes> {
     let mut pieces = dto::seal_sharing(VERSION, record, long_ops(&record.entries));
     let length = pieces.iter().map(Bytes::len).sum::<usize>();
     let length = u32::try_from(length).expect("no setting allows an entry of 4 GiB");
-    // The header joins the first piece, so that most records take one system call.
+    // Prepend the header to the first buffer, so that most records are written with one system call.
     pieces[0] = [&length.to_le_bytes()[..], &(!length).to_le_bytes(), &pieces[0]].concat().into();
     pieces
 }
@@ -88,7 +88,7 @@ fn split_frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 fn has_later_record(bytes: &[u8]) -> bool {
-    // Skip the payload of a torn record if its length is intact, because a client's value in it could look like a record.
+    // Skip the payload of a partly written record if its length is intact, because a client's value in it could look like a record.
     let later = split_frame(bytes).map_or(&bytes[1..], |(_, rest)| rest);
     (0..later.len()).any(|start| split_frame(&later[start..]).is_some() && first_record(&later[start..]).is_ok())
 }

@@ -207,7 +207,7 @@ impl LoggedOutcome {
     }
 }
 
-/// Replaces all entries of the log up to `last`. A snapshot holds no ops: a node gets them by replication.
+/// A Raft snapshot, which replaces all entries of Raft's log up to `last`. It holds no ops: a node gets them by replication.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct GroupSnapshot {
     #[n(0)]

@@ -23,7 +23,7 @@ pub enum GroupState {
     /// The node has had no primary for five seconds, and rejects ordered writes.
     #[n(2)]
     Partitioned,
-    /// The node has had no primary for five seconds, and its side writes without a quorum.
+    /// The node has had no primary for five seconds. It and the nodes that it still reaches write without a quorum.
     #[n(3)]
     WithoutQuorum,
     /// No group can form yet, because a peer has no ordered databases in its settings. This node accepts writes as in an
@@ -51,7 +51,7 @@ impl GroupState {
     }
 }
 
-/// A node's state as a voter, which its peers get in the role report.
+/// A node's state as a Raft voter. Its peers get it as a part of the [`RoleReport`](crate::format::role::RoleReport).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct VoterReport {
@@ -70,7 +70,7 @@ pub struct VoterReport {
     pub reached: Vec<NodeId>,
     #[n(4)]
     pub group_state: GroupState,
-    /// Whether the node would be a good primary: it serves, its disk works, and it neither drains nor stops.
+    /// Whether the node would be a good primary: it serves clients, its disk works, and it is neither draining nor stopping.
     #[n(5)]
     pub is_fit: bool,
     /// Whether the node applies the group's entries within a second of their commit.
@@ -82,7 +82,8 @@ pub struct VoterReport {
     #[n(8)]
     pub was_member: bool,
     /// The node's version vector, from which a new group would begin. Set only if the node has no primary and may form a group.
-    /// Also, all writes that the node runs outside of a group must have ended, unless it is writing without a quorum.
+    /// Unless the node is writing without a quorum, the field also stays unset while the node still runs any write outside of a
+    /// group.
     #[n(9)]
     pub vector: Option<VersionVector>,
     /// The [weight](crate::types::OpSize::weight) of the largest write that the node has the memory for.
@@ -90,7 +91,7 @@ pub struct VoterReport {
     pub largest_write: usize,
     #[cbor(n(11), skip_if = "std::ops::Not::not")]
     pub is_stopping: bool,
-    /// Whether the node's [cluster time](crate::replica::ClusterTime) is confirmed.
+    /// Whether the clocks of a majority have confirmed the node's [cluster time](crate::replica::ClusterTime) to within a second.
     #[cbor(n(12), skip_if = "std::ops::Not::not")]
     pub has_confirmed_time: bool,
     /// Set if the primary has just failed to answer a call with this node's writes (a bundle): the term of that primary.
@@ -102,7 +103,8 @@ pub struct VoterReport {
     /// The [voters](super::GroupMembers::voters) of the node's group, according to the node's log. `None` outside a group.
     #[n(15)]
     pub voters: Option<Vec<Vec<VoterId>>>,
-    /// Whether the node neither votes nor leads at present: it has just started, is removed, or yields to another group.
+    /// Whether the node neither votes nor leads at present: it has just started, is removed, or its group gives way to a second
+    /// group in the cluster.
     #[cbor(n(16), skip_if = "std::ops::Not::not")]
     pub is_suspended: bool,
     /// The peers to which the node relays the calls of other nodes. Release 0.8.0 relays none.
@@ -155,19 +157,20 @@ impl RelayedReport {
 /// writes while they have no primary.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct SideReport {
-    /// The ops that a node must have before it acts as the writer. They include all ordered writes that the reporting node has,
-    /// except those that the present writer has run.
+    /// The ops that a node must have before it runs the ordered writes of this side of the partition. They include all ordered
+    /// writes that the reporting node has, except those that the currently chosen node has run.
     #[n(0)]
     pub needed: VersionVector,
-    /// The offer to be the writer that the reporting node supports. It may be the node's own offer.
+    /// A node's offer to run the ordered writes of this side of the partition, which the reporting node supports. It may be the
+    /// reporting node's own offer.
     #[n(1)]
     pub supported: Option<WriterClaim>,
-    /// Whether the side's writer may already have run writes whose ops are not in `needed`.
+    /// Whether the node that was chosen to run this side's ordered writes may already have run some whose ops are not in `needed`.
     #[n(2)]
     pub has_written: bool,
 }
 
-/// A node's offer to be the writer.
+/// A node's offer to run the ordered writes for its side of a partition, without a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct WriterClaim {
     #[n(0)]
@@ -195,7 +198,8 @@ pub struct GroupPosition {
 pub struct GroupStatus {
     #[n(0)]
     pub group_state: GroupState,
-    /// The node that runs this node's ordered writes: the primary, or the writer of its side, if the side writes without a quorum.
+    /// The node that runs this node's ordered writes. That is the primary, or during writes without a quorum, the node that this
+    /// side of the partition has chosen.
     #[n(1)]
     pub primary: Option<NodeId>,
     /// The term of the last entry that the node has applied.
@@ -218,7 +222,8 @@ pub struct GroupStatus {
     pub warnings: Vec<String>,
 }
 
-/// The ordered writes that a node has run without a quorum. All fields but the first describe the latest incident.
+/// The ordered writes that a node has run without a quorum. All fields but the first describe only the latest period without a
+/// quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct WritesWithoutQuorum {

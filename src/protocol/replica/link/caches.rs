@@ -42,8 +42,8 @@ impl Links {
         }
     }
 
-    /// Records the cache settings in a push. They are kept apart from the links, because it is possible that no link knows the
-    /// sender's id yet.
+    /// Records the cache settings in a received push. They are not stored in a link, because the links may know only the addresses
+    /// of their peers, and then none of them matches the sender's id.
     pub(in crate::replica) fn record_sender(&mut self, caches: CacheSettings) {
         self.caches_of_sender = Some(caches.databases);
     }
@@ -65,7 +65,8 @@ impl Links {
         CacheAgreement { named, undisputed, confirmed: self.common_caches() }
     }
 
-    /// Returns the largest limit for caches that a member has reported. So one node with too small a limit can't empty all caches.
+    /// Returns the largest size limit for caches that a member has reported. Evictions are replicated deletes, so with its own
+    /// limit, one node with too small a setting could empty the caches of all nodes.
     pub(in crate::replica) fn max_cache_bytes(&self) -> u64 {
         let reported = self.links.iter().filter_map(|link| Some(link.caches?.max_bytes));
         reported.fold(self.options.caches.max_bytes, u64::max)

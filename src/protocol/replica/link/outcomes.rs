@@ -13,7 +13,7 @@ use crate::replica::window::PushPayload;
 /// After a single failed push, the peer counts as unreachable if the push took at least this long to fail.
 const SILENT_MS: u64 = 1_500;
 
-/// How long this node waits before it offers its state again to a peer that did not take a chunk.
+/// How long this node waits before it offers a chunk of a state transfer again to a peer that did not take the last one.
 const TRANSFER_RETRY_MS: u64 = 1_000;
 
 impl Links {
@@ -70,8 +70,9 @@ impl Links {
             }
         }
         if !answer.missing.is_empty() {
-            // The peer's delivery buffer was full. Send all ops again, beginning with the dependencies that the peer misses. Retry
-            // at once, unless this link already forwards these dependencies: then pause first.
+            // The peer has rejected ops, because its buffer for ops that wait for their dependencies was full. Send all ops again,
+            // beginning with the dependencies that the peer misses. Retry at once, unless this link already forwards these
+            // dependencies: then pause first.
             link.sent.clear();
             link.window.fall_back();
             if answer.missing.iter().all(|dot| link.forward.contains(&dot.origin)) {
@@ -81,8 +82,9 @@ impl Links {
         let is_full = answer.receiver.is_full;
         self.learn(now, id, answer.receiver, Some(answer.implied), log, effects);
         let link = &mut self.links[id.0];
-        // Reaping normally waits until each peer has this node's ops, but not for a peer with a full disk. Such a peer accepts no
-        // writes of clients. And to recover, it may need a state transfer from which the expired values are gone.
+        // This node normally reaps expired values only when each peer has received its ops. It does not wait for a peer with a full
+        // disk. Such a peer accepts no writes of clients. And to recover, it may need a state transfer from which the expired
+        // values are gone.
         let is_undelivered = |ops: &OpRange| ops.origin.node == self.options.node && !is_full;
         let undelivered = Vec::from_iter(link.lacks(log).iter().copied().filter(is_undelivered));
         link.horizon.record_delivery(message.sent, &undelivered);
@@ -133,9 +135,9 @@ impl Links {
         }
     }
 
-    /// Updates the horizon for a peer that has pushed to this node. `next` identifies the next peer state that this node makes.
-    /// Only an answer proves which process is at the peer's address, so the peer state in a push counts only while the peer is
-    /// unreachable.
+    /// Updates the horizon for a peer that has pushed to this node. `next` identifies the next peer state that this node makes. The
+    /// horizon normally advances with the peer's answers, because only an answer proves which process is at the peer's address. The
+    /// peer state in a push is used only while the peer is unreachable, and so gives no answers.
     pub(in crate::replica) fn record_push_of_peer(&mut self, now: MonoMs, push: &Push, next: Echo, log: &LogState) {
         let Some(link) = self.links.iter_mut().find(|link| link.node == Some(push.sender.node)) else { return };
         if let Some(asked) = link.horizon.record_push(now, push.echo, next)
@@ -166,8 +168,8 @@ impl Links {
         self.learn(now, LinkId(index), peer_state, None, log, effects);
     }
 
-    /// Stores a peer state, and reports which of this node's own ops the peer has newly received. `implied` is set only if the peer
-    /// state came in an answer.
+    /// Stores a peer state, and reports which of this node's own ops the peer has newly received. `implied` is
+    /// [`PushAnswer::implied`] if the peer state came in an answer, and `None` if it came in a push.
     fn learn(
         &mut self,
         now: Now,
