@@ -16,7 +16,7 @@ use prometheus::{IntCounter, Registry};
 use crate::register::VALID;
 
 const THREAD: &str = "log";
-/// The limit for the lines that are not written yet.
+/// The limit for the total size of the lines that are not written yet.
 const MAX_BYTES: usize = 1 << 20;
 const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -29,7 +29,7 @@ pub struct LogQueue {
 #[derive(Default)]
 struct UnwrittenLines {
     lines: Vec<Vec<u8>>,
-    /// The bytes of `lines`, plus those of the batch that the thread `log` is still writing.
+    /// The total size of `lines`, and of the batch that the thread `log` is still writing.
     bytes: usize,
 }
 

@@ -40,7 +40,7 @@ const UNREACHABLE: [&str; 3] = ["lookup", "connect", "connect-timeout"];
 
 /// Logs events, and passes them to the thread that makes spans if there is one.
 pub(super) struct TelemetryObserver {
-    /// The node that is watched.
+    /// The id of this node.
     own: NodeId,
     pub(super) spans: Option<SpanQueue>,
     /// The last failure of each link. It is logged as the reason when the peer becomes unreachable.

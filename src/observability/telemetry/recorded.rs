@@ -151,9 +151,9 @@ impl RecentOps {
         self.sampled.push_back(sampled);
     }
 
-    /// Looks up the start of a range in the cache. `Ok` has the sampled ops, and the last counter that they cover; call again for
-    /// the rest of the range. `Err` means that the start is not cached, and has the last counter that the caller must read from
-    /// the log.
+    /// Looks up the first part of a range of ops in the cache. If the first op is cached, returns `Ok` with the sampled ops of that
+    /// part, and the counter at which the part ends. Otherwise returns `Err` with the counter up to which the caller must read the
+    /// log. In both cases, call it again for the rest of the range.
     fn start_of(&self, range: OpRange) -> Result<(Vec<SampledOp>, u64), u64> {
         let window = self.window.filter(|window| window.origin == range.origin).ok_or(range.last)?;
         if range.first > window.last || range.last < window.first {

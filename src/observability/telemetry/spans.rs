@@ -23,8 +23,8 @@ pub(super) struct Spans {
 
 impl Spans {
     /// Makes the span of an op that became visible on this node. `is_late` means that the op came too late for its pub/sub messages
-    /// to be delivered. `from` is the node that sent the op; if this node is the primary, it is this node itself for the ops of the
-    /// Raft group.
+    /// to be delivered. `from` is the node that sent the op. For an op of the Raft group, that can be this node, if it is the
+    /// primary.
     pub(super) fn apply(&self, op: &SampledOp, from: NodeId, received: WallMs, is_late: bool, at: SystemTime) {
         let mut attributes = self.attributes(op);
         attributes.push(KeyValue::new("causeway.from", i64::from(from.0)));
@@ -96,8 +96,8 @@ pub(super) fn push(own: NodeId, peer: &str, address: &str, ops: &[SampledOp]) ->
     span
 }
 
-/// Spans with this attribute are not exported. A sampler can't make that decision, because it decides when a span begins, and the
-/// decision depends on how the push attempt ends.
+/// Spans with this attribute are not exported. Whether to export the span of a push depends on how the push ends. A sampler can't
+/// decide that, because it runs when the span begins.
 pub(super) const LEFT_OUT: &str = "causeway.left_out";
 
 pub(super) fn name(peer: NodeId) -> String {

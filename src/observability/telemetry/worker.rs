@@ -144,7 +144,7 @@ impl ExportBackpressure {
         self.since += 1;
         // Does not wait while exports fail, because the spans are lost anyway.
         if self.since >= self.burst && !self.health.is_failing() {
-            // [`ExportHealth`] has logged a failure already.
+            // Ignore an error, because [`ExportHealth`] has already logged it.
             let _ = self.provider.force_flush();
             self.since = 0;
         }
@@ -154,7 +154,7 @@ impl ExportBackpressure {
 /// Logs that events got no spans because this thread's queue was full, at most once in [`LOST_LOG_INTERVAL`].
 struct LostEvents {
     count: IntCounter,
-    /// How many lost events were logged.
+    /// How many of the lost events a log line has already reported.
     logged: u64,
     lines: Throttle,
 }

@@ -101,8 +101,8 @@ impl Ancestry {
     /// Returns the counter of the last op of `origin` that `vector` includes; 0 if there is none. The vector may list `origin`
     /// itself, or a later incarnation that depends on it.
     pub fn covered_up_to(&self, vector: &VersionVector, origin: Origin) -> u64 {
-        // A vector in normal form (see `fold`) lists an origin only if it has more of its ops than the later incarnations in the
-        // vector depend on. So an existing entry is the answer.
+        // If the vector has an entry for `origin`, that entry is the answer. `fold` would have dropped the entry if a later
+        // incarnation in the vector covered as many of its ops.
         match vector.get(origin) {
             0 => self.implied_up_to(vector, origin),
             counter => counter,
@@ -161,7 +161,8 @@ impl Ancestry {
         }
     }
 
-    /// Returns the highest counter of `origin` that the *other* incarnations of its node in `vector` depend on.
+    /// Returns the counter of the last op of `origin` that `vector` covers indirectly, through its entries for *other* incarnations
+    /// of the same node.
     fn implied_up_to(&self, vector: &VersionVector, origin: Origin) -> u64 {
         let others = vector.entries_of(origin.node).map(|last| last.origin.incarnation);
         let mut others = others.filter(|other| *other != origin.incarnation).peekable();

@@ -110,8 +110,9 @@ struct ChainPosition {
     place: u32,
 }
 
-/// The position of an incarnation in the index, which arranges incarnations in *chains*: each one is a parent of the next. `named`
-/// is the counter of the last of its ops that the next incarnation in the chain depends on; 0 if there is no next one.
+/// What the index stores for one incarnation. `spot` is its position in a *chain*, a sequence of incarnations in which each one is
+/// a parent of the next. The next incarnation in the chain depends on this one's ops up to the counter `named`, which is 0 if there
+/// is no next one.
 #[derive(Clone, Copy, Debug)]
 struct ChainEntry {
     spot: ChainPosition,
@@ -208,8 +209,8 @@ impl ChainIndex {
         }
     }
 
-    /// Returns the last place in the chain `to` that holds a parent of the incarnation at `from`, or of an earlier one in its
-    /// chain.
+    /// Returns how far the incarnation at `from` depends on the chain `to`: the highest index in that chain of a parent of this
+    /// incarnation, or of a parent of an earlier incarnation in its own chain.
     fn crossed(&self, from: ChainPosition, to: u32) -> Option<u32> {
         let last = self.crossings.last_up_to((from.chain, to, from.place));
         last.filter(|((chain, other, _), _)| (*chain, *other) == (from.chain, to)).map(|(_, place)| *place)
@@ -225,7 +226,8 @@ impl ChainIndex {
         forks.filter(|((_, spot), _)| is_reached(spot)).map(|(_, counter)| *counter).fold(by_next, u64::max)
     }
 
-    /// Returns, for each chain, the last place that holds one of the incarnations at the positions `open`, or an ancestor of one.
+    /// Finds all ancestors of the incarnations at the positions `open`. Returns, for each chain, the highest index (`place`) at
+    /// which one of these incarnations or ancestors stands.
     fn reached(&self, mut open: Vec<ChainPosition>) -> BTreeMap<u32, u32> {
         let mut reached: BTreeMap<u32, u32> = BTreeMap::new();
         while let Some(from) = open.pop() {

@@ -19,8 +19,8 @@ const VERSION: u8 = 1;
 
 /// The longest pause between two ops of one `FLUSHDB` or `FLUSHALL`. An op after a longer pause counts as another flush.
 const MAX_FLUSH_PAUSE_MS: u64 = 10_000;
-/// The longest pause between two ops of one `FLUSHALL`, if they delete from different databases. It is shorter than the pause
-/// above, because such a pair is rare within one `FLUSHALL`: an op rarely ends exactly with the last key of a database.
+/// The longest pause between two ops of one `FLUSHALL`, if they have no database in common. The limit is stricter, because two such
+/// ops are more likely two separate flushes: within one `FLUSHALL`, an op rarely ends exactly at the last key of a database.
 const MAX_PAUSE_BETWEEN_DATABASES_MS: u64 = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -47,7 +47,7 @@ pub struct OpFileHead {
     /// The length of the previous file without its end frame; 0 if that is unknown.
     #[n(3)]
     pub previous_bytes: u64,
-    /// The number of the newest finished full backup since the archive last had a gap in its ops.
+    /// The number of the newest finished full backup, counting only those made since the last gap in the archive's ops.
     #[n(4)]
     pub backup: Option<u64>,
 }

@@ -18,7 +18,7 @@ use crate::types::{Address, Siblings};
 /// The media type of backups.
 pub const CONTENT_TYPE: &str = "application/vnd.causeway.backup";
 
-/// The maximum size of a frame. Most are far smaller, but a key is never split.
+/// The maximum size of a frame. Most are far smaller, but the record of a large key must fit into one frame.
 pub const MAX_FRAME_BYTES: usize = 1 << 30;
 
 /// The maximum size of a backup's first frame. With this limit, the reader rejects a text file at once: four printable characters,

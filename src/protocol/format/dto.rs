@@ -131,7 +131,7 @@ pub(super) fn is_written_as<T: Encode<()>>(value: &T, payload: &[u8]) -> bool {
     minicbor::encode(value, &mut rest).is_ok() && rest.0.is_empty()
 }
 
-/// A writer that compares: it accepts only these bytes, in order.
+/// A writer that stores nothing, and fails as soon as the written bytes differ from these expected bytes.
 struct Expected<'a>(&'a [u8]);
 
 impl Write for Expected<'_> {

@@ -32,7 +32,8 @@ pub enum FormatError {
     IllFormedOp { dot: Dot, problem: &'static str },
 }
 
-/// Returns the part of the error message that names the newest or the oldest readable version, whichever is nearer to `found`.
+/// Returns the part of the error message that says which versions this program reads. It names the newest one if `found` is too
+/// new, and otherwise the oldest.
 fn known(found: u8, oldest: u8, newest: u8) -> String {
     if found > newest {
         format!("the newest known here is {newest}")

@@ -9,8 +9,8 @@ impl Sibling {
         field(self.dot.to_string().as_bytes());
         field(&self.value.bytes());
         if let Value::Legacy(LegacyValue::Map(map)) = &self.value {
-            // A legacy map is a whole hash in one value, as release 0.2.0 stored it. Its bytes include neither the timestamps of
-            // its fields nor its deleted fields, so this adds them.
+            // A legacy map is a whole hash in one value, as release 0.2.0 stored it. `value.bytes()` omits the timestamps of its
+            // fields, and its deleted fields, so add them to the fingerprint here.
             for (name, stored) in map.stored() {
                 field(name);
                 field(&stored.stamp.0.to_be_bytes());

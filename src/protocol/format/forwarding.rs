@@ -137,7 +137,7 @@ pub enum BatchOutcome {
 }
 
 impl BatchOutcome {
-    /// Returns the total bytes of the batch's replies, and of the keys that a blocking command waits for.
+    /// Returns the total size in bytes of the batch's replies, and of the keys that a blocking command waits for.
     pub fn size(&self) -> usize {
         let Self::Ran(replies) = self else { return 0 };
         replies.bytes.len() + replies.awaited.iter().flat_map(|awaited| &awaited.keys).map(String::len).sum::<usize>()

@@ -79,8 +79,8 @@ struct PeerStateDto {
     removed: BTreeSet<NodeId>,
     #[n(18)]
     max_cache_bytes: Option<u64>,
-    /// Whether the sender's disk has no space left for cache writes. If this is set, `holds_cache_writes`, which makes such writes
-    /// wait, is set, too.
+    /// Whether writes to caches must fail, because the sender's disk has no space left for them. With `holds_cache_writes` alone,
+    /// they only wait. That field is always set together with this one.
     #[cbor(n(19), skip_if = "std::ops::Not::not")]
     refuses_cache_writes: bool,
     #[n(20)]

@@ -31,8 +31,9 @@ const VERSION_OF_PROTOCOL_5: u8 = 4;
 const VERSION_OF_PROTOCOL_7: u8 = 5;
 const VERSION_OF_PROTOCOL_8: u8 = 6;
 
-/// `IDEMPOTENCY_KEY` is the number of the op's field with the idempotency key. `SHORT_TEXT` and `LONG_TEXT` begin a CBOR text (RFC
-/// 8949): a length below 24 is added to `SHORT_TEXT`, and a greater length follows `LONG_TEXT`.
+/// The bytes that introduce the idempotency key in an encoded op. `IDEMPOTENCY_KEY` is its field number, and a CBOR text (RFC 8949)
+/// follows. A text of fewer than 24 bytes begins with the byte `SHORT_TEXT + length`. A longer one begins with `LONG_TEXT`, and
+/// then its length.
 const IDEMPOTENCY_KEY: u8 = 6;
 const SHORT_TEXT: u8 = 0x60;
 const LONG_TEXT: u8 = 0x78;
@@ -425,7 +426,8 @@ pub fn may_have_idempotency_key(bytes: &[u8]) -> bool {
         [IDEMPOTENCY_KEY, head, ref text @ ..] => usize::from(head) == usize::from(SHORT_TEXT) + text.len(),
         _ => false,
     };
-    // Most tails do not contain the byte `IDEMPOTENCY_KEY`, and `contains` finds that out many times faster than `begins`.
+    // A quick check first: most ops do not have the field number among their last bytes, and `contains` is many times faster than
+    // trying `begins` at each offset.
     tail.contains(&IDEMPOTENCY_KEY) && (0..tail.len()).any(begins)
 }
 

@@ -231,10 +231,10 @@ pub struct CacheReport {
     /// A bit for each database that all members last reported as a cache.
     #[n(1)]
     pub common: u16,
-    /// The bytes of the keys and values in the caches.
+    /// The total size of the keys and values in the caches.
     #[n(2)]
     pub bytes: u64,
-    /// The limit of these bytes. It is below the setting while the disk is nearly full.
+    /// The limit for that size. It is below the setting while the disk is nearly full.
     #[n(3)]
     pub max_bytes: u64,
     #[n(4)]
@@ -260,8 +260,8 @@ pub struct TwoPrimariesReport {
     pub last_written_ms: u64,
     #[n(4)]
     pub noticed_ms: u64,
-    /// Up to five keys that the most recent series of concurrent ordered ops wrote, as the store names them. Each has at most 1
-    /// KiB.
+    /// Up to five example keys from the latest series of concurrent ordered writes, in the form in which the store names them. Each
+    /// has at most 1 KiB.
     #[n(5)]
     #[cbor(default)]
     #[cbor(skip_if = "Vec::is_empty")]
@@ -411,7 +411,8 @@ pub struct WriteReceipt {
     /// Since when the write is visible, if the node still knows.
     #[n(2)]
     pub visible_ms: Option<u64>,
-    /// If the write is not visible yet: the first missing ops that block other ops which the node has received. Otherwise empty.
+    /// If the write is not visible yet: a few ops that the node lacks, and for which ops that it has received are waiting.
+    /// Otherwise empty.
     #[n(3)]
     pub waits_for: Vec<Dot>,
 }

@@ -104,9 +104,9 @@ pub struct ClientAddress {
     pub port: u16,
 }
 
-/// The names for which Sentinel clients have asked, at any node: none, `nearest`, or also `primary`. Each variant includes the ones
-/// before it. Nodes pass this value on in their role reports. When a name begins to stand for another node, nodes close client
-/// connections only if some client has asked for that name.
+/// Which Sentinel master names the clients have asked any node for: none, only `nearest`, or also `primary`. Each variant includes
+/// the ones before it. Nodes pass this value on in their role reports. When a name moves to another node, nodes disconnect their
+/// clients so that these ask again, but only if some client has ever asked for that name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
 pub enum SentinelDemand {

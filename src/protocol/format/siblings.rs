@@ -25,7 +25,8 @@ use crate::types::{
 
 const WHAT: &str = "key record";
 const NEWEST_VERSION: u8 = 12;
-/// How a [`SiblingsDto`] with one sibling and nothing else begins: a map of one, the field 0, an array of one.
+/// The first bytes of a [`SiblingsDto`] that has one sibling and nothing else. In CBOR, they mean: a map with one entry, the field
+/// number 0, an array with one item.
 const ONLY_SIBLING: &[u8] = &[0xa1, 0x00, 0x81];
 
 /// A key as the store keeps it.
@@ -143,7 +144,8 @@ impl<'a> EncodedRecord<'a> {
             return None;
         }
         let mut from = CborCursor(self.payload.strip_prefix(ONLY_SIBLING)?);
-        // These patterns name every field. A new field then does not compile until someone decides whether a reader needs it.
+        // These patterns list every field on purpose. After someone adds a field, this code does not compile until they have
+        // decided whether this fast path must handle it.
         let EncodedSibling { value, meta, dot: _, hlc: _, arrival: _, expiry: _, packed_shards: _ } =
             EncodedSibling::read(&mut from).ok()?;
         let Meta {

@@ -27,8 +27,8 @@ const SHARD: u8 = 3;
 /// A [`Value::Head`]: the sibling that represents a collection in the record of its key. The only byte is the type of the
 /// collection.
 const HEAD: u8 = 4;
-/// A [`Value::Renewal`]: a sibling that gives an existing value another expiry. The bytes have the type of that value: one byte for
-/// a collection type, 0 for a string, and no byte for a counter.
+/// A [`Value::Renewal`]: a sibling that gives an existing value another expiry. The bytes say which type that value has: the number
+/// of its collection type in one byte, a zero byte for a string, or nothing for a counter.
 const RENEWAL: u8 = 5;
 const MEMBER: u8 = 6;
 const TOMBSTONE: u8 = 7;
@@ -98,8 +98,9 @@ impl<'a> CborValue<'a> {
         Ok(Self { kind: Some(kind), bytes: from.string(MajorType::Bytes)? })
     }
 
-    /// Returns the [value](crate::types::Element::value) of an element whose only sibling holds `self`. Returns `None` unless
-    /// `self` is a string, a member or a score, whose stored bytes need no computation.
+    /// Returns the [value](crate::types::Element::value) that clients see for an element whose only sibling holds `self`. This
+    /// works for a string, a member of a set or a score, because their stored bytes are that value. Returns `None` for all other
+    /// kinds.
     pub(super) fn of_element(self) -> Option<&'a [u8]> {
         matches!(self.kind, None | Some(BINARY | MEMBER | SCORE)).then_some(self.bytes)
     }

@@ -206,8 +206,8 @@ fn pack_incremented(entry: &Entry, key: &mut Siblings, records: &mut [Siblings],
     }
 }
 
-/// Reduces an element's record to the parts that are needed to apply the change `element`. It drops the long strings that the
-/// change replaces. Returns an empty record if the change would not affect it.
+/// Shrinks an element's record to what is needed to apply the change `element`, by dropping the long strings that the change
+/// replaces. Returns an empty record if the change would leave the record as it is.
 fn needed_siblings(element: &ElementEntry, record: Siblings) -> Siblings {
     let is_replaced = |dot| element.replaces.contains(&dot);
     if element.value.is_none() && !record.is_packed() && !record.dots().any(is_replaced) {

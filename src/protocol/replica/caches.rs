@@ -23,7 +23,7 @@ use crate::types::DatabaseSet;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheSettings {
     pub databases: DatabaseSet,
-    /// The limit for the bytes of all keys and values in caches; 0 without cache databases.
+    /// The limit for the total size of all keys and values in caches, in bytes; 0 without cache databases.
     pub max_bytes: u64,
 }
 

@@ -42,8 +42,8 @@ pub struct ClusterTime {
     pub is_confirmed: bool,
     /// How far this node's wall clock is ahead of the median of all known wall clocks of members, its own included.
     pub own_skew_ms: i64,
-    /// When cluster time last jumped forward. The monotonic clock stops while a host is suspended, so a monotonic time before this
-    /// moment may be hours older than it seems.
+    /// When cluster time last jumped forward, as it does after the host was suspended. The monotonic clock stops during a
+    /// suspension, so an event before this moment may be hours older than its monotonic timestamp suggests.
     pub(super) steady_since: MonoMs,
 }
 
@@ -96,7 +96,8 @@ impl PeerClock {
         Self { least_ms, most_ms: least_ms.saturating_add_unsigned(max_age_ms), from_answer }
     }
 
-    /// Returns the offset in this range that is nearest to cluster time, so that a slow network does not look like a slow clock.
+    /// Returns the possible offset of the peer's clock that is nearest to cluster time. This gives the clock the benefit of the
+    /// doubt, so that a delay in the network does not look like a clock that is behind.
     fn nearest(self, time: ClusterTime) -> i64 {
         time.offset_ms.clamp(self.least_ms, self.most_ms)
     }
@@ -157,9 +158,11 @@ impl ClusterClock {
         self.time.offset_ms = offset_ms;
     }
 
-    /// Records the clock reading in a peer's push, unless this node has a reading from an answer of that peer. The age of a push is
-    /// unknown: it may have waited for hours while this process was paused. So a reading that is behind cluster time is ignored,
-    /// unless it is behind by more than the uptime of this process, which no wait can explain.
+    /// Records the clock reading in a peer's push, unless this node has a reading from an answer of that peer.
+    ///
+    /// A push may have waited for hours while this process was paused, and its old reading then looks like a clock that is behind.
+    /// So a reading that is behind cluster time is ignored. It does count if it is behind by more than the uptime of this process,
+    /// because no push can have waited that long.
     pub(super) fn read_push(&mut self, link: LinkId, wall: WallMs, now: MonoMs) {
         let clock = PeerClock::new(wall, now, PUSH_DELAY_MS, false);
         let offset_ms = clock.nearest(self.time);
@@ -203,7 +206,8 @@ impl ClusterClock {
         self.time.is_confirmed = self.time.is_confirmed || self.is_bounded_by(majority, own);
     }
 
-    /// Whether a majority of the clocks is at most a second behind cluster time, and a majority is at most a second ahead.
+    /// Whether the clocks confirm cluster time: a majority of them must show at least cluster time minus a second, and a majority
+    /// must show at most cluster time plus a second.
     fn is_bounded_by(&self, majority: usize, own: i64) -> bool {
         let answers = || self.peers.iter().flatten().filter(|peer| peer.from_answer);
         let earliest_ms = self.time.offset_ms.saturating_sub(PRECISION_MS);
@@ -218,7 +222,7 @@ fn offset(wall: WallMs, mono: MonoMs) -> i64 {
     i64::try_from(wall.0).unwrap_or(i64::MAX).saturating_sub_unsigned(mono.0)
 }
 
-/// Returns the largest group of clocks that agree. Of equally large groups, it returns the earliest.
+/// Returns the largest group of clocks that agree. Of equally large groups, it returns the one whose clocks show the earliest time.
 fn largest_agreeing_group(sorted: &[i64]) -> &[i64] {
     let groups = (0..sorted.len()).rev().map(|first| {
         let later = &sorted[first..];

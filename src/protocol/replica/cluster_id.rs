@@ -61,9 +61,10 @@ impl Replica {
             return own == theirs;
         }
         let Some(WithoutClusterId { restored_ops, .. }) = &peer.without_cluster_id else { return true };
-        // If this node is loading, its ops may all come from its own clients, so they don't identify the cluster. So it accepts a
-        // peer that was restored from a backup even without a common op, and loads that peer's data. The exception is when another
-        // reachable peer already has a cluster id and has finished loading.
+        // A peer that was restored from a backup without a cluster id must normally have an op in common with this node. But the
+        // ops of a loading node may all come from its own clients, and then say nothing about its cluster. So a loading node
+        // accepts such a peer without a common op, and loads its data, unless it can load from another reachable peer that has a
+        // cluster id and has finished loading.
         let is_source = |other: &PeerState| other.node != peer.node && !other.is_loading && other.cluster_id.is_some();
         let has_ops = match self.own_state.is_loading {
             true => self.links.answering_peer_states().any(is_source),

@@ -111,17 +111,17 @@ impl ReplicaOptions {
         ScanLimits { slice_records: self.scan_slice_records, kept_bytes: self.max_kept_bytes }
     }
 
-    /// Returns the limits for one op. If a peer's op needs too much memory, a node gets it by state transfer from a node that has
-    /// applied it, such as its writer. An op of the consensus group is committed before any node has applied it, so there may be
-    /// no such node. Therefore such an op has no memory limit.
+    /// Returns the limits for applying one op. An op of the consensus group has no memory limit. A node that finds an op too large
+    /// normally gets it by state transfer from a node that has applied it, such as its writer. But the group commits an op before
+    /// any node has applied it, so with a limit, perhaps no node ever would.
     pub(super) fn scan_limits_of(&self, op: Dot) -> ScanLimits {
         let limits = self.scan_limits();
         if op.origin.node == NodeId::GROUP { ScanLimits { kept_bytes: usize::MAX, ..limits } } else { limits }
     }
 }
 
-/// Advances the scans by at most `limits.slice_records` records, or a multiple for a restarted scan. Returns whether all scans are
-/// done.
+/// Advances the scans by at most `limits.slice_records` records. A scan that had to start over may read a multiple of that. Returns
+/// whether all scans are done.
 pub(super) fn advance_scans(
     scans: &mut Scans,
     records: &dyn KeyStates,

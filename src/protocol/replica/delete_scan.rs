@@ -20,7 +20,7 @@ use crate::types::{
 
 /// A scan remembers the ranges in which no value survives ([`Gap`]). If it has more than this many, it drops the shorter half.
 const MAX_GAPS: usize = 4_096;
-/// A scan may read a limited number of records at a time. A large record counts as one more record for each this many bytes.
+/// A scan may read only a limited number of records at a time. Against that limit, a record counts as 1 + its size divided by this.
 const BYTES_PER_RECORD: usize = 4 << 10;
 
 #[derive(Debug)]
@@ -28,8 +28,8 @@ pub(super) struct DeleteScan {
     pub(super) key: Key,
     pub(super) mask: Arc<DeleteMask>,
     progress: ScanProgress,
-    /// A factor for the number of records that the scan may read at a time. Each restart doubles it, so that the scan ends even if
-    /// other bulk deletes keep restarting it.
+    /// A multiplier for the number of records that the scan may read at a time. It doubles whenever the scan must start over, so
+    /// that the scan ends even if other bulk deletes keep making it start over.
     pace: usize,
     /// Counts of the records from which the delete removes values, by their [`RecordClass`] (for example live, or only tombstones).
     /// `taken` uses each record's class before the delete, and `left` its class afterwards.
@@ -41,7 +41,7 @@ pub(super) struct DeleteScan {
     ranges: Vec<ScannedRange>,
     /// The finished ranges in which no value survives the delete, in ascending order.
     gaps: Vec<Gap>,
-    /// The range without surviving values that ends with the last record that was read. The next record may extend it.
+    /// The [`Gap`] that is still growing: a range in which no value survives, up to the last record that the scan has read.
     open_gap: Option<Gap>,
 }
 
@@ -100,8 +100,9 @@ impl DeleteScan {
     pub(super) fn advance(&mut self, records: &dyn KeyStates, budget: &mut usize) -> Result<(), Unreadable> {
         if self.progress == ScanProgress::NotBegun {
             self.progress = ScanProgress::Reading;
-            // Each write of an element leaves a sibling in the key's record, and only a later op replaces that sibling. So if the
-            // writer of the delete has seen all siblings of the key, it has seen all elements.
+            // Each write of an element also leaves a sibling in the key's record, and only an op that has seen that write replaces
+            // the sibling. So if the node that wrote the delete had seen all siblings of the key, it had seen all elements. A
+            // delete of the whole collection then leaves no value, and the scan need not read the elements.
             let key = records.siblings_in_line(&self.key)?;
             if self.mask.delete.is_total && key.iter().all(|sibling| self.mask.has_seen(sibling)) {
                 return self.skip(key.element_counts.value_groups(self.kind()).into(), records);
@@ -115,9 +116,10 @@ impl DeleteScan {
         Ok(())
     }
 
-    /// Finishes the scan for a *trim* that this node writes: a bulk delete that keeps one range of the elements, as `LTRIM` does.
-    /// If that is quicker, it derives the results from the element counts or from the kept records, and does not read the deleted
-    /// ones. Otherwise it does nothing. `count` has the lower and the upper bound for the number of records that the trim keeps.
+    /// Tries to finish the scan of a *trim* without reading the deleted records. A trim is a bulk delete that keeps one range of
+    /// the elements, as `LTRIM` does; it must be this node's own write. The results are derived from the element counts, or by
+    /// reading the kept records if they are at most half of all. If neither works, this function does nothing. `count` has the
+    /// lower and the upper bound for the number of kept records.
     pub(super) fn skip_own_trim(
         &mut self,
         count: &RangeInclusive<u64>,
@@ -265,9 +267,10 @@ impl DeleteScan {
         }
     }
 
-    /// Applies the bulk delete to the record of an element that the same op also writes, and returns the siblings that survive. If
-    /// the scan has skipped reading the records, it has not counted those that remain. Only a record that the op writes can then
-    /// remain, with a tombstone, so this function counts it.
+    /// Applies the bulk delete to the record of an element that the same op also writes, and returns the siblings that survive.
+    ///
+    /// It also corrects the counts of a scan that did not read the records. Such a scan assumes that the deleted records disappear
+    /// entirely. But a record that the op writes can keep a tombstone, and must then be counted as remaining.
     pub(super) fn apply_to_named(&mut self, name: &Name, record: Siblings) -> Siblings {
         let siblings = record.unpacked_len();
         let left = self.mask.apply(name, record);

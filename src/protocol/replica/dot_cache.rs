@@ -61,7 +61,8 @@ impl DotCache {
         Some(SiblingDots { dots: vec![Origin::new(node, incarnation).dot(counter)], summary: PLAIN })
     }
 
-    /// Loads the entries of these keys into the processor's cache. The loop is short, so that the processor overlaps the loads.
+    /// Prefetches the entries of these keys into the CPU cache. The loop does little else, so that the CPU can run the loads in
+    /// parallel.
     pub(super) fn prefetch<'k>(&self, keys: impl ExactSizeIterator<Item = &'k Key>) {
         if keys.len() > 1 {
             let places: Vec<_> = keys.filter_map(|key| self.locate(key)).collect();

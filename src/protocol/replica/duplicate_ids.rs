@@ -24,8 +24,8 @@ use crate::causality::{NodeId, WallMs};
 /// How long a process counts as alive after it was last proven to be.
 pub const PROOF_MS: u64 = 30_000;
 
-/// How many node ids are remembered, and how many processes for each id. The least recently heard ones are evicted. If more than
-/// these are alive, each is evicted before it is heard again, and no duplicate is detected.
+/// How many node ids are remembered, and how many processes for each id. The least recently heard ones are evicted. If more nodes
+/// or processes than this keep pushing, each is evicted before its next push, and no duplicate is detected.
 const MAX_NODES: usize = 256;
 const MAX_PROCESSES: usize = 16;
 
@@ -42,8 +42,8 @@ struct HeardProcess {
     boot: u64,
     /// How many peer states this node had made when it first heard the process.
     first_contact: u64,
-    /// The sequence number of the newest peer state of this node that the process has named in a push ([`Echo`]), which proves that
-    /// it received that peer state. 0 if it has named none.
+    /// The number of the newest peer state of this node that the process has sent back in a push, as an [`Echo`]. It proves that
+    /// the process was alive after this node made that peer state. 0 if the process has sent back none.
     echoed: u64,
     /// When `echoed` last grew: the process was alive then.
     alive: MonoMs,
@@ -147,8 +147,8 @@ impl DuplicateIds {
         let echoed = echo.filter(|echo| echo.boot == self.boot).map_or(0, |echo| echo.number);
         self.hear(now.mono, sender, echoed, peer_state_count);
         if node == self.node {
-            // The sender has this node's id. If its pushes have named a peer state of this process, both were alive at once. The
-            // answer need not report the duplicate: the sender notices it from its own node id in that answer.
+            // The sender has this node's id. If it has echoed a peer state of this process, both processes were alive at once. The
+            // answer need not report the duplicate, because the sender will see that the answer comes from a node with its own id.
             let alive = self.alive(node, boot);
             alive.into_iter().for_each(|alive| self.claim(now, node, alive, effects));
             return None;
@@ -169,9 +169,9 @@ impl DuplicateIds {
     /// Records a peer's report that another process with this node's id was proven to be alive `age_ms` ago.
     pub(super) fn record_report(&mut self, now: Now, age_ms: u64, effects: &mut Vec<Effect>) {
         let proven = MonoMs(now.mono.0.saturating_sub(age_ms));
-        // `age_ms` does not include the network delay of the answer, so a slow answer makes the report look newer than it is. So an
-        // old report may only extend a duplicate that this node already knows of. Otherwise it could bring back a duplicate that
-        // has just expired.
+        // `age_ms` does not include the time that the answer spent in the network, so the proof may be older than it looks. A late
+        // answer could then bring back a duplicate that has just expired here. To prevent that, a report that is older than half of
+        // `PROOF_MS` only prolongs a known duplicate, and never starts a new one.
         let has_claim = self.claims.contains_key(&self.node);
         let max_age_ms = if has_claim { PROOF_MS } else { PROOF_MS / 2 };
         if age_ms < max_age_ms {

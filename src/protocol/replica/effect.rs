@@ -116,8 +116,8 @@ pub enum Input {
     /// This node relays calls of the consensus group between peers that don't reach each other, and these calls wait for ops. For
     /// the next second, this node forwards the ops that other nodes wrote without the usual delay.
     Relaying,
-    /// The body of a push or a chunk has been arriving for a while, and is not complete yet. Any peer could be its sender, so no
-    /// peer counts as [stalled](super::PeerFlow::Stalled).
+    /// The body of a push or a chunk has been arriving for a while, and is not complete yet. Its sender is not known yet, so every
+    /// peer whose ops this node waits for counts as still sending, and not as [stalled](super::PeerFlow::Stalled).
     SlowPush,
     /// An operator has ended the [loading](super::loading).
     EndLoading,
@@ -213,7 +213,7 @@ impl Write {
         self.entries.is_empty() && self.messages.is_empty()
     }
 
-    /// Returns the bytes of the write's changes and messages, for memory limits.
+    /// Returns the size in bytes of the write's keys, changes and pub/sub messages. Memory limits count this size.
     pub fn size(&self) -> usize {
         let changes = self.entries.iter().map(|(key, change)| key.len() + change.size());
         changes.chain(self.messages.iter().map(Message::size)).sum()
@@ -264,7 +264,7 @@ pub struct AcceptedWrite {
 pub struct WriteResults {
     /// The new sum of each counter.
     pub sums: Vec<(Key, i128)>,
-    /// The keys whose expiry the write should have changed, but which had no live value.
+    /// The keys for which the client asked to change the expiry, but which had no live value.
     pub missing: Vec<Key>,
     /// The earliest expiry among the values that the write has written or given a new expiry.
     pub expires: Option<WallMs>,
@@ -373,9 +373,9 @@ pub struct KeyUpdate {
     /// The sum of the counter on this node after an increment, a delete or a reset, if there is one. The sum depends on the order
     /// in which ops arrive, so the log stores it beside the op, for clients that watch the changes of keys.
     pub sum: Option<Number>,
-    /// Set if, after the op, the key is an [ended](Siblings::is_ended) session: one that a stale sibling hides. Also set if the op
-    /// makes such a session visible again. Like `sum`, this depends on the order in which ops arrive, so the log stores it for
-    /// clients that watch the changes of keys.
+    /// Set if the key is an [ended](Siblings::is_ended) session after the op (a stale sibling hides it), or if the op makes an
+    /// ended session visible again. This depends on the order in which ops arrive, and so can't be derived from the op later. The
+    /// log therefore stores it beside the op, for clients that watch the changes of keys.
     pub ending: Option<Box<KeyEnding>>,
 }
 
@@ -383,7 +383,7 @@ pub struct KeyUpdate {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AppliedDelete {
     pub mask: Arc<DeleteMask>,
-    /// The mask changes no record outside of these ranges.
+    /// The ranges of elements that the delete affects. All records outside of them stay as they are.
     pub extents: Vec<NameRange>,
     /// The ranges in which the delete has left no value, in ascending order.
     pub gaps: Vec<Gap>,
@@ -449,8 +449,8 @@ pub struct Recovered {
 /// What a store holds after it merged another node's state into its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InstalledState {
-    /// The checkpoint after the merge. Its log position is [far ahead](super::LEAP) of the last op's. Each sibling records the log
-    /// position at which it arrived, and the positions in between are reserved for the siblings that came by state transfer.
+    /// The checkpoint after the merge. Its log position is [far ahead](super::LEAP) of the last op's. Every sibling stores the log
+    /// position at which it arrived, and the siblings from the state transfer get the skipped positions.
     pub checkpoint: Checkpoint,
     /// The [parents](crate::causality::Ancestry) of every incarnation that this node or the sending peer knew.
     pub ancestry: Ancestry,
@@ -500,7 +500,8 @@ pub struct Visible {
     pub received: WallMs,
     /// Whether the op has pub/sub messages that are [too old](super::ReplicaOptions::max_message_age_ms) to be delivered.
     pub is_late: bool,
-    /// For an ordered op, an earlier ordered op that its writer lacked. If set, [two primaries](super::two_primaries) have written.
+    /// Set if this op is an ordered write whose writer did not have an earlier ordered op: the dot of that earlier op. It means
+    /// that [two primaries](super::two_primaries) have written concurrently.
     pub concurrent_with: Option<Dot>,
 }
 
@@ -560,7 +561,7 @@ pub struct View {
     /// maximum number of incarnations.
     pub out_of_incarnations: bool,
     pub waiting_ops: usize,
-    /// The bytes of the keys, values and pub/sub messages of the received ops that wait for their dependencies.
+    /// The total size in bytes of the keys, values and pub/sub messages in the received ops that wait for their dependencies.
     pub waiting_bytes: usize,
     /// Whether the [buffer](super::delivery) for received ops that wait for their dependencies has rejected ops, and is still more
     /// than half full.
@@ -601,8 +602,8 @@ pub struct View {
     pub expired_keys: u64,
     /// How many keys of caches this node has [cleaned up](super::invalidation) since the start.
     pub stale_keys: u64,
-    /// How many writes to sessions have become [stale](Siblings::stale) since the start. Only those count that became stale when
-    /// this node applied an op.
+    /// How many writes to sessions have become [stale](Siblings::stale) since the start. It counts them when this node applies an
+    /// op, and so misses those that become stale through a state transfer.
     pub stale_writes: u64,
     /// How many pub/sub messages this node has dropped since the start, because they came too late.
     pub late_messages: u64,
@@ -651,9 +652,9 @@ pub struct LinkView {
     pub has_answered: bool,
     /// The ops that the peer has on its disk, according to the newest peer state.
     pub vector: Option<VersionVector>,
-    /// Further ops that the peer has reported to have. Its `vector` omits them, because it has a later incarnation of the same node
-    /// that depends on them. Only the last such op of each origin is listed. With these dots, [`View::lacks`] computes on demand
-    /// what the peer lacks, so the replica need not compute that for each view.
+    /// Ops that the peer has, but that `vector` covers only indirectly, through a later incarnation of their node. The list has the
+    /// last such op of each origin. [`View::lacks`] needs them to compute what the peer lacks. It does that on demand, which saves
+    /// the replica that work for each view.
     pub implied: Vec<Dot>,
     /// The protocol versions that the peer speaks, if it was ever heard.
     pub protocol: Option<Protocol>,

@@ -64,8 +64,8 @@ pub struct PeerContact {
     /// The horizon for this peer. `None` if there is none yet, or if cluster time has jumped forward since, as after a suspension
     /// of the host.
     pub horizon: Option<MonoMs>,
-    /// The last moment up to which this node has the peer's ops, and the peer has this node's ops. The node [reaps](super::reaping)
-    /// nothing that became due after this moment, unless its disk is low.
+    /// The last moment up to which this node has the peer's ops, and the peer has this node's ops. Unless its disk is low, the node
+    /// does not [reap](super::reaping) anything that expired after this moment.
     pub shared: Option<MonoMs>,
     /// Since when this node has been waiting for ops that the peer is known to have.
     pub awaits_since: Option<MonoMs>,
@@ -150,17 +150,17 @@ pub(super) struct PeerHorizon {
     pub(super) reached: Option<MonoMs>,
     /// The newest peer state whose ops have all arrived at this node.
     pub(super) received: Option<PeerState>,
-    /// The peer state whose ops this node waits for. A newer one does not replace it: under load, the newest is always ahead of
-    /// this node, so the horizon would never advance.
+    /// The peer state whose ops this node waits for. It is kept even when newer peer states arrive. Under load, the newest one
+    /// always lists ops that are still on their way, so a node that always waited for the newest would never advance its horizon.
     awaited: Option<AwaitedPeerState>,
     /// The peer is known to have all ops that this node had written up to this moment.
     delivered: Option<MonoMs>,
-    /// The pending value of `delivered`: a moment, and this node's last op at that moment. Once the peer has that op, `delivered`
-    /// advances to that moment.
+    /// A moment, and the last op that this node had written by then, which the peer still lacks. Once the peer has that op,
+    /// `delivered` advances to that moment.
     delivering: Option<(MonoMs, Dot)>,
-    /// Lets this node bound the age of the peer's later pushes. The moment is the arrival of an earlier push of the peer, and the
-    /// `Echo` identifies the first peer state that this node made afterwards. Each push names the last peer state that its sender
-    /// got in an answer. So a push that names this peer state, or a later one, was sent after that moment.
+    /// Lets this node prove that a push of the peer is recent. Each push names (*echoes*) the last peer state that its sender got
+    /// from this node. For example, a push arrives at time 10, and the next peer state of this node will have the number 7. This
+    /// field then holds (7, 10): a push that echoes 7 or more must have been sent after time 10.
     next_echo: Option<(Echo, MonoMs)>,
     pushed: Option<MonoMs>,
     answered: Option<MonoMs>,
@@ -197,8 +197,8 @@ impl PeerHorizon {
         self.reached.min(self.delivered)
     }
 
-    /// Advances `delivered`. `lacks` has this node's own ops that the peer lacks, according to its answer to a push that was sent
-    /// at `sent`.
+    /// Advances the moment up to which the peer is known to have this node's own ops. `lacks` has those of these ops that the peer
+    /// lacks, according to its answer to a push that was sent at `sent`.
     pub(super) fn record_delivery(&mut self, sent: MonoMs, lacks: &[OpRange]) {
         let Some(newest) = lacks.last() else {
             (self.delivered, self.delivering) = (self.delivered.max(Some(sent)), None);
@@ -210,9 +210,9 @@ impl PeerHorizon {
         if let Some((moment, _)) = self.delivering.take_if(has_arrived) {
             self.delivered = self.delivered.max(Some(moment));
         }
-        // After a restart of either node, the peer can lack ops of several incarnations of this node. `delivering` tracks only one
-        // op, so it tracks the last incarnation in `lacks`. `delivered` advances only when the peer lacks ops of at most one
-        // incarnation.
+        // This node watches for the arrival of a single op at the peer. After a restart of either node, the peer can lack ops of
+        // several incarnations of this node. The watched op is then one of the incarnation that `lacks` lists last. Its arrival
+        // proves nothing about the other incarnations, so the check above also requires that the peer lacks none of their ops.
         self.delivering.take_if(|(_, last)| last.origin != newest.origin);
         self.delivering.get_or_insert((sent, newest.origin.dot(newest.last)));
     }
@@ -259,9 +259,9 @@ impl PeerHorizon {
         }
     }
 
-    /// Checks at once whether newly visible ops advance the horizon, but only if the node's readiness depends on it: for the first
-    /// horizon, and for the first one after the peer has finished loading. Later horizons advance with the next peer state, which
-    /// is soon enough.
+    /// Advances the horizon if the ops that this node was waiting for have become visible. It does so only while the node's
+    /// readiness depends on it: until the node has caught up with a peer state in which the peer was not loading. After that, the
+    /// horizon advances when the next peer state arrives, which is soon enough.
     pub(super) fn record_ops(&mut self, log: &LogState) {
         if self.received.as_ref().is_none_or(|received| received.is_loading) {
             self.check_awaited(log);

@@ -221,8 +221,8 @@ pub(super) fn request_hash(changes: &[(Key, Change)]) -> u128 {
 /// Hashes one key and its change. Ops store the result, so the hash function must stay the same in later releases.
 fn change_hash(key: &str, change: &Change) -> u128 {
     let (kind, amount, ttl) = match change {
-        // These changes can share one hash. Except for `Delete`, only transactions and the node itself make them, and neither uses
-        // idempotency keys.
+        // All these kinds of change get the same hash. That is safe, because `Delete` is the only one that can come with an
+        // idempotency key. The others come from transactions or from the node itself.
         Change::Delete
         | Change::Restart(..)
         | Change::HyperLogLog(_)

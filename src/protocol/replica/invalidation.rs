@@ -56,8 +56,8 @@ const MAX_KEYS: usize = 256;
 pub struct Suspects {
     /// For each database that a client has emptied, as with `FLUSHDB`: all ops that this node had before that op.
     pub flushed: BTreeMap<usize, VersionVector>,
-    /// All ops that this node had when it last completed an incoming state transfer, or when all members had reported a `postponed`
-    /// database as a cache. A value may be stale if this node itself wrote it in one of these ops.
+    /// Set when an incoming state transfer completes, or when all members have reported a `postponed` database as a cache. It has
+    /// all ops that this node had at that moment. Each value that this node itself wrote in one of these ops may be stale.
     pub merged: Option<VersionVector>,
     /// The caches whose clean-up is postponed until all members have reported them as caches. When that happens for one of them,
     /// the values that this node wrote count as possibly stale.
@@ -103,8 +103,8 @@ impl Suspects {
         self.merged.take_if(|_| caches.named.is_empty());
         self.postponed = self.postponed.common(caches.named);
         if self.merged.is_some() {
-            // The search for the values in `merged` skips each database that not all members have reported as a cache. It may skip
-            // one even if the last report arrives before the search ends. So such a database needs a search of its own later.
+            // A search for stale values is due or running. It skips each database that some member has not reported as a cache, and
+            // may still skip it if that report arrives during the search. So remember these databases for a later search.
             self.postpone(unconfirmed);
         } else if !self.postponed.common(caches.confirmed).is_empty() {
             self.merged = Some(staged.clone());
@@ -144,16 +144,16 @@ impl SuspectSearch<'_> {
         record.unpacked().deletable().any(|dot| self.is_suspect(key, dot))
     }
 
-    /// Whether a collection may have [suspect](Suspects) elements although no *head* is suspect. A head is a sibling that
-    /// represents the collection in the key's own record. That can't happen after a `FLUSHDB`: a later write to the collection
-    /// replaces a suspect head, which causes a clean-up. But after a state transfer, the only head may be a peer's, while some
-    /// elements were written by this node.
+    /// Whether the search must read a collection's elements, because they may be [suspect](Suspects) even if nothing in the key's
+    /// own record is. That is possible after a state transfer: the key's record may have only a sibling that a peer wrote, while
+    /// this node wrote some of the elements. It is not possible after a `FLUSHDB`. The key's record then keeps a suspect sibling
+    /// until the next write to the collection replaces it, and that write causes a clean-up.
     fn may_hide_suspect(&self, key: &str, siblings: &Siblings) -> bool {
         self.merged_in(database_of(key)).is_some() && !siblings.element_counts.is_empty()
     }
 
-    /// Whether a key of the [`databases`](Self::databases) has a [suspect](Suspects) (possibly stale) value. This function may read
-    /// all elements of the key.
+    /// Whether a key has a [suspect](Suspects) (possibly stale) value. The key must be in one of the
+    /// [`databases`](Self::databases). This function may read all elements of the key.
     pub fn finds(&self, key: &str, siblings: &Siblings, records: &dyn KeyStates) -> Result<bool, Unreadable> {
         if self.has_suspect(key, siblings) {
             return Ok(true);
@@ -179,9 +179,10 @@ impl SuspectSearch<'_> {
         let adds_to_suspect = elements.any(|(element, record)| {
             matches!(element.value, Some(Value::CounterShard(_))) && replaces_suspect(&element.replaces, record)
         });
-        // If an op replaces all values of a key, the replica does not read the key's record. So in that case, assume that each
-        // replaced dot was a value, and not a tombstone. That assumption would be wrong for an element, whose record the replica
-        // always reads: if that record is empty, the replaced dot may be a tombstone that this node has reaped.
+        // If an op replaces all values of a key, the replica does not read the key's record, and `before.siblings` is empty. It is
+        // then unknown whether a replaced dot was a value or a tombstone, so assume a value. Elements need no such guess, because
+        // the replica always reads their records. For them the guess would even be wrong: an empty record can mean that the
+        // replaced dot was a tombstone, which this node has reaped.
         let replaces_unread =
             before.siblings.is_empty() && entry.replaces.iter().any(|dot| self.is_suspect(&entry.key, *dot));
         before.summary.values > 0

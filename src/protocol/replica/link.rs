@@ -55,8 +55,8 @@ pub(super) struct Links {
     hurried: Option<MonoMs>,
     /// Until this time, the links forward the ops that other nodes wrote without the usual delay, because this node is a relay.
     relays_until: MonoMs,
-    /// The cache databases that the sender of the last received push has reported. While no link knows its peer's cache settings,
-    /// the node uses this set as the peers' settings.
+    /// The cache databases that the last received push has reported for its sender. This is a fallback: as long as no link knows
+    /// the cache settings of its peer, this node assumes that its peers have these caches.
     caches_of_sender: Option<DatabaseSet>,
 }
 
@@ -72,7 +72,8 @@ struct Link {
     /// dependencies.
     sent: BTreeMap<Origin, SentOps>,
     window: SendWindow,
-    /// Whether a request waits for a new peer state.
+    /// Whether a request at this node, such as a client's, waits for the peer to send a new peer state
+    /// ([`Input::Ask`](super::Input)).
     is_asked: bool,
     /// Whether the last message asked the peer for a sync.
     has_asked_for_sync: bool,
@@ -82,7 +83,8 @@ struct Link {
     /// The session databases in the last peer state, which may be from before this node's start.
     sessions: DatabaseSet,
     failures: u32,
-    /// How many pushes in a row should have carried ops, but brought none to the peer. Digests between these pushes do not count.
+    /// The number of consecutive failed attempts to push ops to the peer; the backoff grows with it. An attempt also counts as
+    /// failed if the sender put no op into the push. A digest between two attempts neither adds to this number nor resets it.
     refusals: u32,
     retry_at: MonoMs,
     /// The earliest time at which this node may offer the peer a chunk of a state transfer.
@@ -102,8 +104,7 @@ struct Link {
     /// Identifies the last peer state that came in an answer from the peer's address. The next push carries this id, as proof that
     /// this node sent the push after that answer.
     echo: Option<Echo>,
-    /// For each origin of which the peer lacks ops: the last op of that origin that the peer has, and since when it has been the
-    /// last.
+    /// For each origin of which the peer lacks ops: the peer's last op of that origin, and since when the peer has got no further.
     lags: BTreeMap<Origin, OriginLag>,
     /// Whether the peer lacks ops of some origin, and has received none of them between the last two peer states.
     stuck: bool,
@@ -114,8 +115,8 @@ struct Link {
 #[derive(Clone, Copy, Debug)]
 struct SentOps {
     last: u64,
-    /// When the peer received the first of these ops. The resend timer starts here, and not when the peer last made progress
-    /// ([`OriginLag::since`]): that may be long ago, and would cause a resend after each answer.
+    /// When the peer received the first of these ops. The resend timer starts here. If it started at the peer's last progress
+    /// ([`OriginLag::since`]), which may be long ago, it could have run out already, and each answer would cause a resend.
     since: MonoMs,
 }
 
@@ -138,9 +139,9 @@ impl Link {
     fn view(&self, contact: PeerContact) -> LinkView {
         let progress = self.progress.as_ref();
         let peer_state = progress.map(|progress| &progress.peer_state);
-        // The view shows only ops that the peer has synced. `implied` lists ops that the peer's vector omits because it has a later
-        // incarnation that depends on them. The ops of that incarnation may not be synced yet. So leave the `implied` ops out while
-        // the peer has unsynced ops.
+        // The view must show only ops that the peer has synced. `implied` lists ops that the peer's vector covers only indirectly,
+        // through a later incarnation of their node. While the peer has unsynced ops, it is unknown whether the implied ops are
+        // synced, so leave them out.
         let implied = progress.filter(|_| !self.has_unsynced_ops()).map(|progress| progress.implied.clone());
         LinkView {
             node: self.node,
@@ -185,8 +186,9 @@ impl Link {
         }
     }
 
-    /// Replaces the peer state with a newer one. `implied` lists ops that the peer has although its vector omits them, because a
-    /// later incarnation includes them. The implied ops that the same process of the peer reported earlier stay valid.
+    /// Replaces the peer state with a newer one. `implied` is [`PushAnswer::implied`](super::PushAnswer::implied): ops that the
+    /// peer has, but that its vector covers only indirectly. Unless the peer has restarted, the link also keeps the implied ops of
+    /// earlier answers.
     fn replace_progress(&mut self, peer_state: PeerState, implied: Option<Vec<Dot>>, ancestry: &Ancestry) {
         let mut answered = implied.is_some();
         let mut implied = implied.unwrap_or_default();
@@ -194,8 +196,8 @@ impl Link {
             answered |= old.answered;
             let newer: BTreeSet<Origin> = implied.iter().map(|dot| dot.origin).collect();
             implied.extend(old.implied.into_iter().filter(|dot| !newer.contains(&dot.origin)));
-            // Forget the `implied` ops that this node can now derive itself, from the peer's vector and the parents of its
-            // incarnations.
+            // Drop each implied op if this node knows enough about earlier incarnations to see by itself that the peer's vector
+            // covers that op.
             implied.retain(|dot| !ancestry.covers(&peer_state.vector, *dot));
         }
         let boot = peer_state.boot;
@@ -284,9 +286,9 @@ impl Link {
         if now < send_at {
             return LinkAction::Wait(send_at);
         }
-        // When a new sample of the round-trip time is due, send a digest in place of the ops: only the answer to a digest does not
-        // wait for the peer's disk. Otherwise a busy link to a peer with a slow disk could count as a link with a high network
-        // latency forever.
+        // When a new sample of the round-trip time is due, send a digest in place of the ops. Only a digest measures the network
+        // alone, because the peer answers other pushes after it has written them to disk. Without digests, a busy link to a peer
+        // with a slow disk could be mistaken forever for a link with a high network latency.
         LinkAction::Send(if sample_at <= now { Vec::new() } else { ops })
     }
 

@@ -54,7 +54,8 @@ pub(super) struct StagedOp {
 
 #[derive(Debug)]
 pub(super) enum OpSource {
-    /// A client of this node, which waits for a response. `Replaces` decides the causal context in the response.
+    /// A client of this node, which waits for a response. The causal context in that response depends on which siblings the write
+    /// [`Replaces`].
     Client(RequestId, Replaces, Option<Arc<WriteResults>>),
     /// This node itself, when it deletes [stale values](super::invalidation) from a cache.
     CleanUp,

@@ -59,7 +59,7 @@ pub(super) struct UnknownMembers(BTreeMap<NodeId, WallMs>);
 
 impl UnknownMembers {
     pub(super) fn record(&mut self, now: WallMs, sender: NodeId, links: &Links, effects: &mut Vec<Effect>) {
-        // The sender is not unknown if it is a configured peer. It may also be any peer whose id this node has not learned yet.
+        // Don't record the sender if it is a configured peer, or could be one because this node has not learned all its peers' ids.
         if links.nodes().any(|node| node.is_none_or(|node| node == sender)) {
             return;
         }

@@ -116,9 +116,10 @@ pub struct Echo {
 pub struct PushAnswer {
     /// The receiver's peer state. It acknowledges all ops that its vector includes.
     pub receiver: PeerState,
-    /// Ops that the receiver has although its vector does not list their origins. A vector omits an incarnation if it has a later
-    /// one of the same node that depends on it. For each such origin that the push mentions, this list has the receiver's last op.
-    /// The sender may not know which incarnations the later one depends on, and so may be unable to derive these ops itself.
+    /// Ops that the receiver has, but that its vector covers only indirectly. A vector drops the entry of an incarnation once it
+    /// has a later incarnation of the same node that depends on it. The sender may not know of that dependency, and would then
+    /// think that the receiver lacks the earlier ops. So for each dropped origin that the push mentions, this list has the
+    /// receiver's last op.
     pub implied: Vec<Dot>,
     /// The missing dependencies that the sender must push first. Set if the receiver rejected ops because its
     /// [buffer](super::delivery) for ops that wait for their dependencies was full.

@@ -63,8 +63,8 @@ pub enum GroupCall {
 }
 
 /// Asks the receiver to pass a request on to one of its peers, and to return that peer's answer. A request is relayed only once.
-/// This call addresses a node, whichever journal it has. So the voter ids `from` and `to` of the enclosing [`GroupRequest`] have no
-/// `identity`.
+/// Relaying concerns nodes, not Raft voters. So in the enclosing [`GroupRequest`], the voter ids `from` and `to` have only the node
+/// id, and their `identity` is 0.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct RelayCall {
     #[n(0)]
@@ -143,8 +143,8 @@ pub struct ProposalBundle {
     /// The id of the first batch; the other batches have the next numbers. This id also identifies the bundle if it is sent again.
     #[n(1)]
     pub first: BatchId,
-    /// The sender no longer waits for any of its earlier calls of this kind whose number is below this one: each was answered or
-    /// abandoned.
+    /// The sender no longer waits for any batch with a number below this one: it has got the outcome, or has given up. The primary
+    /// ignores a late bundle of such batches.
     #[n(2)]
     pub settled_before: u64,
     /// The sender's version vector. The primary runs the batches only once it has all these ops.

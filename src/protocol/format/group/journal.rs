@@ -62,7 +62,8 @@ pub fn decode(mut file: &[u8]) -> Result<JournalRecord, FormatError> {
         if let Some(JournalRecord { mut entries, first, .. }) = state {
             let kept = entries.partition_point(|entry| entry.id.index < record.first);
             entries.truncate(kept);
-            // After a snapshot, the new entries may not continue the earlier ones. The earlier entries are then dropped.
+            // Keep the earlier entries only if this record's entries follow them without a gap. There can be a gap after a
+            // snapshot.
             if entries.last().is_some_and(|last| last.id.index + 1 == record.first) {
                 entries.append(&mut record.entries);
                 record = JournalRecord { first, entries, ..record };

@@ -81,9 +81,10 @@ pub struct VoterReport {
     /// Whether the node is in a group, or has been in one since it got ordered databases.
     #[n(8)]
     pub was_member: bool,
-    /// The node's version vector, from which a new group would begin. Set only if the node has no primary and may form a group.
-    /// Unless the node is writing without a quorum, the field also stays unset while the node still runs any write outside of a
-    /// group.
+    /// The node's version vector, from which a new group would begin. Set only if the node has no primary and may form a group. If
+    /// the node is still running writes outside of a group, it sets the field only once they have finished, so that the vector
+    /// includes them. A node that is writing without a quorum does not wait for that, because its writes go on until there is a
+    /// primary.
     #[n(9)]
     pub vector: Option<VersionVector>,
     /// The [weight](crate::types::OpSize::weight) of the largest write that the node has the memory for.
@@ -157,15 +158,14 @@ impl RelayedReport {
 /// writes while they have no primary.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct SideReport {
-    /// The ops that a node must have before it runs the ordered writes of this side of the partition. They include all ordered
-    /// writes that the reporting node has, except those that the currently chosen node has run.
+    /// The ops that a node must have before it may become the writer of this side. They include all ordered writes that the
+    /// reporting node has, except those that the current writer has run.
     #[n(0)]
     pub needed: VersionVector,
-    /// A node's offer to run the ordered writes of this side of the partition, which the reporting node supports. It may be the
-    /// reporting node's own offer.
+    /// The offer to become this side's writer that the reporting node supports. It may be the reporting node's own offer.
     #[n(1)]
     pub supported: Option<WriterClaim>,
-    /// Whether the node that was chosen to run this side's ordered writes may already have run some whose ops are not in `needed`.
+    /// Whether the chosen writer may already have run ordered writes, which `needed` does not include yet.
     #[n(2)]
     pub has_written: bool,
 }

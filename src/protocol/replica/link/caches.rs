@@ -10,7 +10,8 @@ use crate::replica::log::LogState;
 use crate::replica::message::PeerState;
 use crate::types::DatabaseSet;
 
-/// Whether the peer state is still current: no staged op of its node comes from a later start of that node.
+/// Whether the peer state comes from its node's latest start, as far as this node can tell. It does not if this node has staged an
+/// op that the peer wrote after a later start.
 fn is_current(peer_state: &PeerState, log: &LogState) -> bool {
     let staged = &log.staged().vector;
     let has = |vector, origin| log.ancestry().covered_up_to(vector, origin) > 0;
@@ -42,8 +43,8 @@ impl Links {
         }
     }
 
-    /// Records the cache settings in a received push. They are not stored in a link, because the links may know only the addresses
-    /// of their peers, and then none of them matches the sender's id.
+    /// Records the cache settings of the node that has sent a push. They are stored apart from the links, because this node may not
+    /// know yet which link leads to the sender: a link may know only its peer's address, and not its id.
     pub(in crate::replica) fn record_sender(&mut self, caches: CacheSettings) {
         self.caches_of_sender = Some(caches.databases);
     }
@@ -65,8 +66,8 @@ impl Links {
         CacheAgreement { named, undisputed, confirmed: self.common_caches() }
     }
 
-    /// Returns the largest size limit for caches that a member has reported. Evictions are replicated deletes, so with its own
-    /// limit, one node with too small a setting could empty the caches of all nodes.
+    /// Returns the largest size limit for caches that a member has reported. All nodes use this limit, because an eviction deletes
+    /// the key at every node. If each used its own setting, one node with a tiny limit could empty the caches of all nodes.
     pub(in crate::replica) fn max_cache_bytes(&self) -> u64 {
         let reported = self.links.iter().filter_map(|link| Some(link.caches?.max_bytes));
         reported.fold(self.options.caches.max_bytes, u64::max)

@@ -54,7 +54,8 @@ impl Links {
         self.ended(id, 0);
         let link = &mut self.links[id.0];
         link.record_push(&message, !carried.is_empty());
-        // A peer may answer digests but accept no ops, so the answer to a digest does not reset the backoff.
+        // Keep backing off if the last pushes of ops have failed, even if this answer is to a digest: a peer may answer digests,
+        // and still reject all ops.
         link.retry_at = MonoMs(now.mono.0 + pause_ms(link.refusals));
         if !message.follows_gap {
             for dot in carried {
@@ -70,9 +71,9 @@ impl Links {
             }
         }
         if !answer.missing.is_empty() {
-            // The peer has rejected ops, because its buffer for ops that wait for their dependencies was full. Send all ops again,
-            // beginning with the dependencies that the peer misses. Retry at once, unless this link already forwards these
-            // dependencies: then pause first.
+            // The peer has rejected ops because its buffer for ops with missing dependencies was full. Send all ops again,
+            // beginning with the dependencies that it lacks. If this link was already forwarding all those dependencies, a retry
+            // changes nothing, so pause before it. Otherwise retry at once.
             link.sent.clear();
             link.window.fall_back();
             if answer.missing.iter().all(|dot| link.forward.contains(&dot.origin)) {
@@ -82,9 +83,9 @@ impl Links {
         let is_full = answer.receiver.is_full;
         self.learn(now, id, answer.receiver, Some(answer.implied), log, effects);
         let link = &mut self.links[id.0];
-        // This node normally reaps expired values only when each peer has received its ops. It does not wait for a peer with a full
-        // disk. Such a peer accepts no writes of clients. And to recover, it may need a state transfer from which the expired
-        // values are gone.
+        // This node normally reaps an expired value only after each peer has received this node's ops. But a peer with a full disk
+        // counts as if it had them all, so that it does not block the reaping. That peer accepts no writes of clients, so it can't
+        // extend an expiry. And to recover, it may need a state transfer that no longer contains the expired values.
         let is_undelivered = |ops: &OpRange| ops.origin.node == self.options.node && !is_full;
         let undelivered = Vec::from_iter(link.lacks(log).iter().copied().filter(is_undelivered));
         link.horizon.record_delivery(message.sent, &undelivered);
