@@ -119,7 +119,8 @@ impl<'a> Demand<'a> {
         }
     }
 
-    /// Whether this is the first check of a client's write, and not a later check or a request of a peer.
+    /// Whether this is a client's write at its first admission. `false` for the second check of a transaction, and for the requests
+    /// of peers and of the group.
     fn is_new_write(self) -> bool {
         matches!(self.kind, RequestKind::Announced | RequestKind::Write(_) | RequestKind::Transaction)
     }

@@ -69,7 +69,8 @@ pub fn trace_context(span: &SpanContext) -> TraceContext {
     }
 }
 
-/// Returns the context of a span at another node, or of an earlier process.
+/// Converts a trace context to OpenTelemetry's type. The result is marked as remote: its span belongs to another node, or to an
+/// earlier process of this one.
 pub fn span_context(trace: &TraceContext) -> SpanContext {
     SpanContext::new(
         TraceId::from_bytes(trace.trace_id),

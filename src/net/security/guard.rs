@@ -25,7 +25,7 @@ use super::auth::{
     self, Challenge, RejectReason, RejectedRequest, RequestVerifier, SharedKeyring, VerifiedHead, VerifiedRequest,
 };
 
-/// The path of the call that asks for the challenge of signed requests.
+/// The path of the *hello* call, with which a peer asks for the [`Challenge`] that its signatures must include.
 pub const HELLO_CALL: &str = "/replication/v1/hello";
 
 /// After a rejection is logged, the same node and reason are not logged again for this long.

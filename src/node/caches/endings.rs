@@ -17,7 +17,7 @@ const MIN_INTERVAL_MS: u64 = 32;
 
 #[derive(Clone, Copy, Default, PartialEq)]
 struct KeySizes {
-    /// The bytes of the keys and their values, without elements.
+    /// The total size of the keys and their values, without the elements of collections.
     own_bytes: i64,
     records: i64,
 }
@@ -39,7 +39,7 @@ pub(super) struct Endings {
 impl Endings {
     /// Adds a key (`sign` 1), or subtracts it (-1). `own_bytes` is its size without elements.
     pub(super) fn count(&mut self, siblings: &Siblings, own_bytes: i64, sign: i64) {
-        // A key without a value has no bytes.
+        // Skips a key without a value, because its size counts as 0.
         let Some(expiry) = siblings.last_expiry().filter(|_| own_bytes > 0) else { return };
         let key = KeySizes { own_bytes: sign * own_bytes, records: sign * siblings.element_counts.records() as i64 };
         self.all += key;

@@ -255,8 +255,8 @@ impl Caches {
         let turnover = self.size.follow_commit(self.own, batch.appends(), storage, commit)?;
         self.allowance.record(turnover, self.above_hard_limit());
         for append in batch.appends() {
-            // A touch only changes a key's expiry, and its siblings keep their old log position. Eviction would therefore not see
-            // the touch as a use of the key, so record the use here.
+            // A *touch* is a write that changes only a key's expiry. Eviction judges a key's age by the log position of its
+            // siblings, which a touch leaves unchanged. So this records the touch separately as a use of the key.
             for entry in append.op.entries.iter().filter(|entry| entry.is_touch()) {
                 self.record_use(&entry.key);
             }

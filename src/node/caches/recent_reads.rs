@@ -12,8 +12,8 @@ type Bucket = [AtomicU64; 8];
 const BYTES_PER_BUCKET: u64 = 2_048;
 /// Limits the table to 8 MiB.
 const MAX_BUCKETS: u64 = 1 << 17;
-/// The low 48 bits of a slot hold the log position, and the high bits come from the key's hash. Each state transfer advances the
-/// position by about 2^32, and 48 bits suffice for 40,000 of these jumps.
+/// Selects the low 48 bits of a slot, which hold the log position of the key's last use. The high bits come from the key's hash.
+/// Installing a state transfer makes the log position jump by about 2^32, and 48 bits suffice for 40,000 of these jumps.
 const POSITION_MASK: u64 = (1 << 48) - 1;
 
 pub(crate) struct RecentReads {

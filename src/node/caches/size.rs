@@ -25,13 +25,13 @@ const SAMPLED_ELEMENTS: usize = 256;
 
 #[derive(Default)]
 pub(crate) struct CacheSize {
-    /// The databases that the size covers, one bit each.
+    /// The databases whose keys count toward the size, one bit each.
     databases: AtomicU16,
     bytes: AtomicI64,
     is_in_doubt: AtomicBool,
     endings: Mutex<Endings>,
-    /// While [`Self::count`] scans a snapshot, the change in size through all commits since that snapshot; otherwise `None`. Each
-    /// commit holds this lock.
+    /// While [`Self::count`] scans a snapshot: how much the commits after that snapshot have changed the size of the caches. `None`
+    /// at other times. Each commit holds this lock.
     growth_since_count: Mutex<Option<SizeChange>>,
 }
 
@@ -62,8 +62,8 @@ impl CacheSize {
         self.bytes.load(Relaxed).try_into().unwrap_or(0)
     }
 
-    /// Estimates the bytes of the expired keys. Call this regularly: [`Endings`] groups the keys by their time of expiry, and this
-    /// call merges the expired groups, which keeps their number small.
+    /// Estimates the total size of the expired keys. Call this regularly: [`Endings`] groups the keys by their time of expiry, and
+    /// this call merges the expired groups, which keeps their number small.
     pub(crate) fn expired_bytes(&self, now: WallMs) -> u64 {
         self.endings.lock().expired_bytes(now, self.bytes())
     }
@@ -86,7 +86,7 @@ impl CacheSize {
         Ok((storage.snapshot()?, self.bytes()))
     }
 
-    /// Counts the bytes of all keys in these databases. That may take long; calls must not overlap.
+    /// Computes the total size of all keys in these databases. That may take long; calls must not overlap.
     pub(crate) fn count(&self, databases: DatabaseSet, storage: &dyn Storage) -> Result<(), Unreadable> {
         let snapshot = {
             let mut growth_since_count = self.growth_since_count.lock();
@@ -140,8 +140,8 @@ impl CacheSize {
         Ok(turnover)
     }
 
-    /// Returns the keys of cache databases that these ops write. Also subtracts the old size of each key from `growth.endings`,
-    /// which has the sizes by time of expiry.
+    /// Returns the keys of cache databases that these ops write. Also subtracts each key's old size from `growth.endings`, which
+    /// groups the sizes of keys by their time of expiry.
     fn written_keys<'a>(
         &self,
         own: NodeId,
@@ -186,8 +186,9 @@ struct WrittenKey<'a> {
     /// Whether the commit has a bulk delete of the key's elements, so that the size before and the size after the commit must be
     /// estimated.
     is_estimated: bool,
-    /// The part of the key's change in size that is known before the commit: its old size, negated, plus the growth of its elements
-    /// unless that is estimated. The key's new size is added after the commit.
+    /// The key's change in size, as far as it is known before the commit: the growth of its elements, minus the old size of the key
+    /// without elements. If `is_estimated` is set, it is just the estimated old size with all elements, negated. [`add_new_states`]
+    /// adds the key's new size after the commit.
     known_growth: i64,
 }
 
@@ -227,12 +228,13 @@ fn growth_of_elements(key: &str, updates: &[&KeyUpdate], before: &dyn KeyStates)
     Ok(growth)
 }
 
-/// Estimates the bytes of a key with its elements. Reads at most [`SAMPLED_ELEMENTS`] elements.
+/// Estimates the size of a key, including its elements. Reads at most [`SAMPLED_ELEMENTS`] elements.
 pub(crate) fn estimated_bytes(key: &str, siblings: &Siblings, records: &dyn KeyStates) -> Result<i64, Unreadable> {
     whole_bytes(key, siblings, records, SAMPLED_ELEMENTS)
 }
 
-/// Returns the bytes of a key with its elements. Reads only the first `most` elements, and estimates the rest by their average.
+/// Returns the size of a key, including its elements. Reads only the first `most` elements, and assumes that the others have the
+/// same average size.
 fn whole_bytes(key: &str, siblings: &Siblings, records: &dyn KeyStates, most: usize) -> Result<i64, Unreadable> {
     let own = own_bytes(key, siblings, records)?;
     let all = siblings.element_counts.records();
@@ -247,7 +249,7 @@ fn whole_bytes(key: &str, siblings: &Siblings, records: &dyn KeyStates, most: us
     Ok(own + if all > most as u64 { bytes / most as i64 * all as i64 } else { bytes })
 }
 
-/// Returns the bytes of a key without its elements.
+/// Returns the size of a key's name and values, without the elements of collections.
 fn own_bytes(key: &str, siblings: &Siblings, records: &dyn KeyStates) -> Result<i64, Unreadable> {
     if siblings.value_count() == 0 {
         return Ok(0);

@@ -74,8 +74,9 @@ impl Backlog {
     }
 }
 
-/// Stops the staging of ops until this value is dropped: the backlog counts as full. At the end of a state transfer, the node
-/// replays its log on the received state. The pause lets that replay use the memory that is set aside for one large op.
+/// Keeps the owner from staging ops until this value is dropped, by making the backlog count as full. At the end of a state
+/// transfer, the node replays its log on the received state. The node has memory for only one large op at a time, and the pause
+/// leaves that memory to the replay.
 pub(crate) struct StagingPause<'a> {
     inbox: &'a Inbox,
     _guard: OwnedMutexGuard<()>,

@@ -23,13 +23,14 @@ const MIN_WRITES: usize = 5;
 /// would be idle during the wait.
 const SHORT_WAIT_WRITES: usize = 8;
 const SHORT_WAIT: Duration = Duration::from_millis(1);
-/// The estimated time per client to deliver its response and receive its next write. So a wait for `n` writes needs `n` times this.
+/// The estimated time to send one client its response and to receive its next write. To collect `n` writes, a commit must wait `n`
+/// times as long.
 const WAIT_PER_WRITE: Duration = Duration::from_micros(64);
 /// The longest time that a commit waits for more writes. The wait also delays the peers' pushes.
 const MAX_WAIT: Duration = Duration::from_millis(4);
 pub(crate) const MAX_WRITES: usize = MAX_WAIT.div_duration_f64(WAIT_PER_WRITE) as usize;
-/// A *long* wait for more writes lasts up to most of the time of a sync. After this many long waits in a row have ended with too
-/// few writes, the node waits at most [`SHORT_WAIT`] per commit, for the duration of [`BACKOFF`].
+/// A *long* wait for more writes may last nearly as long as a sync. If this many long waits in a row end with too few writes, the
+/// node backs off: for the duration of [`BACKOFF`], each commit waits at most [`SHORT_WAIT`].
 const MAX_TIMEOUTS: usize = 3;
 const BACKOFF: Duration = Duration::from_millis(100);
 const BEAT: Duration = Duration::from_millis(BEAT_MS);
@@ -62,7 +63,8 @@ impl GroupCommit {
         // The shortest recent commit is the best estimate of how long a sync takes: it includes the fewest other delays, such as
         // waits for a processor.
         let sync_time = self.commit_times.into_iter().min()?;
-        // The wait must be shorter than a sync, because a separate commit for the late writes would take only one sync.
+        // Waits for less than the time of one sync. Otherwise it would be quicker to commit now, and to give the writes that arrive
+        // later a commit of their own.
         let wait = (sync_time * 3 / 4).min(MAX_WAIT);
         let max_writes = wait.div_duration_f64(WAIT_PER_WRITE) as usize;
         let backs_off = self.backoff_until.is_some_and(|until| now < until);

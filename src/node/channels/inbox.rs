@@ -30,13 +30,13 @@ pub(crate) struct Inbox {
 
 pub(crate) struct InboxClosed;
 
-/// A command, and its bytes of keys and values. The bytes are 0 unless the command is a client's write.
+/// A command, and the size of its keys and values. The size is 0 unless the command is a client's write.
 pub(crate) type QueuedCommand = (Command, usize);
 
 #[derive(Default)]
 struct InboxState {
     commands: VecDeque<QueuedCommand>,
-    /// The bytes of keys and values in `commands`.
+    /// The total size of the keys and values in `commands`.
     bytes: usize,
     /// A *join* is a client's write that was added to a queued transaction, and so has no command of its own. These fields count
     /// the joins that are still queued, and those that the writers have taken since the last commit.

@@ -20,7 +20,7 @@ const MAX_EAGER_CHECKS: u32 = 64;
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The pauses between a request's attempts to ask the peers whether they have an op. After the last pause, the request stops
-/// asking, and learns it from the periodic pushes without ops (*digests*).
+/// asking, and relies on the version vectors that the nodes exchange in their periodic digests.
 const ASK_PAUSES_MS: [u64; 8] = [2, 4, 8, 16, 32, 64, 128, 256];
 
 /// Requests may wait for the first contact with the peers only during this time after the node's start.
@@ -251,9 +251,11 @@ fn holders(view: &View, own: NodeId, dot: Dot) -> BTreeSet<NodeId> {
     peers.chain(has(view.synced_vector()).then_some(own)).collect()
 }
 
-/// Whether some member may still supply the op. `asked` is the view from when the request began. A peer is known to lack the op
-/// only if this node has heard from the peer since then, because older information may predate the op. A peer may also have the op
-/// if it has other ops of the same node that this node lacks, because those ops may depend on it.
+/// Whether some peer may still supply the op `dot`. `asked` is the view from when the request began. A peer is ruled out only if:
+///
+/// - this node has heard from it since the request began, because older information may predate the op;
+/// - its version vector lacks the op; and
+/// - this node has all of the peer's ops from the node that wrote `dot`. One that is missing here might depend on `dot`.
 fn obtainable(asked: &View, view: &View, dot: Dot) -> bool {
     asked.links.iter().zip(&view.links).any(|(before, link)| match &link.vector {
         Some(vector) => {

@@ -1,5 +1,5 @@
-//! The keys that recent ops have left without a value. `WATCH` of a key without a value needs them, because a write and a later delete
-//! leave no trace in the store.
+//! The keys that recent ops have deleted. `WATCH` needs them for a key that has no value: if another client writes that key and
+//! deletes it again, the store shows no trace of the change.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::BuildHasher;

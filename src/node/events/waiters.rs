@@ -78,19 +78,21 @@ fn wake_readers(queues: &KeyQueues) {
 }
 
 impl KeyWaiters {
-    /// For each key that a staged op changes, wakes the first waiter of each queue, except in the queue of plain stream readers.
+    /// For each key that a staged op changes, wakes the first waiter of each queue. Skips the clients that only read a stream, as
+    /// in `XREAD`: [`Self::visible`] wakes those.
     pub(crate) fn changed(&self, entries: &[Entry]) {
         self.wake(entries, ElementEntry::is_pop, wake_takers);
     }
 
-    /// For each key that a visible op has changed, wakes all plain stream readers ([`WaitTarget::Entry`]).
+    /// For each key that a visible op has changed, wakes all clients that only read the stream, as in `XREAD`
+    /// ([`WaitTarget::Entry`]).
     pub(crate) fn visible(&self, entries: &[Entry]) {
         self.wake(entries, |element| element.name.is_note(), wake_readers);
     }
 
-    /// Calls `wake` with the queues of each key that an op changes; `entries` has the op's change of each key. Skips a key only if
-    /// the op changes some of its elements, and `is_irrelevant` holds for all of them. Even the delete of a key can unblock a
-    /// waiter, because it can uncover a collection that a concurrent value had hidden.
+    /// Calls `wake` with the queues of each key that an op changes; `entries` has one change for each key. Skips a change of
+    /// elements if `is_irrelevant` holds for all of these elements. Never skips a change of the key itself, not even a delete:
+    /// deleting a value can uncover a concurrent collection that the value had hidden.
     fn wake(&self, entries: &[Entry], is_irrelevant: fn(&ElementEntry) -> bool, wake: fn(&KeyQueues)) {
         let queues = self.queues.lock();
         let matters = |entry: &&Entry| entry.elements.is_empty() || !entry.elements.iter().all(is_irrelevant);
@@ -195,7 +197,7 @@ impl Waiter {
         Ok(())
     }
 
-    /// Waits until an element may be there, or until the alarm.
+    /// Waits until one of the keys may have an element for this waiter, or until the time of its [alarm](Self::set_alarm).
     pub async fn woken(&self) {
         let alarm = *self.alarm.lock();
         match alarm {

@@ -33,7 +33,8 @@ pub struct UndoOutcome {
 }
 
 impl NodeHandle {
-    /// Returns the next synced ops that the version vector `after` lacks, or no ops if `after` is `None`. May wait for the disk.
+    /// Returns the next synced ops for a backup agent that already has the ops in `after`. Returns no ops if `after` is `None`. May
+    /// wait for the disk.
     pub fn fetch_ops(&self, after: Option<VersionVector>) -> Result<FetchedOps, StorageError> {
         let asked = self.cluster_time();
         let view = self.view();
@@ -142,8 +143,9 @@ fn read_lacking(
     Ok(if ops.len() as u64 == lacking { OpSupply::All } else { OpSupply::Partial })
 }
 
-/// The keys that no op has changed, among the ops that a given version vector lacks, up to the log position `position`. If the log
-/// no longer has one of these ops, any key may have changed, so the set is empty.
+/// The keys that `causeway undo` may still restore, because no op has changed them apart from the ops that the command has already
+/// checked. The search for such changes has read the log up to `position`. If the log no longer has an unchecked op, any key may
+/// have changed, so the set is empty.
 struct UnchangedKeys {
     node: NodeHandle,
     keys: BTreeSet<Key>,

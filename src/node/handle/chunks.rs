@@ -12,8 +12,8 @@ use crate::clock::wall_now;
 use crate::peers::state_transfer::{ChunkSpace, ReceiveAction, ReceivingNode, TransferProgress};
 
 impl NodeHandle {
-    /// Takes a chunk of a peer's state, encoded in `bytes`. Returns when the peer may send the next chunk; after the
-    /// last one, when the state is installed. Continues even if the caller stops waiting.
+    /// Processes a chunk of a peer's state; `bytes` is its encoded size. Returns when the peer may send the next chunk, or after
+    /// the last chunk when the state is installed. Continues even if the caller stops waiting.
     pub async fn receive_chunk(&self, chunk: TransferChunk, bytes: usize) -> Result<ChunkAnswer, PushError> {
         let node = self.clone();
         tokio::spawn(async move { node.take_chunk(chunk, bytes).await }).await.map_err(|_| PushError::Stopping)?

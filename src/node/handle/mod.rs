@@ -195,7 +195,7 @@ impl NodeHandle {
         Ok(outcome.await.map_err(|_| SubmitError::Stopping)??)
     }
 
-    /// Sends a write of `bytes` to the owner.
+    /// Sends a write to the owner. `bytes` is the size of its keys and values.
     pub(crate) fn submit(
         &self,
         bytes: usize,
@@ -252,7 +252,8 @@ impl NodeHandle {
         self.shared.inbox.feed(Input::SlowPush);
     }
 
-    /// Begins or ends the draining of this node. If a drain begins again, the peers must also get the ops that arrived meanwhile.
+    /// Begins or ends the draining of this node. If the node is already draining, `true` restarts the drain, which then also waits
+    /// until the peers have the ops that this node has received meanwhile.
     pub fn set_draining(&self, draining: bool) {
         self.shared.drain.set(&self.shared.admission, draining);
         self.roles().choose(|_| {});
@@ -263,8 +264,8 @@ impl NodeHandle {
         self.shared.drain.progress(&self.shared.admission, &self.members().addresses, self.contacts())
     }
 
-    /// Returns the names of the peers that have delayed the reaping of expired values for at least `expiry_wait_ms`. If this node's
-    /// disk is low, it stops waiting for a peer after that time.
+    /// Returns the names of the peers that have delayed the reaping of expired values for at least [`View::expiry_wait_ms`]. If
+    /// this node's disk is low, it reaps without waiting for these peers any longer.
     pub fn peers_that_delay_reaping(&self, view: &View) -> Vec<String> {
         let now = self.views().mono_time();
         let is_overdue = |link: &LinkView| now.since(link.contact.shared.unwrap_or_default()) >= view.expiry_wait_ms;

@@ -47,7 +47,8 @@ pub struct KeyReader<'a> {
     /// In a batch that runs at the primary: the ops that were already added to the *tentative entry*, the Raft entry that
     /// the primary is still computing.
     tentative: Option<StagedState<'a>>,
-    /// The sorted keys of `staged` and `tentative`. They are computed only once, because a script may begin thousands of walks.
+    /// The sorted keys of `staged` and `tentative`. They are computed only once, because a script may begin thousands of scans over
+    /// the keys.
     staged_keys: OnceCell<BTreeSet<Key>>,
     /// The time that decides which values have expired: [`NodeHandle::cluster_time`].
     pub now: WallMs,
@@ -150,8 +151,8 @@ impl NodeHandle {
             Some((write?, report_staged))
         });
         let permit = self.shared.admission.admit(Demand { kind: RequestKind::Transaction, bytes }).await?;
-        // If the transaction writes nothing, the owner drops the request without a reply. So `written` matters only if there is a
-        // write.
+        // If the transaction writes nothing, the owner drops the request without a reply, and `written` is an error. So the code
+        // below looks at `written` only if the transaction has produced a write.
         let written = self.submit(bytes, permit, |request| Command::Transaction(transaction, request))?.await;
         let (result, has_write, position) = decision.try_recv().map_err(|_| SubmitError::Stopping)?;
         let result = result?;

@@ -48,10 +48,11 @@ pub(crate) enum Spender {
     /// A peer's write. It may use part of the reserve, because rejecting it would keep the node from freeing space: the peer's
     /// later deletes can't overtake the write, and a node reaps expired values only once it has the peers' earlier writes.
     PeerWrite,
-    /// A client's change of an expiry. It may free space later. But it may use less of the reserve than a delete, because session
-    /// stores renew an expiry at every page view.
+    /// A client's change of an expiry. It may use part of the reserve, because the key's expiry frees space later. It gets a
+    /// smaller part than a delete, because such writes are frequent: session stores renew an expiry at every page view.
     Touch,
-    /// A state transfer from a peer. The state omits the keys that the peer has deleted, so it may fit where the peer's ops don't.
+    /// A state transfer from a peer. It may fit on a disk that is too full for the peer's ops: the ops include the writes to keys
+    /// that were deleted later, but the state omits these keys.
     TransferredState,
     /// A delete from a client or a peer, or the reaping of expired values. A peer's change of an expiry counts as a delete, too,
     /// because rejecting it would hold up that peer's later deletes.
@@ -96,13 +97,14 @@ pub enum Growth {
 pub(crate) struct SpaceDemand {
     bytes: usize,
     spender: Spender,
-    /// Set if the write or push is *exempt*: it may use the reserve, as the comment at the top of this file describes. The value is
-    /// the bytes of new data that it adds to the keys, and that trimming the log does not free.
+    /// Set if the write or push is *exempt*: it may use the disk reserve although it is not a plain delete, such as a rename (see
+    /// the top of this file). The value is the size of the data that it adds to the keys. Unlike the op in the log, that data is
+    /// not freed by log trimming.
     exempt_growth: Option<usize>,
 }
 
 impl SpaceDemand {
-    /// Returns a demand that is not exempt: it may use only the share of the reserve that `spender` has.
+    /// Returns the demand of an ordinary write, which may use only as much of the disk reserve as its kind (`spender`) allows.
     pub(crate) fn new(bytes: usize, spender: Spender) -> Self {
         Self { bytes, spender, exempt_growth: None }
     }
@@ -137,9 +139,10 @@ pub(crate) struct DiskReserve {
     min_free: u64,
     /// Measures the free bytes of the disk, and subtracts the bytes of the writes that still wait for their commit.
     ask: Box<dyn Fn() -> u64 + Send + Sync>,
-    /// Free bytes, less those admitted since the last measurement.
+    /// The free bytes of the disk at the last measurement, minus the size of the writes that were admitted since then.
     free: AtomicU64,
-    /// The free bytes that the largest rejected write of a client needed. Reset to 0 once that many bytes are free.
+    /// How many free bytes the disk would have needed to accept the largest client write that was rejected. Reset to 0 once that
+    /// many bytes are free.
     needed: AtomicU64,
     /// The bytes of new data that [exempt](SpaceDemand::exempt_growth) writes have added since the whole reserve was last free.
     exempt_bytes: AtomicU64,
@@ -228,8 +231,8 @@ impl DiskReserve {
     pub(crate) fn shortage(&self, is_receiving_state: bool) -> DiskShortage {
         let has_capacity = self.take(0, Spender::ClientWrite).is_ok();
         let refuses_peers = self.refuses_peers.fetch_and(!has_capacity, Ordering::Relaxed);
-        // During a state transfer, a few ops of a peer may fit, which clears `refuses_peers`. The node must keep asking for the
-        // state, or the peer would abort the transfer.
+        // A node that has no space for its peers' ops asks for a state transfer instead. During that transfer, a few small ops may
+        // still fit, which clears `refuses_peers`. The node must keep asking anyway, or the peer would abort the transfer.
         let awaits_state = is_receiving_state && self.asks_for_state.load(Ordering::Relaxed);
         let asks_for_state = !has_capacity && (refuses_peers || awaits_state);
         self.asks_for_state.store(asks_for_state, Ordering::Relaxed);
@@ -239,13 +242,14 @@ impl DiskReserve {
         if self.free.load(Ordering::Relaxed) < 2 * self.min_free { DiskShortage::Low } else { DiskShortage::Nothing }
     }
 
-    /// Whether the log may exceed its limit for a peer that is catching up. This needs free space of three times the reserve. The
-    /// disk counts as low below twice the reserve.
+    /// Whether the log may exceed its size limit, to keep ops for a peer that is catching up. The free space must be at least three
+    /// times the disk reserve, which leaves a margin before the disk counts as low (at twice the reserve).
     pub(crate) fn has_capacity_for_backlogs(&self) -> bool {
         self.free.load(Ordering::Relaxed) / 3 >= self.min_free
     }
 
-    /// Whether the largest rejected write of a client still does not fit. Such a write can be larger than the reserve.
+    /// Whether the disk is still too full for the largest client write that it has rejected. A large write may not fit even while
+    /// the whole reserve is free.
     pub(crate) fn lacks_capacity_for_a_write(&self) -> bool {
         let if_met = |needed| (needed <= self.free.load(Ordering::Relaxed)).then_some(0);
         self.needed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, if_met).is_err()

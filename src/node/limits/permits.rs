@@ -39,7 +39,7 @@ pub struct AdmissionLimit {
 pub struct Overloaded {
     pub requests: usize,
     pub bytes: usize,
-    /// The bytes of the rejected request alone.
+    /// The size of the rejected request alone.
     pub own_bytes: usize,
 }
 
@@ -69,7 +69,8 @@ pub struct RequestQueue {
     delayed: AtomicU64,
     /// The number of slots: `limit.requests` or [`FEW`].
     may_wait: AtomicUsize,
-    /// The time since which all responses have been late. Only the owner locks this.
+    /// Since when each request has taken longer than [`AdmissionLimit::wait`]; `None` if the last one was faster. Only the owner
+    /// takes this lock.
     late_since: Mutex<Option<Instant>>,
 }
 
@@ -108,11 +109,12 @@ impl RequestQueue {
             let fits = requests == 1 || (requests <= self.may_wait() && all_bytes <= self.limit.bytes);
             if fits { Ok(()) } else { Err(Overloaded { requests, bytes: all_bytes, own_bytes: bytes }) }
         };
-        // Checks before it creates a slot, because dropping a slot wakes the first waiter. If that waiter created and dropped a
-        // slot at each failed attempt, it would wake itself in a loop.
+        // Checks the limits once before it creates a slot, because dropping a slot wakes the first transaction that waits for one.
+        // If that transaction created and dropped a slot at each failed attempt, it would wake itself in a loop.
         check(self.requests() + 1, self.bytes() + self.counted(bytes))?;
         let requests = self.requests.fetch_add(1, SeqCst) + 1;
-        // If another thread took the capacity first, the check below fails, and dropping the slot undoes both additions.
+        // Another thread may have taken the capacity since the first check. The second check then fails, and dropping the slot
+        // subtracts this request and its bytes from the queue's counts again.
         let mut slot = QueueSlot { queue: self.clone(), bytes: self.bytes.new_reservation(0), since: Instant::now() };
         check(requests, slot.bytes.grow(self.counted(bytes)))?;
         Ok(slot)
@@ -150,8 +152,8 @@ pub(crate) struct QueueSlot {
 }
 
 impl QueueSlot {
-    /// Counts `bytes` more for this request, as when a transaction writes more than its estimate. Fails if the queue's limit of
-    /// bytes does not allow that. The transaction must then begin again, and ask for more bytes.
+    /// Adds `bytes` to the size of this request, for example when a transaction writes more than it has estimated. Fails if the
+    /// queue would exceed its size limit. The transaction must then begin again with a larger estimate.
     pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), Overloaded> {
         let queue = &self.queue;
         let before = self.bytes.counted();
@@ -163,7 +165,7 @@ impl QueueSlot {
         Ok(())
     }
 
-    /// Frees the slot, and records whether the response was late.
+    /// Frees the slot, and records whether the request took longer than [`AdmissionLimit::wait`].
     fn answered(self, now: Instant) {
         let RequestQueue { limit, may_wait, late_since, .. } = &*self.queue;
         let mut late_since = late_since.lock();

@@ -91,8 +91,8 @@ impl KeyWarnings {
             }
             return;
         }
-        // A partition alone can't give two primaries that each have a quorum. So concurrent ops of the group are a fault, even on
-        // different keys.
+        // Two ops of the Raft group are concurrent only if two primaries have each had a quorum. A partition alone can't cause
+        // that, so it is a fault even if the ops write different keys.
         let other_writer = visible.concurrent_with.map(|dot| dot.origin.node);
         if op.dot.origin.node == NodeId::GROUP && other_writer == Some(NodeId::GROUP) {
             let keys = op.entries.iter().map(|entry| &entry.key);
@@ -107,9 +107,9 @@ impl KeyWarnings {
         }
     }
 
-    /// Call this after a state transfer. It may contain writes that are concurrent with this node's writes without a quorum, but it
-    /// has no ops whose keys the node could compare. If that is possible, reports [`NodeIncident::UnknownOverlap`]. `before` is the
-    /// view from before the state was installed.
+    /// Call this after a state transfer. Reports [`NodeIncident::UnknownOverlap`] if the state may contain writes that are
+    /// concurrent with this node's writes without a quorum. A state has no ops, so the node can't check whether both wrote the same
+    /// keys. `before` is the view from before the state was installed.
     pub(crate) fn state_transfer(&self, before: &View) {
         if self.without_quorum.lock().awaits_other_side(before) {
             self.observer.incident(NodeIncident::UnknownOverlap);

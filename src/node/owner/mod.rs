@@ -332,7 +332,8 @@ impl Owner {
     }
 
     fn feed_at(&mut self, now: Now, input: Input) {
-        // The inputs in this list don't need a new view, unless they change the list of duplicate node ids.
+        // After the inputs in this list, the owner publishes no new view, unless the input has changed the list of duplicate node
+        // ids.
         let publish = !matches!(
             input,
             Input::Write { .. }

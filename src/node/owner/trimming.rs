@@ -30,7 +30,7 @@ pub(crate) struct TrimPolicy {
     /// Whether the log keeps the ops that a peer lacks even beyond its size limit. That is needed while this node's keys are
     /// damaged, because the log may then be the only intact copy of these writes.
     pub(crate) keeps_what_peers_lack: bool,
-    /// Set while the disk is low on space: the total bytes of the stored keys, to which the log is then limited.
+    /// While the disk is low on space, the lower size limit that then applies to the log: the total size of the stored keys.
     pub(crate) low_on_space: Option<u64>,
     /// Whether the disk has enough free space for a log beyond its size limit.
     pub(crate) has_capacity_for_backlogs: bool,
@@ -94,7 +94,8 @@ impl TrimPolicy {
     /// more ops are appended, oldest first. Each is dropped only as a whole.
     pub(crate) fn through(&self, sections: &[LogSection], view: &View, now: WallMs) -> Option<u64> {
         let mut bytes: u64 = sections.iter().map(|section| section.bytes).sum();
-        // The limit for the closed sections leaves space for the open section, to which ops are appended.
+        // Trimming drops only closed sections, but the log's size limit also covers the open section, to which ops are appended. So
+        // this subtracts an allowance for the open section from the limit.
         let open_bytes = (self.max_bytes / 16).max(MIN_SECTION_BYTES);
         let max_bytes = self.max_bytes.saturating_sub(open_bytes).min(self.low_on_space.unwrap_or(u64::MAX));
         let gone = sections.iter().take_while(|section| {

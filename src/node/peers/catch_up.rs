@@ -18,8 +18,8 @@ use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::replica::{LinkView, MonoMs, PeerContact, PeerFlow, SILENCE_MS};
 use tokio::sync::watch;
 
-/// A peer may respond for the first time when this node already serves clients. In a busy cluster, that response always includes a
-/// few ops that are still in flight to this node. So the node goes on serving for this long, and sends its clients away only if it
+/// A peer may respond for the first time when this node already serves clients. In a busy cluster, the peer then always has a few
+/// ops that are still in flight to this node. So the node goes on serving for this long, and sends its clients away only if it
 /// still lacks these ops then.
 const IN_FLIGHT_MS: u64 = 500;
 
@@ -30,15 +30,15 @@ pub enum CatchUp {
     /// This peer responds, but does not send the ops that this node missed. The peer can't reach this node, or does not list it as
     /// a peer. This node serves the data that it has, unless it has never caught up on this data directory.
     Stalled(NodeId),
-    /// The node has caught up with no peer, and no peer responds. If the node has never caught up on this data directory, it
-    /// ignores responses from peers without data. The node serves the data that it has.
+    /// The node has caught up with no peer, and no peer responds. It serves the data that it has. A node that has never caught up
+    /// on this data directory is also in this state if only peers without data respond.
     Partitioned,
     /// The node has caught up with a peer, and with all others that respond. Or it has no peers.
     Done,
 }
 
 impl CatchUp {
-    /// Whether the node may lack older ops of a peer that it reaches.
+    /// Whether a reachable peer may have ops that this node has missed and not received yet.
     pub fn is_behind(self) -> bool {
         matches!(self, Self::UnderWay | Self::Stalled(_))
     }
@@ -132,8 +132,9 @@ impl CatchUpTracker {
             if before.state == CatchUp::Done && awaits_since.is_none_or(|since| now.since(since) < IN_FLIGHT_MS) {
                 continue;
             }
-            // A node that has never caught up stays in the state `Stalled` for a while after the peer's last response. The peer may
-            // be restarting, because an operator has just added this node to its list of peers.
+            // If this node has never caught up, a peer that has only just become unreachable still counts as stalled, so this node
+            // does not begin to serve without its data. The peer may only be restarting, because an operator has added this node to
+            // its list of peers.
             let may_return = is_new && answered.is_some_and(|answered| now.since(answered) < SILENCE_MS);
             match link.contact.flow(now) {
                 PeerFlow::Sending => return CatchUp::UnderWay,

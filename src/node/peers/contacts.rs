@@ -18,8 +18,9 @@ use ring::digest::{SHA256, digest};
 /// How long a removed node counts as running after its last push. A running node repeats a rejected push several times a second.
 const REMOVED_SENDER_LIFETIME: Duration = Duration::from_secs(10);
 
-/// The random number that identifies one process. It is displayed as a hash, because the number also seeds hash tables that clients
-/// fill. `causeway copy` compares the hashes of different nodes, so all releases must compute the same hash.
+/// The random number that identifies one process. Only its hash is displayed, because the number must stay secret: it also seeds
+/// hash tables whose keys clients choose. `causeway copy` compares the displayed hashes of different nodes, so all releases must
+/// compute the same hash.
 #[derive(Clone, Copy)]
 pub struct BootId(u64);
 

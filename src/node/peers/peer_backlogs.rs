@@ -11,7 +11,7 @@ use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::{LinkView, View};
 use causeway_storage::LogSection;
 
-/// If a peer makes no progress for this long, the log no longer keeps the ops that the peer lacks beyond its size limit. The
+/// If a peer makes no progress for this long, the log returns to its size limit, even if that drops ops that the peer lacks. The
 /// timeout outlasts a short partition or a restart.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(20);
 

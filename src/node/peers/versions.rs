@@ -46,8 +46,9 @@ impl VersionCheck {
         Self { storage, views, addresses, allowed: Protocol::OWN.oldest.into() }
     }
 
-    /// Right after the start, makes a write that needs a newer protocol wait until each peer of unknown version has responded or
-    /// failed. So a new node learns in time that its cluster has older nodes.
+    /// Applies only right after the node's start, and to a write that needs more than the oldest supported protocol version. Waits
+    /// until each peer whose version is unknown has responded or is unreachable. So a new node learns that its cluster has older
+    /// nodes before it accepts a write that they can't read.
     pub(crate) async fn wait_for_versions(&self, write: &Write) {
         let needs_check = |_: &_| write.min_protocol() as u32 > Protocol::OWN.oldest;
         let Some(left) = self.views.start_wait_left().filter(needs_check) else { return };

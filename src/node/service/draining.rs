@@ -109,7 +109,8 @@ impl Drain {
         let mut began = self.0.lock();
         let DrainStart { since, stage } = began.as_mut()?;
         let mut writes_under_way = writes.requests();
-        // Reads the view after counting the writes. So a write that was already acknowledged, and is not counted, is in the view.
+        // Counts the writes in flight first, and reads the view afterwards. So no write is missed: one that ended before the count
+        // is already in the view.
         let view = views.latest().clone();
         if !view.cache_agreement.undisputed.is_empty() {
             // Asks the peers to sync their last writes to caches at once, so that the drain need not wait for their timers.

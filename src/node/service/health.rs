@@ -54,7 +54,8 @@ pub struct NodeHealth {
     pub(crate) disk_waits: Arc<DiskWaits>,
     pub(crate) catch_up: watch::Receiver<CatchUpStatus>,
     pub(crate) transfers: Arc<Transfers>,
-    /// Set from the start of a node with ordered databases until it [is ready](causeway_consensus::GroupView::is_ready).
+    /// Whether the node still waits for its Raft group. A node with ordered databases does so from its start until it [is
+    /// ready](causeway_consensus::GroupView::is_ready).
     pub(crate) awaits_group: AtomicBool,
     /// Caches that loading has ended, so that requests need not read the view. Loading never begins again.
     pub(crate) has_loaded: AtomicBool,
@@ -180,8 +181,8 @@ impl NodeHealth {
         self.check_loaded()
     }
 
-    /// Whether a peer belongs to another cluster, and this node has never caught up with a peer since its data directory was
-    /// created. It is then likely this node that has the wrong cluster's data.
+    /// Whether this node seems to have the data of the wrong cluster: a peer belongs to another cluster, and this node has never
+    /// caught up with any peer since its data directory was created.
     pub fn is_foreign(&self) -> bool {
         self.catch_up.borrow().is_new && self.views.latest().links.iter().any(|link| link.foreign.is_some())
     }

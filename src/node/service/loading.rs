@@ -19,8 +19,8 @@ pub struct Loading {
 }
 
 impl Loading {
-    /// Returns an error that names the peers with which this node has not caught up. It leaves out the other peers: they are still
-    /// loading, too, and so can't supply the data.
+    /// Returns an error that names the peers with which this node has not caught up. Any other peer must be loading, too, or this
+    /// node would have finished loading. Such a peer can't supply the data, so the error leaves it out.
     pub(crate) fn of(view: &View, addresses: &[String], catch_up: CatchUp) -> Self {
         let peers = || view.links.iter().zip(addresses);
         let is_awaited = |link: &LinkView| {

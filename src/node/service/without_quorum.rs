@@ -23,8 +23,8 @@ use causeway_protocol::replica::{Op, OpRange, View};
 use causeway_protocol::types::Key;
 use causeway_storage::{BatchLimit, DiskStorage};
 
-/// After this long with no write without a quorum, the next such write begins a new period: it resets `first_written_ms` in
-/// [`WritesWithoutQuorum`].
+/// If the node has not written without a quorum for this long, its next such write counts as the start of a new incident, and
+/// resets `first_written_ms` in [`WritesWithoutQuorum`].
 const INCIDENT_GAP_MS: u64 = 60_000;
 /// The most keys that the node remembers. They take about 4 MiB.
 const MAX_KEYS: usize = 100_000;
@@ -45,8 +45,8 @@ pub(crate) struct WithoutQuorumTracker {
     /// The number of writes without a quorum that have not *merged* yet. The writes merge when an op of the Raft group depends on
     /// all of them.
     unmerged: u64,
-    /// An origin that has sent an op which depends on all ops in `all`. Its later ops can't be concurrent with these, so they need
-    /// no comparison.
+    /// An origin that is known to have all of this node's writes without a quorum, because one of its ops depends on them. Its
+    /// later ops can't be concurrent with these writes, so [`Self::compare`] skips them.
     informed: Option<Origin>,
 }
 
@@ -87,7 +87,8 @@ impl WithoutQuorumTracker {
         tracker
     }
 
-    /// Records a write without a quorum. Returns whether it is the first of a partition, as far as the node knows.
+    /// Records a write without a quorum. Returns whether it is this node's first such write in the current partition, as far as the
+    /// node can tell.
     pub(crate) fn record(&mut self, op: &Op, now: WallMs) -> bool {
         let is_first = self.unmerged == 0 || self.counts.is_none();
         let counts = self.counts.get_or_insert_default();

@@ -45,10 +45,12 @@ struct GarbageSearch {
     keys: VecDeque<Key>,
     /// Whether the search has hit its limit of keys, so that further keys may be due for reaping.
     is_full: bool,
-    /// Set if the first of `keys` has too many elements to reap in one op. Holds what was due for reaping when the search of that
-    /// key began, and the range of its elements that is not searched yet. The next op reuses what was due then. If it computed that
-    /// again, it might include a marker that hides the collection's cleared elements. That marker may be reaped only after all
-    /// these elements, so the search would have to restart at the first element.
+    /// Set if the first of `keys` has too many elements to reap in one op, so that the next op must continue with it. Holds what
+    /// was due for reaping when the search of that key began, and the range of elements that is not searched yet.
+    ///
+    /// The next op must not compute again what is due. A cleared collection has a marker that hides its old elements, and that
+    /// marker may have become due meanwhile. It may be reaped only after all these elements, including those that the search has
+    /// already passed, so the search would have to restart.
     begun: Option<(DueGarbage, NameRange)>,
 }
 
@@ -111,7 +113,8 @@ impl Worker for ExpiryWorker {
             return WorkerState::Busy;
         }
         if !node.peers_that_delay_reaping(&node.view()).is_empty() {
-            // The finding `expiry-waits` needs the number of live keys. A node without a Redis port does not count them otherwise.
+            // Counts the keys, because the finding `expiry-waits` needs the number of live keys. On a node without a Redis port,
+            // nothing else counts them.
             let _ = node.key_counter().until_counted().await;
         }
         WorkerState::Idle(CHECK_INTERVAL)
@@ -191,8 +194,9 @@ fn begin_search(node: &NodeHandle, wanted: DatabaseSet, is_ordered: bool) -> Res
     let snapshot = node.snapshot()?;
     let mut keys = Vec::new();
     let mut is_full = false;
-    // The store's index of the keys to reap has one range for each node that wrote values. Each range gets its own limit of keys.
-    // So if one range is full of deleted sessions that can't be reaped yet, they don't delay the keys of other ranges.
+    // The store indexes the keys to reap by the node that wrote their values. The search takes up to `MAX_KEYS` keys for each of
+    // these nodes. So if one node's keys are all deleted sessions that can't be reaped yet, they don't delay the keys of the
+    // others.
     for through in if is_ordered { view.all_due_reap_times() } else { view.due_reap_times(node.members().own) } {
         let due = snapshot.keys_to_reap(through, MAX_KEYS, &|key| wanted.has_key(key))?;
         is_full |= due.len() == MAX_KEYS;

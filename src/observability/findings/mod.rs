@@ -76,8 +76,8 @@ impl Worker for PartitionWorker {
     const START_DELAY: Duration = EXTRA_INTERVAL;
 
     async fn work(&mut self) -> WorkerState {
-        // A long sleep means that this process was paused. That counts like a partition: its own links show no change, but its
-        // peers have seen it as unreachable.
+        // If this worker has slept much longer than it asked for, the process was paused. That is treated like a partition, because
+        // the peers have seen this node as unreachable, although its own links show no change.
         let was_frozen = self.fell_asleep.elapsed() > INTERVAL;
         let are_unreachable =
             Vec::from_iter(self.inspector.node().view().links.iter().map(|link| link.unreachable_since.is_some()));

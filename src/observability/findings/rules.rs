@@ -76,8 +76,8 @@ impl SymptomRules {
             }
         };
         for (reason, count) in counts_by_label(&sources.peer_refusals) {
-            // After this node's restart, each peer signs one request with the challenge of this node's previous process. The
-            // rejection of that request is no fault.
+            // Each signature includes a *challenge*, a value that changes when this node restarts. After a restart, each peer signs
+            // one request with the old challenge, so the rejection of that request is no fault.
             if reason != RejectReason::OtherChallenge.reason() {
                 let text = format!("requests to the port for peers had no valid signature ({reason})");
                 record(FindingKind::PeersRefused, &text, count);

@@ -57,8 +57,8 @@ enum ClockChange {
 impl ClockWatch {
     fn check(&mut self, newest: WallMs, now: WallMs) -> Option<ClockChange> {
         let behind = newest.0.saturating_sub(now.0);
-        // A peer's fast clock can move this node's timestamps ahead by up to `MAX_REMOTE_AHEAD_MS`. That does not mean that this
-        // node's clock was set back.
+        // A peer's fast clock can move this node's timestamps ahead of its own clock by up to `MAX_REMOTE_AHEAD_MS`. So only a
+        // larger gap shows that this node's clock was set back.
         let is_behind = if self.is_behind { behind > 0 } else { behind > MAX_REMOTE_AHEAD_MS + NOISE_MS };
         if is_behind == std::mem::replace(&mut self.is_behind, is_behind) {
             return None;

@@ -124,15 +124,16 @@ impl NodeMetrics {
 impl Observer for NodeMetrics {
     fn visible(&self, visible: &Visible) {
         let timestamp = visible.op.hlc.wall();
-        // A load is cheaper than `fetch_max`, and ops from other nodes are rarely the newest.
+        // Compares first, because an atomic load is cheaper than `fetch_max`. An op from another node rarely has the newest
+        // timestamp, so it usually needs only the load.
         if self.newest_timestamp.load(Ordering::Relaxed) < timestamp.0 {
             self.newest_timestamp.fetch_max(timestamp.0, Ordering::Relaxed);
         }
         if visible.from.is_none() {
             self.newest_own_timestamp.store(timestamp.0, Ordering::Relaxed);
         }
-        // Measures the latency only for ops from other nodes. An ordered op that this node has computed as the primary has a
-        // `from`, too, but that is this node.
+        // Measures the latency only for ops from other nodes. Checking that `from` is set would not do: for an ordered op that this
+        // node has computed as the primary, `from` names this node.
         if visible.from.is_some_and(|from| from != self.options.replica.node) {
             self.apply_seconds.observe(seconds_since(timestamp, wall_now()));
         }

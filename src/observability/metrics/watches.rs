@@ -42,7 +42,8 @@ impl Worker for LimitWorker {
 
     async fn work(&mut self) -> WorkerState {
         let node = self.inspector.node();
-        // This worker logs a stall, because the check for findings reads from the disk and may hang before it can log anything.
+        // This worker logs a stalled disk itself. It can't leave that to the check for findings, which reads from the disk and so
+        // may hang before it logs anything.
         let is_stalled = node.health().disk_stall().is_some();
         if is_stalled && !self.was_stalled {
             tracing::error!("the disk hangs: writes wait until it answers");

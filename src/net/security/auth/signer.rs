@@ -44,7 +44,7 @@ impl RequestSigner {
         header::unsigned(self.from)
     }
 
-    /// Signs a request. Returns `None` if these keys sign nothing.
+    /// Signs a request. Returns `None` if the keyring has no signing key.
     ///
     /// Without a challenge, the request is a *hello*. The peer's response to a hello contains the challenge
     /// ([`SignedCall::challenge`]), which all other requests must name.

@@ -94,8 +94,9 @@ impl Grant {
         self.prefixes.is_none()
     }
 
-    /// Whether the token covers this key. It then also covers all keys in the same database that begin with this key. A token's
-    /// prefix applies to only one database: `db` covers `db_host`, but not `db1/cart`.
+    /// Whether the token covers this key. If so, it also covers all keys in the same database that begin with this key. A token's
+    /// prefix applies to only one database: the prefix `db` covers `db_host`, but not `db1/cart`, which is the key `cart` of
+    /// database 1.
     pub fn is_for(&self, key: &str) -> bool {
         let covers = |prefix: &String| key.starts_with(prefix) && database_of(prefix) == database_of(key);
         self.prefixes.as_ref().is_none_or(|prefixes| prefixes.iter().any(covers))

@@ -35,7 +35,7 @@ impl ActiveConfigs {
 }
 
 impl Default for ActiveTls {
-    /// Listens and calls without TLS.
+    /// Returns a configuration without TLS, for both incoming and outgoing connections.
     fn default() -> Self {
         Self::new(Arc::default())
     }

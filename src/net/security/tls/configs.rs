@@ -1,4 +1,4 @@
-//! Makes rustls's configurations from the content of the files.
+//! Builds rustls's client and server configurations from certificates and keys.
 
 use std::sync::Arc;
 use std::time::Duration;

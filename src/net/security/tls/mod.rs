@@ -202,7 +202,7 @@ impl TlsMaterial {
     }
 }
 
-/// Formats seconds since 1970.
+/// Formats a Unix time in seconds.
 fn shown_time(at: i64) -> String {
     let at = std::time::UNIX_EPOCH.checked_add(std::time::Duration::from_secs(at.max(0).unsigned_abs()));
     at.map_or_else(|| "a time far away".to_owned(), |at| humantime::format_rfc3339_seconds(at).to_string())

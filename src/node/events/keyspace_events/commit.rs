@@ -52,8 +52,8 @@ impl<'a> CommitEvents<'a> {
         let came_in_time = entry.is_touch() || (old_end > present && op.hlc.wall() < old_end);
         let had_value = old_end > now || (is_unannounced && came_in_time);
         let writes_nothing = entry.is_delete() || (!had_value && (entry.is_touch() || old_end == new_end));
-        // A value may arrive after its expiry, for example after a partition. It then gets the same events as on the node that
-        // wrote it.
+        // A write may arrive after its value has expired, for example after a partition. It still counts as writing a value, so
+        // that subscribers get the same events as on the node that made the write.
         let has_value = new_end > now || (new_end > WallMs(0) && !writes_nothing);
         let shown = if has_value { update.siblings.shown_before(new_end, key, after)? } else { None };
         let old_end = had_value.then_some(old_end);

@@ -42,8 +42,8 @@ const BATCH_PAUSE: Duration = Duration::from_millis(1);
 /// If the time by which keys expire (*cluster time*) goes back by more than this, the expiry schedule is rebuilt. Expired keys are
 /// then visible again, so each needs another `expired` event.
 const MAX_CLOCK_STEP_BACK_MS: u64 = 1_000;
-/// A node that may be behind delays its `expired` events, although reads already hide the expired keys. So that client-side caches
-/// don't keep these keys meanwhile, the node invalidates all keys that clients track, at this interval.
+/// A node that may be behind delays its `expired` events, although reads already hide the expired keys. Client-side caches would
+/// keep these keys meanwhile. So the node tells these clients to drop all cached keys, once in this interval.
 const FLUSH_INTERVAL_MS: u64 = 1_000;
 
 pub struct KeyspaceEvents {
@@ -61,7 +61,7 @@ struct EventState {
     before_commit: Option<Arc<dyn Snapshot>>,
     /// Events, each with the op that must be visible first. Events from the schedule have no op, and wait only for earlier events.
     queue: VecDeque<(Option<Dot>, Key, KeyEvent)>,
-    /// When all tracked keys were last invalidated because `expired` events were delayed.
+    /// When the node last told client-side caches to drop all keys, because it was delaying `expired` events.
     flushed: MonoMs,
 }
 

@@ -11,14 +11,14 @@ use causeway_protocol::causality::WallMs;
 use causeway_protocol::types::Key;
 
 pub(super) const MAX_BYTES: usize = 8 << 20;
-/// The memory of an entry, besides the bytes of its key.
+/// The approximate memory that one scheduled key takes, besides its name.
 const ENTRY_BYTES: usize = 96;
-/// If not all keys fit into the schedule, another scan of all keys must refill it. That scan begins at most this long before the
-/// time up to which the schedule is complete.
+/// If not all keys fit into the schedule, another scan of all keys must refill it. That scan may begin this long before the
+/// schedule runs out, that is, before the first key that did not fit expires.
 const WALK_LEAD_MS: u64 = 120_000;
 
-/// The time at which a key expires (its *end*), and the key. Many keys may expire at the same time, so a bound between them must
-/// include the key.
+/// The time at which a key expires (its *end*), and the key. The schedule also uses this pair as a *bound*: a position in the order
+/// of expiries. A time alone would not do, because a bound may fall between two keys that expire at the same time.
 pub(super) type Deadline = (WallMs, Key);
 
 /// Returns the bound that separates the keys that have expired at `now` from those that expire later.
@@ -158,8 +158,8 @@ impl ExpirySchedule {
     }
 
     /// Removes and returns the [late](Self::add_late) keys that have expired at `now`. If the remaining late keys need too much
-    /// memory, also returns those that expire first, although they are not due yet. They are the safest choice: the ops that this
-    /// node has missed arrive roughly in the order of time, so an op that is still in flight is least likely to renew these keys.
+    /// memory, also returns some before they are due, in the order of their expiry. That risks an `expired` event for a key that an
+    /// op in flight renews. The risk is lowest for the earliest keys, because missed ops arrive roughly oldest first.
     fn take_late(&mut self, now: WallMs, limit: usize) -> Vec<Key> {
         let mut keys = Vec::new();
         while keys.len() < limit

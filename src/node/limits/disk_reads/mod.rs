@@ -33,7 +33,7 @@ pub use self::wanted::{KeyPart, WantedRecord};
 
 const POOL_THREADS: usize = PARALLEL_READS;
 pub const POOL_READ_BYTES: usize = 256 << 10;
-/// Limits the loads for one request. More records might not fit into the caches.
+/// The most records that the pool loads for one request. More might not fit into the caches.
 pub const MAX_LOADED_RECORDS: usize = 4_096;
 
 /// At most this many requests at a time may each load more than [`FEW_RECORDS`] records. No budget counts the memory for their
@@ -43,7 +43,7 @@ const FEW_RECORDS: usize = 64;
 
 /// The most threads of the pool that load records for one client request. Other requests get the rest.
 const CLIENT_THREADS: usize = POOL_THREADS / 4;
-/// A thread loads this many records in a row, and then goes to the request that has waited longest.
+/// A thread of the pool loads this many records for one request, and then serves the request that has waited longest.
 const MAX_JOB_RECORDS: usize = 8;
 /// A serving thread first checks whether a request's records are already in memory, but only for this many records. It passes the
 /// others to the pool unchecked.

@@ -45,8 +45,9 @@ impl WantedRecord {
     }
 
     pub(super) fn load(&self, storage: &dyn Storage) {
-        // Reads twice, because the cache of keys does not accept a record if a commit has written to the same cache shard during
-        // the read. The second read is quick, because the block is cached by then, and so it nearly always succeeds.
+        // Reads twice, because the first read may not cache the record: the cache of keys rejects it if a commit has written to the
+        // same shard of that cache during the read. The second read is quick, because the table's block is cached by then. So a
+        // commit rarely interferes again.
         for _ in 0..2 {
             if let Ok(snapshot) = storage.snapshot() {
                 self.read(&*snapshot.limited(POOL_READ_BYTES));

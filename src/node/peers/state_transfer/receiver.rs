@@ -31,20 +31,22 @@ const SILENT: Duration = Duration::from_secs(10);
 /// A transfer without a new chunk for this long is dropped.
 const ABANDONED: Duration = Duration::from_secs(60);
 
-/// A node that is short of disk space asks for state transfers until one fits. It pauses this long between two transfers.
+/// A node whose disk is too full for its peers' ops keeps asking for a state transfer, until one fits on the disk. It pauses this
+/// long between two transfers.
 const LOW_DISK_PAUSE: Duration = Duration::from_secs(10);
 
-/// Before it installs a received state, the node replays the ops of its own log onto that state, in rounds. The state is ready once
-/// a round has needed at most this many ops and bytes. The installation then replays the ops that arrived during that round, and
-/// blocks all commits meanwhile.
+/// Before it installs a received state, the node replays the ops of its own log onto that state. It does so in rounds, because new
+/// ops keep arriving. The state is ready once a round has replayed at most this many ops and bytes. The installation then replays
+/// the ops that arrived during that round, and blocks all commits meanwhile.
 const FEW_OPS: ReplayedOps = ReplayedOps { count: 1_000, bytes: 4 << 20 };
 
 /// The most rounds of replay before the installation. The limit is needed because new ops may arrive faster than a round replays
 /// them.
 const MAX_ROUNDS: usize = 32;
 
-/// The state that is being received has write buffers, caches and compactions of its own. For them, the node reserves the size of
-/// the memory pool divided by this number. So during a transfer, a large write leaves less memory to the other budgets.
+/// A state that is being received needs memory for its own write buffers, caches and compactions. The node reserves the size of the
+/// memory pool divided by this number for them. If a large write reserves memory at the same time, both reduce what is left for the
+/// other budgets.
 const POOL_DIVISOR: usize = 6;
 
 /// Receives one state transfer at a time.
@@ -86,7 +88,8 @@ struct OpenTransfer {
     /// Identifies the sending process. A node id is not enough, because two processes may have the same id.
     boot: u64,
     builder: Box<StateBuilder>,
-    /// The peer's version vector, which includes ops that this node lacks. `None` if the transfer replaces damaged keys.
+    /// The version vector of the state that is being received. If this node gets all these ops in another way, it drops the
+    /// transfer. `None` if the transfer replaces damaged keys, and so is needed in any case.
     lacked: Option<VersionVector>,
     /// The address of the last record that was received. Records arrive in order, so all earlier ones were received, too.
     through: Option<Address>,
@@ -129,9 +132,9 @@ impl TransferReceiver {
         view: &View,
         storage: &dyn Storage,
     ) -> bool {
-        // A state is useless if this node already has all its ops, and has no damaged keys to replace. If the node did not decline
-        // it, the node would respond that it has the whole state. But the node still asks for a transfer, so the peer would send
-        // the same state again at once.
+        // A state is useless if this node already has all its ops, and has no damaged keys to replace. Normally the node just
+        // responds that the transfer is complete. But a node that lacks disk space, or memory for an op, keeps asking for a state
+        // transfer. The peer would then send the same state again at once, so such a node declines the state instead.
         let is_useless =
             |head: &StateHead| !storage.damage().keys && view.ancestry.includes(&view.vector, &head.vector);
         match space {
@@ -298,7 +301,8 @@ impl TransferReceiver {
         }
     }
 
-    /// Drops the transfer and its files if it stalled, or if this node got everything in another way.
+    /// Drops the transfer and its files if no chunk has arrived for [`ABANDONED`], or if this node has received all ops of the
+    /// state in another way.
     pub(crate) fn end_if_over(&self, view: &View) {
         let Some(mut open) = self.try_open() else { return };
         let Some(incoming) = &*open else { return };

@@ -182,7 +182,7 @@ impl OrderedWrites {
             }
             drop(gate);
             match &mut changes {
-                // Subscribes to changes of the group only now, because most writes need not wait.
+                // Subscribes to changes of the group only once the write has to wait, because most writes never do.
                 None => changes = Some(group.views()),
                 Some(views) => _ = timeout(CHECK_INTERVAL, views.changed()).await,
             }
@@ -207,8 +207,9 @@ impl OrderedWrites {
         }
     }
 
-    /// Returns the databases whose expired values only the primary reaps. Without a group, and while this node writes without a
-    /// quorum, the node reaps these values like those of other databases. Otherwise a dead member would stop all reaping.
+    /// Returns the databases whose expired values only the primary reaps. Returns none if there is no group, or while this node
+    /// writes without a quorum. The node then reaps these values itself, as in other databases, because a dead member could
+    /// otherwise keep the cluster without a primary, and so stop all reaping.
     pub(crate) fn removed_by_primary(&self) -> OrderedSettings {
         let awaits_primary = |status: GroupStatus| match status.group_state {
             GroupState::Searching | GroupState::Led => true,

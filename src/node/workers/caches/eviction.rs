@@ -22,8 +22,8 @@ use crate::limits::disk_reserve::Growth;
 use crate::observer::Observer;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// While the bytes of expired keys exceed the caches' limit divided by this number, the [`Hand`] picks only expired keys. If
-/// expired keys are rarer, the hand would take too long to find them, so it also picks live keys.
+/// While the total size of the expired keys exceeds the caches' limit divided by this number, the [`Hand`] picks only expired keys.
+/// If expired keys are rarer, the hand would take too long to find them, so it also picks live keys.
 const EXPIRED_DIVISOR: u64 = 32;
 
 pub(super) struct EvictionWorker {
@@ -56,9 +56,9 @@ impl Worker for EvictionWorker {
         }
         let searching = node.clone();
         let mut hand = std::mem::take(&mut self.hand);
-        // While expired keys take much space, the `hand` (the cursor that chooses the keys to evict) picks only these. But if it
-        // has passed all keys twice without finding one, the time by which keys expire has gone back. It must then pick live keys,
-        // too.
+        // While expired keys take much space, eviction spares the live keys. But if the `hand` (the cursor that chooses the keys to
+        // evict) has passed all keys twice without finding an expired one, the clock for expiries has gone back: the keys that were
+        // counted as expired are live again. The hand must then pick live keys, too.
         let spares_live_keys = expired_bytes > limit / EXPIRED_DIVISOR && hand.idle_laps < 2;
         let round = move || (find_victims(&searching, &mut hand, own_limit, spares_live_keys), hand);
         let Ok((victims, hand)) = spawn_blocking(round).await else { return WorkerState::Failed };
@@ -96,8 +96,8 @@ fn evicts_first(node: &NodeHandle) -> bool {
     !view.links.iter().any(|link| link.unreachable_since.is_none() && link.node.is_some_and(|peer| peer < own))
 }
 
-/// Returns the next keys to evict. Searches only if the caches are above the limit in the very snapshot that the search reads.
-/// Otherwise, after a large delete, the [`Hand`] would pick the few keys that are left, however new they are.
+/// Returns the next keys to evict. First checks the size of the caches again, in the same snapshot that it searches. If it relied
+/// on a size from before a large delete, the [`Hand`] would evict the few keys that are left, however new they are.
 fn find_victims(
     node: &NodeHandle,
     hand: &mut Hand,

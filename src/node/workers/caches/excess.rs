@@ -13,7 +13,8 @@ use crate::observer::{NodeIncident, Observer};
 /// The least time between two warnings. Each write of a very large value can take the caches far over their limit.
 const EXCESS_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Logs when the caches are far over their limit, as when a database has become a cache, and later how many keys were evicted.
+/// Logs a warning when the caches are far over their limit, for example after a large database has become a cache. Once they are
+/// within the limit again, logs how many keys were evicted.
 pub(super) struct ExcessLog {
     observer: Arc<dyn Observer>,
     warnings: Throttle,

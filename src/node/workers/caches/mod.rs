@@ -22,15 +22,15 @@ use crate::observer::Observer;
 /// writes.
 const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// After a count, the next count waits for this multiple of the time that the count took.
+/// After a scan that counts the size of the caches, the next scan waits this many times as long as that scan took.
 const COUNT_PAUSE_FACTOR: u32 = 10;
 
 /// The *headroom* is the disk space that the caches must leave free above the disk reserve. It is the space that a compaction may
 /// need, at most `MAX_COMPACTION_BYTES`, plus `UNDER_WAY_BYTES` for the writes in flight.
 const MAX_COMPACTION_BYTES: u64 = 1_280 << 20;
 const UNDER_WAY_BYTES: u64 = 64 << 20;
-/// While the disk has little more free space than the caches must leave (the *headroom*), the limit of the caches falls by an
-/// eighth once in this interval. The store needs that time to give the space of evicted keys back.
+/// The *headroom* is the disk space that the caches must leave free. While the free space is close to the headroom, the node lowers
+/// the caches' size limit by an eighth once in this interval. The store needs that time to give the space of evicted keys back.
 const SHRINK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts the workers of the caches, if the node has any caches.
@@ -71,8 +71,8 @@ impl Worker for LogSyncWorker {
     }
 }
 
-/// Lowers the limit of the caches while the disk has little more free space than compactions and writes in flight need (the
-/// *headroom*).
+/// Lowers the size limit of the caches while the disk's free space is close to the *headroom*: the space that must stay free for
+/// compactions and for writes in flight.
 struct HeadroomWorker {
     node: NodeHandle,
     next_shrink: Instant,
