@@ -16,8 +16,8 @@ pub struct EntryNote {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EntryFact {
     Sum(EntrySum),
-    /// After the write, the key is hidden because it continues a deleted session ([`KeyEnding::Ended`]). Each sibling that the write
-    /// has hidden has a note of its own.
+    /// After the write, the key is hidden, because it has a stale sibling: a value of a session that a client has deleted
+    /// ([`KeyEnding::Ended`]). There is one such note for each sibling that was visible before the write and is now hidden.
     Ended {
         hidden: Option<Dot>,
     },
@@ -29,9 +29,9 @@ pub enum EntryFact {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntrySum {
     pub sum: Number,
-    /// A client gets a counter's sum together with a dot. These are the two dots that may have come with the previous sum. Both name
-    /// counter shards that this op did not write: the shard that arrived last (whose dot a watch reports), and the newest shard by
-    /// the clock (whose dot a read reports).
+    /// The dots under which a client may have seen the counter's previous sum. A client always gets a sum together with the dot of
+    /// one counter shard: a watch reports the shard that arrived last, and a read reports the newest shard by the clock. This field
+    /// has these two dots, chosen among the shards that this op did not write.
     pub previous: Option<[Dot; 2]>,
 }
 

@@ -110,7 +110,8 @@ pub(super) fn check_writable(path: &Path) -> io::Result<()> {
 
 /// Checks that a file or directory still exists at this path, so that the node's next start would find it.
 pub(super) fn check_exists(path: &Path) -> io::Result<()> {
-    // Uses `access`, because after a `stat` Linux updates the file's times at its next write, which slows a short commit down.
+    // Uses `access` instead of `stat`. Once a `stat` has read a file's timestamps, Linux updates them at the next write to the file,
+    // and that extra change of metadata slows a short commit down.
     check_found(path, rustix::fs::access(path, Access::EXISTS).map(|()| true).map_err(Into::into))
 }
 

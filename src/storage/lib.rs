@@ -161,7 +161,8 @@ pub trait Snapshot: Send + Sync {
         self.walk_with(prefix, after, Box::new(|_| true))
     }
 
-    /// Like [`walk`](Self::walk), but only the keys that the filter accepts come with their siblings. The others have none.
+    /// Like [`walk`](Self::walk), but returns the siblings only for the keys that `filter` accepts. All other keys are returned with
+    /// empty siblings.
     fn walk_with<'a>(&'a self, prefix: &str, after: Option<&str>, filter: KeyFilter<'a>) -> StoredKeys<'a>;
 
     /// Loads the long values that a walk has left out of `siblings`, and returns the complete siblings.
@@ -171,9 +172,9 @@ pub trait Snapshot: Send + Sync {
     /// record, unless none is left.
     fn chunk(&self, after: Option<&Address>, limit: BatchLimit) -> Result<KeyChunk, StorageError>;
 
-    /// Returns at most `limit` keys that `is_wanted` accepts and that are due for [reaping](causeway_protocol::types::KeySummary),
-    /// the earliest first. A key is due if its [`ReapTime`] has the same `writer` and `kind` as `through`, and a time up to
-    /// `through.at`. Keys that are not due don't slow the call down.
+    /// Returns at most `limit` keys that `is_wanted` accepts and that are due for [reaping](causeway_protocol::types::KeySummary) by
+    /// the time `through.at`, the earliest first. Considers only one kind of data (`through.kind`), written by one node
+    /// (`through.writer`); see [`ReapTime`]. Keys that are not due don't slow the call down.
     fn keys_to_reap(
         &self,
         through: ReapTime,

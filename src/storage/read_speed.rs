@@ -27,8 +27,8 @@ const SLOW_FOR: Duration = Duration::from_secs(10);
 /// The maximum number of slow reads that clients may have in flight. Each kind of background work gets the same number, so that it
 /// keeps up with the clients.
 pub const PARALLEL_READS: usize = 32;
-/// A commit may have to read the records that it replaces. It reads this many of them in parallel at one time. This bounds the memory
-/// that these records take.
+/// A commit may have to read the records that it replaces. It reads them in parallel, in batches of this many keys, to bound the
+/// memory that they take.
 pub(crate) const KEYS_READ_AT_ONCE: usize = 256;
 
 #[derive(Debug)]

@@ -21,7 +21,8 @@ pub trait Worker: Send + Sized + 'static {
     /// The pause before the first round.
     const START_DELAY: Duration = Duration::ZERO;
 
-    /// Does one round. A round that returns [`WorkerState::Busy`] must have awaited something, or it blocks its thread.
+    /// Does one round. A round that returns [`WorkerState::Busy`] must have awaited something: the next round begins at once, so the
+    /// worker would otherwise never yield its thread to other tasks.
     fn work(&mut self) -> impl Future<Output = WorkerState> + Send;
 
     /// Returns the signal that ends the next pause early, if there is one.

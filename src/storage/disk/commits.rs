@@ -87,10 +87,12 @@ impl CommitState {
         appender.publish(durable)
     }
 
-    /// Marks the clean-up of stale values in the databases `caches` as postponed until all members have reported them as caches. If
-    /// that is new for one of them, flushes a checkpoint with this mark. Call before the log gets the ops that made the clean-up
-    /// necessary, because a replay can't derive the mark from these ops. Skips the flush if the disk is too full: the node is then
-    /// emptying its caches anyway.
+    /// Records that the clean-up of stale values in the databases `caches` is postponed. (A node cleans up a database only once all
+    /// members have reported it as a cache.) If one of these databases was not postponed before, flushes a checkpoint to make the
+    /// record durable.
+    ///
+    /// Call this before the ops that made the clean-up necessary are appended to the log: after a crash, a replay of these ops would
+    /// not restore the record. Skips the flush if the disk is too full, because the node is then emptying its caches anyway.
     fn store_postponed(&mut self, caches: DatabaseSet) -> Result<(), StorageError> {
         let stored = self.checkpoint.suspects.postponed;
         self.checkpoint.suspects.postponed = stored.union(caches);

@@ -246,8 +246,8 @@ impl DiskStorage {
         self.shared.log.sections()
     }
 
-    /// Sets whether this node is partitioned from all its peers. No peer could then repair a new large value, so the store writes a
-    /// second copy of each such value, besides the copy in the log.
+    /// Sets whether this node is partitioned from all its peers. A large value is normally stored only once, in the log. During a
+    /// partition, no peer could repair that copy if it were damaged, so the store also writes each new large value to the engine.
     pub fn set_partitioned(&self, is_partitioned: bool) {
         self.is_partitioned.store(is_partitioned, Relaxed);
     }
@@ -334,7 +334,7 @@ impl DiskStorage {
         self.shared.log.op_bytes(ranges)
     }
 
-    /// The bytes of all ops that were appended to the log since the store was opened.
+    /// The total size of all ops that were appended to the log since the store was opened.
     pub fn appended_bytes(&self) -> u64 {
         self.shared.log.appended_bytes()
     }
@@ -441,7 +441,8 @@ impl Storage for DiskStorage {
         // Taking the lock waits for any earlier state transfer that is installing its state. The builder must not begin from a state
         // that is about to be replaced.
         let commits = self.lock_commits()?;
-        // The builder holds the published snapshot for a long time, so publish one that holds no sealed write buffers.
+        // The builder holds the published snapshot for a long time, and a snapshot keeps its write buffers in memory. So first wait
+        // until the sealed buffers are flushed, and publish a snapshot without them.
         self.publish_flushed(&commits)?;
         Ok(Box::new(StateBuilder::begin(self.shared.clone(), &self.generations, peer, basis, commits)?))
     }

@@ -40,7 +40,9 @@ pub(crate) enum RecordKey<'a> {
     ReapTime(ReapTime, &'a str),
     /// Holds an unfinished [GC pass](super::elements::gc), by its id.
     GcPass(u64),
-    /// Fills up a block of a table. Without this padding, the records before it would share a block with a large value.
+    /// A dummy record that sorts directly before the [`Value`](Self::Value) records, and is large enough to end a block of a table.
+    /// Without it, the small records before it could share a block with a large value, and reading one of them would load that value,
+    /// too.
     Padding,
     /// Holds the out-of-line value that an op wrote to a client's key.
     Value(Dot, &'a str),
@@ -185,8 +187,8 @@ pub(super) fn gc_passes_range() -> RecordRange {
     GC_PASS_TAG.into()..RecordKey::GcPass(u64::MAX).encode().into()
 }
 
-/// Returns the range of the [reap index](super::indexes) whose entries have the same `kind` and `writer` as `through`, and a time up
-/// to and including `through.at`.
+/// Returns the range of the [reap index](super::indexes) with the keys that are due by the time `through.at`. It covers only one kind
+/// of data (`through.kind`), written by one node (`through.writer`).
 pub(super) fn reap_range(through: ReapTime) -> RecordRange {
     let bound = |at: WallMs| [RecordKey::ReapTime(through, "").tag(), &pair(through.writer, at.0)].concat();
     bound(WallMs(0))..bound(WallMs(through.at.0.saturating_add(1)))
@@ -206,7 +208,7 @@ pub(super) fn prefix_range<'a>(
         Some(after) if after >= prefix => [cut(after), vec![0]].concat(),
         _ => cut(prefix),
     };
-    // UTF-8 never has the byte 0xff, so this can't overflow.
+    // The range ends at the prefix with its last byte incremented. That can't overflow, because UTF-8 never has the byte 0xff.
     let mut end = cut(prefix);
     match end.last_mut() {
         Some(last) => *last += 1,

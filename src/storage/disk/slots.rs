@@ -1,5 +1,5 @@
-//! The file `slots` records which hash slots a shard owns, as a line such as `0-8191`. The slots never change, because no client
-//! could reach a stored key outside of its cluster's slots.
+//! The file `slots` records which hash slots a shard owns, as a line such as `0-8191`. A directory's slots must never change: if the
+//! shard gave up a slot, the keys of that slot would stay here, where no client could reach them.
 
 use std::ops::RangeInclusive;
 use std::{fs, io};

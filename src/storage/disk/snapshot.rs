@@ -32,7 +32,8 @@ pub(crate) struct DiskSnapshot {
     position: u64,
     vector: VersionVector,
     last_synced: Option<Arc<VersionVector>>,
-    /// The version of the engine's tables when the snapshot was taken. It may lag behind the tables that the snapshot reads.
+    /// The version number of the engine's set of tables when the snapshot was taken. That number changes only shortly after a flush
+    /// or a compaction, so the snapshot may read newer tables than it indicates.
     tables_version: u64,
     keys: Arc<KeyStore>,
 }
@@ -96,7 +97,8 @@ impl DiskSnapshot {
         Box::new(self.holding(self.engine().elements_with(&self.version, need, key, kind)).map(|record| Ok(record?)))
     }
 
-    /// Keeps the files of this copy of the keys, which a state transfer may replace, for as long as an iterator reads them.
+    /// Wraps an iterator so that it keeps the snapshot's files on the disk. Otherwise a state transfer could replace the keys, and
+    /// delete these files while the iterator still reads them.
     fn holding<I: Iterator>(&self, records: I) -> impl Iterator<Item = I::Item> + use<I> {
         let keys = self.keys.clone();
         records.inspect(move |_| {

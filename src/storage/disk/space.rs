@@ -82,7 +82,7 @@ impl DiskStorage {
         self.shared.published.load().engine().compactor.set_low_on_space(is_low);
     }
 
-    /// Returns about how many bytes the keys and values have, with the garbage that is not removed yet.
+    /// Returns the approximate total size of the keys and values, including garbage that is not freed yet.
     pub fn key_bytes(&self) -> u64 {
         self.shared.published.load().engine().bytes()
     }

@@ -88,8 +88,8 @@ impl LogIndex {
         Ok(())
     }
 
-    /// Returns the index of an op's origin, to which the caller then adds the op. If the op follows a gap that a state transfer has
-    /// left, the returned index is empty.
+    /// Returns the [`OriginIndex`] to which the caller must add the op `dot`. If a state transfer has left a gap between the origin's
+    /// last op in the log and this one, first clears that index, because it may cover only consecutive ops.
     fn continued_by(&mut self, dot: Dot, segment: u64) -> Result<&mut OriginIndex, StorageError> {
         let known = self.origins.entry(dot.origin).or_default();
         if !known.anchors.is_empty() && goes_on(self.leap.as_ref(), known, dot, segment)? {
@@ -173,8 +173,9 @@ fn goes_on(leap: Option<&StateLeap>, known: &OriginIndex, dot: Dot, segment: u64
     let is_between = |leap: &&StateLeap| {
         leap.segment <= segment && known.anchors.last().is_some_and(|anchor| anchor.place.segment < leap.segment)
     };
-    // The transferred state must include the origin's ops up to the one just before this op. Its counter for the origin may also be
-    // 0, because a version vector leaves out the earlier incarnations of a node that a later incarnation implies.
+    // A state transfer explains the gap if its version vector ends with the op just before this one. The vector may also lack the
+    // origin altogether (a counter of 0), because a version vector omits a node's earlier incarnations once a later one implies their
+    // ops.
     let goes_on = |leap: &StateLeap| [0, dot.counter - 1].contains(&leap.vector.get(dot.origin));
     if leap.filter(is_between).is_some_and(goes_on) { Ok(true) } else { Err(missing(dot.origin.dot(last + 1))) }
 }

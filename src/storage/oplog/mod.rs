@@ -58,8 +58,9 @@ use super::{LogSize, StorageError, StoredOp};
 
 /// How many bytes of zeros are preallocated after the last commit.
 const PREALLOCATE_BYTES: u64 = 1 << 20;
-/// The buffer for one write of zeros. It is small, because Linux may cache a long write as one large folio, and each sync then walks
-/// over all blocks of that folio.
+/// The zeros with which a file is preallocated, one write at a time. The buffer is small, because Linux may cache a long write as one
+/// large *folio* (a group of pages in the page cache). Each later sync of a small commit would then walk over all blocks of that
+/// folio.
 static ZEROS: [u8; 16 << 10] = [0; _];
 /// After a commit of at least this size, the log preallocates nothing: writing each byte twice would cost more than the
 /// faster syncs save.
@@ -200,7 +201,7 @@ impl OpLog {
         self.committed.read().index.size()
     }
 
-    /// The bytes of all ops that were appended since the log was opened.
+    /// The total size of all ops that were appended since the log was opened.
     pub(super) fn appended_bytes(&self) -> u64 {
         self.appended_bytes.load(Ordering::Relaxed)
     }

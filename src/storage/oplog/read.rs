@@ -63,7 +63,7 @@ impl OpLog {
                 return Ok(Vec::new());
             }
             if let Some(mut newest) = committed.tail.from(first) {
-                // `all` stops at the first op that does not fit.
+                // Adds ops to the batch, and stops at the first op that does not fit.
                 newest.all(|op| batch.add(op.bytes.len(), op.clone()));
                 return Ok(batch.items);
             }
@@ -104,7 +104,8 @@ impl OpLog {
         Ok(bytes)
     }
 
-    /// Returns the total size of an origin's ops in the log before the op `way.to`.
+    /// Carries out a plan from `path_to`: returns the total size of the ops in the log that have the same origin as the op `way.to`,
+    /// and precede it.
     fn bytes_before(&self, way: PathToOp) -> Result<u64, StorageError> {
         let PathToOp { to, before: mut bytes, walk } = way;
         let Some(walk) = walk else { return Ok(bytes) };
@@ -152,8 +153,9 @@ impl OpLog {
         Ok(())
     }
 
-    /// Handles a scan that did not find the op `missing`. That is an error, unless the log was trimmed meanwhile. After a trim, the
-    /// remaining ops go into this batch if it is still empty, and otherwise into the caller's next batch.
+    /// Handles a scan that did not find the op `missing`. That is an error, unless the log was trimmed during the scan. In that case,
+    /// scans again for the remaining ops if the batch is still empty. Otherwise ends the batch, so that it has no gap, and leaves
+    /// these ops to the caller's next read.
     fn scan_again(
         &self,
         wanted: BTreeMap<Origin, OpRange>,

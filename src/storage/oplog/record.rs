@@ -185,8 +185,8 @@ pub(super) fn has_commit_synced_beyond(offset: u64, bytes: &[u8], salt: u32) -> 
     })
 }
 
-/// Continues the CRC-32 `checksum` over the bytes of `frame`, which must be valid. A long frame is not read: it ends with its own
-/// CRC-32, so the CRC-32 of the whole frame is a known constant, which can be combined with `checksum`.
+/// Extends the CRC-32 `checksum` with the bytes of `frame`, which must be a valid frame. For a long frame, this needs only its
+/// length: a frame ends with its own CRC-32, and the CRC-32 of any data followed by its own CRC-32 is a fixed constant.
 fn with_frame(checksum: u32, frame: &[u8]) -> u32 {
     const RESIDUE: u32 = 0x2144_df1c;
     const LONG_BYTES: usize = 16 << 10;

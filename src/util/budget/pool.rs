@@ -124,8 +124,8 @@ impl MemoryPool {
         Some(Box::pin(self.reserve_large((weight * WRITE_FACTOR).saturating_sub(reserved))).await)
     }
 
-    /// Makes a [large reservation](Self::reserve_large) for a write of unknown size. Reserves four fifths of the pool, as the largest
-    /// command does, and leaves the rest to the budgets.
+    /// Makes a [large reservation](Self::reserve_large) for a write of unknown size. Reserves four fifths of the pool, which is as
+    /// much as the largest Redis command reserves. The budgets share the rest.
     pub async fn reserve_for_unknown_write(self: &Arc<Self>) -> LargeReservation {
         self.reserve_large(self.size - self.size / 5).await
     }
@@ -162,8 +162,8 @@ impl MemoryPool {
         }
     }
 
-    /// Call this when a budget has freed bytes. While a large reservation exists, its owner or any other budget may be waiting for
-    /// these bytes.
+    /// Wakes the tasks that wait for memory; call it when a budget has freed bytes. This is necessary only while a large reservation
+    /// exists, because only then do the budgets and that reservation compete for the pool.
     pub(super) fn record_freed(&self) {
         if self.largest_reservation.load(SeqCst) > 0 {
             self.freed.notify_waiters();

@@ -26,8 +26,8 @@ use super::cached_range::{Addresses, CachedRange};
 use crate::disk::elements::layout::ElementPrefix;
 use crate::disk::engine::SeqNo;
 
-/// The cache's capacity divided by this size gives the number of shards, so that evicting from one shard is quick. It is no limit
-/// for a shard: one key may fill the whole cache.
+/// The cache has one shard for each this many bytes of its capacity. Shards are small on average, so that evicting from one is quick.
+/// This size does not limit a shard: one key may fill the whole cache.
 const SHARD_BYTES: usize = 128 << 10;
 /// The maximum number of cached ranges for one key. The ranges lie in a sorted vector, so this limit bounds the time of an insert.
 const MAX_CACHED_RANGES: usize = 4_096;

@@ -20,17 +20,18 @@ use parking_lot::Mutex;
 /// A range scan caches an empty range if crossing it took at least this long: the time to read about a hundred tombstones.
 const MIN_SCAN: Duration = Duration::from_micros(100);
 
-/// If a range scan needs at least this long to cross an empty range, it caches the range, and estimates that the range has one
-/// deleted record for each microsecond. The cache prefers ranges with many deleted records, so it keeps this one like the range of a
-/// large bulk delete.
+/// A range scan that takes this long to cross an empty range caches it as if a bulk delete had left it, with one deleted record for
+/// each microsecond of the scan. That protects the range from eviction, because the cache keeps the ranges with the most deleted
+/// records.
 const LONG_SCAN: Duration = Duration::from_millis(50);
 
 /// The default limit for the number of ranges. At the limit, the less useful half is dropped: first the ranges with the fewest
 /// deleted records, then the oldest.
 const MAX_RANGES: usize = 1_024;
 
-/// Reading this many records takes about as long as skipping one empty range. So a bulk delete of fewer records is not cached. The
-/// same threshold applies when a write splits a range: a piece with at least this many deleted records gets [`KeptSide::Both`].
+/// Reading this many records takes about as long as skipping one empty range. So the range of a bulk delete with fewer records is not
+/// cached. The threshold also applies to the pieces of a range that a write has split: if a piece has at least this many deleted
+/// records, its next split keeps both sides ([`KeptSide::Both`]).
 const MIN_REMOVED: u64 = 64;
 
 /// Compaction has usually dropped the records of a bulk delete within this time. After that, an empty range with fewer than
@@ -80,8 +81,9 @@ struct EmptyRange {
 }
 
 /// Which pieces of an empty range stay cached when a write splits the range: the piece below the written key, the piece above, or
-/// both. The first write keeps both, because either may have the tombstones. A further write into a piece with few deleted records
-/// keeps only the side that faces away from the first write, so that many writes don't leave many ranges.
+/// both. The first split keeps both, because either piece may have the tombstones. If these pieces have few deleted records, later
+/// splits keep only the lowest part of the lower piece, and the highest part of the upper piece. So many writes into one range leave
+/// two ranges, and not many small ones.
 #[derive(Clone, Copy, PartialEq)]
 enum KeptSide {
     Lower,
@@ -104,8 +106,8 @@ fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
 }
 
 impl RangeState {
-    /// Records a range, and merges it with the ranges that it overlaps or adjoins. A neighbour with a different `life`
-    /// is dropped instead.
+    /// Caches an empty range, and merges it with the cached ranges that it overlaps or adjoins. If such a neighbour is valid for
+    /// another [life](hidden) of the collection, the neighbour is dropped instead.
     fn record(&mut self, Range { mut start, mut end }: Keys, mut since: u64, mut removed: u64, life: Option<WallMs>) {
         if start >= end {
             return;
@@ -116,8 +118,8 @@ impl RangeState {
             if other.life != life {
                 self.ranges.remove(&before.clone());
             } else if other.end >= end {
-                // A known range already covers the new one, so leave it unchanged. A merge could raise its `since`, and older
-                // snapshots could then no longer skip it.
+                // A cached range already covers the new one, so leave it unchanged. A merged range would be valid only from the later
+                // of the two positions on, so scans of older snapshots could no longer skip it.
                 return;
             } else {
                 start.clone_from(before);
@@ -228,9 +230,9 @@ impl EmptyRanges {
         self.written_by(position, &[], keys, |key| key);
     }
 
-    /// Like [`written`](Self::written), but calls `key_of` for one change at a time, because all keys together would take much
-    /// memory. Each key must begin with `prefix`. If an empty range contains one of the keys, its start must begin with `prefix`,
-    /// too.
+    /// Like [`written`](Self::written), but computes each key only when it is needed, with `key_of`, because a list of all keys would
+    /// take much memory. `prefix` lets the call return early if no cached range and no running scan starts with it. So each key must
+    /// begin with `prefix`, and so must the first key of any empty range that contains one of the keys.
     pub(crate) fn written_by<C, K: AsRef<[u8]>>(
         &self,
         position: u64,
@@ -267,8 +269,9 @@ pub(crate) struct Listing<R, I> {
     subrange: Option<I>,
     /// The range that remains to be read after `subrange`.
     rest: Keys,
-    /// The scan's search for new empty ranges. `None` once that search has ended, or if the scan's snapshot was outdated when it
-    /// began.
+    /// The state that the scan needs to find and cache new empty ranges. `None` once the scan has stopped looking for them. Also
+    /// `None` if a newer commit than the scan's snapshot already existed at the start, because that commit may have written into such
+    /// a range.
     recording: Option<Recording>,
 }
 
@@ -381,10 +384,13 @@ where
         let took = began.elapsed();
         let is_sparse = has_skipped || took >= min_scan;
         if let Some(crossed) = is_sparse.then(|| self.crossed(key)).flatten() {
-            // If this step has skipped a known range, always record the crossed range, so that the known range grows with each key
-            // that is deleted beside it. Otherwise read the range again, and record it only if that is slow, too: the first read may
-            // only have waited for a processor or for the disk. If the first read took `LONG_SCAN` or longer, a second one would cost
-            // too much, so record the range at once.
+            // Decides whether to cache the empty range that the scan has just crossed:
+            // - If crossing it took `LONG_SCAN` or longer, cache it.
+            // - If the scan has skipped a cached range inside it, cache it. The cached range thus grows as keys beside it are
+            // deleted.
+            // - Otherwise read the range again, and cache it only if that is slow, too. The first read may have been slow only
+            // because
+            //   the thread waited for a processor or for the disk.
             let again = Instant::now();
             if took >= LONG_SCAN {
                 self.record(crossed, took.as_micros() as u64);

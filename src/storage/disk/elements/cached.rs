@@ -25,8 +25,8 @@ pub(crate) struct CachedWalk<'a> {
     rest: Addresses,
     /// The records that this walk has read from the engine, and not yet given to the cache.
     passed: CachedRange,
-    /// The range of element names that this walk has yet to add to the cache: from the beginning of `passed` to the end of
-    /// `subrange`. `None` if the walk caches nothing more of this subrange.
+    /// The range of element names that this walk has yet to add to the cache. It covers the records that were read but not cached
+    /// yet, and the unread rest of the current subrange. `None` if the walk has stopped caching for this subrange.
     uncached: Option<Addresses>,
 }
 
@@ -187,7 +187,8 @@ impl<'a> CachedWalk<'a> {
         Some(WalkedRange::Stored { current: None, left })
     }
 
-    /// Caches the records in `passed`, as a range that ends with the last of them.
+    /// Caches the records that the walk has read from the engine and not cached yet. The cached range ends with the last of these
+    /// records.
     fn keep_passed(&mut self) {
         if let Some(last) = self.passed.last_pushed(self.is_reverse)
             && let Some(uncached) = &mut self.uncached

@@ -31,11 +31,11 @@ use crate::disk::record::{self, RecordKey};
 
 /// A collection gets counts when it would fill this many blocks. It loses the counts when it fits into one block.
 const MIN_BLOCKS: u64 = 2;
-/// To recount the blocks of one collection, a write may read as many records as this many blocks hold, plus two records for each
-/// record that it changes.
+/// Limits how many records a write may read to recount the blocks of one collection. The limit is this number times the capacity of a
+/// block, plus twice the number of records that the write changes.
 const WALKED_BLOCKS: u64 = 4;
-/// A write that changes more records than this recounts no blocks itself, and leaves that to the background task. Recounting would
-/// sort the write buffer while the large op is still in memory.
+/// A write that changes more records than this recounts no blocks itself, and leaves that to the background task. Recounting scans
+/// the write buffer, which must then sort its keys. That takes memory while the large op is still in memory, too.
 const MAX_WALKED_CHANGES: usize = 65_536;
 /// A walk that recounts blocks has a budget of records. A long value costs one extra record for each `BYTES_PER_RECORD` bytes.
 const BYTES_PER_RECORD: usize = 4 << 10;
@@ -48,8 +48,8 @@ pub(crate) struct CountsMaintenance {
     unsaved: Mutex<BTreeSet<CountsId>>,
     /// The counts that still have blocks to walk over, because these blocks are too large or unknown.
     unfinished: Mutex<BTreeSet<CountsId>>,
-    /// The counts that readers have [requested](Self::request). Each comes with the time of the collection's first write since it
-    /// last expired.
+    /// The collections for which readers have [requested](Self::request) block counts. Each maps to the time of the collection's
+    /// first write since it last expired. The counts will exclude the elements from before that time.
     requested: Mutex<BTreeMap<CountsId, WallMs>>,
     /// Whether a reader has requested the counts of any set or hash. Until then, writes to sets and hashes skip the lookup of counts.
     counts_unranked: AtomicBool,
@@ -128,8 +128,9 @@ impl Engine {
         let before = self.versions.elements();
         for ((key, kind), OrderChanges { bulk_deletes, records, is_large }) in changed {
             let id = (ElementPrefix::new(key), kind);
-            // `is_large` comes from the element counts in the key's record, and a state transfer writes that record only after all
-            // elements. So a write that adds many new elements must count as large, too.
+            // Whether a collection is large is normally read from the element counts in its key's record. But a state transfer writes
+            // that record only after all elements. So a collection also counts as large if this write has many records, and all of
+            // them are new.
             let is_filled = || records.len() as u64 >= large && records.iter().all(|change| change.before.is_empty());
             let mut counts = match before.counts.get(&id) {
                 Some(counts) => BlockCounts::clone(counts),
@@ -138,8 +139,8 @@ impl Engine {
                 }
                 None => continue,
             };
-            // Applies the bulk deletes first, because for an element in a deleted range, `before` may lack the record that was
-            // counted.
+            // Applies the bulk deletes before the changes of single elements. If a changed element lies in a deleted range, its
+            // previous record (`before`) may already look deleted, although the block's count still includes the element.
             for extent in bulk_deletes.iter().flat_map(|delete| &delete.extents) {
                 counts.forget(extent);
             }
@@ -202,8 +203,9 @@ impl Engine {
     }
 
     fn store_counts(&self, id: CountsId, counts: BlockCounts) {
-        // A small collection needs no block counts, so drop them. The exception is counts that leave out the elements from before the
-        // collection's last expiry: without them, the next write would count all these hidden elements again.
+        // Drops the counts of a collection that fits into one block, because it needs none. But keeps counts that exclude hidden
+        // elements (those from before the collection last expired), unless they are 0. Otherwise the next write would create new
+        // counts, and walk over all the hidden elements again.
         let few = if counts.life().is_some() { 0 } else { counts.capacity() };
         self.versions.change_elements(|state| {
             if counts.total() <= few && counts.next_to_walk().is_none() {
@@ -217,9 +219,9 @@ impl Engine {
         }
     }
 
-    /// Recounts a block by reading its records, and splits a new block off its front each time it has counted half a block's
-    /// capacity. Stops when the count of the remainder is known and fits into one block, or when `budget`, a number of records, is
-    /// used up.
+    /// Recounts a block by reading its records from the front. Whenever it has counted enough elements to fill half a block, it
+    /// splits them off as a new block. Stops at the end of the block, or when the rest is known to fit into one block. Also stops
+    /// when it has read `budget` records.
     fn walk_block(
         &self,
         prefix: &ElementPrefix,
@@ -256,9 +258,9 @@ impl Engine {
             counts.set(block, Some(before));
         }
         counts.split(block, &cuts);
-        // If the walk has stopped early in the first block and counted nothing, the part that it has passed stays a separate, empty
-        // block. If that part were joined to the remainder, the next walk would read the same hidden records (those from before the
-        // collection's expiry) again.
+        // Merges the block with a neighbour if it is small, with one exception. A walk may use up its budget at the start of the
+        // collection without counting anything, because it reads only hidden elements (those from before the collection last
+        // expired). That part stays a separate, empty block, so that the next walk continues after it.
         if is_at_end || block > 0 || before > 0 {
             counts.join_if_small(block);
         }
@@ -292,7 +294,8 @@ impl Engine {
     fn read_counts(&self) -> Result<(), StorageError> {
         let version = self.now();
         let Some(position) = self.get(&version, &RecordKey::CountsPosition.encode())? else { return Ok(()) };
-        // Release 0.3.0 writes to a directory of format 8 without updating the counts. They are then older than the checkpoint.
+        // The saved counts are stale if they were saved at another position than the checkpoint's. That happens if release 0.3.0 has
+        // written to the directory (in format 8), because that release does not update the counts.
         let are_stale = *position != self.checkpoint(&version)?.position.to_be_bytes();
         let all = record::counts_range();
         let damaged = |problem: String| StorageError::damaged("the counts of a collection", problem);

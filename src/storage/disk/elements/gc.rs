@@ -24,7 +24,8 @@ use crate::disk::record::{self, RecordKey};
 const ROUND_RECORDS: usize = 1_024;
 const ROUND_BYTES: usize = 8 << 20;
 
-/// How many elements `find_gaps` reads from each end of a collection. This is more than a pop reads ahead.
+/// How many elements `find_gaps` reads from each end of a collection. This is more than a pop such as `LPOP` prefetches, so the first
+/// pop finds the gaps on its way already cached.
 const GAP_SEARCH_ELEMENTS: usize = 64;
 
 /// Writes to the engine, as keys with their values. A value of `None` deletes the record.
@@ -38,8 +39,9 @@ pub(crate) struct GcPassRound {
     id: u64,
     gc_pass: GcPass,
     version: ReadVersion,
-    /// The engine keys of the records that must be rewritten. An element's record comes with its rewrites, computed as of `version`.
-    /// A record of the [reset index](super::layout) comes with `None`.
+    /// The engine keys of the records that this round must rewrite. For an element's record, the second value has the necessary
+    /// writes, computed from the state `version`. For a record of the [reset index](super::layout) it is `None`, and `finish`
+    /// computes the writes.
     found: Vec<(UserKey, Option<Rewrites>)>,
     /// The key at which the next round continues. `None` if the range is done.
     next: Option<Vec<u8>>,
@@ -76,8 +78,9 @@ impl Engine {
         self.find_gaps()
     }
 
-    /// Finds the *gaps* at both ends of each collection with an unfinished bulk delete. A gap is a range of deleted records that
-    /// reads skip. Gaps are only in memory, so the first write after a start would otherwise have to walk over these records.
+    /// Reads both ends of each collection with an unfinished bulk delete, so that the cache learns the *gaps* there. A gap is a range
+    /// of deleted records that reads skip. A restart loses the cached gaps, so the first write after it would otherwise have to walk
+    /// over all these records.
     fn find_gaps(&self) -> Result<(), StorageError> {
         let version = self.now();
         for (_, GcPass { delete, ranges }) in &*self.gc_passes.lock() {
@@ -120,8 +123,9 @@ impl GcPassRound {
             bytes += value.len();
             let rewrites = self.rewrites(engine, &self.version, &key, &value)?;
             if !rewrites.is_empty() {
-                // A record without a value belongs to the index of the elements that need resets (see `layout`). Its rewrites depend
-                // on another record, that of its element, so `finish` computes them again.
+                // A record with an empty value belongs to the reset index (see `layout`). Whether it must be deleted depends on its
+                // element's record, which a concurrent write may change. So the result is not kept here, and `finish` computes it
+                // again.
                 self.found.push((key, (!value.is_empty()).then_some(rewrites)));
             }
         }
@@ -146,8 +150,8 @@ impl GcPassRound {
             write.put(&key, value.as_deref());
         }
         // The GC pass that migrates elements from an older format (it has no `delete`) also creates the block counts of large
-        // collections. It checks only the collection in which a round ends. That finds every collection that has more records than
-        // one round reads.
+        // collections. It does so only for the collection in which this round has stopped. That is enough: if a collection has more
+        // records than one round reads, some round must stop inside it.
         if let (None, Some(next)) = (&self.gc_pass.delete, &self.next) {
             engine.begin_counts_of(next);
         }
@@ -175,8 +179,8 @@ impl GcPassRound {
         Ok(())
     }
 
-    /// Returns the writes that apply the masks to one record of the engine, and that move the record to its key in the
-    /// current layout.
+    /// Returns the writes that bring one record of the engine up to date. They remove the values that bulk deletes have masked. If
+    /// the record is stored in an older [layout](super::layout), they also move it to its place in the current one.
     fn rewrites(
         &self,
         engine: &Engine,

@@ -43,8 +43,8 @@ pub(super) fn may_have_resets(name: &Name) -> bool {
     name.element_type().is_some_and(CollectionType::has_increments) && !name.is_by_score()
 }
 
-/// Why the [reset index](self) lists an element: its record has older resets or tombstones that a delete must keep, or a counter
-/// shard of this origin.
+/// Why the [reset index](self) lists an element. `Carried`: besides a value, the element has resets or tombstones from an earlier
+/// delete, which the next delete must keep. `CounterShard`: the element has a counter shard of the given origin.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum ResetListing {
     Carried,
@@ -209,8 +209,8 @@ impl ElementPrefix {
         if !is_listed(before) && !is_listed(after) {
             return;
         }
-        // Most increments don't change the element's packed counter shards. The index of the elements that need resets then keeps the
-        // same entries for these shards, so there is no need to unpack them.
+        // Compares the element's entries in the reset index before and after the change. If its packed counter shards are unchanged,
+        // as after most increments, their entries are unchanged, too. The comparison can then skip unpacking them.
         let [before, after] = match before.all_packed_shards().eq(after.all_packed_shards()) {
             true => [before, after].map(Cow::Borrowed),
             false => [before, after].map(Siblings::unpacked),

@@ -43,7 +43,7 @@ impl ElementState {
         self.masks_of(&ElementPrefix::new(key)).0.map_or(0, |masks| masks.len())
     }
 
-    /// Whether the records of a key are stored as readers see them, so that no GC pass will change one.
+    /// Whether no GC pass will change the key's element records: no bulk delete masks any of them, and no migration is running.
     pub(super) fn is_settled(&self, prefix: &ElementPrefix) -> bool {
         !self.is_migrating && !self.masks.contains_key(prefix)
     }

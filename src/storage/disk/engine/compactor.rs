@@ -42,8 +42,8 @@ use crate::disk::directory::{self, LockedDirectory};
 /// Writers wait when this many sealed write buffers are not flushed yet.
 const MAX_SEALED_BUFFERS: usize = 4;
 
-/// The number of tables at which level 0 is compacted. Each flush adds two or three tables. The compaction may rewrite all of level
-/// 1, whose capacity is the same number of tables.
+/// Level 0 is compacted when it has this many tables; each flush adds two or three. Level 1 can hold the same number of tables, and
+/// that compaction may rewrite all of them.
 const L0_TABLES: u8 = 16;
 /// Writers wait when level 0 reaches this *depth*, which is its number of sorted runs. A read may search one table of each run, and
 /// one table of each other level.
@@ -91,7 +91,8 @@ struct CompactorShared {
     directory: Arc<LockedDirectory>,
     state: Mutex<CompactorState>,
     changed: Condvar,
-    /// Held while a table is added to level 0, and during a rewrite. Otherwise a rewritten table could end up above a newer table.
+    /// Held while a table is added to level 0, and while [`table_gc`] rewrites tables. Reads take the table that was added last for
+    /// the newest. So a rewritten table, which has old records, must not be added after a flush that ran during the rewrite.
     level_0: Mutex<()>,
     mass_deletion: Mutex<MassDeletion>,
     unfinished: UnfinishedTables,
@@ -213,7 +214,8 @@ impl Compactor {
     /// Whether a flush of `buffer`, the active write buffer, would let a compaction drop many tombstones or much garbage.
     pub(crate) fn wants_flush(&self, buffer: &WriteBuffer) -> bool {
         let frees_space = self.shared.state.lock().wants_flush;
-        // A flush helps to drop tombstones only if a full compaction follows. None follows while the compaction of level 0 is behind.
+        // A flush helps to drop tombstones only if a full compaction follows it. While level 0 is at its maximum depth, the compactor
+        // must compact that level first, and runs no full compaction.
         let is_compacting = self.shared.tree.l0_run_count() < MAX_L0_DEPTH;
         let drops_tombstones = buffer.tombstone_count() > 0 && is_compacting && self.shared.has_many_tombstones(buffer);
         ((frees_space && buffer.record_count() > 0) || drops_tombstones) && !self.shared.awaits_end_of_deletion()
@@ -246,13 +248,13 @@ impl Compactor {
         self.shared.state.lock().is_low_on_space = is_low;
     }
 
-    /// Returns how many live bytes may be copied from value files to the tables, even if that frees little space. Returns 0
-    /// unless the disk is low on space.
+    /// On a low disk, garbage collection also empties value files that are mostly live, by copying their live values to the tables.
+    /// Returns the most live bytes that such a file may have. Returns 0 if the disk is not low on space, or if level 0 is full.
     pub(crate) fn spare_bytes(&self) -> u64 {
         let is_low = self.shared.state.lock().is_low_on_space;
         let capacity = is_low.then(|| self.shared.capacity()).filter(|capacity| !capacity.is_level_0_full);
-        // Allows only a quarter of the free space, because the values of the next file are copied before the previous file is
-        // deleted.
+        // Allows only a quarter of the free space, because the copies of several files can take space at once: garbage collection
+        // begins to copy the next file before it has deleted the previous one.
         capacity.map_or(0, |capacity| capacity.free / 4)
     }
 
@@ -316,8 +318,9 @@ impl Compactor {
                 let errno = if state.is_over_quota { Errno::DQUOT } else { Errno::NOSPC };
                 return Err(table_error(tree, io::Error::from(errno).into()));
             }
-            // To detect stalls, a flush registers its own waits for the disk. A compaction can't, because it waits inside lsm-tree.
-            // So this thread registers a wait on behalf of the compaction, and ends that wait whenever a new table shows progress.
+            // Stall detection needs each wait for the disk to be registered. A flush does that itself, but a compaction can't,
+            // because it waits inside lsm-tree. So while this thread waits for a compaction, it registers a wait on the compaction's
+            // behalf. It ends that wait whenever the compaction begins a new table, which shows that the disk still works.
             let awaits_compaction = state.sealed.is_empty() || level_0.is_locked();
             let earlier_table = std::mem::replace(&mut next_table, tree.next_table_id());
             if awaits_compaction && next_table == earlier_table {

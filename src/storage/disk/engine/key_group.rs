@@ -18,19 +18,21 @@ pub(super) enum KeyGroup {
     Section(Section),
     /// The records of all score indexes. They are in order within each collection, but the collections are ordered by a hash.
     Scores,
-    /// All other records of elements, ordered in the same way as `Scores`.
+    /// All records of elements outside of score indexes. They, too, are in order within each collection, and the collections are
+    /// ordered by a hash.
     Names,
     /// The [reap index](crate::disk::indexes), without the entries for collections and sessions.
     ReapIndex,
 }
 
-/// A key, preceded by two numbers that are derived from it. The numbers decide most comparisons, which saves a cache miss for the
-/// key's bytes.
+/// A key with a fixed-size sort prefix of two numbers, which are derived from the key. The numbers decide most comparisons, so these
+/// need not follow the pointer to the key's bytes, which would miss the processor's cache.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct GroupedKey {
-    /// For an element, the hash of its prefix. For any other key, the first eight bytes in which the keys of the group can differ.
+    /// For an element, the hash of its collection's prefix. For any other key, its first eight bytes; in the reap index, the first
+    /// eight after the tag that all its keys share.
     first: u64,
-    /// The eight bytes of the key that follow the part that `first` stands for.
+    /// For an element, the first eight bytes of its encoded name. For any other key, the eight bytes after those in `first`.
     second: u64,
     pub(super) key: UserKey,
 }

@@ -304,7 +304,7 @@ impl Engine {
         self.files.sparse(log_start, self.compactor.spare_bytes())
     }
 
-    /// Returns the bytes of the tables, of the write buffers and of the values in value files.
+    /// Returns the total size of the tables, the write buffers, and the live values in value files.
     pub(super) fn bytes(&self) -> u64 {
         self.reader.tree.disk_space() + self.unflushed_bytes() + self.files.used_bytes()
     }
@@ -373,7 +373,8 @@ impl Engine {
         format::checkpoint::decode(&bytes).map_err(|error| StorageError::damaged("the checkpoint", error))
     }
 
-    /// Reads the [`Ancestry`]: for each incarnation, the last ops of the node's earlier incarnations that precede its first op.
+    /// Reads the [`Ancestry`]. For each incarnation of a node, it has the last ops of that node's earlier incarnations that the node
+    /// had when this incarnation wrote its first op.
     pub(super) fn ancestry(&self, version: &ReadVersion) -> Result<Ancestry, StorageError> {
         let mut ancestry = Ancestry::new();
         for record in self.range(version, record::ancestry_range()) {
@@ -387,9 +388,9 @@ impl Engine {
     }
 }
 
-/// Returns the settings for lsm-tree, tuned for the small tables that a node's keys need. Bloom filters stay in memory, and data
-/// blocks have short restart intervals; each of these makes reads a few percent faster. A table's index takes up to a fortieth of the
-/// table's size, so only its top level stays in memory, and its partitions go through the block cache.
+/// Returns the settings for lsm-tree. Two of them each make reads a few percent faster: Bloom filters stay in memory, and data blocks
+/// have short restart intervals (the number of keys between two that are stored without prefix compression). A table's index takes up
+/// to a fortieth of the table's size, so only its top level stays in memory, and its partitions go through the block cache.
 fn config(path: &Path, seqno: &SequenceNumberCounter, options: DiskOptions) -> Config {
     let bloom = |policy| FilterPolicyEntry::Bloom(policy);
     Config::new(path, seqno.clone(), SequenceNumberCounter::default())

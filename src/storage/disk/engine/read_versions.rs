@@ -52,8 +52,9 @@ impl ReadVersion {
         self.limit.as_ref().map_or(Ok(()), |limit| limit.take(file_bytes))
     }
 
-    /// Drops this version's reference to the newest write buffer, if that buffer is empty. A later, large op may overfill the buffer,
-    /// and this version would then keep all that memory alive. Call only between writes.
+    /// Drops this version's reference to the newest write buffer, if that buffer is still empty and so has nothing for this version
+    /// to read. A large op may later make the buffer very large, and the reference would keep it in memory even after its flush. Call
+    /// only between writes.
     pub(crate) fn for_reads(mut self) -> Self {
         if self.buffers[0].record_count() == 0 {
             self.buffers = self.buffers[1..].to_vec().into();

@@ -25,7 +25,7 @@ pub(super) struct TableUsage {
     pub(super) all: u64,
     /// The bytes of records for which some table has a newer version or a tombstone.
     pub(super) replaced: u64,
-    /// The bytes of tombstones. A tombstone for whose key a newer record exists counts as `replaced` instead.
+    /// The total size of the tombstones. If a tombstone's key has a newer record, the tombstone counts as `replaced` instead.
     pub(super) tombstones: u64,
 }
 
@@ -66,8 +66,8 @@ struct RecordSample {
 }
 
 impl GarbageSurvey {
-    /// Updates the estimates of garbage for the tree's current tables. Reads only from the new tables, and from the tables above
-    /// them.
+    /// Updates the estimates of garbage for the tree's current tables. Reads only the tables that were added since the last call, and
+    /// the tables that may have newer versions of their records.
     pub(super) fn update(&mut self, runs: &TableRuns) -> lsm_tree::Result<()> {
         let mut known = std::mem::take(&mut self.0);
         let new: HashSet<TableId> = runs.all().map(Table::id).filter(|id| !known.contains_key(id)).collect();
@@ -100,8 +100,8 @@ impl GarbageSurvey {
 }
 
 impl SurveyedTable {
-    /// Checks whether the live samples of `table` have become garbage. Searches only the tables that `is_news` accepts, because the
-    /// others were already searched.
+    /// Checks whether the sampled records of `table` that were live so far have been replaced or deleted. Looks for newer versions
+    /// only in the tables for which `is_news` returns `true`, because earlier calls have searched the others.
     fn check(&mut self, table: &Table, runs: &TableRuns, is_news: impl Fn(&Table) -> bool) -> lsm_tree::Result<()> {
         for sample in std::mem::take(&mut self.live) {
             let above = runs.covering(&sample.key).take_while(|other| other.id() != table.id());
@@ -131,7 +131,8 @@ fn samples(table: &Table) -> lsm_tree::Result<Vec<RecordSample>> {
     }
     let partitions = index_partitions(table)?;
     let index = || partitions.iter().flat_map(|partition| partition.iter().map(move |block| (partition, block)));
-    // Each sample also represents its share of the index and the Bloom filter, because both shrink with the number of records.
+    // Divides the size of the whole file among the samples, including the table's index and Bloom filter, because dropping records
+    // shrinks these, too.
     let bytes_each = table.metadata.file_size / segments;
     let segment = (index().map(|(_, block)| u64::from(block.size)).sum::<u64>() / segments).max(1);
     // Uses a pseudo-random offset in each segment, because evenly spaced samples could coincide with a regular pattern of deletes.

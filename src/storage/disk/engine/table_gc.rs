@@ -19,14 +19,14 @@ use super::write_buffer::WriteBuffer;
 /// to wait.
 pub(super) const MAX_FULL_COMPACTION_BYTES: u64 = 1 << 30;
 
-/// The maximum input and output of one [`rewrite`] of tables. They are small, because flushes wait for a rewrite, and because
-/// lsm-tree begins a second table at 64 MiB.
+/// The most bytes that one [`rewrite`] of tables may read and write. The limits are low for two reasons: flushes must wait while a
+/// rewrite runs, and the output must fit into one table, which lsm-tree ends at 64 MiB.
 const MAX_REWRITE_INPUT_BYTES: u64 = 256 << 20;
 const MAX_REWRITE_OUTPUT_BYTES: u64 = 48 << 20;
 
-/// The tables that a [`rewrite`] replaces are freed only when readers release them: after a second, or after a backup. Rewrites
-/// continue meanwhile, until readers hold `MAX_HELD_VERSIONS` old lists of tables, or the free space falls below
-/// `MIN_FREE_BYTES_WHILE_HELD`.
+/// The tables that a [`rewrite`] replaces stay on the disk until all readers release them. That usually takes a second, but a backup
+/// holds them until it ends. Further rewrites run meanwhile, but pause once readers hold `MAX_HELD_VERSIONS` old lists of tables, or
+/// the free space falls below `MIN_FREE_BYTES_WHILE_HELD`.
 const MAX_HELD_VERSIONS: usize = 32;
 const MIN_FREE_BYTES_WHILE_HELD: u64 = 512 << 20;
 
@@ -55,8 +55,8 @@ pub(super) struct DiskCapacity {
     pub(super) free: u64,
     /// Whether the node rejects writes for lack of space.
     pub(super) is_low: bool,
-    /// Whether level 0 is too deep, or its compaction waits for disk space. A [`rewrite`] of tables must then free at least as much
-    /// as it adds to level 0.
+    /// Whether level 0 has too many sorted runs, or its compaction waits for disk space. Each [`rewrite`] adds a table to level 0, so
+    /// only tables that are at least half garbage are then rewritten.
     pub(super) is_level_0_full: bool,
 }
 
@@ -159,8 +159,9 @@ pub(super) fn rewrite(tree: &AnyTree, outer: &KeyRange, oldest_needed: SeqNo) ->
     if needed.peek().is_some() {
         let tables = tree.flush_to_tables(needed.chain([Ok(last)]))?.map_or_else(Vec::new, |(tables, _)| tables);
         tree.register_tables(&tables, None, None, &[], oldest_needed)?;
-        // If the estimate of the live records was far too low, they have filled two new tables. One of these lies inside the range,
-        // and `drop_range` would drop it, too. So the old tables stay, and the next estimate counts them as garbage.
+        // If there were far more live records than estimated, lsm-tree has split them into two new tables. Only the second has the
+        // key after the range, so `drop_range` would drop the first along with the old tables. In that case, drop nothing. The next
+        // survey counts the old tables as garbage.
         if tables.iter().any(is_inside) {
             return Ok(());
         }

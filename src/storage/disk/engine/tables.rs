@@ -70,7 +70,8 @@ pub(super) fn is_number(name: &OsStr) -> bool {
     name.to_str().is_some_and(|name| name.parse::<u64>().is_ok())
 }
 
-/// Whether `current`, the content of the file of that name, has the right checksum for the list of tables (`vN`) that it refers to.
+/// Whether the file `current` has the right checksum for the list of tables (the file `vN`) that it names. The caller passes the
+/// content of `current`.
 fn fits_version(path: &Path, current: &[u8]) -> io::Result<bool> {
     let Ok(current) = <[u8; CURRENT_BYTES]>::try_from(current) else { return Ok(false) };
     let (number, rest) = current.split_first_chunk::<8>().expect("the length was checked");

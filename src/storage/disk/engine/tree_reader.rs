@@ -64,8 +64,8 @@ impl TreeReader {
     }
 
     fn range_of_tables(&self, version: &ReadVersion, range: Range<&[u8]>, is_reverse: bool) -> Records {
-        // The engine panics if a bound is longer than a key can be, so a long start is cut to that length. The only key between
-        // the cut bound and the original one is the cut bound itself, so it is excluded.
+        // The engine panics if a bound is longer than the longest possible key, so a longer start is truncated. The truncated start
+        // sorts before the original one, so it must be excluded from the range. No other key can lie between the two.
         let start = match range.start.split_at_checked(u16::MAX.into()) {
             Some((key, [_, ..])) => Bound::Excluded(key),
             _ => Bound::Included(range.start),

@@ -18,14 +18,15 @@ use parking_lot::{Mutex, RwLock};
 
 use super::key_group::{GroupedKey, KeyGroup};
 
-/// How much extra capacity a buffer reserves when a record no longer fits. It is more than the largest op writes with the default
-/// limits.
+/// How much extra capacity a buffer reserves when a record no longer fits. With the default limits, no op writes that many bytes, so
+/// the buffer grows at most once for an op.
 const OVERFILL_BYTES: usize = 256 << 20;
 /// The memory that a record takes besides its key and value.
 const RECORD_BYTES: usize = size_of::<BufferedRecord>() + 2 * size_of::<HashSlot>();
 /// How many keys a range scan copies while it holds a lock.
 const KEYS_PER_LOCK: usize = 64;
-/// How many keys a range scan copies the first time. The number then doubles; it begins small because most scans are short.
+/// A range scan copies keys out of the buffer in batches. The first batch has this size, because most scans are short. Each further
+/// batch is twice as large, up to `KEYS_PER_LOCK`.
 const FIRST_KEYS: usize = 4;
 
 /// A record's value; `None` is a tombstone.
@@ -67,8 +68,8 @@ struct HashSlot {
 
 #[derive(Default)]
 struct SortedKeys {
-    /// Each key with the index of its first record. Most keys have only that record, so a range scan needs no lookup in the hash
-    /// table.
+    /// Maps each key to the index of its oldest record in the buffer. For most keys that record is also the newest, and a range scan
+    /// can then skip the lookup in the hash table.
     keys: BTreeMap<GroupedKey, u32>,
     /// How many of the buffer's records `sort_new_keys` has processed.
     records: usize,
@@ -119,8 +120,9 @@ impl WriteBuffer {
             }
         };
         if key.len() + value.len() > bytes.capacity() - bytes.len() {
-            // A large op overfills the buffer. Grow it in one big step, because the allocator would keep the old memory block of each
-            // reallocation. The unused capacity costs no physical memory.
+            // The record does not fit, because a large op writes beyond the buffer's planned size. Grows the buffer in one big step:
+            // with many small steps, the allocator would hold on to the old memory block of each. The unused capacity costs no
+            // physical memory.
             bytes.reserve(OVERFILL_BYTES);
         }
         bytes.extend_from_slice(key);
@@ -232,7 +234,8 @@ impl WriteBuffer {
         (content.bytes.len() + content.records.len() * RECORD_BYTES) as u64
     }
 
-    /// Whether the write `seqno` is at least as new as this buffer's first record.
+    /// Whether the write with the sequence number `seqno` is at least as new as this buffer's first record. For the newest buffer,
+    /// this means that the write went to this buffer, and is not flushed yet.
     pub(crate) fn has_write(&self, seqno: SeqNo) -> bool {
         self.content.read().records.first().is_some_and(|first| first.seqno <= seqno)
     }

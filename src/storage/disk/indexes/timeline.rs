@@ -34,8 +34,8 @@ struct KeySeries {
 }
 
 impl KeySeries {
-    /// Applies a change of the key count when the timeline's `now` passes the time of that change (`sign` is 1). Reverts the change
-    /// when `now` goes back before that time (`sign` is -1).
+    /// Applies (`sign` is 1) or reverts (`sign` is -1) a scheduled change of the key count, such as an expiry. The timeline applies a
+    /// change when its clock moves past the change's time, and reverts it when the clock moves back.
     fn pass(&mut self, change: MomentCount, sign: i64) {
         self.keys += sign * change.count;
         self.ends += i128::from(sign * change.count) * i128::from(change.at);

@@ -1,6 +1,6 @@
-//! Corrects the reap index, which orders keys by the time at which they may be reaped. Earlier releases could reap the newest value
-//! of a key before its older values, so their index lists some keys too early. A scan of the index collects these stale records, and
-//! the next commit corrects them.
+//! Corrects the reap index, which orders keys by the time at which they may be reaped. Earlier releases allowed a key's newest value
+//! to be reaped before its older values, and this release does not. So an index that they wrote lists some keys with too early a
+//! time. A scan of the index collects these stale records, and the next commit corrects them.
 
 use std::collections::BTreeMap;
 

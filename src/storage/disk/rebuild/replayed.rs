@@ -29,10 +29,10 @@ pub(super) struct ReplayedChanges<'a> {
     records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     /// Records that were [read ahead](Self::read_ahead), and that no op has changed since.
     ahead: BTreeMap<Address, Siblings>,
-    /// Whether the last op had bulk deletes or very many elements. The next op can't read such changes from this struct, so they must
-    /// be written to the engine first.
+    /// Whether the last op had bulk deletes or very many elements. This struct does not index the changed elements of such an op for
+    /// reads. So they must be written to the engine before the next op is replayed.
     is_unreadable: bool,
-    /// The number of ops and elements, and the bytes of their values, since the last call of [`write`](Self::write).
+    /// The number of ops and elements since the last call of [`write`](Self::write). `bytes` is the total size of their values.
     count: usize,
     bytes: usize,
 }
@@ -96,8 +96,8 @@ impl<'a> ReplayedChanges<'a> {
         op: &Op,
         mut apply: impl FnMut(&Entry, &dyn KeyStates) -> Result<KeyUpdate, ApplyError>,
     ) -> Result<(), StorageError> {
-        // A bulk delete reads only the engine's records, and only the engine applies its mask. So the collected changes go to
-        // the engine both before and after this op.
+        // A bulk delete looks for its elements only in the engine, so the changes collected so far must be written before this op.
+        // Its mask takes effect only in the engine, so this op's changes must be written before the next op, too.
         let has_bulk_deletes = op.entries.iter().any(|entry| !entry.bulk_deletes.is_empty());
         if has_bulk_deletes || self.is_unreadable {
             self.write_to_engine()?;

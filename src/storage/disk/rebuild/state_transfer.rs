@@ -112,8 +112,8 @@ impl StateBuilder {
             let mut ops = self.next_ops()?;
             let has_long_op = ops.iter().any(|op| op.bytes.len() > Op::LONG_ENCODING_BYTES);
             if has_long_op {
-                // Frees the ops before it pauses the node's writes, because pausing may wait for another large write, which needs the
-                // memory.
+                // Drops the ops now, and reads them again once the node's writes are paused. Pausing may have to wait for another
+                // large write, and that write needs the memory that these ops take.
                 drop(ops);
                 self.flush()?;
                 self.generation.engine().compactor.wait_for_compactions()?;
@@ -127,8 +127,9 @@ impl StateBuilder {
             let decode = |StoredOp { position, bytes, .. }| {
                 Ok((position, format::op::decode(&bytes).map_err(|error| oplog::unreadable(position, error))?))
             };
-            // Replaying an op rewrites records, and must keep the peer's concurrent values in them. If these values need too much
-            // memory, this transfer fails. The next transfer begins after that op, and so need not replay it.
+            // A replayed op may write to records that now also have concurrent values from the peer. These values must be loaded and
+            // written back. If they exceed the memory limit, this transfer fails. The next transfer need not replay the op, because
+            // it begins from a state that already includes it.
             self.redo(ops.into_iter().map(decode).collect::<Result<_, StorageError>>()?, KeptBytes::DEFAULT_LIMIT)?;
             if has_long_op {
                 self.flush()?;

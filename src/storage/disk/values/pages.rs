@@ -3,7 +3,8 @@
 //! page, and later reads fetch only the pages that they need. The engine can't read a chunk of a value in a table, so for such a
 //! value the cache has the bytes of the pages.
 //!
-//! A dot and a key always name the same bytes, so no entry becomes stale.
+//! The cache identifies a value by its key and by the dot of the op that wrote it. That value never changes, so no entry becomes
+//! stale.
 
 use std::ops::Range;
 use std::sync::Arc;

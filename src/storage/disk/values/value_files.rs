@@ -94,8 +94,9 @@ impl ValueFiles {
         }
     }
 
-    /// Opens a file for a read. Falls back to the handle that was kept open only if the whole directory of the keys is gone. A single
-    /// missing file must show as damage, so that a peer repairs it.
+    /// Opens a file for a read. If that fails because the whole directory of the keys was deleted, uses the handle from
+    /// [`keep_open`](Self::keep_open). If only this file is missing, returns the error, so that the store counts as damaged and a
+    /// peer repairs it.
     fn handle(&self, file: u64) -> io::Result<Arc<File>> {
         File::open(self.path(file)).map(Arc::new).or_else(|error| {
             let are_keys_gone = self.directory.parent().is_some_and(|keys| !keys.exists());
@@ -183,9 +184,9 @@ impl ValueFiles {
         Err(StorageError::damaged_key(key, "a key", format!("its value in {} {problem}", path.display())))
     }
 
-    /// Returns the *sparse* files, which are worth freeing: those that were trimmed from the log, and of which less than half is in
-    /// use. The log starts after the position `log_start`. If at most `spare_bytes` of a file are in use, it is enough that a
-    /// sixteenth of the file is unused.
+    /// Returns the *sparse* files, which are worth freeing. A file is sparse if it was trimmed from the log, which starts after the
+    /// position `log_start`, and more than half of it is garbage. For a file with at most `spare_bytes` of live values, a sixteenth
+    /// of garbage is enough.
     pub(crate) fn sparse(&self, log_start: u64, spare_bytes: u64) -> Vec<(u64, FileUsage)> {
         let mut state = self.state.lock();
         let sparse = state.files.range_mut(..=log_start).filter_map(|(file, usage)| {

@@ -59,9 +59,10 @@ impl CompactorShared {
         }
     }
 
-    /// Writes a buffer as one table for each [`Section`]. A single table would end with the checkpoint's record, which sorts after
-    /// all clients' keys. Its key range would thus include every client key above those in the buffer. Each lookup of such a key (for
-    /// example, an id that grows with time) would then have to check that table's Bloom filter.
+    /// Writes a buffer as one table for each [`Section`], so that each table has a narrow key range. A single table would end with
+    /// the checkpoint's record, which sorts after all clients' keys. So its range would also cover all client keys greater than those
+    /// in the buffer, such as later ids from a growing sequence. Each lookup of such a key would have to check that table's Bloom
+    /// filter.
     fn write_tables(&self, buffer: &WriteBuffer) -> lsm_tree::Result<()> {
         let mut records = buffer.for_table().peekable();
         let mut tables = Vec::new();
