@@ -48,9 +48,9 @@ pub(crate) enum ErrorScope {
     Command,
     /// The node refuses the batch, and writes nothing of it. This can happen in the middle of a command.
     Batch,
-    /// Like `Batch`, because this node takes no writes. Another node might.
+    /// Like `Batch`, where the reason is that this node takes no writes. Another node might take them.
     Unwritable,
-    /// Like `Batch`, because this node's disk or caches are full.
+    /// Like `Batch`, where the reason is that this node's disk or caches are full.
     NoSpace,
     /// The batch may or may not have been written.
     OutcomeUnknown,
@@ -81,7 +81,8 @@ impl CommandError {
         Self { limit: Some(LimitRefusal { setting, command: None, key: None, database: None }.into()), ..self }
     }
 
-    /// Names the command that a limit has refused, unless the error already names one, such as a command of a script.
+    /// If the error is a refusal by a limit, records the refused command and its key in it. Keeps a command that is already
+    /// recorded, such as one that a script has called.
     pub(crate) fn of_command(mut self, command: &'static str, key: Option<&[u8]>) -> Self {
         if let Some(limit) = self.limit.as_mut().filter(|limit| limit.command.is_none()) {
             limit.command = Some(command);

@@ -27,8 +27,8 @@ pub enum MinProtocol {
 }
 
 impl Change {
-    /// Returns the oldest protocol version that can represent the change. The change's entry may use a newer form, if all peers can
-    /// read that form.
+    /// Returns the oldest protocol version that can represent the change. The entry that is made from the change may still use a
+    /// newer stored form, if all peers can read that form.
     pub(crate) fn min_protocol(&self) -> MinProtocol {
         match self {
             Self::Set(value, ExpiryChange::Set(Ttl::Unlimited)) => of_value(value),

@@ -55,8 +55,8 @@ pub(crate) fn encode(notices: Vec<Notice>, session: &ClientSession) -> Vec<u8> {
             }
             Notice::Command(_) | Notice::BrokenRedirect(_) => continue,
             Notice::Invalidation(names, grant) if grant == session.grant => Reply::array(names),
-            // A null tells the client to invalidate all keys. If its token is not the one that may read these keys, the client thus
-            // learns no key names, and still keeps no stale copy.
+            // A null tells the client to invalidate all keys. It also replaces a list of keys that was meant for another token, so
+            // that the client drops its stale copies without learning names that it may not read.
             Notice::Invalidation(..) | Notice::InvalidationOfAll => Reply::Null,
         };
         // As in Redis, a RESP2 client without subscriptions gets no invalidation, because it could not tell that from a reply.

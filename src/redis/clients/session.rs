@@ -98,7 +98,7 @@ pub(crate) enum ReplyMode {
 pub(crate) enum UnfinishedCommand {
     /// A flush that takes several ops. Holds the last key that it has visited.
     Flush(Key),
-    /// A flush that has written the last of several ops, and has only its reply left.
+    /// A `FLUSHDB` or `FLUSHALL` that has written the last of its several ops, and only has to reply.
     Flushed,
     /// A delete of elements that takes several ops. Holds the ranges that remain to delete, and the number of elements removed so
     /// far.
@@ -166,7 +166,7 @@ impl ClientSession {
         self.reply_mode == ReplyMode::SkipOne
     }
 
-    /// Advances `CLIENT REPLY SKIP` after a batch whose replies were suppressed.
+    /// Counts one suppressed reply towards `CLIENT REPLY SKIP`, and turns replies on again after the last one to skip.
     pub(crate) fn record_skipped_replies(&mut self) {
         match self.reply_mode {
             ReplyMode::SkipTwo => self.reply_mode = ReplyMode::SkipOne,

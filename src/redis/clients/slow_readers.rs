@@ -77,8 +77,9 @@ impl SlowReaders {
     }
 }
 
-/// Chooses the connection to disconnect, as an index into `held`, the bytes that each connection holds. That is the one with the
-/// most bytes, but only if it holds more than an equal share of `capacity`, and `wanted` is at most such a share.
+/// Chooses the connection to disconnect, and returns its index in `held`, which lists the bytes that each connection holds. It
+/// chooses the one that holds the most. Returns `None` if that connection is within its equal share of `capacity`, or if the
+/// waiting client wants more than such a share.
 fn greediest(held: &[usize], waiters: usize, wanted: usize, capacity: usize) -> Option<usize> {
     let share = capacity.checked_div(waiters + held.iter().filter(|bytes| **bytes > 0).count())?;
     (0..held.len()).max_by_key(|index| held[*index]).filter(|index| wanted <= share && held[*index] > share)

@@ -15,7 +15,7 @@ use crate::wire::reply::Reply;
 const MAX_BITS: usize = 1 << 32;
 const BAD_OFFSET: CommandError = error("bit offset is not an integer or out of range");
 
-/// Parses the offset of a bit, in units of `unit` bits.
+/// Parses an offset that is given in units of `unit` bits, and returns it in bits.
 pub(super) fn offset(text: &[u8], unit: usize) -> Result<usize> {
     let count = integer(text).and_then(|count| usize::try_from(count).ok());
     count.and_then(|count| count.checked_mul(unit)).filter(|offset| *offset < MAX_BITS).ok_or(BAD_OFFSET)
@@ -81,7 +81,8 @@ fn unit(word: Option<&[u8]>) -> Result<usize> {
     }
 }
 
-/// Returns the offsets between two indexes, which count from the end if they are negative; `None` if there are none.
+/// Converts the inclusive range from `start` to `end`, given in units of `unit` bits, to bit offsets in the string. A negative
+/// index counts from the end. Returns `None` if the range is empty.
 fn offsets(string: &StringReader, start: i64, end: i64, unit: usize) -> Option<RangeInclusive<usize>> {
     let length = string.length() * 8 / unit;
     let [start, end] = [start, end].map(|at| if at < 0 { (at + length as i64).max(0) } else { at } as usize);

@@ -57,9 +57,8 @@ impl BlockedPop {
         Ok(Self { waiter, deadline: Instant::now() + timeout, last_ids: Vec::new(), _reservation: reservation })
     }
 
-    /// Returns the blocked state for an `XREAD`, with a waiter that is already woken, so that the command runs again at once. The
-    /// command has read only a snapshot, and would otherwise miss the entries that arrived before its waiter entered the keys'
-    /// queues.
+    /// Returns the blocked state for an `XREAD`. The command has read only a snapshot, so entries may have arrived before its
+    /// waiter joined the keys' queues. To find those entries, the waiter starts out as woken, and the command runs again at once.
     pub(super) fn of_reader(
         server: &ServerState,
         keys: &[impl AsRef<str>],

@@ -186,7 +186,8 @@ fn describe(call: &Call, command: &'static str, entries: impl IntoIterator<Item 
     for entry in entries {
         let mut activity = entry.activity().clone();
         if entry.id == call.session.id {
-            // The registry does not show the effects of this batch's earlier commands yet.
+            // For the caller's own connection, use the current session. The registry is updated only after the batch, so it lacks
+            // the effects of the batch's earlier commands.
             (activity.session, activity.command) = (call.session.clone(), Some(command));
         }
         if sees_all || activity.session.grant == call.session.grant {

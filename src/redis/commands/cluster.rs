@@ -43,7 +43,8 @@ pub(super) fn cluster(call: &mut Call) -> Result<Reply> {
     }
 }
 
-/// All nodes of a shard have the same id, so clients see no change when its address leads to another node.
+/// Returns the Redis Cluster node id of a shard. All nodes of the shard report the same id, so clients see no change when the
+/// shard's address leads to another node.
 fn id_of(shard: &Shard) -> String {
     scripts::sha_of(shard.name.as_bytes()).map(char::from).into_iter().collect()
 }
@@ -79,7 +80,7 @@ fn describe(shard: &Shard) -> Reply {
     Reply::map([("slots", Reply::array(bounds(shard))), ("nodes", Reply::array([master]))])
 }
 
-/// The port after `@` is that of the cluster's bus, which does not exist.
+/// Formats a shard's line of `CLUSTER NODES`. The port after `@` is 0, because there is no cluster bus.
 fn node_line(sharding: &Sharding, shard: &Shard) -> String {
     let Shard { host, port, slots, .. } = shard;
     let flags = if *shard == sharding.own { "myself,master" } else { "master" };

@@ -103,8 +103,8 @@ fn parse_threshold(micros: &[u8]) -> Result<i64> {
     integer(micros).ok_or_else(|| failure(SLOW_THRESHOLD.as_bytes(), "argument couldn't be parsed into an integer"))
 }
 
-/// Any client with the scope `read` may turn keyspace events on, because applications do that before they subscribe.
-/// Turning them off would harm other applications.
+/// Sets `notify-keyspace-events`. The scope `read` is enough to turn events on, because applications do that before they subscribe.
+/// Turning events off needs the scope `admin`, because other applications may rely on them.
 fn set_events(call: &Call, flags: EventFlags) -> Result<()> {
     let is_admin = call.session.has(Scope::Admin);
     if !is_admin {

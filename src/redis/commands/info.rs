@@ -116,7 +116,8 @@ fn server(Call { server, keys, .. }: &Call, text: &mut InfoText) {
     text.field("uptime_in_days", uptime / (24 * 60 * 60));
 }
 
-/// Adds the fields by which `causeway copy` recognizes two nodes of one cluster, and a node that may lack writes.
+/// Adds the fields from which `causeway copy` learns whether two nodes belong to the same cluster, and whether this node may lack
+/// writes.
 fn membership(node: &NodeHandle, text: &mut InfoText) {
     let links = &node.view().links;
     let peers = links.iter().zip(node.contacts().peer_boots());

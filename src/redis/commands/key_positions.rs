@@ -88,7 +88,7 @@ impl KeyPositions {
         within.filter(move |(index, _)| Some(*index) != self.count_index()).map(|(_, key)| key)
     }
 
-    /// Returns the indexes from the first key to the last.
+    /// Returns the range of argument indexes from the first key to the last. Not every argument in that range has to be a key.
     fn range(self, args: &Words) -> Option<Range<usize>> {
         Some(match self {
             Self::NoKeys => 0..0,

@@ -27,7 +27,8 @@ pub(super) fn names(call: &mut Call, kind: CollectionType, option: &str) -> Resu
     Ok(if count.is_some() { chosen.listed(call.session.resp) } else { chosen.names().next().into() })
 }
 
-/// Returns `count` different elements, or all in the order of Redis. A negative count allows repeats.
+/// Returns `count` distinct random elements. If the collection has no more than that, returns all elements, in the order in which
+/// Redis would. A negative count allows repeats.
 pub(super) fn sample(
     call: &Call,
     key: &str,

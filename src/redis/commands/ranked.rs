@@ -126,7 +126,7 @@ pub(super) struct RangeDelete<'a> {
     pub(super) kind: CollectionType,
     pub(super) from: End,
     pub(super) most: u64,
-    /// The value to search a whole list for. `None` takes every value.
+    /// If set, the command removes only the list elements with this value, as `LREM` does.
     pub(super) value: Option<&'a [u8]>,
     pub(super) cause: Option<Cause>,
 }

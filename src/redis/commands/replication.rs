@@ -66,7 +66,7 @@ pub(super) fn role_in_hello(call: &Call) -> &'static str {
     if is_master(call, call.server.node.health().state()) { "master" } else { "replica" }
 }
 
-/// Returns the fields of Redis, and the node's own name for its state.
+/// Returns the fields of the section `Replication` of `INFO`: those that Redis has, and one more with the node's state.
 pub(super) fn info_fields(call: &Call) -> Vec<(&'static str, String)> {
     let node = &call.server.node;
     let state = node.health().state();

@@ -21,7 +21,8 @@ use crate::wire::reply::{OK, Reply};
 const DEFAULT_COUNT: usize = 10;
 /// `SCAN` counts this many expired keys as one key towards `COUNT`, so that a client needs few requests to get past them.
 const EXPIRED_PER_KEY: usize = 1_000;
-/// `RANDOMKEY` chooses among this many keys after a random one, because the store can't find the n-th key.
+/// The store can't look up the n-th key. So `RANDOMKEY` seeks to a random key, reads up to this many keys from there, and picks one
+/// of them.
 const RANDOM_CHOICES: usize = 1_000;
 /// `RANDOMKEY` descends through the keys as through a trie. This is the most branches (next characters) that it tries after one
 /// prefix.
@@ -56,7 +57,7 @@ struct KeyWalk<'a> {
     /// The stored siblings of the key that the walk has just returned. `None` if that key is not live, or may differ from the
     /// snapshot.
     last_stored: Option<Siblings>,
-    /// The next key that may differ from the snapshot.
+    /// The next key that a staged op or this batch has written.
     changed: Option<Key>,
     /// The total size of the values that the walk has read because they are stored inline, in their keys' records.
     read_bytes: usize,
@@ -146,7 +147,7 @@ impl<'a> KeyWalk<'a> {
     }
 }
 
-/// Iterates over the keys that may differ from the snapshot, in order.
+/// Iterates, in order, over the keys that staged ops or this batch have written. The snapshot may be out of date for them.
 fn changed_keys<'a>(call: &'a Call, from: Bound<&'a str>) -> impl Iterator<Item = &'a Key> {
     call.reader.staged_keys(from).merge(call.keys.changed_keys(from)).dedup()
 }
@@ -227,8 +228,8 @@ pub(super) fn dbsize(call: &mut Call) -> Result<Reply> {
     call.check_covered(DATABASES[database], "all keys with the prefix")?;
     let counted =
         call.reader.counted.clone().map_or_else(|| call.server.node.disk().count_keys(now).map(Arc::new), Ok)?;
-    // The stored keys were counted in a snapshot of their own, which in a transaction may already include some staged writes. So
-    // correct the count by comparing each changed key with that snapshot, not with the transaction's snapshot.
+    // The count of stored keys comes from its own snapshot, which may be newer than the transaction's and include some staged
+    // writes. So adjust the count by comparing each changed key with the count's snapshot.
     let before = Keyspace::new(counted.snapshot.records(), call.keys.limits(), now);
     let mut count = counted.databases[database].keys.cast_signed();
     for key in changed_keys(call, Bound::Unbounded).filter(|key| database_of(key) == database) {

@@ -18,8 +18,8 @@ const NO_SUCH_NAME: CommandError = error(
     "No such master with that name: a node has 'local', 'nearest' and 'primary', and those of CAUSEWAY_SENTINEL_NAMES",
 );
 const NO_ADDRESS: CommandError = error("No such master with that name: 'primary' needs CAUSEWAY_REDIS_ADVERTISE");
-/// After the error code `IDONTKNOW`, only some client libraries try the next Sentinel on their list. Lettuce, Jedis and rueidis
-/// don't.
+/// The error of a node that can name no node for the client. On this error, some client libraries try the next Sentinel on their
+/// list, but Lettuce, Jedis and rueidis don't.
 const UNKNOWN: CommandError = coded("IDONTKNOW", "this node knows no serving node for that name");
 /// The error of a node that serves clients, but knows no primary yet. It will soon know one, so it must not answer [`UNKNOWN`]:
 /// Predis forgets each Sentinel that does.
@@ -83,8 +83,8 @@ fn other_sentinels(call: &Call, directory: &Directory) -> Vec<Reply> {
     directory.peers.iter().filter_map(describe).collect()
 }
 
-/// Returns the node to which a master name of this kind leads. If no node is available, returns the last known one and marks it as
-/// down, as Redis Sentinel does.
+/// Returns the node that Sentinel clients should use for a master name of this kind. If no node is available, returns the last
+/// known one and marks it as down, as Redis Sentinel does.
 fn look_up(call: &Call, kind: MasterKind) -> Result<(Master, Directory)> {
     let node = &call.server.node;
     let mut directory = node.roles().directory(kind.demand());
@@ -104,7 +104,8 @@ fn look_up(call: &Call, kind: MasterKind) -> Result<(Master, Directory)> {
     Ok((master, directory))
 }
 
-/// Returns the section `Sentinel` of `INFO`. Monitoring tools read it, so it does not count as a [`SentinelDemand`].
+/// Returns the section `Sentinel` of `INFO`. Monitoring tools read it, so the node does not take it as a sign that clients find
+/// their node through Sentinel (a [`SentinelDemand`]).
 pub(super) fn info_fields(call: &Call) -> Vec<(String, String)> {
     let directory = call.server.node.roles().directory(SentinelDemand::None);
     let sentinels = other_sentinels(call, &directory).len() + 1;

@@ -78,8 +78,9 @@ pub(super) fn auth(call: &mut Call) -> Result<Reply> {
     authenticate(call, password).map(|()| OK)
 }
 
-/// As in Redis, a node without tokens has only the user `default`. With `CAUSEWAY_ALLOW_ANONYMOUS`, it accepts any user, so that an
-/// operator can give tokens to the clients first, and to the nodes later.
+/// Takes the user name and the password of a login, and returns the password. As in Redis, a node without tokens accepts only the
+/// user `default`. With `CAUSEWAY_ALLOW_ANONYMOUS`, it accepts any user, so that an operator can give tokens to the clients first,
+/// and to the nodes later.
 fn password_after_user<'a>(call: &mut Call<'a, '_>) -> Result<&'a [u8]> {
     let options = &call.server.options;
     let accepts_any_user = options.clients.tokens().is_some() || options.allows_anonymous;

@@ -47,7 +47,7 @@ impl TransactionSlots {
     }
 }
 
-/// Checks that a pattern of `SORT` leads only to the slot of the sorted key. `option` is `BY` or `GET`.
+/// Checks that all keys which a pattern of `SORT` can name are in the same slot as the sorted key. `option` is `BY` or `GET`.
 pub(crate) fn check_pattern(option: &str, pattern: &[u8], key: &[u8]) -> Result<()> {
     let Some(star) = memchr::memchr(b'*', pattern) else { return Ok(()) };
     if hash_tag(&pattern[..star]).is_some_and(|tag| slot_of(tag) == slot_of(key)) {

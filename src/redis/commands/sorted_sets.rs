@@ -196,8 +196,8 @@ pub(super) fn remove_range(call: &mut Call, by: RangeBy) -> Result<Reply> {
     Ok(removed?.cast_signed().into())
 }
 
-/// Takes the key, the bounds and the options of a range. Returns its members. `fixed` has
-/// the options that are part of the command's name.
+/// Parses the key, the bounds and the options of a range command, and returns the members in that range. `fixed` has the options
+/// that the command's name implies, such as `BYSCORE` and `REV` for `ZREVRANGEBYSCORE`.
 fn take_range(call: &mut Call, fixed: Option<(RangeBy, End)>, stores: bool) -> Result<ElementList> {
     let key = call.key()?;
     let start = call.bytes()?;

@@ -63,7 +63,7 @@ impl<'a> SortOptions<'a> {
         Ok(score.ok_or(error("One or more scores can't be converted into double"))?.to_bytes().into())
     }
 
-    /// Passes the elements within the limit to `take`, in their order.
+    /// Passes the elements that `LIMIT` selects to `take`, in sorted order.
     fn select(&self, call: &Call, key: &str, mut take: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
         let kind = match call.keys.outline(key)?.map(|outline| outline.data_type) {
             None => return Ok(()),
@@ -104,7 +104,8 @@ impl<'a> SortOptions<'a> {
     }
 }
 
-/// Returns the string that `prefix*suffix` names for an element, or the field of `prefix*suffix->field`. `#` is the element.
+/// Resolves a `BY` or `GET` pattern for an element, which replaces the `*`. For the element `7`, `w_*` gives the string at the key
+/// `w_7`, and `w_*->f` gives the field `f` of the hash `w_7`. The pattern `#` gives the element itself.
 fn look_up(call: &Call, pattern: &[u8], element: &[u8]) -> Result<Option<CompactBytes>> {
     if pattern == b"#" {
         return Ok(Some(element.into()));

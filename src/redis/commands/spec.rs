@@ -104,9 +104,9 @@ pub(crate) enum Access {
     Keyless,
     Read,
     Write,
-    /// Writes, and reveals a stored value.
+    /// Writes, and its reply reveals a stored value, as with `GETSET`.
     Update,
-    /// May write. Each command that the script calls needs its own scopes.
+    /// Runs a script, which may write. The token's scopes are checked again for each command that the script calls.
     Script,
 }
 
@@ -142,7 +142,7 @@ pub(crate) enum Flag {
     KeepsCaching,
     /// Has the subcommand `CLIENT CACHING`.
     ChoosesCaching,
-    /// Counts as a use of its keys even after `CLIENT NO-TOUCH`.
+    /// Marks its keys as recently used for eviction, even after `CLIENT NO-TOUCH`.
     Touches,
     /// Outside a transaction, the connection calls [`wait_for_peers`](super::wait_for_peers) before the command.
     WaitsForPeers,
@@ -290,7 +290,8 @@ impl CommandSpec {
             && self.key_positions.select(args).all(|key| call.key_in(call.session.database, key).is_ok())
     }
 
-    /// Whether a client that [tracks](crate::tracking) may keep the reply. A script counts as a read of the keys that it names.
+    /// Whether a client with [tracking](crate::tracking) on may cache the reply. A script counts as a read of the keys that it
+    /// names.
     pub(crate) fn is_tracked(&self) -> bool {
         matches!(self.access, Access::Read | Access::Script) && !self.has(Flag::Untracked)
     }
@@ -337,14 +338,15 @@ impl CommandSpec {
         self.access != Access::Open && !self.has(Flag::NotInScripts) && !self.is_about_scripts()
     }
 
-    /// Whether the command needs a batch of its own. A scan over keys does, because it takes long. A command such as
-    /// `SELECT` does, because the commands after it rely on it even if a write before it fails.
+    /// Whether the command needs a batch of its own. A scan over keys does, because it takes long. So does a command such as
+    /// `SELECT`: a refused batch discards its changes to the session, but the later commands rely on the `SELECT` even if an
+    /// earlier write fails.
     pub(crate) fn runs_alone(&self) -> bool {
         self.has(Flag::Alone) || self.has(Flag::Walks) || self.group == Group::Connection
     }
 
-    /// Returns how many of the command's lookups count as hits or misses. For a command with one key, only one lookup counts,
-    /// because the command may look that key up several times.
+    /// Returns how many of the command's key lookups count towards `keyspace_hits` and `keyspace_misses` in `INFO`. A command with
+    /// one key counts only one lookup, even if it looks that key up several times.
     pub(crate) fn counted_lookups(&self) -> u64 {
         match (self.group, self.access) {
             (Group::Strings | Group::HyperLogLogs | Group::Keys, Access::Read) if self.arity < 0 => u64::MAX,

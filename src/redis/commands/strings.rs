@@ -21,11 +21,11 @@ pub(super) fn get(call: &mut Call) -> Result<Reply> {
 /// The options of `SET` and `GETEX`.
 #[derive(Default)]
 struct StringOptions<'a> {
-    /// `XX` or `NX`.
+    /// `Some(true)` for `XX`, and `Some(false)` for `NX`.
     must_exist: Option<bool>,
     returns_old: bool,
     expiry: Option<ExpiryOption>,
-    /// The number after `EX` and the like.
+    /// The time argument after `EX`, `PX`, `EXAT` or `PXAT`.
     time: &'a [u8],
 }
 

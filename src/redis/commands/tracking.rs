@@ -146,7 +146,8 @@ pub(super) fn caching(call: &mut Call) -> Result<Reply> {
     Ok(OK)
 }
 
-/// Returns the id to which a client redirects: 0 if to none, and -1 if it does not track.
+/// Returns the id of the connection that gets this client's invalidations: 0 if the client does not redirect them, and -1 if
+/// tracking is off.
 pub(super) fn redirect_id(options: Option<&TrackingOptions>) -> i64 {
     options.map_or(-1, |options| options.redirect.as_ref().map_or(0, |target| target.id.cast_signed()))
 }

@@ -49,8 +49,8 @@ pub(super) fn waitaof(call: &mut Call) -> Result<Reply> {
     Ok(Reply::array([count(call, own_disks), count(call, Views::peers_with)]))
 }
 
-/// Returns how many disks have the session's last write. Returns 0 in a transaction that may write, because no disk is known
-/// to have all that its commands have read and written.
+/// Returns how many disks have the session's last write. Inside a transaction that may write, returns 0: the transaction's own
+/// writes, and the staged ops that it may have read, are not known to be on any disk yet.
 fn count(call: &Call, disks_with: impl Fn(&View, &[Dot]) -> usize) -> usize {
     if call.reader.op().is_some() { 0 } else { disks_with(&call.server.node.view(), &call.session.last_write) }
 }

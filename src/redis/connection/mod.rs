@@ -121,7 +121,7 @@ impl RedisConnection<'_> {
         self.count_memory(steps);
     }
 
-    /// Counts the pipeline and the steps that will run, in the budget and for `CLIENT LIST`.
+    /// Charges the memory of the pipeline and of `steps` to the budget, and records it for `CLIENT LIST`.
     fn count_memory(&mut self, steps: &[Step]) {
         let running = steps.iter().map(Step::memory_bytes).sum();
         self.memory.resize(self.pipeline.memory_bytes() + running);

@@ -118,7 +118,8 @@ impl<'a> Subscriber<'a> {
     }
 
     /// Returns the sequence numbers of the first and the last `MessageRun` (consecutive messages of one channel) in the mailbox.
-    /// Fails if the connection must end, because it has missed messages, or because messages wait and its token has changed.
+    /// Fails if the connection must end: it has missed messages, or the mailbox has messages and the token that allowed the
+    /// subscriptions was replaced or revoked.
     fn waiting(&self, session: &ClientSession) -> io::Result<Option<(u64, u64)>> {
         let stands = |grant: &Arc<Grant>| self.server.options.clients.stands(grant);
         let is_allowed = || self.grant == session.grant && self.grant.as_ref().is_none_or(stands);

@@ -56,8 +56,8 @@ impl<'a> Tracking<'a> {
         *self.tracker.deferred.lock() = Some(DeferredInvalidations::default());
         let mut has_chosen = session.has_chosen_caching;
         for (index, step) in steps.iter().enumerate() {
-            // A transaction may contain `CLIENT CACHING`, so treat any `CLIENT` command as `CLIENT CACHING`. At worst, the client
-            // gets a needless invalidation, which does no harm.
+            // The step may be a transaction that contains `CLIENT CACHING`. Its subcommands are not inspected here, so assume that
+            // any `CLIENT` command is one. At worst, the client gets a needless invalidation, which does no harm.
             let may_choose = step.has(|spec| spec.has(Flag::ChoosesCaching));
             let is_tracked = match self.tracker.options.mode {
                 TrackingMode::Reads => true,
@@ -73,7 +73,8 @@ impl<'a> Tracking<'a> {
         }
     }
 
-    /// Sends the invalidations that must precede the replies of these steps, which have written the op `own`.
+    /// Sends the invalidations that the client must get before the replies of these steps. `own` is the op that the steps have
+    /// written, if any.
     pub(crate) async fn before_replies(&mut self, steps: &[Step], own: Option<Dot>) {
         let node = &self.server.node;
         if let Ok(position) = node.snapshot().map(|snapshot| snapshot.position()) {
@@ -121,8 +122,9 @@ impl<'a> Tracking<'a> {
         self.forget_reads(&forgotten);
     }
 
-    /// Removes the client from the tracking table's readers of these key names, if the table [kept it there](Tracker::stays_reader)
-    /// during the batch. The caller must not hold the tracker's lock, because the table takes that lock while it holds its own.
+    /// Stops tracking these keys for the client. That is needed only with `NOLOOP`, where a write during the batch [leaves the
+    /// client in the tracking table](Tracker::stays_reader). The caller must not hold the tracker's lock, because the table takes
+    /// that lock while it holds its own.
     fn forget_reads(&self, names: &[KeyName]) {
         if self.tracker.stays_reader() {
             names.iter().for_each(|name| self.server.tracking.forget_read(self.tracker.id(), name));

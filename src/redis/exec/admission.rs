@@ -48,7 +48,8 @@ pub(crate) async fn wait_for_reply_memory(server: &ServerState, bytes: usize) ->
     ReplyMemory::reserved(reservation, bytes)
 }
 
-/// Waits until the primary has memory for these steps. Keep the result until they have an outcome.
+/// Reserves memory for these steps from this node's share of the primary's memory, and waits if that share is used up. The caller
+/// must keep the reservation until the steps have an outcome.
 pub(crate) async fn wait_to_forward(server: &ServerState, steps: &[Step]) -> Reservation {
     let mut reservation = server.forwarding.in_flight.new_reservation(ALLOWANCE_BYTES);
     reservation.take(steps.iter().map(Step::memory_bytes).sum()).await;

@@ -129,7 +129,7 @@ impl BatchResult {
     }
 }
 
-/// Returns how many of the steps can be one batch.
+/// Returns how many steps from the start of `steps` can run together as one batch.
 pub(crate) fn length(steps: &[Step]) -> usize {
     steps.iter().position(|step| step.has(CommandSpec::runs_alone)).map_or(steps.len(), |first| first.max(1))
 }
@@ -226,7 +226,8 @@ impl CommandBatch {
         Ok(write.filter(|it| !it.write.is_empty()))
     }
 
-    /// Splits the batch at the step after the `finished` ones, if that step's error must not affect the earlier steps.
+    /// Handles the error of the first step after the `finished` ones. If that step needs a batch of its own, or has timed out,
+    /// returns a retry that splits the batch there, so that the earlier steps can still succeed. Returns any other error unchanged.
     fn split_at_failure(&self, error: CommandError, finished: &Range<usize>) -> CommandError {
         match error.scope {
             ErrorScope::Retry(reason) if reason.isolates_step() && !finished.is_empty() => {

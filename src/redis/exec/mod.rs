@@ -38,7 +38,7 @@ use crate::limits::memory::ReplyMemory;
 use crate::retry::{BatchDemand, RetryReason};
 use crate::server::ServerState;
 
-/// The capacity for steps that an idle connection keeps.
+/// An idle connection shrinks its vector of steps to this capacity.
 const KEPT_STEPS: usize = 4;
 
 /// The source of the steps: a connection or, at the primary, the client's node. It provides memory for replies, and forwards steps.
@@ -46,11 +46,11 @@ pub(crate) trait Requester {
     /// The reason why the requester stops the attempts: an I/O error, or an outcome that goes back to the client's node.
     type End;
 
-    /// Reserves `bytes` of memory for replies. An attempt asks for 0 until the batch's replies have turned out not to
-    /// fit.
+    /// Reserves `bytes` of memory for replies. The executor passes 0 at first, and asks for more only after an attempt's replies
+    /// did not fit.
     async fn reserve_replies(&mut self, bytes: usize) -> Result<ReplyMemory, Self::End>;
 
-    /// Makes an attempt at the primary.
+    /// Sends the steps to the primary, and returns the result of that attempt.
     async fn forward(&mut self, steps: &[Step], plan: &mut Plan, session: &SharedSession)
     -> Result<Attempt, Self::End>;
 }
@@ -62,7 +62,7 @@ enum Place {
     Inline,
     /// On a snapshot, on a background thread.
     Pool,
-    /// In a transaction of the node.
+    /// On a writer thread, as a transaction that may write.
     Writer,
 }
 

@@ -29,12 +29,12 @@ struct RetryHints {
     unbatched_until: usize,
     /// The most steps to forward at once. If replies are large, the primary runs only a few steps, and the others must be sent again.
     window: Option<usize>,
-    /// The read pool has loaded the records of the steps before this index, in this database.
+    /// A step index and a database. The read pool has already loaded that database's records for the steps before the index.
     loaded: Option<(usize, usize)>,
 }
 
 impl Plan {
-    /// Returns the steps that can be one batch.
+    /// Returns the range of steps, beginning at `first`, that can run together as one batch.
     pub(crate) fn batch_at(&self, first: usize, steps: &[Step]) -> Range<usize> {
         first..first + if first < self.hints.unbatched_until { 1 } else { batch::length(&steps[first..]) }
     }

@@ -32,7 +32,8 @@ use crate::retry::RetryReason;
 
 /// How long a batch keeps its large permit while it waits to run.
 const KEPT_UNTIL_RUN: Duration = Duration::from_secs(1);
-/// How long a batch keeps its large permit after its run. The permit then covers the memory that applying the entry takes.
+/// The longest time for which a batch keeps its large permit after it has run. It keeps the permit because applying its entry needs
+/// much memory, too.
 const KEPT_UNTIL_APPLIED: Duration = Duration::from_secs(10);
 
 /// The large permit of a batch that waits for its entry. That wait can last as long as a partition, and other large work needs the
@@ -62,8 +63,8 @@ pub(crate) async fn write_to_entry(
         batch.permit.large = take(&mut shared.lock().large);
         match run(entry, &mut batch, &plan) {
             Ok(outcome) => {
-                // Keep only the large permit, and release the others now: batches of active-active databases need them, and must not
-                // wait for Raft's commit.
+                // Keep only the large permit, and release the others now. Batches of active-active databases need those permits,
+                // and must not wait for Raft to commit this entry.
                 *shared.lock() = ParkedPermit::new(take(&mut batch.permit).large, KEPT_UNTIL_APPLIED);
                 let needs_entry = outcome.is_some() || batch.result.dot.is_some();
                 let commit = parent.filter(|_| needs_entry).map(|parent| CommitSpan::begin(parent, batch.result.dot));

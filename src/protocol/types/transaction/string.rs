@@ -117,7 +117,8 @@ impl Keyspace<'_> {
         self.draft(key, Some(Item { value: ShownValue::String(bytes.into()), expiry: ExpiryChange::kept(old) }), edit)
     }
 
-    /// Returns the change that writes a string. A valid HyperLogLog merges as one, whichever command has written it.
+    /// Returns the change that writes a string. If the bytes are a valid HyperLogLog, the value merges with concurrent
+    /// HyperLogLogs, even if a command such as `SET` has written it.
     pub(super) fn string_change(&self, edit: &Edit, string: ByteString, expiry: ExpiryChange) -> Change {
         if HyperLogLog::is_valid(string.as_bytes()) {
             let is_continued = matches!(edit, Edit::HyperLogLog { is_continued: true, .. });

@@ -135,7 +135,7 @@ impl Collection {
         Self { last_ordinal: heads.iter().map(|head| head.meta().ordinal).max().unwrap_or(0), ..self }
     }
 
-    /// Returns the number of [listed](NameRange::listed) elements.
+    /// Returns the number of elements. A stream's metadata records are not [listed](NameRange::listed), and don't count.
     pub fn len(&self, key: &str, records: &dyn KeyStates) -> Result<u64, Unreadable> {
         match self.count {
             Some(count) => Ok(count - self.notes),
@@ -200,8 +200,8 @@ impl Collection {
         walk.filter_map(|record| record.map(|(_, element)| element).transpose()).take(self.most())
     }
 
-    /// Returns an upper bound for the number of elements. A walk stops there, because a further read could make the store skip
-    /// many deleted records.
+    /// Returns an upper bound for the number of elements. A walk stops once it has found that many, because a search for one more
+    /// could make the store scan many deleted records.
     pub(crate) fn most(&self) -> usize {
         self.count.and_then(|count| usize::try_from(count).ok()).unwrap_or(usize::MAX)
     }
@@ -223,7 +223,8 @@ impl Collection {
         }))
     }
 
-    /// Returns a cursor that has all records which [`walk`](Self::walk) would read, if the store has one.
+    /// Returns a cursor over the records that [`walk`](Self::walk) would read. Returns `None` if the store has no cursor for this
+    /// range, or if only `walk` can read this collection.
     pub(crate) fn cursor<'a>(
         &self,
         key: &str,
@@ -251,8 +252,8 @@ impl Collection {
         })
     }
 
-    /// Like [`plain_element`](Self::plain_element), for any record. A long name does not fit into an address, and the score index
-    /// does not store it elsewhere. So for a long name, this also reads the member's own record.
+    /// Like [`plain_element`](Self::plain_element), but accepts any record. The score index has only a prefix and a hash of a long
+    /// name. So for such a record of the index, this reads the full name from the member's own record.
     pub(crate) fn whole_element(
         &self,
         key: &str,

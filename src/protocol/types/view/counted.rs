@@ -19,7 +19,8 @@ fn is_element(address: &Name, record: &Siblings, since: WallMs) -> bool {
 }
 
 impl NameRange {
-    /// Whether the range is limited to one [life](Self::life) of the key, and this record is not an element in that life.
+    /// Whether a reader of this range must skip the record. That is so if the reader asks for only one [life](Self::life) of the
+    /// key, and the record is not an element of that life.
     pub fn hides(&self, address: &Name, record: &Siblings) -> bool {
         self.life.is_some_and(|since| !is_element(address, record, since))
     }

@@ -1,8 +1,9 @@
 //! Counters: which siblings of a key form a counter, and what its [life](super::life) is. [`number`] adds the siblings up.
 //!
-//! An increment *continues* a string if it adds to the number in that string. HTTP then shows the result as one value. A counter
-//! shard that the causal context of an HTTP write did not cover stays a sibling beside the written value, and the Redis port does
-//! not add it to that value either.
+//! An increment *continues* a string if it adds to the number in that string. HTTP then shows the result as one value.
+//!
+//! An HTTP client may write a string without having seen one of the key's counter shards. That shard then stays as a separate
+//! sibling, and neither HTTP nor the Redis port adds it to the string.
 
 use super::legacy;
 use super::life::Life;
@@ -22,8 +23,8 @@ pub(super) fn is_continued(key: &Siblings, sibling: &Sibling) -> bool {
     sibling.value.string().is_some() && continuing(key, sibling).next().is_some()
 }
 
-/// Returns the string to which a key's counter shards are added. On HTTP, a string that no increment had seen is not a base, but a
-/// separate value.
+/// Returns the counter's *base*: the string to whose number the counter shards are added. If a number was written concurrently with
+/// all increments, only the Redis port can use it as the base. HTTP shows it as a separate value.
 fn base_of(key: &Siblings, port: Port, precision: Precision) -> Option<&Sibling> {
     key.iter().find_map(|sibling| sibling.value.shard())?;
     let numbers = key.iter().filter(|sibling| sibling.value.base(precision).is_some());
@@ -32,8 +33,9 @@ fn base_of(key: &Siblings, port: Port, precision: Precision) -> Option<&Sibling>
     numbers.filter(counts).max_by_key(|number| number.age())
 }
 
-/// Returns the [`Life`] of a string to whose number increments have added. That life gets the start time of the increments' counter
-/// shards, because a wrong clock could otherwise put the string and the shards into different lives.
+/// Returns the [`Life`] of a string that holds a number and has been incremented. The result takes its start time from the counter
+/// shards of those increments. Otherwise a wrong clock could put the string and the shards into different lives, and so hide one of
+/// them.
 fn life_of_continued(key: &Siblings, string: &Sibling) -> Life {
     let own = Life::of_plain(string);
     match continuing(key, string).map(Life::of_head).max_by_key(|shard| (shard.since, shard.written)) {
@@ -103,11 +105,13 @@ pub(super) fn counter<'a>(
     KeyValue::new(Some(shown), members, joined.unwrap_or(own))
 }
 
-/// Returns the combined [`Life`] of the counter shards and of `base`, a written number that no increment had seen; `None` if they
-/// don't form one life. `shards` is the last life of the shards, and the base never splits it: either all shards of that life join
-/// the base, or none does. So HTTP and the Redis port agree on which shards are hidden.
+/// Joins `shards`, the last [`Life`] of a key's counter shards, with the life of `base`, a number that was written as a string and
+/// that no increment had seen. Returns `None` if they don't form one life.
+///
+/// The shards take part as one unit, so the base can't hide just some of them. HTTP, which shows such a base as a separate value,
+/// and the Redis port therefore agree on which shards are hidden.
 fn life_with_base(shards: Life, base: &Sibling) -> Option<Life> {
-    // If one op has set the expiry of both the base and the shards, they stay in one life, even if clocks are skewed.
+    // If one op has given the same expiry to the base and the shards, treat them as one life, whatever their timestamps say.
     let is_touched = base.expiry.is_set() && base.expiry == shards.expiry;
     let plain = if is_touched { shards } else { Life::of_plain(base) };
     let both = Life::last([shards, plain].into_iter())?;

@@ -109,7 +109,8 @@ impl DueGarbage {
         self.0.contains(&Garbage::Session)
     }
 
-    /// Whether the values of all elements of this type may be reaped. Returns `false` if a legacy clearing may be reaped, too.
+    /// Whether all elements of this collection type may be reaped. Always `false` while the garbage also includes a legacy clearing
+    /// (a delete by release 0.3.0).
     pub(crate) fn takes_all(&self, kind: CollectionType) -> bool {
         let is_cleared = self.0.iter().any(|garbage| matches!(garbage, Garbage::Cleared(_)));
         self.0.contains(&Garbage::Lives { kind, before: WallMs::NEVER }) && !is_cleared
@@ -189,12 +190,14 @@ impl<'a> GarbageSchedule<'a> {
         }
     }
 
-    /// Schedules a whole session for the time at which its last value is due. A session can be without a value: either it is
-    /// [ended](Siblings::is_ended) (a stale write hides it), or concurrent deletes have removed its last fields.
+    /// Schedules the reaping of a whole session, for the time at which its last value may be reaped. A session may have no value at
+    /// all: it is [ended](Siblings::is_ended) (a write concurrent with its delete hides it), or concurrent deletes have removed its
+    /// last fields.
     fn add_session(&mut self, values: &[KeyValue<'_>]) {
         let written = self.key.iter().map(|sibling| sibling.meta().written.max(sibling.hlc.wall())).max();
-        // `DueGarbage::of` holds back an ended key (a deleted session) for up to two grace periods. Schedule the key after that
-        // time, so that the reap index does not list it ahead of keys that can already be reaped.
+        // A session without a value may be an ended key (a deleted session), which `DueGarbage::of` refuses to reap for up to two
+        // grace periods (the time for which expired data stays stored). Schedule it after that delay. Otherwise the reap index
+        // would list it ahead of keys that can already be reaped.
         let without_value = written.unwrap_or_default().plus(2 * MIN_GRACE_MS);
         self.add(values.iter().map(|value| self.due(value)).max().unwrap_or(without_value), Garbage::Session);
     }
@@ -205,7 +208,8 @@ impl<'a> GarbageSchedule<'a> {
         let is_newest = values.iter().all(|other| other.newest.age() <= value.newest.age() || other.may_be_empty());
         let mut at = self.due(value);
         for older in values.iter().filter(|other| other.newest.age() < value.newest.age()) {
-            // If the newest string that is a number were reaped first, an older one would become the base of the counter.
+            // Don't reap this value before an older one that would take its place: as the value that the Redis port shows, or, if
+            // both hold a written number, as the number to which the counter's increments are added.
             if is_newest || (self.has_plain_number(value) && self.has_plain_number(older)) {
                 at = at.max(self.due(older));
             }

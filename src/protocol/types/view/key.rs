@@ -18,8 +18,8 @@ pub struct KeySummary {
     pub reap_time: Option<ReapTime>,
     /// Whether a value is [large](crate::types::Value::large_bytes), or was not loaded.
     pub has_large_value: bool,
-    /// Whether the key holds forms that are newer than release 0.2.0. A write to such a key needs the key's record, and not only
-    /// the dots that it replaces.
+    /// Whether the key holds a stored form that release 0.2.0 did not have. To prepare a write to such a key, the node must read the
+    /// key's record; knowing the dots that the write replaces is not enough.
     pub has_new_forms: bool,
     /// See [`Siblings::shown_until`].
     pub shown_until: Option<WallMs>,
@@ -146,8 +146,8 @@ impl Siblings {
         }
     }
 
-    /// Calls `record` for each time span during which the Redis port shows the key. With legacy forms, a key may return after it
-    /// expired.
+    /// Calls `record` for each time span during which the Redis port shows the key. A key with data of earlier releases may
+    /// reappear after it has expired, so there can be gaps between the spans.
     pub fn each_shown_span(
         &self,
         key: &str,
@@ -172,7 +172,7 @@ impl Siblings {
         Ok(())
     }
 
-    /// Returns the time from which the Redis port never shows the key; 0 if it has no value.
+    /// Returns the time at which the key finally expires on the Redis port; 0 if the key has no value.
     pub fn last_end(&self, key: &str, records: &dyn KeyStates) -> Result<WallMs, Unreadable> {
         let mut end = WallMs(0);
         self.each_shown_span(key, records, |span| end = span.until.unwrap_or(WallMs::NEVER))?;

@@ -14,7 +14,7 @@ use crate::types::record::{
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyEvent {
-    /// The letter of its [flag](super::EventFlags).
+    /// The letter in `notify-keyspace-events` that enables this event (see [`EventFlags`](super::EventFlags)).
     pub class: u8,
     pub name: &'static str,
 }
@@ -159,8 +159,8 @@ impl KeyTransition<'_> {
         let mut events = Vec::from_iter(self.old_end.is_none().then_some(KeyEvent::NEW));
         // The entry's value is not shown if a concurrent write has won.
         let is_shown = after.members.contains(&self.dot);
-        // Tell a new expiry from a kept one by its `stamp`, the clock reading of the op that set it: a kept one is older than this
-        // op.
+        // Find out whether this op has set the expiry, or has only kept an earlier one. An expiry's `stamp` is the clock reading of
+        // the op that set it, so a kept expiry has a stamp from before this op.
         let is_renewed = after.expiry == self.entry.expiry && after.expiry.stamp >= self.hlc;
         let cause = self.entry.cause.filter(|_| is_shown);
         if let Some(event) = cause.and_then(KeyEvent::of_replacement) {
@@ -227,7 +227,8 @@ impl KeyTransition<'_> {
         Ok(events)
     }
 
-    /// Returns the events that follow from comparing the values.
+    /// Derives the events by comparing the key's value before and after the entry. `is_shown` says whether the sibling that the
+    /// entry wrote is part of the value `after`.
     fn differences(&self, is_shown: bool, before: Option<&ShownKey>, after: &ShownKey) -> Vec<KeyEvent> {
         if let Some(new) = after.collection() {
             let old = before.and_then(ShownKey::collection).filter(|old| old.kind == new.kind);

@@ -58,8 +58,9 @@ impl Life {
         }
     }
 
-    /// Whether a life that began at `next` joins this one: it began before this life expired, or not after this life's last write.
-    /// The second condition keeps a write in the same life as the heads that it had seen, even if clocks are skewed.
+    /// Whether another life, which began at `next`, joins this one. It does if it began before this life expired, or no later than
+    /// this life's last write. The second condition handles clock skew: it keeps a write in the same life as the heads that it had
+    /// seen.
     fn is_joined_at(self, next: WallMs) -> bool {
         next < self.expiry.at || next <= self.written
     }

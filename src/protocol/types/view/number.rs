@@ -51,7 +51,8 @@ impl<'a> RecordResets<'a> {
         Some(of_origin.filter(|reset| reset.concerns(dot, shard)).max_by_key(|reset| reset.shard.counter)?.total)
     }
 
-    /// Returns the base that a counter shard [carries](CounterShard::base), unless a reset has undone it.
+    /// Returns the number that an op set before it incremented the counter, as in `SET k 5` and `INCR k`. The op's counter shard
+    /// [carries](CounterShard::base) that number. Returns `None` if it carries none, or if a reset has undone the number.
     pub(super) fn carried_base(&self, sibling: &Sibling) -> Option<WrittenNumber> {
         let shard = sibling.value.shard()?;
         let (hlc, number) = shard.base?;

@@ -36,7 +36,7 @@ impl ExactSum {
         self.0.iter().sum()
     }
 
-    /// Subtracts the rounded sum, and returns it.
+    /// Returns the sum rounded to one `f64`, and leaves only the rounding error in `self`.
     fn take_rounded(&mut self) -> f64 {
         let rounded = self.rounded();
         self.add(-rounded);

@@ -53,7 +53,7 @@ impl ShownValue {
         }
     }
 
-    /// Returns how many bytes the value counts for limits of memory.
+    /// Returns the approximate size of the value in bytes, for memory limits. A collection's element records don't count.
     pub fn size(&self) -> usize {
         match self {
             Self::String(string) => string.as_bytes().len(),
@@ -97,8 +97,8 @@ pub(crate) enum Port {
 
 /// One value of a key, which may have expired.
 pub(crate) struct KeyValue<'a> {
-    /// The counter or the collection that the siblings in `members` form together. `None` for a string or a union of HyperLogLogs,
-    /// because the store might not have loaded their bytes.
+    /// The counter or the collection that the siblings in `members` form together. `None` for a string or a union of HyperLogLogs:
+    /// these are built only on demand, because the store might not have loaded their bytes.
     pub(crate) combined: Option<ShownValue>,
     /// The siblings that form the value, in order of arrival.
     pub(crate) members: Vec<&'a Sibling>,
@@ -124,7 +124,8 @@ impl<'a> KeyValue<'a> {
         self.life.expiry.is_live(now)
     }
 
-    /// Returns the value of a counter, or of a string that can be the base of counter shards with this precision.
+    /// Returns the value as a number that can be incremented: the sum of a counter, or the number in a string. `precision` decides
+    /// whether a string such as `10.5` counts as a number.
     pub(crate) fn number(&self, precision: Precision) -> Option<Number> {
         match &self.combined {
             Some(ShownValue::Counter(sum)) => Some(Number::Whole(*sum)),

@@ -18,7 +18,7 @@ use crate::types::record::{Reset, Sibling, Siblings};
 /// node has all ops in these peer states.
 #[derive(Clone, Debug)]
 pub struct StableOps {
-    /// For each peer, the version vector of a peer state whose ops have all arrived at this node.
+    /// For each peer, a version vector that the peer has reported. This node has all ops of these vectors.
     pub(crate) peers: Vec<VersionVector>,
     /// The origins of the processes that sent the version vectors in `peers`, and the origin of this process.
     pub(crate) writers: Vec<Origin>,

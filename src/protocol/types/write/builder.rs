@@ -23,7 +23,7 @@ use crate::types::view::{KeyValue, Port, values};
 pub(crate) struct DeleteNotes {
     /// The lower and the upper bound for the number of stored elements that the trim of a list or a stream keeps.
     pub(crate) spared: Option<RangeInclusive<u64>>,
-    /// Whether more elements needed resets than the op could list.
+    /// Whether a bulk delete has left out some resets, because the op could not list all elements that have counter shards.
     pub(crate) lacks_resets: bool,
 }
 
@@ -39,8 +39,8 @@ pub(crate) struct PreparedEntry {
 }
 
 impl PreparedEntry {
-    /// Gives the entry's expiry to each of `siblings` that the entry does not replace. Otherwise their old expiry would apply again
-    /// if a concurrent write came after this entry's write.
+    /// Gives the entry's expiry to each of `siblings` that the entry does not replace. Otherwise those siblings would keep their
+    /// old expiry, which would take effect again if a later concurrent write won against this entry's write.
     pub(super) fn touch<'a>(&mut self, siblings: impl IntoIterator<Item = &'a Sibling>) {
         for sibling in siblings {
             if !self.entry.replaces.contains(&sibling.dot) {

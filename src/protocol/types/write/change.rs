@@ -21,7 +21,8 @@ pub enum Change {
     Add(Add),
     /// Replaces the key's value with a new counter.
     Restart(Restart, ExpiryChange),
-    /// Changes a collection. The expiry is `None` if no element is left. Valid only for the state that the transaction read.
+    /// Changes the elements of a collection. The expiry is `None` if no element is left. The change refers to the records that its
+    /// transaction has read, so it is invalid once another write has changed them.
     Elements(Box<ElementChanges>, Option<ExpiryChange>),
     /// Reaps the [garbage](Siblings::garbage) that is due at the node's reap horizon, among the key's siblings and among these
     /// elements. Only the node itself requests this change.
@@ -76,8 +77,8 @@ impl ExpiryChange {
 }
 
 impl Change {
-    /// Whether the change only deletes a key or elements. Writes to the notes of an existing stream are allowed, because
-    /// consumers need them to read and empty the stream.
+    /// Whether the change only deletes a key or elements. A write to the metadata records (notes) of an existing stream also counts
+    /// as such a change, because consumers must update those records to read and empty the stream.
     pub fn only_removes(&self) -> bool {
         match self {
             Self::Delete | Self::ReapExpired(_) | Self::ReapSpent(_) => true,
@@ -121,7 +122,7 @@ impl Change {
         if let Self::Set(value, _) = self { Some(value) } else { None }
     }
 
-    /// Returns how many bytes the change counts for limits of memory and disk.
+    /// Returns the approximate size of the change in bytes, for the limits on memory and disk space.
     pub fn size(&self) -> usize {
         match self {
             Self::Set(value, _) => value.size(),
@@ -146,8 +147,8 @@ impl From<Option<Value>> for Change {
 pub struct HyperLogLogWrite {
     pub(crate) string: ByteString,
     pub(crate) expiry: ExpiryChange,
-    /// Whether the write adds to the value that the Redis port shows, if there is one. If not, the write replaces the value, as if
-    /// it created the key.
+    /// Whether the write adds elements to the key's current HyperLogLog, if the Redis port shows one. If `false`, the write
+    /// replaces the value, as if it created the key.
     pub(crate) is_continued: bool,
 }
 
@@ -221,7 +222,7 @@ impl ElementChanges {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ListTrim {
-    /// The stored elements outside of this range are removed. It may be empty.
+    /// The range of addresses that the trim keeps. It deletes all stored elements outside of this range, which may be empty.
     pub(crate) spared: RangeInclusive<Name>,
     /// A lower bound for the number of stored elements in `spared`: hidden elements may not be counted.
     pub(crate) count: u64,

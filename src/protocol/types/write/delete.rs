@@ -58,8 +58,9 @@ impl Default for DeleteBudgets {
     }
 }
 
-/// Removes the elements of all types that the client has seen, except those in `changes`. A collection that `changes`
-/// continues loses only its trimmed elements.
+/// Deletes the key's elements that the client has seen, of all collection types, except those that `changes` itself writes or
+/// removes. If `changes` edits the stored collection instead of replacing it, that collection loses only the elements that a trim
+/// cuts off.
 pub(super) fn remove_collections(
     entry: &mut EntryBuilder<'_>,
     changes: Option<&ElementChanges>,
@@ -109,8 +110,8 @@ struct CollectionDelete {
     remover: Remover,
     /// The stored elements that the entry already lists by name.
     named: BTreeSet<Name>,
-    /// The maximum number of elements, besides `named`, to delete by name. More elements need a bulk delete, unless the key has
-    /// [`MANY_MASKS`].
+    /// The most elements to delete by name, not counting those in `named`. A larger collection gets a bulk delete, unless its key
+    /// already has [`MANY_MASKS`] delete masks.
     max_rest: u64,
 }
 

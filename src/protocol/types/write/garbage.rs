@@ -54,8 +54,8 @@ pub(super) fn remove(
     let waits = |sibling: &Sibling| may_have_scores && sibling.value == Value::Head(CollectionType::SortedSet);
     let is_garbage = |sibling: &Sibling| garbage.takes_from_key(key, sibling, &element_counts) && !waits(sibling);
     let mut replacement = entry.next.discard(key, |sibling| is_spent(sibling) || is_garbage(sibling));
-    // Use the reap horizon, and not cluster time, to decide which resets may be dropped. The same horizon has decided when to reap
-    // the tombstone that carried them.
+    // Drop a reset only if its retention time has ended by the reap horizon, which can lag behind cluster time. The node used the
+    // same horizon to decide that the reset's tombstone is due.
     replacement.resets.retain(|reset| reset.kept_until() > horizon.at || key.has_shard_of(reset));
     if replacement.dots.is_empty() && !takes_elements {
         return Ok(None);

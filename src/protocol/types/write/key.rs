@@ -55,8 +55,8 @@ pub(super) fn touch(entry: EntryBuilder<'_>, ttl: Ttl) -> Result<PreparedEntry, 
     // A key of release 0.2.0 has only strings, legacy counter shards and legacy maps. Each of these siblings expires by itself, so
     // the key needs no renewal.
     let has_heads = siblings.has_new_forms();
-    // The new expiry must also win against the expiries of siblings that have already expired, because the Redis port may include
-    // these siblings when it derives the one expiry of the value that it shows.
+    // The new expiry must win against the expiries of all siblings, even expired ones. The Redis port derives a value's one expiry
+    // from several siblings, and these can include expired ones.
     let rival = if has_heads { newest_expiry(siblings.iter()) } else { newest_expiry(live.clone()) };
     let expiry = entry.next.expiry(ttl, rival);
     let with_heads = values.iter().filter(|value| value.combined.is_some() || value.is_hyperloglog());

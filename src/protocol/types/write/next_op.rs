@@ -1,4 +1,5 @@
-//! The op that a write is about to become, and what its siblings get from it: expiries, counter shards and resets.
+//! Describes the next op before it is staged: its dot and its time. From these, a write derives the expiries, counter shards and
+//! resets of its new siblings.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -24,8 +25,8 @@ pub(crate) struct NextOp {
     pub(crate) hlc: Hlc,
     /// Cluster time.
     pub(crate) now: WallMs,
-    /// The op drops the resets whose retention time (one week) ended before this time. This time is earlier than `now` while
-    /// increments from peers may be in flight.
+    /// The op drops the resets whose retention time (one week) ended before this time. It lags behind `now` while this node may
+    /// still lack increments from peers, because such an increment may need an old reset.
     pub(crate) resets_end: WallMs,
 }
 
@@ -36,7 +37,8 @@ impl NextOp {
         Expiry::new(stamp, self.now, ttl)
     }
 
-    /// Returns the expiry for a value that replaces the key's value, and so need not win against an earlier expiry.
+    /// Returns the expiry for a write that replaces the key's whole value. The old expiry goes away with the old value, so the new
+    /// one need not win against it.
     pub(crate) fn expiry_of(self, expiry: ExpiryChange) -> Expiry {
         match expiry {
             ExpiryChange::Set(Ttl::Unlimited) => Expiry::UNSET,
@@ -49,8 +51,8 @@ impl NextOp {
         Some(dot.origin) == self.origin
     }
 
-    /// Returns an [`Entry`] that writes `value`, and lists no siblings to replace yet. The client's causal context decides which it
-    /// replaces.
+    /// Returns an [`Entry`] that writes `value`. Its list of replaced siblings is still empty, and is filled later from the
+    /// client's causal context.
     pub(crate) fn set(self, key: Key, value: Value, expiry: ExpiryChange) -> Entry {
         Entry { expiry: self.expiry_of(expiry), ..Entry::new(key, Some(value), Vec::new()) }
     }
@@ -62,9 +64,10 @@ impl NextOp {
         if is_loose { Cow::Borrowed(record) } else { record.unpacked() }
     }
 
-    /// Returns the counter shard to which this origin adds: its own among the shown siblings, or else a new one. The shard gets the
-    /// highest precision (whole or decimal) of the shown shards, because increments add to a string such as `10.5` only while some
-    /// shard is decimal. That string thus still counts if a concurrent delete removes the other shards.
+    /// Returns the counter shard to which this origin adds: its own among the shown siblings, or else a new one.
+    ///
+    /// If any shown shard is decimal, the result is decimal, too. The reason: readers add increments to a string such as `10.5`
+    /// only while some shard is decimal, and a concurrent delete may remove the other shards.
     pub(crate) fn own_shard<'a>(self, shown: impl Iterator<Item = &'a Sibling> + Clone) -> CounterShard {
         let own = shown.clone().filter(|sibling| self.is_own(sibling.dot)).find_map(|own| own.value.shard());
         own.cloned().unwrap_or(CounterShard::empty(self.counter)).widened(precision_of(shown))
@@ -96,9 +99,11 @@ impl NextOp {
         self.replace_undoing(record, is_garbage, |_| false)
     }
 
-    /// Replaces the siblings that `is_replaced` accepts, and adds resets for the counter shards among them that `is_undone`
-    /// accepts. The result also carries over the resets of the replaced siblings, and keeps the newest for each origin. Each
-    /// condition must hold for all shards that are packed into one sibling, or for none of them.
+    /// Returns the replacement for the siblings that `is_replaced` accepts. For each counter shard among them that `is_undone` also
+    /// accepts, it adds a reset, which cancels the shard's increments so far. It also carries over the resets of the replaced
+    /// siblings, and keeps only the newest reset for each origin.
+    ///
+    /// If several shards are packed into one sibling, each predicate must give the same answer for all of them.
     pub(super) fn replace_undoing(
         self,
         record: &Siblings,
@@ -122,9 +127,9 @@ impl NextOp {
                 if is_undone(replaced) {
                     resets.push(Reset { shard: sibling.dot, run: shard.run, total: shard.total, at: self.now });
                 } else {
-                    // Until the shard's origin has received this op, an increment there can bring the counter shard back. So this
-                    // op copies the shard's resets: all members may already have the older tombstones that hold these resets, and
-                    // may reap those tombstones.
+                    // This op removes the counter shard without a new reset. A concurrent increment at the shard's origin can bring
+                    // the shard back, and its existing resets must then still apply. So copy them into this op: the older
+                    // tombstones that hold them may be reaped as soon as all members have those tombstones.
                     resets.extend(record.resets().filter(|reset| reset.concerns(sibling.dot, shard)));
                 }
             }

@@ -12,9 +12,11 @@ pub(crate) struct SessionWrite {
 }
 
 impl SessionWrite {
-    /// Returns how an entry that writes `value` changes the creation dots. A write to an expired key, or to an
-    /// [ended](Siblings::is_ended) one (a deleted session), keeps the key's creation dots. Otherwise two busy nodes would hide each
-    /// other's writes forever.
+    /// Returns how an entry that writes `value` changes the creation dots.
+    ///
+    /// A write to an expired key, or to an [ended](Siblings::is_ended) one (a deleted session), keeps the key's creation dots. If
+    /// it replaced them, each concurrent write would become stale and end the key again. So two busy nodes could hide each other's
+    /// writes forever.
     pub(super) fn of_value(self, key: &Siblings, value: &Value) -> Option<Box<CreationDotChange>> {
         let SessionMarks { follows_delete, may_begin } = self.marks;
         if key.creation_dots.is_empty() && !may_begin {

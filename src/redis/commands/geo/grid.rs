@@ -76,7 +76,7 @@ pub(super) struct Area {
 }
 
 impl Area {
-    /// Returns the distance from the center to a point, if the area has that point.
+    /// Returns the distance from the area's center to a point; `None` if the point is outside the area.
     pub(super) fn meters_to(self, point: Point) -> Option<f64> {
         let meters = self.center.meters_to(point);
         let is_inside = match self.extent {
@@ -119,7 +119,8 @@ impl Area {
         ranges
     }
 
-    /// Returns a level whose cells are about as large as the area. Cells are narrower near the poles.
+    /// Returns the grid level (see [`GridCell`]) whose cells are about as large as the area. Near the poles, cells are narrower, so
+    /// it chooses a coarser level.
     fn level(self) -> u32 {
         let radius = match self.extent {
             Extent::Circle { radius } => radius,
@@ -139,7 +140,8 @@ impl Area {
         };
         let Point { longitude, latitude } = self.center;
         let north = (along / EARTH_RADIUS_METERS).to_degrees();
-        // A meter spans the most degrees of longitude at the edge that is nearer to a pole.
+        // Degrees of longitude get shorter towards the poles. So compute the width at the edge that is nearer to a pole, where it
+        // spans the most degrees.
         let east = (across / EARTH_RADIUS_METERS / (latitude.abs() + north).to_radians().cos()).to_degrees();
         [-1.0, 1.0].map(|sign| Point { longitude: longitude + sign * east, latitude: latitude + sign * north })
     }
@@ -188,7 +190,8 @@ impl GridCell {
     }
 }
 
-/// Returns the column or the row on an axis from `-max` to `max`.
+/// Returns the grid column of a longitude, or the row of a latitude. The axis runs from `-max` to `max` degrees, and has 2^`level`
+/// cells.
 fn index_of(degrees: f64, max: f64, level: u32) -> u32 {
     ((degrees + max) / (2.0 * max) * f64::from(1_u32 << level)) as u32
 }

@@ -76,8 +76,8 @@ fn slots_of(call: &Call, script: &Script, keys: usize) -> Result<ScriptSlots> {
     }
 }
 
-/// Returns the error for a script that has exceeded a limit. With a short permit, the error only asks for a retry with
-/// a long permit. So the metric counts a stopped script once, even if its batch runs several times.
+/// Returns the error for a script that has exceeded a limit. If the batch has only a short permit, the error instead asks for a
+/// retry with a long permit. Only the failure with the long permit is counted, so the metric counts each stopped script once.
 pub(super) fn limit_error(call: &Call, reason: StopReason) -> CommandError {
     if let Err(shortage) = call.supervisor.require_long() {
         return shortage;
@@ -102,8 +102,9 @@ struct ScriptRun<'c, 'a, 'k> {
     deadline: Instant,
     memory_bytes: usize,
     may_write: bool,
-    /// How the script's commands that add data count against the disk reserve. As in Redis, the script's shebang decides this.
-    /// Without a shebang, the script's first write decides; until then, the field is `None`.
+    /// How admission treats the data that the script adds when space is short. As in Redis, a script is treated more leniently
+    /// (`AfterDelete`) if its shebang has `allow-oom`, or if it has no shebang and its first write adds no data. Without a shebang,
+    /// the field is `None` until that first write.
     growth: Option<Growth>,
     counters: ScriptCounters<'a>,
     slots: ScriptSlots,

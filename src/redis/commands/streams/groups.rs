@@ -77,7 +77,8 @@ fn create(call: &mut Call, at: GroupName, start: GroupStart, entries_read: Optio
     if call.keys.group(at)?.is_some() {
         return Err(coded("BUSYGROUP", "Consumer Group name already exists"));
     }
-    // Clear leftover records first: a read or a claim may have survived a concurrent delete of an earlier group of this name.
+    // Clear leftover records first. If an earlier group of this name was deleted concurrently with a read or a claim, the records
+    // that those commands wrote still exist.
     if clear(call, at)? {
         call.keys.start_group(at, start, entries_read)?;
     }

@@ -61,8 +61,8 @@ impl Keyspace<'_> {
         let open = self.open_lanes(at, group, &stream.state)?;
         let mut nodes = stream.state.lanes.iter().map(|lane| lane.node);
         let has_several_nodes = nodes.next().is_some_and(|first| nodes.any(|node| node != first));
-        // Even with one node, entries can arrive behind the group's last id: those that the node added before it lost its data, and
-        // that come back later.
+        // Even if only one node adds entries, some can arrive with ids below the group's last id. That happens if the node loses
+        // its data, adds new entries, and later gets its older entries back.
         if has_several_nodes || open.iter().any(|open| open.lane.last <= group.last_id) {
             // The undelivered counts of the lanes (one for each process that has added entries) can overstate the lag: they include
             // removed entries, and entries that the group was told to skip. So cap the lag at the number of entries that exist from

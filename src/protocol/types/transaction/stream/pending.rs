@@ -15,7 +15,8 @@ use crate::types::transaction::keyspace::Keyspace;
 use crate::types::transaction::limits::Result;
 use crate::types::view::Element;
 
-/// Counting the records of a range from the ranks of its ends costs about as much as reading this many records.
+/// The number of records in a range is the difference between the ranks of its ends. Finding these two ranks costs about as much as
+/// reading this many records.
 const COUNT_COST: u64 = 128;
 
 /// For each consumer that has pending entries, their number.
@@ -91,11 +92,12 @@ impl Keyspace<'_> {
         Ok(counts)
     }
 
-    /// Adds the pending entries with these ranks to `counts`. They belong to some of the `consumers`.
+    /// Counts the pending entries with these ranks for each consumer, and adds the result to `counts`. `consumers` must include all
+    /// owners of these entries.
     ///
-    /// Each entry has an assignment: a record under the name of its consumer. An entry that two nodes have delivered to different
-    /// consumers has one for each, so there are then more assignments than entries. The function finds such entries by halving the
-    /// range.
+    /// Each entry has an *assignment*, a record under its consumer's name, and assignments can be counted without reading them. But
+    /// an entry that two nodes have delivered to different consumers has two. So if the range has more assignments than entries,
+    /// the function halves it, until a part either has no such entry or is cheaper to read entry by entry.
     fn count_pending(
         &self,
         at: GroupName<'_>,

@@ -65,7 +65,8 @@ impl LegacyLayer {
         self.clearing.is_some_and(|clearing| clearing.hides(sibling))
     }
 
-    /// Whether the old map has more than `records` elements. Each record removes at most one, so the collection is then not empty.
+    /// Whether the old map has more fields than the collection has element records (`records`). Each record can delete at most one
+    /// of those fields, so the collection then can't be empty.
     fn outlasts(&self, records: u64) -> bool {
         self.len() > records
     }
@@ -83,9 +84,11 @@ impl LegacyLayer {
         Ok(true)
     }
 
-    /// Counts the elements of a collection with `records` records, to find out whether it is empty. Returns `None` if it is not
-    /// empty and a count could take long: its old map has more fields than there are records, or it has only a clearing, which may
-    /// hide any number of them.
+    /// Returns the number of elements of a collection that has `records` element records. The caller mainly needs to know whether
+    /// that number is 0. So for a non-empty collection, this returns `None` where an exact count could take long:
+    ///
+    /// - The old map has more fields than there are records.
+    /// - There is no old map, but a clearing, which may hide any number of records.
     pub(crate) fn count<'a>(&self, records: u64, walk: impl FnOnce() -> Walk<'a>) -> Result<Option<u64>, Unreadable> {
         if self.map.is_none() || self.outlasts(records) {
             return Ok(self.shows_nothing(records, walk)?.then_some(0));
@@ -113,7 +116,8 @@ impl LegacyLayer {
         let unreplaced = self.field(name).filter(|field| record.is_empty() || replaced_through(record) < field.stamp);
         let Some(Field { stamp, value }) = unreplaced else { return number::element_value(record, shown, None) };
         let Some(value) = value else {
-            // A field without a value is the old map's mark of a delete. It hides older values, but no counter shards.
+            // In an old map, a field without a value marks a delete. That marker hides the record's older values, but not its
+            // counter shards.
             let unmarked = shown.filter(|sibling| sibling.value.is_shard() || sibling.hlc >= *stamp);
             return number::element_value(record, unmarked, None);
         };

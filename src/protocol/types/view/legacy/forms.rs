@@ -43,8 +43,8 @@ pub(crate) fn corrected_life(key: &Siblings, head: &Sibling, own: Life) -> Optio
     (!is_cleared(&key.element_counts, head.value.collection_type()?, head)).then_some(own)
 }
 
-/// Whether `head` is a legacy map whose markers for deleted fields apply to the hash with this [`Life`]. They apply only to the life
-/// that began at [`SINCE`], but even if the map has no live field left.
+/// Whether `head` is a legacy map whose markers for deleted fields apply to the hash with this [`Life`]. The markers apply only to
+/// the key's first life, which began at [`SINCE`]. They apply even if the map has no live field left.
 pub(crate) fn has_marks_of(head: &Sibling, life: Life) -> bool {
     old_map(&head.value).is_some() && life.since == SINCE
 }
