@@ -118,8 +118,8 @@ pub(super) fn serve(
         async move { drop(stopping.wait_for(|stop| *stop).await) }
     };
     let mut servers = Vec::new();
-    // One thread, apart from those for clients, serves the peers' calls for Raft and for Sentinel roles. It takes connections from
-    // the port that peers use: their own port, or else that of the clients.
+    // A dedicated thread serves the peers' calls for Raft and for the choice of the Sentinel primary. It gets its connections from
+    // the port that peers use: the peer port if there is one, and otherwise the clients' HTTP port.
     let mut express = roles.cloned();
     match listeners.peers {
         None => clients = clients.merge(peers),
@@ -181,8 +181,9 @@ fn measure_usage(config: &Config, inspector: &Inspector, api: &HttpOptions, redi
     });
 }
 
-/// Returns the budgets for request bodies and for responses. The HTTP port and the Redis port share each limit; if both are open,
-/// each leaves an eighth to the other. Each port's budget for bodies is large enough for the largest request.
+/// Returns two pairs of budgets: one pair for request bodies, and one for responses. A pair has a budget for the HTTP port and one
+/// for the Redis port, which share one limit. If both ports are open, neither may use more than seven eighths of that limit. Each
+/// port's budget for bodies is large enough for the largest request.
 fn port_budgets(config: &Config, node: &NodeHandle, api: &HttpOptions) -> [[Arc<Budget>; 2]; 2] {
     [(config.max_bodies_bytes, api.limits.largest_request_bytes()), (config.max_answers_bytes, 0)].map(
         |(limit, least)| {

@@ -123,7 +123,7 @@ impl WireProtocol for RedisServer {
             if closing.poll_next_unpin(context) == Poll::Ready(Some(())) {
                 client.close();
             }
-            // An error means that the client is gone or too slow. A log line for each would flood the log.
+            // Ignore an error of the connection. It only means that the client is gone or too slow, which is too common to log.
             if client.has_ended() { Poll::Ready(()) } else { serving.poll_unpin(context).map(drop) }
         })
         .await;

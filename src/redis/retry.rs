@@ -82,8 +82,8 @@ impl RetryReason {
         Self::Split(NonZeroUsize::new(step))
     }
 
-    /// Whether the failed step must run in a batch of its own. Otherwise the other steps would wait for the scarce permit that this
-    /// step needs, and would prolong its use.
+    /// Whether the failed step must run in a batch of its own. Otherwise the batch's other steps would also wait for the scarce
+    /// permit that only this step needs, and the batch would hold that permit for longer.
     pub(crate) fn isolates_step(self) -> bool {
         match self {
             Self::Resources(demand) => demand.is_long || demand.is_large || demand.multi_op == MultiOpMode::Exclusive,

@@ -154,8 +154,8 @@ impl<'a> Socket<'a> {
         capacity: &mut Option<BoxFuture<'a, ()>>,
     ) -> Poll<io::Result<()>> {
         if self.poll_write(context)?.is_ready() && self.send_notices()? {
-            // Write the invalidations and `MONITOR` lines that were just added. No loop is needed, because any further one wakes
-            // the task again.
+            // Write the notices (invalidations and `MONITOR` lines) that were just added to the output. No loop is needed: a notice
+            // that arrives later wakes the task again.
             let _ = self.poll_write(context)?;
         }
         while !condition(self) {
@@ -199,7 +199,8 @@ impl<'a> Socket<'a> {
         while !self.output.is_empty() {
             self.is_flushed = false;
             if left == 0 {
-                // Unlike a plain wake-up, this lets the runtime look at the other sockets first.
+                // Yield to the runtime. `yield_now` schedules this task again only after the runtime has polled the other sockets,
+                // which calling the waker directly would not do.
                 let _ = pin!(yield_now()).poll(context);
                 return Poll::Pending;
             }

@@ -68,8 +68,9 @@ impl PeerCalls {
                 None => self.hello(wire, &keys).await?,
             };
             if tried.contains(&challenge) {
-                // The peer still uses the challenge that was just rejected as outdated, so that rejection must have come from
-                // another process. Do not retry, because the peer itself may have accepted the request.
+                // This request was just rejected for an outdated challenge, but the peer has now given the same challenge again. So
+                // the rejection came from another process, and not from the peer. Do not retry: the peer may have received the
+                // request, too, and would then run it twice.
                 return Err(PushFailure::NotAdmitted(explained(RejectReason::OtherChallenge).to_owned()));
             }
             match self.signed(wire, &keys, path, Some(challenge), body.clone(), digest).await? {
@@ -113,7 +114,8 @@ impl PeerCalls {
         let reply = reply?;
         match call.check(reply.proof.as_deref(), reply.status.as_u16(), &reply.content_type, &reply.body) {
             Ok(()) => Ok(Ok(reply)),
-            // A rejection changes no state, so it is safe to use its reason even without a valid signature.
+            // The response is a rejection without a valid signature. Return it anyway, so that the caller can read its reason. That
+            // is safe, because a rejection changes no state.
             Err(_) if !reply.status.is_success() => Ok(Err(reply)),
             Err(not_proven) => Err(PushFailure::NotProven(not_proven)),
         }

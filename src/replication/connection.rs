@@ -28,8 +28,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 
 /// The size limit of a response. Responses contain version vectors, with tens of bytes per entry.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
-/// The size limit of the response to a call of the group, which may carry the replies to commands. No setting allows larger
-/// replies.
+/// The size limit of the response to a call of the group. Such a response may carry the replies to Redis commands, so this limit
+/// covers the largest replies that the settings can allow.
 const MAX_REPLIES_BYTES: usize = 2 << 30;
 
 /// How much of an unexpected response's body appears in error messages.

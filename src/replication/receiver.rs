@@ -141,8 +141,9 @@ async fn chunk(State(endpoint): State<Endpoint>, request: Request) -> Result<Res
     .await
 }
 
-/// Runs `work`, which handles a body of `length` bytes. The node keeps holding a decoded body even if the sender disconnects. So
-/// for a long body, the work runs in a task of its own, which a disconnect does not cancel. This keeps the body's memory reserved.
+/// Runs `work`, which handles a request body of `length` bytes. For a long body, `work` runs in a task of its own, so that a
+/// disconnect of the sender does not cancel it. Cancelling would release the body's reservation while the node still has the
+/// decoded body in memory.
 async fn to_its_end(
     length: usize,
     work: impl Future<Output = Result<Response, CallRefusal>> + Send + 'static,
@@ -159,8 +160,8 @@ async fn group_call(State(endpoint): State<Endpoint>, request: Request) -> Resul
     Ok(respond(group.answer(read(request.into_body(), length).await?).await?))
 }
 
-/// Reads and discards a body, so that the sender gets the refusal. After a broken connection, the sender would have to assume
-/// that its call may have run.
+/// Reads and discards the body of a rejected call, so that the sender receives the rejection. An unread body could break the
+/// connection, and the sender would then not know whether its call has run.
 async fn skip(body: Body) {
     let mut chunks = body.into_data_stream();
     while let Ok(Some(Ok(_))) = timeout(PUSH_TIMEOUT, chunks.next()).await {}
@@ -203,8 +204,8 @@ impl Endpoint {
             .map_err(|error| CallRefusal::Bad(StatusCode::BAD_REQUEST, format!("the body can't be unpacked: {error}")))
     }
 
-    /// Logs that a message was rejected because it is of another version of the protocol. Logs each such error once, and ignores
-    /// others.
+    /// Logs `error` if it says that a peer's message has another version of the protocol, and ignores all other errors. Logs each
+    /// distinct text only once.
     fn log_refusal(&self, error: &FormatError) {
         if !error.is_of_another_version() {
             return;

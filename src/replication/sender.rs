@@ -129,8 +129,8 @@ impl Sender {
                 if let PushFailure::Unexpected(StatusCode::PAYLOAD_TOO_LARGE, _) = failure {
                     self.oversized = push.carried.first().map(|range| range.origin.dot(range.last));
                 }
-                // Drop the queued pushes before reporting the failure. The report can make the replica queue a new attempt, which
-                // must not be dropped with them.
+                // Drop the queued pushes before reporting the failure. Once the replica learns of the failure, it may queue a
+                // retry, and that retry must stay in the queue.
                 let not_begun = std::iter::from_fn(|| orders.try_recv().ok()).count();
                 for push in std::iter::once(push).chain(std::mem::take(&mut self.under_way)) {
                     // If the push was empty, report the failure for the ops that the peer still lacks (`wanted`).
@@ -250,7 +250,8 @@ impl Sender {
         Ok(answer)
     }
 
-    /// `is_new` says that the transfer has sent nothing before this chunk.
+    /// Handles the peer's response to a chunk: advances the state transfer, or ends it. `is_new` is true if this chunk is the first
+    /// that the transfer has sent.
     fn chunk_answered(
         &mut self,
         chunk: &EncodedChunk,
@@ -268,8 +269,9 @@ impl Sender {
         let has_moved = transfer.goes_on(chunk, outcome, next_turn);
         if let ChunkOutcome::Busy { with } = outcome {
             tracing::debug!(%peer, %with, "the peer is busy with another state transfer");
-            // `with` is the node whose transfer the peer is busy with. If that is this node, and this transfer has sent before, the
-            // peer may still be processing an earlier copy of this chunk, whose response was lost. So keep the transfer.
+            // The peer is busy with a transfer from the node `with`. Normally, that ends this transfer. But if `with` is this node,
+            // and this transfer has sent chunks before, the peer may only be processing an earlier copy of this chunk, whose
+            // response was lost. In that case, keep the transfer.
             if is_new || *with != self.handle.members().own {
                 self.end_transfer();
             } else {
@@ -393,7 +395,7 @@ impl Sender {
     }
 }
 
-/// Whether the peer answers, and says that it makes progress with a state transfer.
+/// Whether the peer is reachable, and reports that it is receiving a state transfer that makes progress.
 fn is_receiving_state(node: &NodeHandle, link: LinkId) -> bool {
     node.view().links.get(link.0).is_some_and(|link| link.is_receiving_state && link.unreachable_since.is_none())
 }
@@ -405,7 +407,8 @@ fn encode(push: &Push, ops: &[StoredOp]) -> CallBody {
     }
 }
 
-/// The ranges of these ops, one per origin. A batch has an origin's ops without gaps.
+/// Returns one range of counters for each origin of these dots. That is exact, because a push has each origin's ops in order and
+/// without gaps.
 fn ranges(dots: impl Iterator<Item = Dot>) -> Vec<OpRange> {
     let mut ranges: BTreeMap<Origin, OpRange> = BTreeMap::new();
     for Dot { origin, counter } in dots {

@@ -144,8 +144,9 @@ impl TransferSender {
         self.snapshot.is_none() && matches!(outcome, ChunkOutcome::UpTo(key) if *key != self.after)
     }
 
-    /// Moves to the position that the peer has reported in its response to `chunk`. Returns whether that is progress. The next
-    /// chunk can't be sent before `next_turn`, so the time without progress counts from then.
+    /// Handles the peer's response to `chunk`: the next chunk will begin after the last record that the peer says it has. Returns
+    /// whether the transfer has made progress. `next_turn` is the earliest time at which the rate limit allows the next chunk. The
+    /// wait until then does not count as time without progress.
     pub(super) fn goes_on(&mut self, chunk: &EncodedChunk, outcome: &ChunkOutcome, next_turn: Instant) -> bool {
         if !matches!(outcome, ChunkOutcome::Busy { .. }) {
             self.progress.bytes += chunk.body.len() as u64;

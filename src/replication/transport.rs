@@ -162,7 +162,8 @@ impl Transport {
     fn client(&self) -> Result<Client, PushFailure> {
         let tls = self.options.tls.calls();
         match &mut *self.client.lock() {
-            // After a change of the TLS settings, the certificates of a connection may no longer be valid.
+            // Reuse the client only if the TLS settings are unchanged. Otherwise the certificates of its open connections may no
+            // longer be valid.
             Some((client, by)) if Arc::ptr_eq(by, &tls) => Ok(client.clone()),
             slot => Ok(slot.insert((self.connect(&tls)?, tls)).0.clone()),
         }

@@ -17,7 +17,7 @@ use super::inspector::Inspector;
 /// How long a report stays cached. Within this time, a peer is not asked again, and this node's own report is reused.
 const FRESH: Duration = Duration::from_millis(400);
 
-/// The timeout for the reports of peers.
+/// How long a caller usually waits for the peers to send their reports.
 pub const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How many requests to one peer may wait. Further requests are dropped.
@@ -109,8 +109,8 @@ impl PeerSlot {
 }
 
 impl Inspector {
-    /// Returns the report requests to each peer, in the configured order. Answer each request, or drop it if the peer does not
-    /// respond. Only the first call returns any receivers.
+    /// Takes the queues of report requests, one for each peer, in the configured order. The caller must send each request to its
+    /// peer, and then answer it, or drop it if the peer does not respond. Later calls return an empty list.
     pub fn take_report_requests(&self) -> Vec<mpsc::Receiver<PendingReport>> {
         std::mem::take(&mut self.state.reports.receivers.lock())
     }

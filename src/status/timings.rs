@@ -64,7 +64,8 @@ impl WriteTimings {
         let mut latencies = self.latencies.lock();
         let intervals = latencies.entry(peer).or_default();
         let number = wall.0 / STEP_MS;
-        // If the clock goes back, no second interval may begin for the same time.
+        // Begin a new interval only for a later time. If the clock has gone back, the ops count in the newest interval, so that no
+        // two intervals cover the same time.
         if intervals.back().is_none_or(|last| last.number < number) {
             intervals.push_back(LatencyInterval { number, ops: 0, max_us: 0, classes: Box::new([0; CLASSES]) });
             if intervals.len() > MAX_INTERVALS {

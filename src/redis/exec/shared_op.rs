@@ -33,9 +33,9 @@ use crate::server::ServerState;
 const MAX_BATCHES: usize = 64;
 /// The longest command that joins a shared op. For a longer command, the overhead of a separate op matters little.
 const MAX_COMMAND_BYTES: usize = 2 << 10;
-/// The size that a shared op states to the node's admission, before its commands are known. The estimate is low on purpose. A busy
-/// node waits briefly for more writes to share a sync, but stops once the stated sizes add up to many bytes. Each serving thread
-/// states this size for a shared op of its own.
+/// The estimated size of a shared op, which admission needs before the op's commands are known. The estimate is low on purpose. A
+/// busy node waits briefly so that more writes share one sync, but stops waiting once the queued writes are large in total. Each
+/// serving thread has a shared op of its own, so high estimates would add up and end that wait too early.
 const EXPECTED_OP_BYTES: usize = 256;
 
 thread_local! {
@@ -108,8 +108,9 @@ pub(crate) fn join(
 }
 
 async fn transact(node: NodeHandle, members: SharedMembers) {
-    // Each batch has a sender for its result. The closure passes these senders out through a channel, and not in its return value,
-    // because the node drops that value if it refuses the op.
+    // Each batch has a oneshot sender, through which its client gets the result. The closure takes these senders, and hands them
+    // back through this channel. It can't simply return them, because the node drops the closure's return value if it rejects the
+    // op.
     let (give_back, mut given_back) = oneshot::channel();
     let taken = members.clone();
     let outcome = node.transact(EXPECTED_OP_BYTES, None, move |reader| {
@@ -136,7 +137,8 @@ async fn transact(node: NodeHandle, members: SharedMembers) {
     }
 }
 
-/// Runs the batches. Returns each batch with whether it has written, and their combined write.
+/// Runs the batches. Returns each batch with a flag that says whether it has written anything, and one write that combines the
+/// changes of all batches.
 fn run(batches: Vec<MovedBatch>, reader: &KeyReader<'_>) -> (Vec<Result<(MovedBatch, bool)>>, TransactionWrite) {
     let write = Write { may_skip_sync: true, ..Write::new(Vec::with_capacity(batches.len())) };
     let mut all = TransactionWrite { write, growth: Growth::None };

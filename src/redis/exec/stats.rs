@@ -11,7 +11,8 @@ use crate::server::stats::ServerStats;
 pub(crate) struct BatchStats<'a> {
     totals: &'a ServerStats,
     clock: Instant,
-    /// The index of the command that runs, and when the first of its consecutive calls began.
+    /// The current command's index in the command table, and when it began. Consecutive calls of the same command are timed as one,
+    /// so this is the start of the first of them.
     running: Option<(usize, Instant)>,
     lookups: Lookups,
 }

@@ -36,7 +36,7 @@ pub(crate) struct StepRunner<'r, 'a> {
     pub(crate) reader: &'a KeyReader<'a>,
     pub(crate) stats: &'r mut BatchStats<'a>,
     pub(crate) supervisor: &'a BatchSupervisor<'a>,
-    /// Whether a step that writes must not use an ordered database in this batch, because such a step has to run at the primary.
+    /// Whether to check that no writing step of this batch uses an ordered database. Such a step must run at the primary instead.
     pub(crate) guards_order: bool,
     /// The first step without a reply.
     pub(crate) next: usize,
@@ -84,8 +84,9 @@ impl StepRunner<'_, '_> {
     }
 
     fn step(&mut self, step: &Step) -> Result<()> {
-        // Limit the work of a read with a short permit: beyond the limit, it runs again on another thread. This applies only to
-        // reads, because other steps can't move there. Scripts and transactions have a time limit.
+        // With a short permit, limit the work of a step that only reads. If the step exceeds the limit, it runs again on another
+        // thread. Steps that write or run a script can't move to that thread, so this limit does not apply to them. Scripts and
+        // transactions have a time limit.
         let only_reads = |command: &Invocation| !command.spec.access.writes() && !command.spec.is_about_scripts();
         if !self.supervisor.is_long() && step.commands().iter().all(only_reads) {
             self.supervisor.max_work.set(Some(self.keys.work() + SHORT_WORK));

@@ -2,9 +2,11 @@
 //! only with `CAUSEWAY_TRACE_KEYS`.
 //!
 //! The trace of an ordered write begins with the command's span at the client's node. Its child is a span of the same name at the
-//! primary, which has the child span `commit`. That takes the place of the span `replicate` of other writes. Each node adds a span
-//! `apply`. A command's `error.type` is the code of the error that refused it, `in-doubt` if its outcome is unknown, or `abandoned`
-//! if the node cancelled it because its client had left.
+//! primary, which has the child span `commit`. Other writes have a span `replicate` instead of `commit`. Each node adds a span
+//! `apply`.
+//!
+//! The attribute `error.type` of a command's span is the code of the error that rejected the command. It is `in-doubt` if the
+//! command's outcome is unknown, and `abandoned` if the node cancelled the command because its client had left.
 
 use std::time::Instant;
 
@@ -81,7 +83,8 @@ impl<'a> BatchTelemetry<'a> {
         Some(context.span().span_context()).filter(|span| span.is_valid()).map(trace_context)
     }
 
-    /// `outcome` has the dot of the batch's write, or its refusal.
+    /// Records the batch's duration, and ends its span. `outcome` is the dot of the batch's op (`None` if it wrote nothing), or the
+    /// error that rejected the batch.
     pub(crate) fn end(self, outcome: Result<Option<Dot>, &CommandError>) {
         let dot = outcome.ok().flatten();
         if let Some(duration) = self.duration {

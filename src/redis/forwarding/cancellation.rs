@@ -1,8 +1,9 @@
 //! Decides when the node cancels an ordered write that has not reached the primary yet.
 //!
 //! The write of a client that has timed out should not run: it could take a job or a lock that the client never learns of, and the
-//! client may have sent it again. But such a client looks like one that half-closes its connection right after sending, as `nc`
-//! does, and Redis runs the writes of those.
+//! client may have sent it again. But the node sees only that the client's input has ended. The same happens if a client such as `nc`
+//! half-closes its connection right after sending, and Redis does run that client's writes. So the rule depends on what the write
+//! waits for:
 //!
 //! | the write waits | the node cancels it |
 //! |---|---|

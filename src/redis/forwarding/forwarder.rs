@@ -21,10 +21,11 @@ use crate::retry::{BatchDemand, RetryReason};
 use crate::server::ServerState;
 use crate::socket::Socket;
 
-/// Every forwarded batch may have replies of this size without a reservation.
+/// The replies of a forwarded batch need no memory reservation up to this size.
 const MIN_REPLY_BYTES: usize = 2 * ALLOWANCE_BYTES;
-/// The size limit for the replies of a batch that gets extra memory in advance, to avoid a second round trip. At most
-/// [`PREPAID_BATCHES`](crate::server::forwarding::PREPAID_BATCHES) batches have that memory at a time.
+/// The memory that a forwarded batch may get for its replies on its first attempt, before their size is known. This avoids a second
+/// round trip if the replies exceed `MIN_REPLY_BYTES`. At most [`PREPAID_BATCHES`](crate::server::forwarding::PREPAID_BATCHES)
+/// batches have that memory at a time.
 const PREPAID_REPLY_BYTES: usize = 256 << 10;
 
 /// A connection that waits for one batch, local or forwarded. It keeps reading and writing while it waits for memory or
@@ -41,8 +42,8 @@ impl<'c, 'a> ClientRequester<'c, 'a> {
     }
 
     async fn wait_for_capacity(&mut self, bytes: usize) -> io::Result<ReplyMemory> {
-        // Send the earlier replies first. Otherwise, the connection could be first in the queue for memory, and wait for the memory
-        // that its own unsent replies hold.
+        // Send the earlier replies first. Otherwise the connection could deadlock: it could be first in the queue for memory, while
+        // its own unsent replies hold the memory that it waits for.
         self.socket.until_reply_capacity().await?;
         self.socket.drive_during(wait_for_reply_memory(self.server, bytes)).await
     }
@@ -144,8 +145,8 @@ impl Forwarder {
                 *missing_scripts = scripts;
                 Attempt::Retry(RetryReason::Primary)
             }
-            // The primary reports only the size that the replies had reached, and those of a transaction grow with each further
-            // command. So reserve at least twice as much as before, which saves many round trips.
+            // The replies did not fit their reservation. The primary reports only their size at the moment when it stopped, and the
+            // remaining commands of a transaction would add more. So at least double the reservation, which saves many round trips.
             BatchOutcome::NeedsReplyCapacity(bytes) => {
                 Attempt::Retry(RetryReason::Resources(BatchDemand::for_replies(bytes.max(2 * reply_bytes))))
             }

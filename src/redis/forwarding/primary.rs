@@ -19,8 +19,8 @@ use crate::exec::{Executor, Requester};
 use crate::limits::memory::ReplyMemory;
 use crate::server::ServerState;
 
-/// The client's node as the primary sees it. It has reserved `reply_bytes` for the replies. The primary returns the
-/// batch to that node if the batch needs more memory, or must be forwarded again.
+/// Represents the client's node while the primary runs its batch. That node has reserved `reply_bytes` for the replies. If the
+/// batch needs more memory than that, or must be forwarded again, the primary does not wait, and returns the batch to that node.
 struct PeerRequester {
     reply_bytes: usize,
 }
@@ -87,14 +87,14 @@ async fn run_first_steps(
             Ok(Err(error)) if error.scope == ErrorScope::OutcomeUnknown => return BatchOutcome::InDoubt,
             Ok(Err(error)) if may_decline && is_for_next_primary(server, &error) => return BatchOutcome::Declined,
             Ok(Err(error)) => {
-                // Reply with `ERR` instead of `READONLY`, after which client libraries would send the command again.
+                // Reply with `ERR` instead of `READONLY`, because `READONLY` would make client libraries send the command again.
                 let code = if error.scope == ErrorScope::Unwritable { "ERR" } else { error.code };
                 let error = CommandError { code, ..error };
                 total.append(BatchResult::refusal(executor.refused_steps(&error), &error, total.session.clone()));
             }
             // The next step needs more memory for its reply. Return the finished steps, and let the client's node send the rest
-            // again. The only command that can have written some of its ops at this point is `XREADGROUP`. These ops have delivered
-            // no stream entries, so it can safely start over.
+            // again. That is safe even if the next step has already written some of its ops. Such a step can only be `XREADGROUP`,
+            // whose ops so far have delivered no stream entries to the consumer.
             Err(BatchOutcome::NeedsReplyCapacity(_)) if total.finished > 0 => break,
             Err(outcome) => {
                 let has_run = !may_decline || total.finished > 0;
@@ -113,7 +113,8 @@ async fn run_first_steps(
     outcome_of(server, total)
 }
 
-/// Whether this node is about to stop being the primary, and the next primary would not refuse the batch with this error.
+/// Whether the batch should go to the next primary instead of failing with `error`. That holds if the error is specific to this
+/// node, and this node is about to stop being the primary.
 fn is_for_next_primary(server: &ServerState, error: &CommandError) -> bool {
     match error.scope {
         ErrorScope::Unwritable => !server.node.view().out_of_incarnations,

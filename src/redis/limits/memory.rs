@@ -36,8 +36,8 @@ pub(crate) fn compact(bytes: Vec<u8>) -> Vec<u8> {
 /// The memory of a connection's commands, from their first byte until they have run.
 pub(crate) struct CommandMemory {
     reservation: Reservation,
-    /// The size up to which the budget has allowed the commands to grow. They may be larger by now, because their size is known
-    /// only after parsing.
+    /// The bytes that the budget has granted for the commands. The commands may really be larger, because their size is known only
+    /// after parsing.
     admitted_bytes: usize,
 }
 

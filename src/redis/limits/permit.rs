@@ -39,11 +39,11 @@ const SHORT_SCRIPT: Duration = Duration::from_millis(2);
 /// The memory limit of a script without the large permit.
 const ORDINARY_SCRIPT_BYTES: usize = 12 << 20;
 
-/// How many long reads run at once. As many scans with short permits may run beside them.
+/// How many reads with a long permit may run at once. The same number of scans with a short permit may run in addition.
 const READERS: usize = 4;
-/// If a script runs for longer than this, the next long script is delayed by the excess time, so that other work can run. For
-/// example, a peer's push needs the node's owner thread twice, before and after its commit. The pause lets the push finish after
-/// waiting for only one slow script.
+/// A script that runs for longer than this is followed by a pause: after a script of 300 ms, the next long script waits 200 ms. The
+/// pause lets other work use the owner thread. For example, a peer's push needs that thread twice, before and after its commit.
+/// Without the pause, the push could wait behind a slow script both times.
 const MAX_RUN_WITHOUT_PAUSE: Duration = Duration::from_millis(100);
 /// A script waits for its long permit for at most this multiple of the time limit.
 const WAIT_FACTOR: u32 = 10;
@@ -170,7 +170,7 @@ pub(crate) struct BatchSupervisor<'a> {
     pub(crate) work_before_write: Cell<Option<u64>>,
     /// When the running script or transaction must end.
     pub(crate) deadline: Cell<Option<Instant>>,
-    /// Whether a script runs. The replies of its commands count as its memory.
+    /// Whether a script is running. If so, the replies to its commands count towards the script's memory limit.
     pub(crate) runs_script: Cell<bool>,
     /// Whether the commands that have run so far can add data, or only delete, move or publish. This decides whether the write may
     /// use the disk reserve.
@@ -238,7 +238,8 @@ impl<'a> BatchSupervisor<'a> {
         if self.is_long() { self.limits.scripts.time } else { SHORT_SCRIPT }
     }
 
-    /// Returns the memory for a script that is about to begin. It can't get more later.
+    /// Returns the memory limit for a script that is about to begin. The limit can't grow while the script runs, so a batch with a
+    /// long permit tries to take the large permit now.
     pub(crate) fn take_script_memory(&self) -> usize {
         let limit = self.limits.scripts.memory_bytes;
         if self.is_long() && self.become_large() { limit } else { limit.min(ORDINARY_SCRIPT_BYTES) }

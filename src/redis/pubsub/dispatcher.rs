@@ -52,7 +52,8 @@ pub(crate) struct SubscriptionLimit(pub(crate) usize);
 
 pub(super) struct Dispatcher {
     shared: Arc<BrokerState>,
-    /// Counts the memory of the messages that wait in mailboxes. The subscriptions share its limit.
+    /// Counts the memory of the messages that wait in mailboxes. Its limit applies to the sum of these messages and the memory of
+    /// all subscriptions.
     unread: Arc<Budget>,
     last_run: u64,
     dropped: IntCounterVec,
@@ -118,7 +119,7 @@ impl Dispatcher {
         self.forget(&missing, "gap");
     }
 
-    /// Disconnects the subscribers that are furthest behind, until the limit holds.
+    /// Disconnects the subscribers with the oldest unread messages, until subscriptions and unread messages fit their memory limit.
     fn drop_slow_subscribers(&self) {
         let registry = self.shared.registry.read();
         let is_over_limit = || registry.bytes + self.unread.used() > self.unread.limit();

@@ -44,7 +44,7 @@ struct MailboxContent {
     is_closed: bool,
 }
 
-/// The subscriber has missed messages.
+/// The error of a mailbox that was closed because its subscriber has missed messages.
 pub(crate) struct MailboxClosed;
 
 impl Mailbox {

@@ -98,7 +98,7 @@ impl Weighter<Sha, Arc<Script>> for ScriptWeigher {
     }
 }
 
-/// A cache that is limited in bytes. When it is full, it first drops scripts that were not used again.
+/// A cache of scripts with a size limit in bytes. When it is full, it first evicts the scripts that were used only once.
 type BoundedScripts = Cache<Sha, Arc<Script>, ScriptWeigher>;
 
 fn bounded(bytes: u64) -> BoundedScripts {

@@ -194,7 +194,8 @@ impl ResultEncoder {
         limits::check_time()
     }
 
-    /// Adds a type that RESP2 sends as a string.
+    /// Adds a value of a type that only RESP3 has, such as a double. `kind` is its RESP3 type byte. A RESP2 client gets a bulk
+    /// string instead.
     fn scalar(&mut self, kind: u8, text: &[u8]) {
         match self.client {
             Resp::Two => self.buffer.string(b'$', text),

@@ -1,5 +1,6 @@
-//! Finds the keys that a script increments. A rate limiter often creates its counter with `SET key 1`, and uses `INCR` afterwards.
-//! If the script increments the key, that first `SET` can be stored as an increment, too.
+//! Finds the keys that a script increments, by searching its source. A rate limiter often creates its counter with `SET key 1`, and
+//! uses `INCR` afterwards. The node stores that `SET` as an increment, so that concurrent first hits at several nodes add up
+//! instead of counting once (`commands/scripting/first_hit.rs`).
 
 use super::compiler::lexer::{Lexeme, LexemeKind, Lexer, with_plain_line_breaks};
 
@@ -8,7 +9,7 @@ use super::compiler::lexer::{Lexeme, LexemeKind, Lexer, with_plain_line_breaks};
 pub(crate) struct IncrementedKeys(u64);
 
 impl IncrementedKeys {
-    /// Finds calls such as `redis.call("INCR", KEYS[1])`, but no key that a variable holds.
+    /// Finds calls such as `redis.call("INCR", KEYS[1])`. Misses a call that gets its key from a variable.
     pub(crate) fn of(source: &[u8]) -> Self {
         let text = bare_code(source);
         let calls = ["(incr,keys[", "(incrby,keys["].into_iter().flat_map(|call| text.split(call).skip(1));

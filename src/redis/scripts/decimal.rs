@@ -52,7 +52,7 @@ fn parse_hexadecimal(text: &[u8]) -> Option<(f64, usize)> {
             exponent += 4.0;
         }
     }
-    // The power of two alone can overflow even if the result does not.
+    // Multiply in two halves, because 2^exponent alone can overflow even if the result does not.
     let exponent = exponent.clamp(-2_000.0, 2_000.0) as i32;
     let number = mantissa as f64 * 2_f64.powi(exponent / 2) * 2_f64.powi(exponent - exponent / 2);
     Some((number, digits.len() + suffix.len()))

@@ -1,8 +1,11 @@
 //! Checks the limits while Lua code runs.
 //!
-//! Luau's interrupt comes only at calls, returns, loops and the iterations of a pattern match. Code without these, such as
-//! `s + s + s …` on a string of several MiB, could run for minutes. So a hook on each instruction checks the time, too. mlua does
-//! not wrap that hook, and its wrapper of the interrupt takes as long as several instructions. So this module uses Luau's C API.
+//! Luau calls its *interrupt* callback only at calls, returns, loops and the iterations of a pattern match. Code without these, such
+//! as `s + s + s …` on a string of several MiB, could run for minutes. So a second hook, which runs at each instruction, checks the
+//! time, too.
+//!
+//! This module uses Luau's C API for two reasons: mlua has no API for the second hook, and its wrapper around the interrupt callback
+//! takes as long as several instructions.
 #![allow(unsafe_code)]
 
 use std::cell::Cell;
@@ -44,12 +47,12 @@ pub(super) fn watch(lua: &Lua) -> Result<()> {
 }
 
 unsafe extern "C-unwind" fn interrupt(state: *mut ffi::lua_State, collector_phase: c_int) {
-    // An interrupt from inside the collector must not raise an error.
+    // Skip the checks if the garbage collector has called this function, because raising an error is not allowed there.
     if collector_phase >= 0 {
         return;
     }
-    // If no instruction has run since the last interrupt, the script is inside a pattern match. The hook on instructions does not
-    // check the time there, so this function must.
+    // If no instruction has run since the last interrupt, the script is inside a pattern match, such as `string.find`.
+    // `count_instruction` is not called during a match, so this function must check the time.
     let is_matching = INSTRUCTIONS_AT_INTERRUPT.replace(INSTRUCTIONS.get()) == INSTRUCTIONS.get();
     // SAFETY: Luau passes a valid state. -1 stands for all categories of memory.
     let heap_bytes = unsafe { ffi::lua_totalbytes(state, -1) };

@@ -14,8 +14,8 @@ use crate::wire::REDIS_VERSION;
 
 /// An interpreter that uses more memory than this between two scripts is dropped, with the scripts that it has loaded.
 const MAX_IDLE_BYTES: usize = 2 << 20;
-/// The size of the heap at which a garbage collection cycle ends, in percent of the live data. Garbage counts towards
-/// the limit.
+/// The heap size that the garbage collector aims for at the end of a cycle, in percent of the live data. It is low, because garbage
+/// counts towards a script's memory limit.
 const HEAP_GOAL: i32 = 150;
 const COLLECTOR_SPEED: i32 = 400;
 

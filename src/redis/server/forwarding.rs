@@ -19,8 +19,9 @@ pub(crate) struct Forwarding {
     /// [forwarding](crate::forwarding) only if they must take or await the [multi-op lock](crate::limits::multi_op).
     pub(crate) standalone: OrderedSettings,
     pub(crate) prepaid_batches: Semaphore,
-    /// Limits the bytes of the batches that this node has forwarded, and that have no outcome yet. The primary holds a copy of each
-    /// such batch, so the limit is this node's share of an eighth of the memory pool.
+    /// Limits the total size of the batches that this node has forwarded, and that have no outcome yet. The primary holds a copy of
+    /// each such batch, and allows an eighth of its memory pool for those of all members. So the limit is that eighth, divided by
+    /// the number of members.
     pub(crate) in_flight: Arc<Budget>,
     pub(crate) multi_op: MultiOpLock,
     /// A separate multi-op lock for the batches that the primary runs for a Raft entry. These batches wait while the primary is

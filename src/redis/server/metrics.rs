@@ -92,7 +92,8 @@ impl RedisMetrics {
         self.command_series[index].get_or_init(|| self.commands.with_label_values(&[name])).inc();
     }
 
-    /// Returns the histogram of the command with this index in the table. The index after the table stands for pipelines.
+    /// Returns the duration histogram of the command with this index in the command table. The index one past the table's last row
+    /// stands for pipelines.
     pub(crate) fn duration_of(&self, index: usize, name: &str) -> &Histogram {
         self.duration_series[index].get_or_init(|| self.durations.with_label_values(&[name]))
     }

@@ -1,5 +1,5 @@
 //! Logs the commands and the Sentinel names that clients ask for and the node lacks. Many applications hide that error,
-//! or retry after it. Words that can't be names are ignored, because they may be data.
+//! or retry after it. A word that does not look like a name is never logged, because it may be a client's data.
 
 use std::collections::BTreeSet;
 

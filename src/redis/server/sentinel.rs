@@ -9,10 +9,11 @@
 //! | go-redis, Jedis | `get-master-addr-by-name` | `+switch-master`; go-redis also asks for each new connection |
 //! | node-redis | `master`, `replicas`, `sentinels` | `+sdown` or `+slave`: its pattern `switch-master` matches no channel |
 //!
-//! Some libraries can't use `nearest`. They expect all Sentinels to give the same answer, or they learn of a switch only by a
-//! message, which a killed node can't send.
+//! The Sentinel name `nearest` resolves to the node that the client asks, as long as that node serves clients. Some libraries can't
+//! use this name. They expect all Sentinels to give the same answer, or they learn of a switch only by a message, which a killed node
+//! can't send.
 //!
-//! After a switch, a client of `nearest` does not return to its own node. redis-py, node-redis 5 and Predis ask the node that
+//! After a switch, a client of `nearest` does not return to its original node. redis-py, node-redis 5 and Predis ask the node that
 //! answered last, and ioredis asks the next node of its list. Only node-redis 6 always begins with the first node.
 
 use std::sync::Arc;
@@ -57,8 +58,8 @@ pub(crate) fn is_pattern(pattern: &[u8]) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MasterKind {
     Nearest,
-    /// Like `Nearest` (the node that the client asks, or a peer if that node does not serve clients), except that a node gives
-    /// clients its own address even while it refuses ordered writes.
+    /// Like `Nearest`, which selects the node that the client asks, or a peer if that node does not serve clients. The difference:
+    /// with `Local`, a node still selects itself while it rejects ordered writes.
     Local,
     Primary,
 }

@@ -2,8 +2,8 @@
 //!
 //! The [`table`] knows which connection has read which key. The node reports each change of a key, whichever node or port has
 //! written it, and the table passes the change to the [`Tracker`](tracker::Tracker) of each reader. The tracker makes a
-//! [notice](crate::clients::notices) for its own connection, or for the one to which it redirects. If the receiver of a redirect has
-//! another token than the reader, each notice invalidates all keys.
+//! [notice](crate::clients::notices) for its own connection, or for the one to which it redirects. If that other connection has
+//! a different token than the reader, each notice invalidates all keys instead of naming any.
 //!
 //! The table may take half of `CAUSEWAY_MAX_PUBSUB_BYTES`, and unread notices may take as much again.
 //!

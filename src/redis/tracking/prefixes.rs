@@ -26,8 +26,9 @@ impl PrefixIndex {
     pub(super) fn listeners(&self, name: &[u8]) -> Vec<u64> {
         let mut found = Vec::new();
         let mut end = Bound::Included(name);
-        // Walk backwards through the sorted prefixes. If an earlier entry is a prefix of the name, it is also a prefix of the bytes
-        // that the name shares with the current entry. So the walk can skip to these shared bytes.
+        // Walk backwards through the sorted prefixes, and skip those that can't match. For example, if the name is `user:7` and the
+        // walk is at `user:5`, an earlier entry can match only if it is a prefix of their common part, `user:`. So the walk
+        // continues at `user:`.
         while let Some((entry, ids)) = self.0.range::<[u8], _>((Bound::Unbounded, end)).next_back() {
             let shared = entry.iter().zip(name).take_while(|(one, other)| one == other).count();
             if shared == entry.len() {

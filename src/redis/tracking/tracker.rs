@@ -44,9 +44,9 @@ impl Tracker {
         self.grant.as_ref().is_none_or(|grant| grant.has(Scope::Read) && grant.is_for(key))
     }
 
-    /// Whether the tracking table keeps the client as a reader of keys that are written while the client's batch runs. Normally, a
-    /// write removes all readers of its key. But with `NOLOOP`, the client gets no invalidation for its own write, and may cache a
-    /// value that the batch has read after that write.
+    /// Whether the client must stay in the tracking table as a reader of the keys that are written during its own batch. Normally,
+    /// a write invalidates a key and removes all its readers. But a `NOLOOP` client gets no invalidation for its own write. If its
+    /// batch writes a key and then reads it, the client may cache that value, and needs an invalidation for the next write.
     pub(crate) fn stays_reader(&self) -> bool {
         self.options.skips_own_writes && self.options.mode != TrackingMode::Broadcast
     }

@@ -93,7 +93,7 @@ impl ByteQueue {
         match self.chunks.back_mut() {
             _ if chunk.is_empty() => {}
             Some(last) if last.len() + chunk.len() <= MIN_CHUNK_BYTES => last.extend(chunk),
-            // A short chunk at the front usually leaves at once, so it is not worth a copy to drop its spare capacity.
+            // A small chunk in an empty queue is usually consumed at once. So don't copy it just to free its spare capacity.
             None if chunk.capacity() <= 2 * ALLOWANCE_BYTES => self.chunks.push_back(chunk),
             // Don't compact the chunk: the large reply's reservation already covers its spare capacity.
             _ if self.large_reply_reservation.is_some() => self.chunks.push_back(chunk),

@@ -85,7 +85,7 @@ pub(crate) struct ElementList {
     pub(crate) columns: Columns,
     bytes: Vec<u8>,
     offsets: Vec<ElementOffsets>,
-    /// Whether the scores only order the elements, and the reply will lack them.
+    /// Whether the list stores scores only to sort the elements, and leaves them out of the reply.
     pub(crate) hides_scores: bool,
 }
 

@@ -215,7 +215,8 @@ impl Parser {
         }
         let bytes = &mut self.command.bytes;
         if bytes.len() + wanted > bytes.capacity() {
-            // Allocate for the whole word at once: each reallocation would leave a freed buffer with the allocator.
+            // Allocate for the whole argument at once. Growing the buffer in steps would waste memory, because the allocator keeps
+            // each freed buffer.
             bytes.reserve(wanted + OPTION_BYTES);
         }
         bytes.extend_from_slice(piece);

@@ -49,7 +49,8 @@ impl Reply {
         Self::Map(pairs.into_iter().map(|(name, value)| (name.into(), value.into())).collect())
     }
 
-    /// Returns the id and the fields of an entry of a stream. A deleted entry has no content.
+    /// Returns the reply for one entry of a stream: its id, and its fields. `content` is empty for a deleted entry, whose fields
+    /// are then a null array.
     pub(crate) fn entry(name: &[u8], content: &[u8]) -> Self {
         let fields = if content.is_empty() { Self::NullArray } else { Self::array(EntryContent(content).words()) };
         Self::array([StreamId::of_name(name).into(), fields])

@@ -6,7 +6,8 @@
 //! request.
 //!
 //! Only the node that the agent talks to compares the horizon with cluster time. From then on, the age grows by monotonic clocks,
-//! so a wall clock that goes back can't make a backup younger:
+//! so a wall clock that goes back can't make a backup younger. Each row of this table shows a horizon and its age: what a node
+//! knows, what it then hears, and which of the two it keeps.
 //!
 //! | known | heard | result |
 //! |---|---|---|
@@ -25,8 +26,8 @@ use parking_lot::Mutex;
 use super::{Finding, FindingKind};
 use crate::Inspector;
 
-/// If the nodes have heard of no continuous backup, that becomes a finding once a node has run this long, or as long as the limit
-/// on the backup's age if that is shorter. A backup agent needs some seconds to find a node again after a restart of the cluster.
+/// How long a node runs before a missing continuous backup becomes a finding. After a restart of the cluster, a backup agent needs
+/// some seconds to find a node again. If the limit on the backup's age is shorter, that limit applies instead.
 const AGENT_TIMEOUT_MS: u64 = 60_000;
 
 pub(super) struct BackupTracker {
@@ -71,14 +72,14 @@ fn replaces(heard: BackupProgress, known: BackupProgress) -> bool {
 }
 
 impl Inspector {
-    /// Records that a backup agent's archive has a whole backup, and the writes up to `horizon`. A horizon in the future comes from
-    /// a wrong clock, so it counts as being that far in the past.
+    /// Records that a backup agent's archive has a complete backup, and all writes up to the time `horizon`. A horizon in the
+    /// future comes from a wrong clock, and must not count as fresh: one that is an hour ahead counts as an hour old.
     pub fn record_backup_horizon(&self, horizon: WallMs) {
         let age_ms = self.node.cluster_time().0.abs_diff(horizon.0);
         self.state.findings.backup.record(BackupProgress { horizon_ms: horizon.0, age_ms }, Instant::now());
     }
 
-    /// Returns this node's report on the backup, after it has recorded the backups in the last reports of all peers.
+    /// Returns the backup section of this node's report. First merges in what the peers' last reports say about the backup.
     pub(crate) fn own_backup_report(&self) -> BackupReport {
         let tracker = &self.state.findings.backup;
         for report in self.last_reports().into_iter().flatten() {

@@ -42,8 +42,8 @@ enum CatchUpPhase {
     State(u64),
     /// The peer gets ops, and still lacks this many bytes of ops.
     Ops(u64),
-    /// This node can't measure the peer's progress, for example because the peer gets a state transfer from another node, or
-    /// replays its own writes.
+    /// This node can't measure the peer's progress. For example, the peer gets a state transfer from another node, or has received
+    /// all keys of a transfer and now replays its own writes on top of them.
     Unknown,
 }
 

@@ -40,7 +40,7 @@ struct OpenFinding {
     began: WallMs,
     last_seen: WallMs,
     latest: Finding,
-    /// When the finding got the message of `latest`.
+    /// When the finding began, or its message last changed.
     latest_since: WallMs,
     longest: Finding,
     longest_ms: u64,
@@ -106,8 +106,9 @@ impl FindingHistory {
         let is_cut_known = self.open.iter().any(|open| is_cut(&open.latest))
             || self.past.findings.iter().any(|past| is_cut(&past.finding) && past.ended > since);
         match new.kind {
-            // When a partition ends, reports from the other side arrive, and describe the same partition with its old start time.
-            // Ignore that time, so that the partition is not recorded twice.
+            // This node has already recorded a partition. When that partition ends, reports from the other side arrive, and
+            // describe it again with its old start time. Use the current time instead, so that the same period is not recorded
+            // twice.
             FindingKind::Unreachable if is_cut_known => now,
             // The finding's `since_ms` is the time of the oldest write that the peer lacks. If the peer was wiped or partitioned,
             // that write was made long before the lag began. So use the current time.
@@ -142,7 +143,8 @@ impl Finding {
             return false;
         }
         match self.kind {
-            // For these kinds, only the message says which setting, file or other node is meant. So another message is another fault.
+            // For these kinds, only the message says which setting, file or other node is meant. So two findings are the same fault
+            // only if their messages are equal.
             FindingKind::SettingsDiffer
             | FindingKind::LimitRefusals
             | FindingKind::InvalidFile

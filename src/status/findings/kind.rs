@@ -215,7 +215,8 @@ kinds! {
 
 impl FindingKind {
     /// Returns the remedy for a cluster of `members` nodes. A node that requires a quorum does not start with fewer than three
-    /// members. So if following the remedy could lead to that case, this adds a sentence that says so.
+    /// members. So this appends a warning in two cases: the remedy suggests requiring a quorum in a smaller cluster, or it suggests
+    /// removing one of three members while a quorum is required.
     pub(super) fn remedy_in(self, members: usize, needs_majority: bool) -> String {
         let condition = match self {
             Self::WritingWithoutQuorum

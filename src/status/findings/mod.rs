@@ -103,7 +103,7 @@ fn add_key(keys: &mut Vec<String>, key: &str) {
     }
 }
 
-/// What a node keeps for its findings, besides its incidents.
+/// The state from which a node computes its findings. Its [incidents] are stored separately.
 pub(super) struct FindingSources {
     backup: BackupTracker,
     checked: Mutex<Vec<Symptom>>,
@@ -178,8 +178,8 @@ impl Inspector {
     fn current_reports(&self) -> Vec<Arc<NodeReport>> {
         let mut current = Vec::new();
         for (link, report) in self.node.view().links.iter().zip(self.last_reports()) {
-            // A peer with a slow disk responds to no push in time, so it counts as unreachable. Its report is kept, because nothing
-            // else tells the cause.
+            // A peer with a slow disk counts as unreachable, because its responses to pushes come too late. Use its report anyway:
+            // only that report shows that the disk is the cause.
             if let Some(report) = report
                 && (link.unreachable_since.is_none() || waits_for_its_disk(&report.content))
                 && link.node.is_some_and(|node| node.0 == report.content.node)

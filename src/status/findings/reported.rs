@@ -54,8 +54,8 @@ fn lag(link: &LinkReport, made: WallMs) -> Option<Symptom> {
 
 fn of_group(node: u32, group: &GroupStatus) -> Vec<Symptom> {
     let of_group_state = match group.group_state {
-        // `Searching` is no symptom, because the search for a primary ends within six seconds, with a primary or with another group
-        // state.
+        // `Searching` is not a symptom, because it lasts at most six seconds. The node then either has a primary, or is in another
+        // group state.
         GroupState::Led | GroupState::Alone | GroupState::Searching => None,
         GroupState::Partitioned => Some(FindingKind::NoMajority.at(node, "the ordered databases have no primary")),
         GroupState::WithoutQuorum => {

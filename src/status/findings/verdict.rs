@@ -34,7 +34,7 @@ pub(super) fn judge(own: &NodeReport, current: &[&NodeReport], now: WallMs) -> V
     findings
 }
 
-/// Whether another finding names the cause of a symptom, and has its remedy.
+/// Whether the symptom is only the consequence of another finding, which already names the cause and the remedy.
 fn is_consequence(symptom: &Symptom, current: &[&NodeReport], of_links: &[Finding]) -> bool {
     let report = current.iter().find(|report| report.node == symptom.node);
     let is_unreachable =
@@ -42,7 +42,8 @@ fn is_consequence(symptom: &Symptom, current: &[&NodeReport], of_links: &[Findin
     let must_lag = |report: &&NodeReport| {
         report.incoming_transfer.is_some() || report.members.is_removed || waits_for_its_disk(report)
     };
-    // A slow disk explains any lag: the writes and heartbeats of its node are already old when the node can send them.
+    // A slow disk at any node explains lag at the others: that node's writes and heartbeats wait for its disk, so they are already
+    // old when it sends them.
     let has_slow_disk = current.iter().any(|report| FindingKind::DiskSlow.is_in(report));
     match FindingKind::of(symptom) {
         Some(FindingKind::ReplicationLags | FindingKind::VoterLags) if has_slow_disk => true,

@@ -5,13 +5,13 @@
 //!
 //! | Lua 5.1 | Luau | why |
 //! |---|---|---|
-//! | `'App\user'` | `'Appuser'` | Luau has more escapes |
+//! | `'App\user'` | `'Appuser'` | Lua 5.1 drops the backslash of an unknown escape, but Luau knows more escapes, such as `\u` |
 //! | `function(...) f(arg) end` | `function(...) local arg = _51_pack(...) f(arg) end` | Luau has no `arg` |
-//! | `'at ' .. time` | `'at ' .. _51_text(time)` | Luau prints more digits |
-//! | `a .. b`, if the source has the word `__concat` | `_51_concat(a, b)` | a metamethod must get a number as such |
-//! | `#a`, if the source has the word `__len` | `_51_length(a)` | Luau calls the metamethod of a table |
-//! | `a + b + c + d + e`, if it is long | `_51_take{_51_hold(a + b), _51_hold(_51_take() + c + d)} + e` | Luau nests a chain, and limits the depth |
-//! | one `elseif` of many | `else _51_hold(true) end if not _51_take() then elseif` | the same |
+//! | `'at ' .. time` | `'at ' .. _51_text(time)` | Luau prints numbers with more digits |
+//! | `a .. b`, if the source has the word `__concat` | `_51_concat(a, b)` | `__concat` must get numbers, not their text |
+//! | `#a`, if the source has the word `__len` | `_51_length(a)` | Luau calls a table's `__len`, and Lua 5.1 does not |
+//! | `a + b + c + d + e`, if it is long | `_51_take{_51_hold(a + b), _51_hold(_51_take() + c + d)} + e` | Luau limits the length of such a chain |
+//! | one `elseif` of many | `else _51_hold(true) end if not _51_take() then elseif` | Luau limits that chain, too |
 //!
 //! The translator accepts only Lua 5.1, so Luau's own syntax, such as `+=`, is a compile error, as in Redis.
 //!

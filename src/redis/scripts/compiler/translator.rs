@@ -69,7 +69,8 @@ impl Translator<'_> {
         *self.next.text == *symbol.as_bytes()
     }
 
-    /// Moves the output to the line of the next token, and returns the position at which that token will stand.
+    /// Appends line breaks until the output is on the same line as the next token in the source. Returns the offset in the output
+    /// at which that token will begin.
     fn next_position(&mut self) -> usize {
         if self.output_line < self.next.first_line {
             self.output.extend(repeat_n(b'\n', self.next.first_line - self.output_line));

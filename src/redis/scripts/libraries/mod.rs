@@ -90,7 +90,7 @@ fn loadstring(lua: &Lua, (source, name): (BorrowedBytes, BorrowedBytes)) -> Resu
     }
 }
 
-/// Returns the name of a chunk as errors show it.
+/// Returns the name of a Lua chunk (code passed to `loadstring`) in the form that error messages show.
 fn chunk_name(given: &[u8]) -> String {
     const MAX_SHOWN_BYTES: usize = 43;
     let length = given.iter().take(MAX_SHOWN_BYTES).take_while(|byte| !b"\r\n\0".contains(byte)).count();

@@ -8,8 +8,8 @@ use crate::scripts::limits::{self, StopReason};
 
 /// How many values a function of Lua 5.1's library can have on its stack.
 pub(super) const MAX_VALUES: usize = 8_000;
-/// The deepest nesting of tables that the libraries follow. Redis is limited by its Lua stack, on which it needs about two values
-/// for each level.
+/// The deepest nesting of tables that the libraries accept. It approximates the limit in Redis, which needs about two slots of its
+/// Lua stack for each level.
 pub(super) const MAX_NESTING: usize = MAX_VALUES / 2;
 
 /// A [`ScriptMeter`] checks the script's limits each time it has counted this many bytes.
@@ -119,8 +119,8 @@ impl ScriptMeter {
         check_limits(stack, buffer.len() + bytes)
     }
 
-    /// Counts an iteration over all keys of a table. The iteration can't be interrupted and may take long, so it brings the next
-    /// check of the limits much closer.
+    /// Counts an iteration over all keys of a table. Such an iteration can't be interrupted and may take long. So it counts as a
+    /// quarter of `BYTES_PER_CHECK`, and four of them make a check of the limits due.
     pub(super) fn count_walk(&mut self) {
         self.unchecked_bytes += BYTES_PER_CHECK / 4;
     }

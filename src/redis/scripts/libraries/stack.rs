@@ -23,7 +23,8 @@ use mlua::{Function, Lua, Table, ffi};
 /// The error is the message that the script gets. The script's position at the call is added in front of it.
 pub(super) type Result<T, E = String> = std::result::Result<T, E>;
 
-/// The name and the body of a function. Its results are the values that it pushes. The functions of a library share an `S`.
+/// The name and the Rust implementation of a library function. The function returns its results to Lua by pushing them. `S` is the
+/// state that all functions of one library share.
 pub(super) type NativeFunction<S> = (&'static str, fn(&mut CallStack, &Cell<S>) -> Result<()>);
 
 #[derive(Clone, Copy)]

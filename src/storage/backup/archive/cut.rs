@@ -14,9 +14,9 @@ use super::timeline::{ArchiveTimeline, BatchWindow, DatedWalk, TOLERANCE_MS};
 use super::{Archive, ArchiveEvent, ArchivePlace, OPS};
 use crate::backup::BackupError;
 
-/// While the backup agent keeps up, the period in which a batch's ops have reached the archive ([`BatchWindow`]) is at most this
-/// long. An op's own timestamp is clamped only to that period. So in a longer one, a writer's wrong clock can misdate the op by a
-/// large amount.
+/// The longest [`BatchWindow`] (the period in which a batch's ops have reached the archive) while the backup agent keeps up. An
+/// op's date is its writer's timestamp, clamped to that window. So a longer window lets a writer's wrong clock shift the date
+/// further, and the search then checks the batch for wrong clocks.
 const USUAL_WINDOW_MS: u64 = 3_000;
 /// A node counts as partitioned if its horizon (the time up to which it has its peers' ops) is more than this behind its own clock.
 pub const PARTITIONED_MS: u64 = 10_000;
@@ -26,7 +26,8 @@ pub const PARTITIONED_MS: u64 = 10_000;
 pub enum RestoreDoubt {
     /// The backup and its op files have all writes only up to this time, which is before the requested one.
     Uncovered(WallMs),
-    /// The last op file names a successor that is missing. That happens if the archive was copied just when a new file began.
+    /// The last op file says that another one follows, but that file is missing. This happens if the archive was copied just when a
+    /// new file began.
     Unfinished(BackupError),
     /// The restore leaves out an op that was written at this earlier time, according to its writer's clock.
     EarlierWrite(WallMs),
@@ -50,15 +51,15 @@ struct CutSearch<'a> {
     walk: DatedWalk<'a>,
     moment: WallMs,
     next: Option<Dot>,
-    /// The origins that have an op after the end of the restore. Their later ops have later times, so the search need not decode
-    /// these ops.
+    /// The origins of which the restore already leaves out an op. Their further ops have even later times, so the search need not
+    /// decode these ops.
     passed: BTreeSet<Origin>,
     earlier_write: Option<WallMs>,
     has_wrong_clock: bool,
     /// The origin of the newest op that the restore includes, and that op's time by its writer's clock.
     newest: Option<(Origin, WallMs)>,
-    /// Set if the writer of the last op that the restore includes may have had a [slow clock](Self::record_included): the latest
-    /// time at which that op can really have been written.
+    /// The latest time at which the last included op can really have been written. `None` unless its writer's clock
+    /// [may have been slow](Self::record_included).
     slow_op_before: Option<WallMs>,
 }
 

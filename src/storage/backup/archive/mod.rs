@@ -103,8 +103,9 @@ impl Archive {
         Ok(())
     }
 
-    /// Returns the earliest ops that the newest backup includes, or if it has none, the first ops of the op files after it. These
-    /// ops identify the cluster: each of its nodes has one of them, unless the node is empty.
+    /// Returns ops that identify the archive's cluster: every node of that cluster has at least one of them, unless the node is
+    /// empty. They are the earliest ops that the newest backup includes. If that backup includes no op, they are the first ops in
+    /// the op files after it.
     pub fn first_ops(&self) -> Result<BTreeSet<Dot>, BackupError> {
         let Some(newest) = self.backups.last() else { return Ok(BTreeSet::new()) };
         let mut first = first_ops(&self.backup_head(*newest)?);

@@ -1,4 +1,4 @@
-//! Surveys an archive: which times it covers, which flushes of databases it contains, and which faults it has.
+//! Surveys an archive: which times it covers, which database flushes (`FLUSHDB`, `FLUSHALL`) it contains, and which faults it has.
 
 use std::ops::RangeInclusive;
 
@@ -16,7 +16,7 @@ const NAMED_KEYS: usize = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum SurveyDepth<'a> {
-    /// Finds the flushes of databases. Decompresses no ops, and reads only the heads of backups.
+    /// Finds the ops of `FLUSHDB` and `FLUSHALL`. Decompresses no ops, and reads only the headers of backups.
     Flushes,
     /// Finds all ops that have deleted a key with this prefix, in any database.
     Deletes(&'a str),

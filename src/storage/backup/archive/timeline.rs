@@ -25,8 +25,9 @@ use crate::backup::{BackupError, has_op};
 
 /// Two nodes can disagree on the [cluster time](causeway_protocol::replica::ClusterTime) by this much.
 pub(super) const TOLERANCE_MS: u64 = 1_000;
-/// If a clock jumps and is later corrected, the times of the batches show one leap forward and one step back. The leap may exceed the
-/// step by this much, because real time passes between two batches (usually two seconds).
+/// A clock that jumps and is later corrected leaves two marks in the times of the batches: a leap forward and a step back, of about
+/// the same size. A leap matches a step if it is larger by at most this much. It is larger because real time also passes between
+/// two batches, usually two seconds.
 const MAX_SURPLUS_MS: u64 = 10_000;
 
 /// A series of batches whose times contradict the times of the batches around them.
@@ -79,9 +80,11 @@ impl ArchiveTimeline {
     }
 }
 
-/// The time at index `step` is earlier than the one before it. Decides whether the times before or after that step back are wrong,
-/// and returns their indices and the time that replaces them. A clock jump that has ended also shows a leap forward of about the same
-/// size, so the wrong side is the one with the nearest such leap. Without a leap, the side with fewer batches counts as wrong.
+/// Handles a step back in time: `times[step]` is earlier than the time before it. Either the times before the step are too late, or
+/// those from the step on are too early. Returns the indices of the wrong times, and the time that replaces them.
+///
+/// A clock jump that has ended also leaves a leap forward of about the same size as the step. So the wrong times are on the side
+/// that has the nearest such leap. Without a leap, this chooses the side on which fewer times need a correction.
 fn wrong_side(times: &[(ArchivePlace, WallMs)], step: usize) -> (Range<usize>, WallMs) {
     let high = times[step - 1].1;
     let low = times[step].1;

@@ -26,8 +26,8 @@ const UNFINISHED_OPS: &str = "ops.unfinished";
 const FILE_BYTES: u64 = 16 << 20;
 const FILE_MS: u64 = 60 * 60 * 1_000;
 
-/// While the node sends no ops, the writer still stores an empty batch at this interval. So the archive of an idle cluster passes the
-/// check `--max-age`.
+/// While the node sends no ops, the writer still stores an empty batch at this interval, to record the current time. Otherwise the
+/// archive of an idle cluster would look outdated to a check with `--max-age`.
 const IDLE_MS: u64 = 2_000;
 
 /// The op files after a backup may reach this size before a new backup is due, however small the last backup is. Replaying that
