@@ -25,10 +25,11 @@ pub(super) fn is_mixture(dot: Dot, entry: &Entry, update: &KeyUpdate, now: WallM
         && !is_written_alike(dot, kind, update)
 }
 
-/// Whether the update removes an element of the collection that `head` (a sibling in the key's record) represents. An element
-/// belongs to that collection if it has the same `since`, the time at which the key was created. If so, the update's writer has
-/// seen that collection, and the two writes are not independent replacements. Any bulk delete that affects records counts as such a
-/// removal, too.
+/// Whether the update removes an element of the collection that `head` (a sibling in the key's record) represents. If it does, the
+/// update's writer has seen that collection, so the two writes are not independent replacements.
+///
+/// An element belongs to that collection if it has the same `since` (the time at which the key was created) as `head`. The result
+/// is also `true` if a bulk delete of the update affects any record.
 fn takes_from(head: &Sibling, update: &KeyUpdate) -> bool {
     let takes = |RecordChange { name, before, after }: &RecordChange| {
         let is_taken = |value: &Sibling| value.meta().since == head.meta().since && after.get(value.dot).is_none();

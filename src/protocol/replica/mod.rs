@@ -219,8 +219,8 @@ pub struct ReplicaOptions {
     pub min_packed_shards: usize,
     /// How many records the [scan](delete_scan) of a bulk delete reads before the replica handles other inputs.
     pub scan_slice_records: usize,
-    /// The memory limit for the concurrent values that one op [keeps](apply) in the records that it rewrites. All staged ops
-    /// together take at most twice as much.
+    /// An op rewrites whole records, so it holds in memory the concurrent values that it does not replace (see [`apply`]). This is
+    /// the memory limit for these values in one op. All staged ops together take at most twice as much.
     pub max_kept_bytes: usize,
     /// The maximum encoded size of an op's entries and messages. A push must be able to carry an op of this size.
     pub max_op_bytes: usize,

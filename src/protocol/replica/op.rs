@@ -12,9 +12,9 @@ pub struct Op {
     /// The last ops of the writing node's earlier incarnations, as its version vector listed them. Set only on the first op of an
     /// incarnation (counter 1). A node that has this op also has its parents.
     pub parents: Parents,
-    /// The entries for other nodes in the writer's version vector that have changed since the writer's previous op. Together with
-    /// that previous op (`counter - 1`), they stand for all ops that the writer had. This op must not become visible before any of
-    /// those ops.
+    /// The op's new dependencies: the counters of other nodes in the writer's version vector that have changed since the writer's
+    /// previous op (`counter - 1`). Together with that previous op, they stand for all ops that the writer had. This op must not
+    /// become visible before any of those ops.
     pub deps: Vec<Dot>,
     /// When the write was accepted. It is used for display, and for `resolve=newest`.
     pub hlc: Hlc,
@@ -24,8 +24,8 @@ pub struct Op {
     pub trace: Option<TraceContext>,
     /// The client's idempotency key for the request.
     pub idempotency_key: Option<Arc<str>>,
-    /// The data for the response to a repeated request. Set if the op has an idempotency key, and [needs](Self::min_protocol) a
-    /// protocol version above 1.
+    /// The data with which a node answers a client that repeats the request. Set if the op has an idempotency key and
+    /// [needs](Self::min_protocol) a protocol version above 1. For other ops, a node derives the answer from the entries.
     pub request: Option<Box<RequestRecord>>,
     pub publication: Option<Box<Publication>>,
     /// Whether a primary made this op for an ordered database. If so, `deps` lists the entries of the writer's version vector even
@@ -79,7 +79,7 @@ impl Op {
         self.publication.as_ref().map_or(&[], |publication| &publication.messages)
     }
 
-    /// Returns the bytes of the op's entries and messages, for memory limits.
+    /// Returns the total size in bytes of the op's entries and messages. Memory limits use this size.
     pub fn size(&self) -> usize {
         self.entries.iter().map(Entry::size).chain(self.messages().iter().map(Message::size)).sum()
     }

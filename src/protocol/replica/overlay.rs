@@ -77,7 +77,8 @@ struct EndWindow {
     /// The range of the whole list or score index. It is read from the end that this window caches.
     range: NameRange,
     /// All records from the cached end up to `through`, except those that the range [hides](NameRange::hides), such as the elements
-    /// from before the key last expired. No pop removes a hidden record, so such records would fill the window.
+    /// from before the key last expired. Pops never remove hidden records, so if the window cached them, they would stay and use up
+    /// its capacity.
     records: BTreeMap<Name, Siblings>,
     through: Name,
 }
@@ -122,7 +123,8 @@ impl BuildHasher for SeededHasher {
 }
 
 impl Overlay {
-    /// The capacity to which the map shrinks after a large commit, because each commit takes time in proportion to the capacity.
+    /// The capacity to which the map shrinks after a large commit. Each commit removes keys from the map, which takes time in
+    /// proportion to its capacity, even if it is nearly empty.
     const KEPT_CAPACITY: usize = 4_096;
     const FEW_ELEMENTS: usize = 64;
 
@@ -152,8 +154,8 @@ impl Overlay {
         }
         let record = |change: &RecordChange| (change.name.clone(), (position, change.after.clone()));
         if update.elements.len() > Self::FEW_ELEMENTS.max(staged.elements.len()) {
-            // `from_iter` below sorts the records. The members of a sorted set are in order already. So put them first and the
-            // records of the score index last, which leaves only the latter to sort.
+            // `from_iter` below sorts the records, which is faster if most are in order already. For a sorted set, the records of
+            // the members are in order, but those of the score index are not. So put the members first, and the score index last.
             let members = update.elements.iter().filter(|change| !change.name.is_by_score());
             let index = update.elements.iter().filter(|change| change.name.is_by_score());
             let mut records = Vec::with_capacity(update.elements.len());
@@ -241,8 +243,8 @@ impl KeyStates for StagedRecords<'_> {
         if staged.is_loaded() {
             return Ok(staged.clone());
         }
-        // A staged sibling lacks its value only if it came from the store, and no op has replaced it since. So the store still has
-        // that value.
+        // Load the missing values from the store. A staged sibling lacks its value only if it was read from the store without that
+        // value. No staged op has replaced such a sibling, so the store still has it.
         let stored = self.stored.siblings(key)?;
         let load = |it: &Sibling| it.with(stored.get(it.dot).unwrap_or(it).value.clone(), it.expiry);
         Ok(staged.with(staged.iter().map(load).collect()))

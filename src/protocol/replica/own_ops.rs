@@ -87,8 +87,9 @@ impl OwnOps {
     pub(super) fn take_deps(&mut self, log: &LogState) -> Vec<Dot> {
         let changed = std::mem::take(&mut self.changed);
         let others = changed.into_iter().filter(|(origin, _)| origin.node != self.node);
-        // Skip an entry that the version vector has dropped because a later incarnation of the same node depends on it, and so
-        // stands for it. The entry of that later incarnation has changed, too, so the dependency is not lost.
+        // Skip an origin that the version vector no longer lists. The vector drops an origin when a later incarnation of the same
+        // node depends on all its ops. That later incarnation is among the changed origins, too, so the next op still depends on
+        // these ops.
         others
             .filter(|(origin, counter)| log.staged().vector.get(*origin) == *counter)
             .map(|(origin, counter)| origin.dot(counter))

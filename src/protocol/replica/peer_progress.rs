@@ -13,8 +13,8 @@ use crate::causality::{Ancestry, Dot, NodeId, Origin, VersionVector};
 pub(super) struct PeerProgress {
     pub(super) peer_state: PeerState,
     pub(super) implied: Vec<Dot>,
-    /// Whether the peer has answered a push since it started. If so, `implied` is complete: only answers report the ops that the
-    /// peer has although its version vector does not list them.
+    /// Whether the peer has answered a push since it started. Only then is `implied` complete. That field has the ops that the peer
+    /// has although its version vector does not list them, and the peer reports these only in its answers.
     pub(super) answered: bool,
     /// The last result of `lacks`. It may have tens of thousands of origins and is needed several times for each
     /// answer.
@@ -23,7 +23,7 @@ pub(super) struct PeerProgress {
 
 #[derive(Clone, Debug)]
 struct MissingOps {
-    /// The state for which `ranges` was computed.
+    /// This node's version vector and ancestry (its record of incarnations) at the time when `ranges` was computed.
     vector: VersionVector,
     ancestry: Arc<Ancestry>,
     ranges: Arc<[OpRange]>,
@@ -34,10 +34,12 @@ impl PeerProgress {
         Self { peer_state, implied, answered, cached: None }
     }
 
-    /// Returns the *unclear* nodes: this node can't tell yet which of their ops the peer lacks. A node is unclear if the peer's
-    /// vector lists an incarnation of it that is unknown here, and the peer has not answered a push yet. Judged by the vectors
-    /// alone, the peer would seem to lack all earlier incarnations of that node, perhaps a hundred thousand. That would waste work
-    /// after each start.
+    /// Returns the *unclear* nodes: those for which this node can't tell yet which of their ops the peer lacks. A node is unclear
+    /// if the peer's vector lists an incarnation of it that is unknown here, and the peer has not answered a push yet.
+    ///
+    /// In a vector, a new incarnation stands for the earlier ones, but this node does not know for which. So the peer would seem to
+    /// lack all earlier incarnations of that node, perhaps a hundred thousand, and this node would waste work on them after each
+    /// start.
     pub(super) fn unclear(&self, vector: &VersionVector, ancestry: &Ancestry) -> BTreeSet<NodeId> {
         let is_new = |last: &Dot| ancestry.covered_up_to(vector, last.origin) == 0;
         let new = self.peer_state.vector.entries().filter(|last| !self.answered && is_new(last));
@@ -105,8 +107,8 @@ pub(super) fn range_of(ranges: &[OpRange], origin: Origin) -> Option<&OpRange> {
     ranges.binary_search_by_key(&origin, |range| range.origin).ok().map(|place| &ranges[place])
 }
 
-/// Sorts the ranges and merges those of one origin: two incarnations may continue from the same earlier incarnation (their
-/// *parent*), but from different ops of it.
+/// Sorts the ranges, and merges those of the same origin. An origin has two ranges if two later incarnations both continue it (it
+/// is their *parent*), but from different ops.
 fn merge(mut ranges: Vec<OpRange>) -> Vec<OpRange> {
     ranges.sort();
     ranges.dedup_by(|next, kept| {
@@ -119,8 +121,8 @@ fn merge(mut ranges: Vec<OpRange>) -> Vec<OpRange> {
     ranges
 }
 
-/// Whether the peer has made progress on the origin of `lacking`. `lacking` has ops that the peer lacks now, and `before` the ops
-/// that it lacked earlier.
+/// Whether the peer has received further ops of one origin. `lacking` is the range of that origin's ops that the peer lacks now,
+/// and `before` has the ranges that it lacked earlier.
 pub(super) fn has_progressed(lacking: &OpRange, before: &[OpRange]) -> bool {
     range_of(before, lacking.origin).is_some_and(|before| before.first < lacking.first)
 }

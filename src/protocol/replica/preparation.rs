@@ -32,8 +32,8 @@ pub(super) struct Preparation<'a> {
     pub(super) log: &'a LogState,
     pub(super) own: &'a OwnOps,
     pub(super) keys: &'a StagedKeys,
-    /// For a tentative op, the replica's staged keys; `keys` then has only the tentative changes on top of them. Reads from
-    /// `states` already include these staged keys.
+    /// Set only for a tentative op, which is prepared on two layers: this field has the replica's staged keys, and `keys` has the
+    /// tentative changes on top of them. Reads from `states` already include the replica's staged keys.
     pub(super) base: Option<&'a StagedKeys>,
     /// The records to read where `keys` has no staged record.
     pub(super) states: &'a dyn KeyStates,
@@ -153,8 +153,9 @@ impl Preparation<'_> {
             known.is_none_or(|known| self.dots(&key).ok().is_none_or(|dots| dots == known.into())),
             "a transaction knows the present siblings of {key}"
         );
-        // A transaction's write to a session needs the key's whole record, so it does not take this branch. Such a write does not
-        // need the check of the sibling limit either, because a transaction replaces all siblings.
+        // This branch checks the sibling limit, and tries a fast path that needs only the dots of the key's siblings. A
+        // transaction's write to a session skips both: it needs the key's whole record, and it can't exceed the limit because it
+        // replaces all siblings.
         if matches!(change, Change::Set(..) | Change::Delete) && !session.marks.may_begin {
             let SiblingDots { mut dots, summary } = known.map_or_else(|| self.dots(&key), |known| Ok(known.into()))?;
             let held = dots.len();
@@ -192,8 +193,8 @@ impl Preparation<'_> {
         base.unwrap_or(self.keys).dots(key, self.states)
     }
 
-    /// Returns how many siblings the key may have after this change. A node reads and sends a key with all its values, so a large
-    /// value counts as one sibling for each MiB.
+    /// Returns how many siblings the key may have after this change. The limit is divided by the size of the new value in MiB,
+    /// because a node must read and send all values of a key together.
     fn sibling_limit(&self, change: &Change) -> usize {
         let most = self.replica.options.max_siblings;
         (most / change.size().div_ceil(1 << 20).max(1)).max(most.min(2))

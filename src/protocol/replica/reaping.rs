@@ -44,7 +44,7 @@ pub(super) struct ReapState {
     /// The result of [`Replica::shared_until`] when a peer last answered. Each write needs that time, and computing it for each
     /// write would cost too much.
     resets_end: WallMs,
-    /// See [`ReapHorizon::settled_position`].
+    /// The log position up to which deleted sessions may be reaped; see [`ReapHorizon::settled_position`].
     settled_position: u64,
     /// The next value of `settled_position`, and a time at which the log had already reached that position. The value takes effect
     /// once this node and each peer have each other's ops up to `MIN_GRACE_MS` after that time.
@@ -110,8 +110,8 @@ impl Replica {
         is_forced.then(|| WallMs(self.cluster_clock.time().at(reported).0.saturating_sub(wait_ms)))
     }
 
-    /// Returns the time limit for dropping the resets of counters. A reset is kept for a week. A write may drop it if that week
-    /// ended before this time.
+    /// Returns the cutoff time for dropping the resets of counters. Each reset is kept for a week. A write may drop a reset whose
+    /// week ended before the cutoff.
     pub(super) fn resets_end(&self) -> WallMs {
         self.reaping.resets_end.min(self.cluster_time())
     }
@@ -128,7 +128,8 @@ impl PeerKnowledge for Replica {
         }
     }
 
-    /// Returns the data that tells which ops all members have. Returns `None` until this node has caught up with each peer once.
+    /// Returns the peers' version vectors, from which the caller can tell which ops all members have. Returns `None` until this
+    /// node has caught up with each peer once.
     fn stable_ops(&self) -> Option<StableOps> {
         let peer_states = self.links.horizons().map(|peer| peer.received.as_ref()).collect::<Option<Vec<_>>>()?;
         let peers = peer_states.iter().map(|peer_state| peer_state.vector.clone()).collect();

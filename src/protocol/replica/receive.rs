@@ -26,8 +26,8 @@ pub(super) struct PendingAnswer {
 /// The fields of the answer to a push, apart from this node's peer state.
 #[derive(Debug, Default)]
 struct PushOutcome {
-    /// The sender's version vector, and (in `of_ops`) the origins of the pushed ops. Only for the origins in these two does the
-    /// answer report *implied* ops: ops that this node has although its version vector no longer lists their origin.
+    /// The sender's version vector. The answer reports *implied* ops: ops that this node has although its version vector no longer
+    /// lists their origin. It does so only for the origins in this vector, and for those of the pushed ops (`of_ops`).
     sender: VersionVector,
     of_ops: Vec<Origin>,
     missing: Vec<Dot>,
@@ -86,7 +86,8 @@ impl Replica {
             let is_agreed = self.agreed_removals.others.contains(&push.sender.node);
             return Err(Rejection::Removed { by: own, is_agreed });
         }
-        // Another process with this node's id gets an answer, so that both learn of the duplicate node id.
+        // Reject a push that is meant for another node, unless its sender is a second process with this node's id. That process
+        // gets an answer, so that both processes learn of the duplicate node id.
         if push.to.is_some_and(|node| node != own) && !self.duplicate_ids.is_duplicate(&push.sender) {
             return Err(Rejection::Misdirected { actual: own });
         }

@@ -9,7 +9,7 @@ use super::{KeyStates, Seed, Unreadable, protocol};
 use crate::causality::Dot;
 use crate::types::{Entry, Key, KeySummary, Siblings};
 
-/// A key without its values: enough for an op that replaces all of its siblings.
+/// The dots and the summary of a key's siblings, without their values. An op that replaces all siblings needs no more than this.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct SiblingDots {
     pub(super) dots: Vec<Dot>,
@@ -58,8 +58,8 @@ impl StagedKeys {
         self.dot_cache.get(key).map_or_else(|| Ok((&self.siblings(key, states)?).into()), Ok)
     }
 
-    /// Returns a key's state before an op. If the op replaces all siblings of the key, this function reads nothing, unless the
-    /// key's record may have element counts.
+    /// Returns a key's state before an op. Skips the read of the key's record if the op replaces all siblings and the key has no
+    /// [newer forms](KeySummary::has_new_forms), such as element counts.
     pub(super) fn before(
         &self,
         key: &str,

@@ -17,8 +17,9 @@ use super::preload::preload_first;
 use super::{KeyStates, Replica, Unreadable};
 use crate::causality::{CausalContext, Dot};
 
-/// When an op unblocks buffered ops, the replica stages ops with about this much memory, and defers the rest. Staging a whole
-/// delivery buffer at once would hold up clients for seconds, and take several times the buffer's memory until the commit.
+/// One arriving op can unblock many ops in the delivery buffer. The replica stages these until they take about this much memory,
+/// and defers the rest. Staging a whole delivery buffer at once would hold up clients for seconds, and take several times the
+/// buffer's memory until the commit.
 const DELIVERED_BYTES: usize = 1 << 20;
 
 impl Replica {
@@ -151,7 +152,8 @@ impl Replica {
                 }
                 Ok(None) => self.deferred.push(DeferredTask::Op(received), scans),
                 Err(ApplyError::KeepsTooMuch { .. }) => self.deferred.record_oversized(dot),
-                // This op and the `ready` ones are dropped. They were not acknowledged, so they come again.
+                // Drop this op and the unblocked ops in `ready`. This node has not acknowledged them, so their senders send them
+                // again.
                 Err(ApplyError::Unreadable(error)) => return Err(error),
             }
             let Some(next) = ready.pop() else { return Ok(()) };
@@ -175,8 +177,9 @@ impl Replica {
         self.deferred.has_tasks() && !self.keeps_too_much()
     }
 
-    /// Whether the staged ops hold too many bytes of [concurrent values](super::apply) in memory: the values that stay in the
-    /// records that these ops rewrite. The ops of peers then wait for the next commit.
+    /// Whether the staged ops hold too many bytes of [concurrent values](super::apply) in memory. An op rewrites a whole record, so
+    /// it also holds the values in that record that it does not replace. If they are too large, the ops of peers wait for the next
+    /// commit.
     fn keeps_too_much(&self) -> bool {
         self.log.kept_bytes() > self.options.max_kept_bytes
     }
@@ -185,7 +188,7 @@ impl Replica {
         let Some((task, mut scans)) = self.deferred.pop() else { return };
         match task {
             DeferredTask::Op(received) if self.log.is_read_only() || self.log.has_staged(received.op.dot) => {}
-            // If a key can't be read, the op is dropped. It was not acknowledged, so it comes again.
+            // If a key can't be read, the op is dropped. This node has not acknowledged it, so its sender sends it again.
             DeferredTask::Op(received) => {
                 drop(self.deliver_scanned(received, scans, self.options.scan_slice_records, states, effects))
             }
@@ -208,14 +211,16 @@ impl Replica {
         while let Some(StagedOp { op, source, received, .. }) = self.log.apply_next(through) {
             origins.insert(op.dot.origin);
             if op.dot.counter == 1 {
-                // This op opens an incarnation, so this node now knows the earlier incarnations that it includes (its *parents*).
-                // It can therefore compute which ops a peer lacks whose vector lists that incarnation.
+                // This op is the first of an incarnation, and names the earlier incarnations of its node (its *parents*). A peer
+                // whose version vector lists the new incarnation also has the parents, which this node could not tell before. So
+                // decide again what to send to each peer.
                 self.links.make_all_due();
             }
             let from = match source {
                 OpSource::Client(request, replaces, results) => {
                     own_keys += op.entries.len();
-                    // Ops are applied in log order, so `applied` is the vector at this op's position in the log.
+                    // Compute the causal context for the response. Ops are applied in log order, so the applied version vector now
+                    // includes this op and those before it in the log, but no later op.
                     let context = match replaces {
                         Replaces::Held => CausalContext::of_state(self.log.applied().vector.clone()),
                         Replaces::Seen(context) => context.after_write(op.dot, self.log.ancestry()),

@@ -66,9 +66,9 @@ fn is_lost(element: &ElementEntry, cause: Option<KeyCause>, record: &Siblings) -
     match element.name.kind() {
         _ if !is_string(element.value.as_ref()) => false,
         CollectionType::Hash => cause == Some(KeyCause::HIncrByFloat) && others.next().is_some(),
-        // `XADD` has read the stream to check that its id is new, so a concurrent entry with that id is a lost update. But a
-        // sibling with an equal value is only a copy of the same entry: the value names the process that added it (its *lane*), so
-        // the entries of two writers always differ.
+        // `XADD` reads the stream to check that its id is new. So if another node has concurrently added an entry with the same id,
+        // one of the two is a lost update. A sibling with an equal value does not count, because it is a copy of the same entry.
+        // Entries that two processes have added always differ, because each value names its process (its *lane*).
         CollectionType::Stream if !element.name.is_note() => {
             others.any(|other| Some(&other.value) != element.value.as_ref())
         }

@@ -38,8 +38,8 @@ pub struct TermWriter {
 
 impl TermWriter {
     pub fn new(seed: Seed) -> Self {
-        // Each term opens an incarnation of the group, and their number is unlimited. A node that reaches its limit on incarnations
-        // can be replaced by a new node, but the group can't.
+        // Each term opens a new incarnation of the group. Unlike a node, the group has no limit on its incarnations: a node that
+        // reaches its limit can be replaced by a new node, but the group can't be replaced.
         let own = OwnOps::new(NodeId::GROUP, usize::MAX, Hlc::default());
         Self { own, seed, random: SplitMix64(seed.random), ops: 0 }
     }
@@ -72,7 +72,7 @@ impl<'a> TentativeEntry<'a> {
         Self { replica, stored, writer, log, keys, ops: Vec::new() }
     }
 
-    /// Returns the staged ops, on which the tentative ops are based.
+    /// Returns the version vector of the staged ops, on which the tentative ops are based.
     pub fn base(&self) -> &VersionVector {
         &self.replica.log.staged().vector
     }

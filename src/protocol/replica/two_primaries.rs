@@ -48,7 +48,8 @@ pub struct TwoPrimaries {
 
 #[derive(Debug, Default)]
 pub(super) struct OrderedOps {
-    /// The visible ordered ops on which no other ordered op depends. A writer that has these ops has all visible ordered ops.
+    /// The latest visible ordered ops: those on which no other ordered op depends. Each other visible ordered op is a dependency of
+    /// one of these, so it is enough to check that a writer had these ops.
     frontier: Vec<Dot>,
     last_counted: MonoMs,
     pub(super) two_primaries: Option<TwoPrimaries>,

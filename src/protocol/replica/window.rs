@@ -40,8 +40,9 @@ pub const BEAT_MS: u64 = 10;
 /// pushes. It is twice [`BEAT_MS`], so one such input every `BEAT_MS` is enough for all waiting clients.
 pub const HURRY_MS: u64 = 2 * BEAT_MS;
 /// A push with at least this many writes makes its link *busy*: the link delays its next push until the next tick of the
-/// [`BEAT_MS`] timer, to batch more ops. Several clients may share one op. So in a push with several ops, each key that this node
-/// has written counts as a write.
+/// [`BEAT_MS`] timer, to batch more ops. The number of writes is that of the push's ops or, if greater, that of the keys that this
+/// node's clients have written since the last push, because several clients may share one op. A push with a single op never makes
+/// its link busy.
 const BUSY_WRITES: u64 = 16;
 
 /// A link is *long*, and may have several messages in flight, if its round trip takes at least this long.
@@ -74,10 +75,11 @@ pub(super) struct SendWindow {
 pub(super) struct InFlight {
     pub(super) sent: MonoMs,
     pub(super) payload: PushPayload,
-    /// The link's number of consecutive failures when the message was sent. With it, messages that fail together count as one
-    /// failure.
+    /// The link's number of consecutive failures when the message was sent. The link uses it to count only one failure when several
+    /// messages that were in flight together fail.
     pub(super) failures: u32,
-    /// Whether the peer may lack ops that come before those of this message.
+    /// Whether the link [fell back](SendWindow::fall_back) while this message was in flight, for example because an earlier message
+    /// failed. The peer may then lack ops that come before those of this message.
     pub(super) follows_gap: bool,
     /// The ops that the replica told the sender to push. The message may carry fewer.
     ops: Vec<OpRange>,
@@ -114,8 +116,8 @@ impl SendWindow {
         if round_trip_ms < LONG_ROUND_TRIP_MS || self.has_fallen_back || self.in_flight.len() >= max_in_flight {
             return None;
         }
-        // Space the messages so that the window is not full before the first answer comes. Add a quarter of the round trip for the
-        // peer's commit.
+        // Spread the allowed messages evenly over the time until the first answer comes, so that the link does not reach
+        // `max_in_flight` earlier. That time is one round trip, plus a quarter of one for the peer's commit.
         let spacing_ms = (round_trip_ms + round_trip_ms / 4).div_ceil(max_in_flight as u64);
         let newest = self.in_flight.iter().rfind(|message| !message.is_sample);
         Some(MonoMs(newest.map_or(0, |message| message.sent.0 + spacing_ms.max(MIN_SPACING_MS))))
@@ -132,8 +134,8 @@ impl SendWindow {
         self.sample_at
     }
 
-    /// Returns the counter of the last op of `origin` that the replica has told the sender to push in a message that is still in
-    /// flight; 0 if there is no such op.
+    /// Returns the counter of the last op of `origin` that the messages in flight were meant to carry; 0 if there is no such op.
+    /// The sender may have put fewer ops into these messages than the replica told it to.
     pub(super) fn last_ordered(&self, origin: Origin) -> u64 {
         self.in_flight.iter().rev().find_map(|message| range_of(&message.ops, origin)).map_or(0, |range| range.last)
     }
@@ -172,7 +174,8 @@ impl SendWindow {
     pub(super) fn failed(&mut self) -> InFlight {
         let message = self.in_flight.pop_front().unwrap_or_default();
         self.fall_back();
-        // The peer may come back on another route. The next message is a digest, which gives a new sample.
+        // Forget the round-trip times, because the peer may next be reached over another network route. The message after a failure
+        // is a digest, which measures the round trip again.
         self.round_trips_ms.clear();
         message
     }

@@ -31,8 +31,8 @@ pub struct Directory {
     pub demand: SentinelDemand,
     /// Increases each time this node must close its client connections, so that the clients ask a Sentinel again.
     pub dismissals: u64,
-    /// Increases each time this node must announce that it is still the primary. Some client libraries trust the last announcement
-    /// of any node, even of a node that is partitioned from its peers but still reaches clients.
+    /// Increases each time this node must announce again that it is the primary. A partitioned node that still reaches clients may
+    /// announce another primary, and some client libraries trust whichever announcement came last.
     pub reminders: u64,
 }
 
@@ -98,9 +98,9 @@ impl Announcer {
         let before = &self.directory;
         let has_failed = (before.is_available && !next.is_available) || (before.serves_locally && !next.serves_locally);
         let has_found_substitute = before.substitute.is_none() && next.substitute.is_some();
-        // Use `demand` (the Sentinel names that clients have asked for) from before this update. A starting node learns in one
-        // update that clients use the name `nearest`, and that it can send them to a peer (its *substitute*). But the node has not
-        // given out its own address yet, so it need not disconnect any client.
+        // Disconnect the clients of the Sentinel name `nearest` only if clients had asked for that name before this update. A
+        // starting node learns in a single update both that clients use the name, and that it can send them to a peer (its
+        // *substitute*). That node has not given out its own address yet, so it has no such clients to disconnect.
         let leaves_nearest = before.demand >= SentinelDemand::Nearest && (has_failed || has_found_substitute);
         let names_itself =
             |directory: &Directory| directory.primary.as_ref().is_some_and(|it| it.node == view.own.node);

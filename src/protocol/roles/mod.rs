@@ -50,8 +50,8 @@ pub enum Fitness {
     ReadOnly,
     /// The node accepts reads and writes, but rejects the writes of ordered databases.
     Local,
-    /// Both `Local` and `ReadOnly` apply. The node gives out its own address for the Sentinel name `local` only if no peer is
-    /// available.
+    /// The node is read-only, as in `ReadOnly`, and can't write to ordered databases, as in `Local`. If a client asks for the
+    /// Sentinel name `local`, the node gives out its own address only if no peer is available.
     LocalReadOnly,
     /// Clients should not use the node: it is catching up with its peers, draining or stopping.
     Unfit,
@@ -102,7 +102,7 @@ impl RoleView {
         self.peers.iter().filter(|peer| matches!(peer, PeerRole::Unasked)).count()
     }
 
-    /// Whether clients should use a node: it serves, or it is read-only while no other node serves.
+    /// Whether clients should use a node: it accepts reads and writes, or it is read-only while no other node accepts writes.
     fn is_available(&self, node: &RoleReport) -> bool {
         let is_better = |other: &RoleReport| other.is_serving && other.takes_part();
         let is_last_resort = || self.unasked() == 0 && !self.all_reports().any(is_better);
@@ -143,8 +143,9 @@ impl RoleView {
         let strength = |claim: &&RoleReport| (duties(claim), self.followers(claim), claim.term, Reverse(claim.node));
         match claims().find(|claim| Some(claim.node) == self.own.primary) {
             None => claims().max_by_key(strength),
-            // A follower keeps following the same node for as long as that node claims the role. If followers moved to the stronger
-            // claim, two rivals could each see the other ahead, and both would give up.
+            // A follower keeps following the same node for as long as that node claims the role. If followers switched to the claim
+            // with more followers, each of two rivals could count more followers for the other, and both would give up their
+            // claims.
             Some(followed) if followed.node != self.own.node => Some(followed),
             Some(own) => {
                 let rivals = claims().filter(|rival| rival.reaches(own.node) || self.has_majority(rival));
@@ -256,8 +257,8 @@ impl RoleChoice {
         self.announcer.update(now, &self.view, fitness);
     }
 
-    /// Whether this node reports the consensus group's primary as its own choice. It does not if this node has an address for
-    /// Sentinel clients and that primary has none.
+    /// Whether this node takes the consensus group's primary as its primary for Sentinel clients, too. It does not if this node has
+    /// an address for Sentinel clients but that primary has none, because clients could not be sent there.
     fn follows_appointment(&self) -> bool {
         let own = &self.view.own;
         let primary = self.view.peer_reports().find(|peer| Some(NodeId(peer.node)) == self.appointed.0);

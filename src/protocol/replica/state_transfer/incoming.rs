@@ -36,7 +36,8 @@ pub enum InvalidState {
     Gap(Dot),
 }
 
-/// The merged state during a state transfer, without its keys.
+/// The progress of an incoming state transfer, with the version vector and the totals of the merged state. The store holds the
+/// keys.
 #[derive(Debug)]
 pub struct IncomingState {
     merge: StateMerge,
@@ -48,7 +49,8 @@ pub struct IncomingState {
     /// The highest clock reading of the peer's siblings.
     peer_hlc: Hlc,
     through: KeyProgress,
-    /// The last merged key. It is emitted only after all its elements, because its element counts must count them.
+    /// The record of the last merged key. The merge holds it back until it has merged all elements of that key, because the record
+    /// stores their counts.
     open: Option<(Key, Siblings)>,
     /// The position up to which this node's log is applied.
     position: u64,
@@ -201,8 +203,9 @@ impl IncomingState {
         let mut update = KeyBefore::read(entry, records, &self.ancestry, kept)?.apply(op, position, entry);
         self.totals.remove(update.before.values);
         self.totals.add(update.after.values);
-        // The op reached this node's log at `position`. Its sibling gets that arrival position even if the peer's state has the op,
-        // too, and so sorts before the siblings that came with that state.
+        // Siblings are ordered by the log position at which they arrived. This op reached this node's log at `position`, so its
+        // sibling gets that position, even if the sibling also came with the peer's state. It then sorts before the siblings that
+        // came only with that state.
         update.siblings.arrived(op.dot, position);
         Ok(update)
     }

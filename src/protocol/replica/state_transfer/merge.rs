@@ -11,9 +11,10 @@
 use crate::causality::{Ancestry, Coverage, Dot, VersionVector};
 use crate::types::{CreationDots, Sibling, Siblings};
 
-/// How far the log's positions jump when a state transfer is merged. Siblings are ordered by the log position of their arrival, so
-/// the jump puts the peer's siblings after the ops that arrive during the transfer. It is large enough: far fewer than this many
-/// ops arrive during a state transfer, and no key has half this many siblings.
+/// How far the log's positions jump when a state transfer is merged. A node orders siblings by the log position at which they
+/// arrived. The peer's siblings get positions this far ahead of the log, so that they sort after the ops that arrive during the
+/// transfer. The log then continues another half of this distance later. Both gaps are large enough: far fewer ops arrive during a
+/// transfer, and no key has that many siblings.
 pub const LEAP: u64 = 1 << 32;
 
 /// Merges another node's state into this node's, key by key.

@@ -51,7 +51,7 @@ impl Replica {
         // Deliver only after all ops that still wait are back in the buffer. `deliver` then finds them there, and limits how many
         // of the unblocked ops it stages at once.
         for received in ready {
-            // If a key can't be read, the op is dropped. It was not acknowledged, so it comes again.
+            // If a key can't be read, the op is dropped. This node has not acknowledged it, so its sender sends it again.
             drop(self.deliver(received, states, effects));
         }
     }

@@ -42,7 +42,7 @@ pub struct BlockCounts {
 pub(crate) struct MixedMembers {
     /// An upper bound for the number of these members.
     pub(crate) count: u64,
-    /// All values of these members are from [lives](BlockCounts::since) of the key that began at this time or later.
+    /// A lower bound for the start of the [lives](BlockCounts::since) of the key in which the values of these members were written.
     pub(crate) since: WallMs,
 }
 
@@ -128,8 +128,8 @@ impl BlockCounts {
         self.counts.iter().position(|count| *count > capacity)
     }
 
-    /// Returns the start of the key's life to which the counts are limited (see the field `since`); `None` if they include the
-    /// elements of all lives.
+    /// Returns [`since`](Self::since) if the counts leave out the elements that were written before the key last expired; `None` if
+    /// they include all elements.
     pub fn life(&self) -> Option<WallMs> {
         Some(self.since).filter(|since| *since > WallMs(0))
     }

@@ -26,7 +26,8 @@ use crate::causality::Ancestry;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteMask {
     pub delete: BulkDelete,
-    /// Tells which earlier incarnations the delete's `seen` ops imply. It knows at least the incarnations that the writer had seen.
+    /// Says which earlier incarnations each incarnation continues. The delete also covers their ops, although its `seen` vector
+    /// does not list them. The ancestry has at least the incarnations that the writer had seen.
     pub ancestry: Arc<Ancestry>,
 }
 

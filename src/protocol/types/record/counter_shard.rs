@@ -28,9 +28,10 @@ pub struct CounterShard {
     /// incremented the result of one. The shard of a sorted set's [score](crate::types::view::ScoreChange) uses this field and
     /// `base` differently: it stores the bits of floating-point numbers in them.
     pub total: Number,
-    /// Set if the first op of the [run](Self::run) both set the counter and incremented it: the number that it set, with that op's
-    /// clock reading. An op writes only one sibling for a key, so the shard has to carry this number. Readers add it until a reset
-    /// undoes any increment of the run. It is decimal if `total` is.
+    /// The start value of the counter, with the clock reading of the op that set it. It is present if the first op of the
+    /// [run](Self::run) both set and incremented the counter, as a transaction with `SET n 5` and `INCR n` does. An op writes only
+    /// one sibling for a key, so the shard has to carry the 5, too. Readers add the start value to the sum, unless a reset has
+    /// undone an increment of the run. It is decimal if `total` is.
     pub base: Option<(Hlc, Number)>,
     /// The dot of the string from which the counter continued when the shard was written, as after `SET n 5` and `INCR n`. HTTP
     /// shows that string and the shard as one value.
@@ -74,7 +75,7 @@ pub struct Reset {
 
 impl Reset {
     /// How long a reset is kept after its counter shard was replaced, unless the node [finds](crate::types::StableOps) earlier that
-    /// no node needs the reset any more. After a partition that lasts longer, the increments that the reset had undone may return.
+    /// no node needs the reset any more. If a partition lasts longer than this, deleted increments may count again afterwards.
     pub(super) const TTL_MS: u64 = 7 * DAY_MS;
 
     /// Whether the reset applies to `shard`, which the op `dot` wrote: both have the same origin and the same

@@ -14,7 +14,7 @@ pub enum RecordClass {
     /// The record has a value. A *life* of a key lasts from its first write until it expires (see `view/life.rs`). The time is the
     /// start of the latest life in which one of the record's values was written.
     Live(WallMs),
-    /// The record has only tombstones. The time is the day from which they may be reaped.
+    /// The record has only tombstones. The time is the start of the day from which they may be reaped.
     Dead(WallMs),
     /// A [legacy record](super::legacy), with the time at which it was written.
     Legacy(WallMs),
@@ -106,7 +106,7 @@ impl ElementCounts {
         self.values(kind) - self.values_since(kind, time)
     }
 
-    /// Returns the count of each [`RecordClass`] whose records have a value.
+    /// Returns the number of records in each [`RecordClass`], except for the classes of records without a value.
     pub(crate) fn value_groups(&self, kind: CollectionType) -> Vec<RecordGroup> {
         self.groups_of(kind).filter(|group| group.class.since().is_some()).copied().collect()
     }

@@ -11,7 +11,7 @@ use super::meta::Meta;
 use super::value::Value;
 use crate::causality::{Dot, SeenOps};
 
-/// Upper bounds for the encoding of each kind of item in an op, without the item's content.
+/// This constant and the following ones are upper bounds for the encoded size of each part of an op, without that part's content.
 const ENTRY_BYTES: usize = 64;
 const ELEMENT_BYTES: usize = 16;
 const META_BYTES: usize = 40;
@@ -68,9 +68,9 @@ pub struct BulkDelete {
     pub seen: SeenOps,
     /// The range of a list or a stream that a trim keeps.
     pub spared: Option<RangeInclusive<Name>>,
-    /// Whether the delete left no record of this type on the writer's node, except tombstones of the elements that the entry lists.
-    /// If so, a node need not look for surviving elements, provided that `seen` covers all siblings in that node's record of the
-    /// key.
+    /// Whether the delete removed the whole collection on the writer's node: no element record of this type was left, except the
+    /// tombstones that the entry itself writes. Another node can then skip the search for surviving elements if it has no
+    /// concurrent write of the key, that is, if `seen` covers all siblings in its record of the key.
     pub is_total: bool,
 }
 
@@ -133,13 +133,13 @@ pub enum KeyCause {
 }
 
 impl KeyCause {
-    /// The cause of a delete that removes only tombstones. It shares its value with `Set`, which no other delete has as its cause.
-    /// Stored ops have this encoding, so it must not change.
+    /// The cause of a delete that removes only tombstones. It reuses the discriminant of `Set`, which is unambiguous because no
+    /// other delete has the cause `Set`. Stored ops have this encoding, so it must not change.
     pub(crate) const TOMBSTONES: Self = Self::Set;
 
     /// The cause of the deletes with which an HTTP request empties a database. Unlike [`Self::Flush`], it leads to the keyspace
-    /// events of a plain delete. It shares its value with `Copy`, which never deletes. Stored ops have this encoding, so it must
-    /// not change.
+    /// events of a plain delete. It reuses the discriminant of `Copy`, which is unambiguous because a copy never deletes. Stored
+    /// ops have this encoding, so it must not change.
     pub const DATABASE_DELETE: Self = Self::Copy;
 
     /// Whether the command gives its target a whole new value.
@@ -170,7 +170,7 @@ impl ElementEntry {
         self.name.element_type().is_none() || self.value.as_ref().is_none_or(Value::is_tombstone)
     }
 
-    /// Returns the bytes of the entry's name and value, for limits of memory.
+    /// Returns the size in bytes of the element's name and value, plus that of this struct. Memory limits use this size.
     fn size(&self) -> usize {
         let long_name = self.meta.as_ref().and_then(|meta| meta.name.as_deref()).unwrap_or_default();
         size_of_val(self) + self.name.as_bytes().len() + long_name.len() + self.value.as_ref().map_or(0, Value::size)
@@ -298,7 +298,7 @@ impl Entry {
         size_of_val(self) + self.size() + besides(&self.replaces, self.meta.as_deref()) + of_elements
     }
 
-    /// Returns the bytes of the entry's key, names and values, for limits of memory.
+    /// Returns the total size in bytes of the entry's key, its value and its element entries. Memory limits use this size.
     pub fn size(&self) -> usize {
         let elements: usize = self.elements.iter().map(ElementEntry::size).sum();
         self.key.len() + self.value.as_ref().map_or(0, Value::size) + elements

@@ -5,8 +5,9 @@ use crate::causality::{Hlc, NodeId, WallMs};
 /// The longest time to live that the HTTP API accepts: ten years, with their leap days.
 pub const MAX_TTL_MS: u64 = 3_653 * DAY_MS;
 
-/// The limits of the *grace period*, for which an expired value stays in the store. Within these limits, the period equals the
-/// value's time to live. An extension of the expiry that a partition delays for less than the grace period still finds the value.
+/// The shortest and the longest *grace period*, the time for which an expired value stays in the store. Between these limits, the
+/// period equals the value's time to live. If a partition delays an extension of the expiry by less than the grace period, the
+/// value is still stored when the extension arrives.
 pub(crate) const MIN_GRACE_MS: u64 = 60_000;
 const MAX_GRACE_MS: u64 = 7 * DAY_MS;
 
@@ -57,12 +58,14 @@ impl ReapKind {
 /// The point up to which a node may reap expired values and tombstones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReapHorizon {
-    /// The cluster time up to which the node may reap. The node no longer waits for renewals of expiries that peers made before
-    /// this time.
+    /// The cluster time up to which the node may reap. If a peer has extended an expiry before this time, the node has either
+    /// received that op or stopped waiting for it (see `is_forced`).
     pub at: WallMs,
-    /// A position in this node's log, which limits the reaping of deleted sessions. The node may reap a session with stale siblings
-    /// only if the session already had them at this position. The reason is that a member that lacks the stale write may still use
-    /// the session. The node has all writes that any member made until `MIN_GRACE_MS` after the log reached this position.
+    /// A position in this node's log, which limits the reaping of deleted sessions. The node may reap a session with a stale
+    /// sibling only if that sibling already hid the session at this position.
+    ///
+    /// A member that has not received the stale write may still use the session, so the node waits for such uses to arrive. It has
+    /// all writes that any member made until `MIN_GRACE_MS` after the log reached this position.
     pub settled_position: u64,
     /// Whether the node has stopped waiting for a member because it is low on disk space. Renewals may then be lost.
     pub is_forced: bool,

@@ -25,7 +25,8 @@ const DENSE_BYTES: usize = HEADER_BYTES + REGISTERS / 4 * 3;
 /// The default of Redis' setting `hll-sparse-max-bytes`.
 const MAX_SPARSE_BYTES: usize = 3_000;
 const MAX_SPARSE_RANK: u8 = 32;
-/// The longest run of zeros, and the longest run of another rank, that fit into one byte of the sparse encoding.
+/// One byte of the sparse encoding holds a run of at most `MAX_SHORT_ZEROS` empty registers, or of at most `MAX_EQUAL_RANKS`
+/// registers with the same non-zero rank.
 const MAX_SHORT_ZEROS: usize = 64;
 const MAX_EQUAL_RANKS: usize = 4;
 /// How many times Redis tries to join two adjacent runs after it has changed a register.

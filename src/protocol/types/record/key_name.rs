@@ -22,8 +22,8 @@ pub const DATABASES: [&str; 16] = [
     "db14/", "db15/",
 ];
 
-/// The escape character: the ASCII control character SUB. It takes only one byte, so that a name of 8 KiB fits into a URL even if
-/// all of it is escaped.
+/// The escape character: the ASCII control character SUB. It takes only one byte, which keeps escaped names short: a name of 8 KiB
+/// still fits into a URL if each of its bytes is escaped.
 const MARKER: char = '\u{1a}';
 const EMPTY: &str = "\u{1a}empty";
 
@@ -31,8 +31,9 @@ pub fn database_of(key: &str) -> usize {
     if key.starts_with("db") { DATABASES.iter().rposition(|prefix| key.starts_with(prefix)).unwrap_or(0) } else { 0 }
 }
 
-/// Returns the key after which a scan resumes in order to skip the rest of this key's database. Returns `None` for database 0,
-/// because the keys of the other databases sort in between its keys. The scan still visits names that begin with `char::MAX`.
+/// Returns the key after which a scan resumes in order to skip the rest of this key's database: usually the database's prefix
+/// followed by `char::MAX`. So the scan still visits the names that begin with that character. Returns `None` for database 0, which
+/// can't be skipped because the keys of the other databases sort in between its keys.
 pub fn skip_database(key: &str) -> Option<String> {
     let database = database_of(key);
     (database > 0).then(|| format!("{}{}", DATABASES[database], char::MAX).max(key.to_owned()))

@@ -11,7 +11,7 @@ pub struct Message {
 }
 
 impl Message {
-    /// Returns about how many bytes the message takes, for limits of memory. Even an empty message takes some.
+    /// Returns the approximate size of the message in bytes, including a fixed overhead. Memory limits use this size.
     pub(crate) fn size(&self) -> usize {
         size_of_val(self) + self.channel.len() + self.payload.len()
     }

@@ -17,8 +17,8 @@ pub struct Meta {
     pub resets: Vec<Reset>,
     /// The name of an element, if it is too long for its address.
     pub name: Option<Arc<[u8]>>,
-    /// Set on a string whose client had not seen one of the key's counter shards, according to the write's causal context. Readers
-    /// don't add that shard to the string.
+    /// Set on a string if the key had a counter shard that the causal context of the write did not include. Readers then don't use
+    /// the string as the start value to which that shard is added.
     pub ignores_shards: bool,
     /// Applies to a field that is also in a [legacy map](super::legacy), which stores a clock reading (a *stamp*) with each field.
     /// This sibling overrides the map's version of the field if that version's stamp is at most `over`.

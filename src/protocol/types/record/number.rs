@@ -19,8 +19,9 @@ pub struct Decimal {
 
 impl Decimal {
     pub const ZERO: Self = Self { units: 0 };
-    /// The largest magnitude of a [base](Self::parse_base), a stored number to which float increments are added. 10¹⁹ covers every
-    /// `i64`, and leaves enough headroom for 80 nodes that concurrently increment across that whole range.
+    /// The largest magnitude of a [base](Self::parse_base), a stored number to which float increments are added. 10¹⁹ is above
+    /// every `i64`. It is also small enough that the sum still fits into a `Decimal` if 80 nodes each concurrently add 2 × 10¹⁹,
+    /// the distance from the lowest base to the highest.
     const MAX_BASE_UNITS: u128 = 10_u128.pow(19) * ONE.unsigned_abs();
     /// The longest string that can be a [base](Self::parse_base), a stored number to which float increments are added. A longer
     /// string never counts as a number, because a store sometimes returns it [without its bytes](super::Value::NotLoaded).
@@ -141,8 +142,8 @@ impl fmt::Display for Number {
     }
 }
 
-/// Decides which strings count as numbers. Readers add decimal counter shards to strings such as `10.5`, `5.0` and `1e3`. If the
-/// shards are whole numbers, these strings are plain text.
+/// Whether a counter's shards are whole numbers or decimals. That decides which stored strings can be the counter's start value:
+/// readers add decimal shards to strings such as `10.5`, `5.0` and `1e3`, but never add whole shards to these strings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Precision {
     Whole,

@@ -29,8 +29,8 @@ impl Score {
         Self::new(score.get()).filter(|valid| *valid == score)
     }
 
-    /// Returns the exclusive upper bound for this score in the score index: bytes that sort after this score followed by any member
-    /// name.
+    /// Returns the exclusive upper bound for this score in the score index. An address there has a score and then a member's name,
+    /// and the result sorts after all addresses with this score.
     pub(crate) fn after(self) -> [u8; Self::BYTES] {
         (self.0 + 1).to_be_bytes()
     }

@@ -39,7 +39,8 @@ impl Sibling {
         Self { dot, hlc, arrival, value, expiry: Expiry::UNSET, meta: None }
     }
 
-    /// Returns how many bytes the sibling counts for limits of memory, besides its own size.
+    /// Returns the size in bytes of the sibling's value and metadata, without the `Sibling` struct itself. Memory limits use this
+    /// size.
     pub fn size(&self) -> usize {
         self.value.size() + self.meta.as_ref().map_or(0, |meta| meta.memory_bytes())
     }
@@ -223,7 +224,7 @@ impl Siblings {
         self.values().next().is_some()
     }
 
-    /// Returns how many bytes the values count for limits of memory.
+    /// Returns the total size in bytes of the siblings' values and metadata. Memory limits use this size.
     pub fn size(&self) -> usize {
         self.iter().map(Sibling::size).sum()
     }
@@ -233,8 +234,9 @@ impl Siblings {
         self.iter().all(|sibling| sibling.value.is_loaded())
     }
 
-    /// Puts empty strings in place of the strings that are not loaded. An unloaded string is too long to be a number, and an empty
-    /// string is not a number either, so the key shows the same types and expiries as with the real strings.
+    /// Puts empty strings in place of the strings that are not loaded. The key still shows the same types and expiries as with the
+    /// real strings. These depend on a string's content only if it is a number, and neither kind of string is one: an unloaded
+    /// string is too long, and an empty string has no digits.
     pub fn blanked(self) -> Self {
         if self.is_loaded() {
             return self;
@@ -268,7 +270,7 @@ impl Siblings {
     /// Returns the element's full name, if that name is too long to fit into the record's address. If nodes have concurrently
     /// written two names with the same hash, the record belongs to the newer name.
     pub(crate) fn long_name(&self) -> Option<&Arc<[u8]>> {
-        // Either all values of a record carry a long name or none does, so the first value decides whether to search.
+        // Either all values of a record carry a long name or none does. So return early if the first value has none.
         self.values().next()?.meta().name.as_ref()?;
         self.values().max_by_key(|sibling| (sibling.meta().since, sibling.age()))?.meta().name.as_ref()
     }

@@ -95,8 +95,8 @@ pub trait KeyStates {
     /// Returns the length and the checksum of a string that the store has not loaded, if the store has them.
     fn digest(&self, key: &str, dot: Dot) -> Result<Option<StringDigest>, Unreadable>;
 
-    /// Reads a range of a string for which [`digest`](Self::digest) returns a checksum. The result includes any further bytes that
-    /// the store had to read.
+    /// Reads a range of bytes from a string for which [`digest`](Self::digest) returns a checksum. The result may cover more than
+    /// `range`, if the store had to read more.
     fn string_chunk(&self, key: &str, dot: Dot, range: Range<usize>) -> Result<StringChunk, Unreadable>;
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable>;

@@ -18,7 +18,8 @@ pub enum Value {
     CounterShard(Arc<CounterShard>),
     /// Represents a collection in the record of its key. The elements have records of their own.
     Head(CollectionType),
-    /// Gives a counter, a collection or a HyperLogLog (a string) another expiry.
+    /// Sets a new expiry for a counter, a collection or a HyperLogLog, and leaves its data as it is. For a HyperLogLog, the type is
+    /// `DataType::String`.
     Renewal(DataType),
     /// A member of a set.
     Member,
@@ -88,7 +89,7 @@ impl Value {
         matches!(self, Self::String(_) | Self::CounterShard(_) | Self::Head(CollectionType::Hash))
     }
 
-    /// Returns the type to which the value belongs in the record of a key.
+    /// Returns the data type of a key whose record holds this value; `None` if the value implies no type, as with a tombstone.
     fn data_type(&self) -> Option<DataType> {
         match self {
             Self::String(_) | Self::NotLoaded => Some(DataType::String),
@@ -130,7 +131,7 @@ impl Value {
         Cow::Owned(text.into_bytes())
     }
 
-    /// Returns how many bytes the value counts for limits of memory.
+    /// Returns the size of the value's content in bytes. Memory limits use this size.
     pub fn size(&self) -> usize {
         match self {
             Self::String(string) => string.as_bytes().len(),

@@ -16,12 +16,11 @@ use crate::types::write::{Change, SessionMarks};
 pub(super) struct DraftSource {
     /// How many other keys the transaction had changed before it first changed this key.
     order: usize,
-    /// The [`KeyCause`], such as `Append`, that all commands that have changed the key have in common; `None` if their causes
-    /// differ.
+    /// The kind of the commands that have changed the key, such as `Append`; `None` if they were of different kinds.
     ///
-    /// In two cases, the cause of a [replacement](KeyCause::is_replacement), such as `SUNIONSTORE`, stays although the causes
-    /// differ: if a delete came before the replacement, and if a new expiry follows the replacement of a collection. Peers need
-    /// this cause to notice that two concurrent replacements have mixed their elements.
+    /// There are two exceptions for a [replacement](KeyCause::is_replacement), such as `SUNIONSTORE`. It stays the cause if the key
+    /// was deleted before it, and if the collection that it wrote gets a new expiry after it. Peers need this cause to notice that
+    /// two concurrent replacements have mixed their elements.
     cause: Option<KeyCause>,
     /// Set if a command has deleted the key in a cache database, so that other nodes also delete their concurrent values. It stays
     /// set if later commands write the key.
@@ -47,8 +46,9 @@ impl Keyspace<'_> {
     /// Marks the end of a flush (such as `FLUSHDB`), which has deleted all keys of the database. The mark is an
     /// [`Invalidation::Database`] on the key with the empty name. Returns whether the mark was set, which happens only in a cache.
     ///
-    /// If the flush took several ops, no write may follow in its last op. Such a write could build on a value that arrived after
-    /// the flush had passed its key, and the nodes would not see that this value is stale.
+    /// If the flush took several ops, no write may follow in its last op. A peer's value may arrive between these ops, for a key
+    /// that the flush has already deleted. That value is stale. If a write in the last op, such as an `APPEND`, built on it, the
+    /// nodes would not see that the result is stale, too.
     pub fn invalidate_database(&mut self, database: usize) -> Result<bool> {
         let is_cache = self.op.invalidated.has(database);
         if is_cache {

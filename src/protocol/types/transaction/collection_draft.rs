@@ -213,7 +213,8 @@ impl CollectionDraft {
         }
         let address = element.ranked_address();
         let popped = &mut self.popped[end as usize];
-        // Never move `popped` back towards the end: the transaction may have pushed this element after its earlier pops.
+        // Keep the popped address that is furthest from the end. This element can be nearer to the end than one that was popped
+        // earlier, if the transaction has pushed it in between.
         let is_further = match (&*popped, end) {
             (None, _) => true,
             (Some(earlier), End::First) => *earlier < address,

@@ -202,7 +202,8 @@ impl Keyspace<'_> {
         }
         slot.stored = match &slot.continued {
             Some(Collection { records: 0, .. }) => Siblings::default(),
-            // Every record is an element that readers see, so the lookup need not search for records that have only tombstones.
+            // Each of the collection's records is an element that readers see, so none has only tombstones. That allows a cheaper
+            // lookup, which may skip such records.
             Some(collection) if collection.count == Some(collection.records) => {
                 self.records.element_with_value(key, &slot.address)?
             }

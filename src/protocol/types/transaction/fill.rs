@@ -48,8 +48,9 @@ impl Keyspace<'_> {
         self.draft(key, Some(item), Edit::Elements(CollectionDraft::with(kind, changes).into()))
     }
 
-    /// Reads the stored record that each change replaces. One walk serves all changes if the key has few records per change.
-    /// Otherwise, and from the first large record on, each change takes a lookup.
+    /// Reads the stored record that each change replaces. If the key has few records compared with the number of changes, one walk
+    /// over all records is cheaper than a lookup for each change. The walk stops at the first large record, and the remaining
+    /// changes use lookups.
     fn read_replaced(
         &self,
         key: &str,

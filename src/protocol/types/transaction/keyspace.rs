@@ -159,7 +159,7 @@ impl<'a> Keyspace<'a> {
         })
     }
 
-    /// Counts a lookup as a hit or a miss and as work, and returns `found`.
+    /// Counts a lookup as a hit or a miss, adds its cost to the transaction's work, and returns `found`.
     fn looked_up(&self, found: Option<Item>) -> Result<Option<Item>> {
         self.count_read(found.as_ref().filter(|item| item.is_string()).map_or(0, |item| item.value.size()))?;
         let mut lookups = self.lookups.get();
@@ -270,8 +270,8 @@ impl<'a> Keyspace<'a> {
         self.draft(key, None, Edit::Write)
     }
 
-    /// Records the siblings that a key had before the transaction, right before its first change. The replica then need not read
-    /// them.
+    /// Records the siblings that a key had before the transaction, so that the replica need not read them again. Call this right
+    /// before the key's first change.
     pub fn record_siblings(&mut self, key: Key, stored: Siblings) {
         self.known_siblings.push((key, stored));
     }
@@ -296,7 +296,8 @@ impl<'a> Keyspace<'a> {
         self.drafts.get(key).map_or(&Edit::Nothing, |draft| &draft.edit)
     }
 
-    /// Takes the edit out of a key's draft. The caller must write the draft again.
+    /// Takes the [`Edit`] out of a key's draft, and leaves `Edit::Nothing` in its place. The caller must store the draft again
+    /// afterwards.
     pub(super) fn take_edit(&mut self, key: &str) -> Edit {
         self.drafts.get_mut(key).map_or(Edit::Nothing, |draft| std::mem::replace(&mut draft.edit, Edit::Nothing))
     }
@@ -370,8 +371,9 @@ impl<'a> Keyspace<'a> {
                 Change::Add(Add { amount, ttl: item.expiry.ttl(), replaces_others: true })
             }
             (Edit::Restart(restart), Some(item)) => Change::Restart(restart, item.expiry),
-            // A `SET` of the same value with a time to live only changes the expiry (a *touch*). Many session stores renew like
-            // this on every page view, and a write would undo a concurrent logout on another node.
+            // A `SET` of the same value with a time to live only changes the expiry (a *touch*). Many web frameworks renew a
+            // session like this on every page view. If the op wrote the value again, that value would survive a concurrent delete
+            // on another node, and so undo a logout.
             (Edit::Set, Some(Item { value, expiry: ExpiryChange::Set(ttl @ Ttl::Millis(_)) }))
                 if self.holds_only(key, &value)? =>
             {

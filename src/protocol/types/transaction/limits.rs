@@ -14,7 +14,8 @@ pub enum KeyspaceError {
     /// An ordered write is too large for a member. Holds the [weight](super::OpSize::weight) of the largest write for which all
     /// members have enough memory.
     TooLargeForMember(usize),
-    /// A command that writes exceeds this limit on its units of work: its lookups, and the records that it iterates over.
+    /// A command that writes has done more units of work than this limit allows. Each lookup, and each record that it iterates
+    /// over, is a unit.
     TooMuchWork(usize),
     Unreadable(String),
     Interrupted(Interruption),
@@ -49,9 +50,9 @@ pub enum Limit {
 #[derive(Clone, Copy, Debug)]
 pub struct KeyspaceLimits {
     pub key_bytes: usize,
-    /// Bytes of a string, and of the name or the value of an element.
+    /// The maximum size of a string, and of the name or the value of an element.
     pub value_bytes: usize,
-    /// Changed keys and messages together.
+    /// The maximum number of changed keys and messages in one op, counted together.
     pub op_keys: usize,
     pub op_bytes: usize,
 }

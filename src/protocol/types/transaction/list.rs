@@ -19,15 +19,17 @@ use crate::types::view::Element;
 /// which would lose the order of the list.
 const MAX_POSITION_BYTES: usize = Name::SHORT_BYTES / PathLevel::BYTES * PathLevel::BYTES;
 
-/// A pushed element sorts by its *tick*, a number that follows the time of the push. This is the distance between the ticks of the
-/// first pushes of two consecutive milliseconds.
+/// A pushed element sorts by its *tick*, a number that is derived from the cluster time of the push. This is the number of ticks in
+/// one millisecond.
 const TICKS_PER_MS: u64 = 1 << 16;
-/// The [tick](TICKS_PER_MS) of an element that is pushed at cluster time 0. Pushes at the last end count up from here, and pushes
-/// at the first end count down.
+/// The [tick](TICKS_PER_MS) of an element that is pushed at cluster time 0. As time passes, pushes to the tail of a list get higher
+/// ticks, and pushes to its front get lower ones.
 const MIDDLE: u64 = 1 << 63;
-/// The `index` of the first position that an op allocates. Later ones count up at the last end, and down at the first end.
+/// The `index` of the first position that an op allocates. The op's later positions get higher indexes at the tail of a list, and
+/// lower ones at its front.
 const FIRST_INDEX: u32 = 1 << 31;
-/// The distance in [ticks](TICKS_PER_MS) between an inserted element and its neighbour, if no element bounds the other side.
+/// The distance in [ticks](TICKS_PER_MS) between an inserted element and its neighbour, if it has a neighbour on only one side at
+/// that level of the path. Between two neighbours, it gets the tick in the middle.
 const STRIDE: u64 = 1 << 32;
 
 /// One component of a *position*, the path by which a list element sorts. Encoded levels sort by `tick`, then by `op_id`, then by
@@ -37,7 +39,8 @@ struct PathLevel {
     tick: u64,
     /// The [op](Keyspace::for_op) that wrote the element.
     op_id: u64,
-    /// Orders the pushes of one op, so that those of another node never come between them.
+    /// Orders the elements that one op pushes. They can then share a `tick`, so that the pushes of another node never sort between
+    /// them.
     index: u32,
 }
 
@@ -50,7 +53,8 @@ impl PathLevel {
         let Some(other) = outermost.and_then(|element| Self::of(&element.name, 0)) else {
             return self.append_to(Vec::new());
         };
-        // Two positions of one op may have the same `tick`, because `index` orders them.
+        // The tick must differ from that of the outermost element only if another op has pushed that element. Within one op,
+        // `index` gives the order.
         let distance = u64::from(other.op_id != self.op_id);
         let tick = match end {
             End::First => self.tick.min(other.tick.saturating_sub(distance)),
@@ -74,8 +78,8 @@ impl PathLevel {
     }
 }
 
-/// Returns a position between two others, unless it would be too long. The last component of its path is `last_level` with another
-/// `tick`.
+/// Returns a position that sorts between `before` and `after`; `None` if it would be too long. The last level of the new path has
+/// the `op_id` and the `index` of `last_level`, and a `tick` that this function chooses.
 fn between(before: &[u8], after: &[u8], last_level: PathLevel) -> Option<Vec<u8>> {
     let mut path = Vec::new();
     let mut is_bounded = true;
@@ -125,8 +129,8 @@ impl Keyspace<'_> {
     /// if the caller must delete them one by one: either they are few, or a *clearing* (release 0.3.0's delete of a large
     /// collection) hides some of them. For a stream, `kept` must include all *notes*, the elements that hold its metadata.
     ///
-    /// Hidden elements from before the key last expired are deleted, too, if they lie nearer to the end of the list than a deleted
-    /// element.
+    /// The store may still have hidden elements from before the key last expired. The trim also deletes those that lie between a
+    /// deleted element and the end of the list from which that element is trimmed.
     pub fn trim_in_bulk(&mut self, key: &str, kind: CollectionType, kept: Range<u64>) -> Result<bool> {
         let item = self.collection(key, kind)?;
         let Some(stored) = self.continued(key, item.as_ref()) else { return Ok(false) };

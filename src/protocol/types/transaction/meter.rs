@@ -8,7 +8,7 @@ use super::keyspace::Keyspace;
 use super::limits::Result;
 use crate::types::record::{Entry, Value};
 
-/// A read counts one more unit of work each time it passes this many bytes.
+/// A read costs one unit of work, plus one more for each this many bytes that it returns.
 pub(super) const BYTES_PER_WORK_UNIT: usize = 4 << 10;
 const WORK_PER_CHECK: u64 = 64;
 
@@ -30,13 +30,14 @@ pub struct OpSize {
 }
 
 impl OpSize {
-    /// The bytes that each key and each element add to the op's [weight](Self::weight), which limits of memory count. Many small
-    /// writes take much more memory than their content.
+    /// The fixed overhead in bytes that each key and each element adds to the op's [weight](Self::weight), the size that memory
+    /// limits use. Without it, the limits would underestimate many small writes, which take much more memory than their content.
     pub const KEY_WEIGHT: usize = 320;
     const ELEMENT_WEIGHT: usize = 128;
 
-    /// Estimates, from finished entries, the size that their transaction had counted for them. Like that count, the estimate leaves
-    /// out the resets and counter shards that the node added when it built the entries.
+    /// Estimates the size that a transaction had counted for its changes, from the entries that these changes became. The
+    /// transaction did not count the resets and counter shards that the node added when it built the entries, so the estimate
+    /// leaves them out, too.
     pub fn of_entries(entries: &[Entry]) -> Self {
         let string_bytes =
             |value: &Option<Value>| value.as_ref().and_then(Value::string).map_or(0, |it| it.as_bytes().len());
@@ -53,7 +54,8 @@ impl OpSize {
         size
     }
 
-    /// Returns the *weight*, which limits of memory count: the bytes of the write, plus a fixed amount for each key and element.
+    /// Returns the *weight*, the size that memory limits use: the number of written bytes, plus a fixed overhead for each key and
+    /// element.
     pub fn weight(self) -> usize {
         self.bytes + self.keys * Self::KEY_WEIGHT + self.elements * Self::ELEMENT_WEIGHT
     }

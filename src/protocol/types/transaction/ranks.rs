@@ -72,7 +72,7 @@ impl Keyspace<'_> {
     }
 
     /// The fast path of `count_below`: the store counts the records in the block of `bound` without decoding them. Returns `None`
-    /// if that is not possible, as when the block has records that are not shown elements.
+    /// if that is not possible, for example because the block may have records that readers don't see.
     fn count_stored_below(
         &self,
         key: &str,
@@ -80,8 +80,8 @@ impl Keyspace<'_> {
         bound: &Name,
         end: &Bound<Name>,
     ) -> Result<Option<u64>> {
-        // The limit on a transaction's work charges more for reading a larger record, but a cursor's `count` reports no sizes. So
-        // this path serves only sorted sets, the one type whose records are all small.
+        // Reading a larger record counts as more work for the transaction, but a cursor's `count` does not report the sizes of
+        // records. So use this path only for sorted sets, the one type whose records are all small.
         if kind != CollectionType::SortedSet || matches!(self.edit_of(key), Edit::Elements(_)) {
             return Ok(None);
         }

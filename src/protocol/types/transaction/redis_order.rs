@@ -21,8 +21,8 @@ use crate::types::view::{Element, ElementRef};
 /// Redis' default for `hash-max-listpack-entries` and for `set-max-intset-entries`. In Redis, larger collections have no
 /// predictable order.
 pub const MAX_SORTED_ELEMENTS: usize = 512;
-/// Limits the names and values that a sort holds in memory. A hash that is small enough for Redis to keep its order of insertion
-/// has at most 64 KiB.
+/// The maximum total size of the names and values that a sort holds in memory. It is large enough for every hash whose order of
+/// insertion Redis keeps, because such a hash has at most 64 KiB.
 const MAX_SORTED_BYTES: usize = 256 << 10;
 
 impl Keyspace<'_> {

@@ -16,8 +16,8 @@ use crate::types::record::{
 use crate::types::view::{Element, ShownValue};
 use crate::types::write::ExpiryChange;
 
-/// The fixed weight that each key and each element adds to its bytes. These weights limit the number of short keys and elements in
-/// one op, and so the time for which other writes wait.
+/// The overhead in bytes that each key and each element adds to the [weight](SavedKey::weight) of a saved key. It limits how many
+/// short keys and elements fit into one op, and so how long other writes wait for that op.
 const KEY_WEIGHT: usize = 512;
 const ELEMENT_WEIGHT: usize = 128;
 

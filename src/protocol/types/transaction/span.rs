@@ -106,8 +106,8 @@ impl Span {
 fn ties_of(member: &Element) -> NameRange {
     let all = Span::all(SortedSet);
     let (mut range, _) = all.ending_with(End::First, member).ending_with(End::Last, member).addresses();
-    // Exclude the member whose whole name is the prefix that the long names share. That name fits into its address, so its address
-    // already gives its order.
+    // The range begins at the prefix that the long names share. Exclude a member whose whole name is that prefix: its name fits
+    // into its address, so it is already in the right order.
     if let Bound::Included(beginning) = range.start {
         range.start = Bound::Excluded(beginning);
     }
@@ -123,9 +123,11 @@ fn skip(mut elements: Elements<'_>, count: u64) -> Result<Elements<'_>> {
 }
 
 impl Keyspace<'_> {
-    /// Iterates over a range in the order that clients see. The range must not begin in the middle of a run of [ties](super::ties)
-    /// (members whose long names share a prefix, so that their addresses don't give their order), unless that run is too large to
-    /// be sorted. In that case, `unsorted` must be an element of the run.
+    /// Iterates over a range in the order that clients see. To do so, it sorts each run of [ties](super::ties): members whose long
+    /// names share a prefix, so that their addresses don't give their order.
+    ///
+    /// The range may begin in the middle of such a run only if that run is too large to be sorted. `unsorted` must then be an
+    /// element of the run.
     fn in_order(
         &self,
         key: &str,

@@ -11,7 +11,8 @@ use crate::types::record::address::{Name, NameRange};
 use crate::types::record::data_type::CollectionType;
 use crate::types::record::string::write_msgpack;
 
-/// The overhead of a field besides its name and value: its bytes in a record, and the additional bytes in memory.
+/// The overhead of a field besides its name and value. `FIELD_BYTES` is the overhead in a stored record, and `FIELD_MEMORY_BYTES`
+/// is the additional overhead in memory.
 const FIELD_BYTES: usize = 16;
 const FIELD_MEMORY_BYTES: usize = 96;
 /// The memory that the root node of the `BTreeMap` takes.

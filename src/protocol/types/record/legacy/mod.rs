@@ -17,8 +17,9 @@ use crate::causality::{Hlc, WallMs};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LegacyValue {
-    /// Release 0.2.0: what one origin added to a counter. A reset names the [run](crate::types::CounterShard::run) of increments
-    /// that it undoes. This form has no run, so no reset undoes it. The `i128` is boxed to keep the enum small.
+    /// Release 0.2.0: what one origin added to a counter. No reset applies to it, because a reset must name a
+    /// [run](crate::types::CounterShard::run) (a series of increments), and this form stores no run. The `i128` is boxed to keep
+    /// the enum small.
     CounterShard(Box<i128>),
     /// Release 0.2.0: a whole hash.
     Map(Arc<Map>),
@@ -29,7 +30,7 @@ pub enum LegacyValue {
 
 impl LegacyValue {
     /// Returns the address of the record of a [clearing](Self::Clearing), with which release 0.3.0 deleted a large collection. Each
-    /// clearing has its own record, so that reaping one clearing can't end another.
+    /// clearing has its own record, so that the reaping of one clearing can't remove another.
     pub fn clearing_address(kind: CollectionType, through: WallMs, op: Hlc) -> Name {
         Name::legacy(kind, [through.0, op.0].map(u64::to_be_bytes).as_flattened())
     }

@@ -6,8 +6,8 @@ use minicbor::{Decode, Encode};
 
 use crate::causality::{NodeId, WallMs};
 
-/// The number of low bits of a sequence number that a node counts in. The 32 bits above them hold the node id. So a sequence number
-/// is below 2^53, and is exact in JavaScript and Lua.
+/// A sequence number consists of a 32-bit node id, followed by a counter with this many bits. So it is below 2^53, and the
+/// floating-point numbers of JavaScript and Lua represent it exactly.
 const COUNTER_BITS: u32 = 21;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]

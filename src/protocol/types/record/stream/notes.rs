@@ -23,8 +23,9 @@ pub(crate) enum NoteKind {
     /// that one process adds.) If the note is keyed by #group and the group's [epoch](ConsumerGroup::epoch), it holds that group's
     /// positions in old lanes instead.
     OldLanes = 2,
-    /// The id of a process's *lane* (the entries that it adds to the stream), keyed by the process. No other process writes this
-    /// note, so a delete of the stream ends the lane even if the `State` note survives because another node wrote it concurrently.
+    /// The id of a process's *lane* (the entries that it adds to the stream), keyed by the process. The `State` note lists the
+    /// lanes, too, but it survives a delete of the stream if another node writes it concurrently. No other process writes this
+    /// note, so a delete removes it, and the process then begins a new lane.
     Writer = 3,
     /// A [`ConsumerGroup`], keyed by its name.
     Group = 4,
@@ -117,8 +118,8 @@ pub struct PendingEntry {
     pub delivered_ms: u64,
     #[n(2)]
     pub deliveries: u64,
-    /// The other consumers to which nodes delivered the entry concurrently, and which lost to the newest delivery. The
-    /// [index](NoteKind::Assignment) of each consumer's pending entries lists the entry for them, too. Only a merge fills this
+    /// If several nodes have concurrently delivered the entry to different consumers, the newest delivery wins, and this field has
+    /// the other consumers. The entry is still in their [indexes](NoteKind::Assignment) of pending entries. Only a merge fills this
     /// field.
     #[n(3)]
     pub(crate) rivals: Vec<ByteVec>,
@@ -203,8 +204,8 @@ pub(crate) fn decode_note<T: for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Option<T> 
 }
 
 /// Merges the concurrent values of a note, which come oldest first. Returns `None` if the caller must use the newest value
-/// unchanged. Only a transaction can merge the values of a group, because that also needs a second note, which says whether the
-/// group still exists.
+/// unchanged. This function does not merge the note of a consumer group. Only a transaction can do that, because it must also read
+/// a second note, which says whether the group still exists.
 pub(crate) fn merged_note(kind: NoteKind, values: &[&[u8]]) -> Option<Vec<u8>> {
     fn reduce<T: Encode<()> + for<'b> Decode<'b, ()>>(values: &[&[u8]], merge: fn(T, T) -> T) -> Option<Vec<u8>> {
         Some(encode_note(&values.iter().copied().filter_map(decode_note).reduce(merge)?))

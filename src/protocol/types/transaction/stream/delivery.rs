@@ -42,14 +42,15 @@ impl OpenLane {
         self.lane.count.saturating_sub(self.passed)
     }
 
-    /// Returns the group's position in this lane after a walk up to the id `reached`. The position never passes the last entry that
-    /// has arrived here, because another node may have added more entries to the lane.
+    /// Returns the group's position in this lane after a walk up to the id `reached`. The position is at most the lane's last entry
+    /// on this node. Later entries of the lane may still be on their way from another node, and the group must not skip them.
     fn position_at(&self, reached: StreamId) -> Lane {
         if self.lane.last <= reached { self.lane } else { Lane { last: reached, count: self.passed, ..self.lane } }
     }
 }
 
-/// Returns whether an entry is undelivered. If so, also updates `passed` of the entry's lane.
+/// Returns whether the group has yet to deliver an entry. If so, also moves the entry's lane past it, by updating the lane's count
+/// of passed entries.
 fn take(open: &mut [OpenLane], entry: &Element) -> bool {
     let Some((lane, number)) = EntryContent(&entry.value).lane_and_number() else { return false };
     match open.binary_search_by_key(&lane, |open| open.lane.id) {

@@ -119,8 +119,8 @@ impl Keyspace<'_> {
         let writer = NoteKind::Writer.name(&[&self.op.process.to_be_bytes()]);
         if let Some(id) = self.note(key, &writer)? {
             let lane = match state.lanes.get(id) {
-                // The state keeps only the last lane of each node. Another lane of this node has greater ids, so this process's
-                // lane has moved to the separate element that holds the old lanes.
+                // The stream's state keeps only the last lane of each node. If it lacks this process's lane, another lane of this
+                // node has taken its place. So look in the separate note that holds the old lanes.
                 None => self.all_lanes(key, state)?.get(id),
                 recent => recent,
             };

@@ -66,10 +66,12 @@ impl Keyspace<'_> {
         } else if creations.is_empty() {
             values.retain(ConsumerGroup::predates_creations);
         }
-        // Groups of one name that were created concurrently merge into one group, which exists while any of the notes that mark
-        // their creations does. A group stores its positions in old lanes (the entries of earlier processes) in a separate note,
-        // whose name includes the group's `epoch`. The merged group keeps only one epoch, and would not find the other notes. So
-        // load the positions from all these notes before the merge.
+        // If nodes have concurrently created groups of the same name, these merge into one group. It exists for as long as any of
+        // their creation notes does.
+        //
+        // Each of them stores its positions in old lanes (the entries of earlier processes) in a separate note, whose name includes
+        // its `epoch`. The merged group keeps only one epoch, so it would find only one of these notes. Therefore load the
+        // positions from all of them before the merge.
         if values.windows(2).any(|pair| pair[0].epoch != pair[1].epoch) {
             for value in &mut values {
                 value.positions = self.all_positions(at, value)?;
@@ -166,8 +168,8 @@ impl Keyspace<'_> {
         }
     }
 
-    /// Prepares the groups for an `XSETID` back to `last_id`, after which new entries can reuse ids. As in Redis, a group does
-    /// not deliver a new entry whose id it has already passed.
+    /// Prepares the groups for an `XSETID` that lowers the stream's last id to `last_id`, so that new entries can reuse ids. Each
+    /// group that has read beyond `last_id` will skip the new entries up to its own last id, as in Redis.
     pub(super) fn bar_delivered_ids(&mut self, key: &str, last_id: StreamId) -> Result<()> {
         let groups = self.groups(key)?.collect::<Result<Vec<_>>>()?;
         for (name, group) in groups.into_iter().filter(|(_, group)| group.last_id > last_id) {
