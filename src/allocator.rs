@@ -11,8 +11,8 @@ use std::{io, thread};
 
 use mimalloc::MiMalloc;
 
-/// One thread often frees memory that another thread allocated. With the system's allocator, this costs a sixth of all
-/// CPU time.
+/// The node uses mimalloc because one thread often frees memory that another thread has allocated. With the system's allocator, this
+/// costs a sixth of all CPU time.
 #[global_allocator]
 static ALLOCATOR: NodeAllocator = NodeAllocator;
 
@@ -40,9 +40,9 @@ unsafe impl GlobalAlloc for NodeAllocator {
     }
 }
 
-/// The numeric value of `mi_option_purge_delay` in mimalloc.h. The test `allocator_frees_soon_…` fails if an update of mimalloc
-/// renumbers the options. That test sets the option by its name. The node reads the option by this number and logs its value, which
-/// the test then checks.
+/// The numeric value of `mi_option_purge_delay` in mimalloc.h. If an update of mimalloc renumbers the options, the test
+/// `allocator_frees_soon_…` fails. It sets the option by name, and checks the value in the node's log, which the node has read by
+/// this number.
 const PURGE_DELAY: c_int = 15;
 const PURGE_DELAY_MS: c_long = 10;
 const DELAYS_PER_FORCED_PURGE: u32 = 10;

@@ -73,7 +73,7 @@ fn add_line(paths: &[PathBuf], line: &str) -> Result<(), CliError> {
     paths.iter().try_for_each(|path| open_tokens(path).map(drop))?;
     for path in paths {
         let (mut file, text) = open_tokens(path)?;
-        // Several paths may lead to one file, and nodes reject a repeated line.
+        // Don't add the line twice if several paths lead to one file: nodes reject a file with a repeated line.
         if !text.contains(line) {
             let separator = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
             let written = file.write_all(format!("{separator}{line}\n").as_bytes());
@@ -83,7 +83,7 @@ fn add_line(paths: &[PathBuf], line: &str) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Opens a valid or empty file with tokens for appending, and returns it with its content.
+/// Opens or creates a tokens file for appending, and returns it with its content. Fails unless the file is empty or valid.
 fn open_tokens(path: &Path) -> Result<(File, String), CliError> {
     let unusable = |why: String| CliError::Usage(format!("no token was made: {} {why}", path.display()));
     let opened = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(path);

@@ -5,7 +5,7 @@ use std::{fmt, io};
 
 use causeway_client::RawResponse;
 
-/// Why a command failed, or that its result is negative.
+/// The reason why a command has ended early, has failed, or has a negative result, such as a missing key.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CliError {
     /// The command was executed, and the result is negative: there is no such key, or nodes differ.

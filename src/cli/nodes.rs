@@ -77,8 +77,8 @@ impl EnvironmentNode {
         format!("{scheme}://{}", reachable(self.listen))
     }
 
-    /// Returns a TLS configuration that trusts only the node's configured certificate. That certificate need not
-    /// list the local address.
+    /// Returns a TLS configuration that trusts only the node's configured certificate. It does not check the host name, so the
+    /// certificate need not list the local address to which the command connects.
     fn tls_config(&self) -> Result<ClientConfig, CliError> {
         let Some(path) = &self.certificate else { return tls_config(ServerTrust::Authorities(None), None) };
         let certificates = tls::certificates(&read_pem(path)?).map_err(|why| unusable(path, &why))?;

@@ -71,7 +71,7 @@ struct Acknowledgements {
 }
 
 impl WriteArgs {
-    /// Sends `PATCH /set`. Prints the sum after an add, or else the dot.
+    /// Sends `PATCH /set`. Prints the counter's new sum if the request adds to a counter, and otherwise the write's dot.
     pub(super) async fn set(&self, client: &NodeClient, request: RawRequest) -> Result<SetAnswer, CliError> {
         let answer = self.send(client, request, "a write with --idempotency-key is safe to repeat there").await?;
         let written: SetAnswer = parse(&answer)?;

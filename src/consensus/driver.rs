@@ -48,7 +48,8 @@ impl ConsensusGroup {
         };
         let mut last_tick = Instant::now();
         loop {
-            // A longer gap between two ticks means that the process was frozen. The rules must not count that time.
+            // Count at most two tick intervals since the last tick. A longer gap means that the process was frozen, and that time
+            // must not count toward the timeouts of the rules.
             let awake = std::mem::replace(&mut last_tick, Instant::now()).elapsed().min(2 * TICK);
             driver.tick(awake).await;
             let _ = timeout(TICK, self.context.wake.notified()).await;
@@ -64,7 +65,7 @@ struct GroupDriver<'a> {
     side_state: SideState,
     rivalry: RivalryRule,
     began: Instant,
-    /// The time that is left of [`FIRST_ANSWERS`].
+    /// How much longer this node waits for the first response of each peer; see [`FIRST_ANSWERS`].
     wait_for_answers: Duration,
 }
 
@@ -136,8 +137,8 @@ impl GroupDriver<'_> {
 
     fn update_side(&mut self, awake: Duration, host: HostCondition, reports: &VoterReports<'_>) {
         let context = &self.group.context;
-        // Read `is_idle` first, and the view second. In this order, `is_idle` guarantees that the view includes all direct writes
-        // (those that run without Raft).
+        // Check for running direct writes (those that run without Raft) first, and read the view second. If none was running, the
+        // view then includes them all. In the other order, a write could end between the two reads, and be missing from the view.
         let activity =
             OwnActivity { is_idle: self.group.direct.is_idle(), is_receiving_state: host.is_receiving_state };
         let durable = context.durable();
@@ -191,12 +192,13 @@ impl GroupDriver<'_> {
         }
     }
 
-    /// Publishes this node's report for its peers. Call this after publishing the route, which decides where new ordered writes
-    /// run. Otherwise a write could still start on the old route after the peers have got the report.
+    /// Publishes this node's report for its peers. First publish the *route*, which decides where new ordered writes run. Otherwise
+    /// the peers could act on the new report while this node still starts writes on the old route.
     fn publish_report(&self, reports: &mut VoterReports<'_>) {
-        // The founder of a new group first gets all ops of the version vectors that the nodes report. So a node reports its vector
-        // only after its direct writes (those that run without Raft) have ended. Writes without a quorum are the exception: they
-        // continue until there is a primary, and are merged later.
+        // Before a node founds a group, it waits until it has all ops in the version vectors that the other nodes report. That must
+        // cover all their direct writes (those that run without Raft), so a node reports its vector only after these writes have
+        // ended. A node that writes without a quorum reports it at once: such writes continue until there is a primary, and are
+        // merged later.
         let has_all = match reports.own.group_state {
             GroupState::WithoutQuorum => true,
             GroupState::Searching | GroupState::Partitioned => self.group.direct.is_idle(),

@@ -52,8 +52,8 @@ impl FollowerProgress {
             || has_applied
             || state.context.host.condition().is_receiving_state
             || state.is_applying.load(Ordering::Relaxed);
-        // Whether the primary has a quorum. The state that the primary reports to its peers says so (`Led`). But if this node has
-        // just applied an entry, that proves a quorum sooner than the next report.
+        // Whether the primary has a quorum. The primary says so by reporting the state `Led`, but its report may be out of date. So
+        // it also counts if this node has just applied an entry, because only a primary with a quorum can commit one.
         let is_leading =
             reports.report_of(voter).is_some_and(|report| report.group_state == GroupState::Led || has_applied);
         // This node gets reports only from the nodes in its configured list. If the primary is not in that list, assume that it has

@@ -30,8 +30,8 @@ pub struct ConsensusGroup {
     pub(crate) context: Arc<GroupContext>,
     pub(crate) report: Mutex<VoterReport>,
     pub(crate) member: watch::Sender<Option<Arc<RaftMember>>>,
-    /// Asks the [driver](crate::driver) task to join a group, and holds the journal with which this node starts in that group. It
-    /// is set when a member of that group calls this node while this node is in no group.
+    /// A pending request that the [driver](crate::driver) task join a group. It is set if this node is in no group, and a member of
+    /// a group calls it. The value is the initial journal for that group.
     pub(crate) invitation: Mutex<Option<JournalRecord>>,
     pub(crate) direct: DirectWrites,
     pub(crate) stopping_since: OnceLock<Instant>,
@@ -138,8 +138,8 @@ impl ConsensusGroup {
     }
 
     /// Whether a peer might be able to replace this node as the primary. Normally that peer must report that it serves clients, is
-    /// not stopping, and keeps up with the group's entries. But reports are slightly out of date. So while this node serves
-    /// clients, and for a second afterwards, any peer that answers counts.
+    /// not stopping, and keeps up with the group's entries. But a peer's report is slightly out of date, and may not show that yet.
+    /// So any peer that answers counts if this node itself was [serving](crate::HostCondition::is_serving) within the last second.
     pub fn may_have_successor(&self) -> bool {
         let has_just_served = self.last_served.lock().is_some_and(|at| at.elapsed() < FRESH);
         self.context.peers.lock().answering().any(|peer| has_just_served || (peer.is_fit && peer.is_current))
@@ -200,8 +200,8 @@ impl ConsensusGroup {
             return self.direct.answer(context, vector, *batch).await;
         }
         let member = match self.member() {
-            // Decline the call if the caller's node now reports another voter id than the one in the call, or none. The other nodes
-            // assume that the old voter id will never vote again, and may have formed a new group.
+            // Decline a call from an outdated voter id: the caller's node now reports another id, or none. The other nodes assume
+            // that the old id will never vote again, and may have formed a new group.
             Some(_) if context.peers.lock().is_replaced(from) => return None,
             Some(member) => member,
             None => self.join(joining(group?, to, from)).await?,

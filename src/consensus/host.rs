@@ -71,9 +71,11 @@ pub struct HostCondition {
 pub enum RunMode {
     /// The batch writes only to tentative entries, which the primary proposes to the group.
     Proposed(Proposal),
-    /// The batch runs without a quorum. Its writes become this node's own ops, with the flag `is_ordered`.
+    /// The batch runs without a quorum. Its writes become this node's own ops, but are marked as ops of an ordered database
+    /// (`Op::is_ordered`).
     Direct,
-    /// The writes become this node's own ops, like the writes to an active-active database.
+    /// The node needs no group, or none can form yet. The batch's writes become this node's own ops, like the writes to an
+    /// active-active database.
     Unordered,
 }
 

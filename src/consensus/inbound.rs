@@ -56,8 +56,9 @@ async fn take_over(member: &RaftMember, HandOverCall { ballot, successor, last }
     if member.raft.handle_transfer_leader(request_for(successor)).await.ok()?.is_ok() {
         return Some(GroupAnswer::Accepted);
     }
-    // This node is the successor, but lacks the primary's last entry. `openraft` then keeps the leader lease, so this node would
-    // reject all vote requests for another second. To end the lease, repeat the request with another voter as the successor.
+    // This node is the successor, but can't campaign, because it lacks the primary's last entry. In that case `openraft` keeps the
+    // old primary's leader lease, and rejects all vote requests for another second. It does end the lease if the successor is
+    // another voter. So pass it the request again, with the old primary named as the successor.
     let _ = member.raft.handle_transfer_leader(request_for(ballot.candidate)).await;
     None
 }

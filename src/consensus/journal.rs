@@ -104,8 +104,8 @@ impl Journal {
     }
 
     pub(crate) async fn keep_writing(&self, host: &dyn GroupHost) {
-        // How many more bytes may be appended to the file. It starts at 0, so that the first write replaces the file,
-        // whose end may be torn.
+        // How many more bytes may be appended before the whole file must be rewritten. It starts at 0, which makes the first write a
+        // rewrite, because a crash may have left a torn record at the end of the old file.
         let mut capacity = 0;
         let mut has_failed = false;
         loop {

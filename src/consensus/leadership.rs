@@ -22,12 +22,13 @@ const KEPT_FOR: Duration = Duration::from_secs(30);
 
 pub(crate) struct Leadership {
     pub(crate) term: u64,
-    /// Whether the primary accepts batches: a quorum responds, and no leadership transfer has begun. At other times, the client of
-    /// an accepted batch could not learn whether it has run, so the primary declines the batch without running it.
+    /// Whether the primary accepts batches: a quorum responds, and no leadership transfer has begun. At other times, the primary
+    /// declines each batch without running it. If it ran the batch, the entry might never be committed, and the client could not
+    /// learn whether its commands have taken effect.
     pub(crate) is_open: AtomicBool,
     context: Arc<GroupContext>,
     jobs: mpsc::UnboundedSender<EntryJob>,
-    /// The bundles that the primary has accepted in this term, by sender.
+    /// The bundles that the primary has accepted in this term. The key is the random id of the sending node ([`BatchId::sender`]).
     taken: Mutex<BTreeMap<u64, TakenBundles>>,
     /// The total size of the waiting and running batches. When it reaches a quarter of the memory pool, the primary declines
     /// further bundles.

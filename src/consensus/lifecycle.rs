@@ -26,11 +26,12 @@ pub(crate) struct MemberLifecycle<'a> {
     /// The tasks that run Raft at this node. `None` if the node is in no group, or if its Raft has failed.
     tasks: Option<MemberTasks>,
     failure: Option<RaftFailure>,
-    /// The journal's content that [`Self::give_up_vote`] has stored. The member restarts from it if this node's removal is undone.
+    /// The journal that [`Self::give_up_vote`] stored when this node was removed from the cluster. If the removal is undone, Raft
+    /// restarts from this journal.
     kept_while_removed: Option<JournalRecord>,
     awaited: Option<AwaitedOps>,
-    /// Whether a majority of this node's group could consist of voters that are not in this node's configured list. Those voters
-    /// could keep the group running. So this node does not leave to form a new group, or two groups could accept writes.
+    /// Whether this node's group might keep running without the nodes that this node is configured with, because its other voters
+    /// could be a majority. If so, this node must not leave the group to form a new one: both groups could then accept writes.
     is_outlived: bool,
     /// Whether the journal has this node's voter id.
     has_identity: bool,
@@ -99,8 +100,8 @@ impl<'a> MemberLifecycle<'a> {
             // Stopping waits for the disk. It runs in a task of its own, so that a hung disk does not block the driver.
             tokio::spawn(tasks.stop());
         }
-        // Keep telling the peers this node's last position in its group, and that group's voters. A member whose Raft has failed
-        // may vote again after a restart.
+        // Even if Raft has failed here, keep reporting this node's last log position in its group, and the group's voters. The peers
+        // must still count this node as a member, because it may vote again after a restart.
         MemberStatus { position: reports.own.group, voters: reports.own.voters.clone(), ..MemberStatus::default() }
     }
 
@@ -135,9 +136,9 @@ impl<'a> MemberLifecycle<'a> {
     /// Stores this node's voter id before the node joins a group. The founder of a group makes each node a voter before that node
     /// has joined. If the node restarted in between with a new voter id, its peers would assume that it has lost its disk.
     ///
-    /// The node stores the id only once a group can form. The id is stored in the journal, and a node that starts with a journal
-    /// never enters the state `Unordered`. In that state, a node accepts writes as in an active-active database while a peer has no
-    /// ordered databases in its settings.
+    /// The node does not store the id until a group can form, because storing it creates the journal. A node that starts with a
+    /// journal never enters the state `Unordered`. It needs that state while a peer has no ordered databases in its settings: no
+    /// group can form then, and the state lets the node accept writes as in an active-active database.
     async fn store_identity(&mut self, reports: &VoterReports<'_>) {
         let lacks_primary = matches!(
             reports.own.group_state,
@@ -160,9 +161,9 @@ impl<'a> MemberLifecycle<'a> {
     /// have formed a new group. If the operator later adds this node again, its old vote must not revive the old group.
     ///
     /// The node keeps its Raft log, under a new voter id, because the log may have the only copy of an acknowledged write. If the
-    /// removal is undone, the node is a member without a vote. If its group has a primary, that primary overwrites the uncommitted
-    /// entries. If the group can never have a quorum again, its members apply the most advanced of their logs before they
-    /// [form a new group](crate::rules::forming), and that can be this log.
+    /// removal is undone, the node returns to its old group as a member without a vote. If that group has a primary, the primary
+    /// overwrites the log's uncommitted entries. If the group has lost its quorum permanently, its members [form a new
+    /// group](crate::rules::forming). Before that, they apply the most advanced of their logs, which may be this node's.
     pub(crate) async fn give_up_vote(&mut self) {
         let Some(tasks) = self.tasks.take() else { return };
         let last_state = tasks.stop().await;

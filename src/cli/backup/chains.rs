@@ -18,8 +18,9 @@ use crate::output::{self, counted};
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 
-/// A downloaded backup can include ops that the archive lacks. If most nodes still lack those ops this long after the backup was
-/// taken, the agent considers the ops lost, and discards the backup.
+/// How long a downloaded backup may wait for the agent to fetch the ops that the backup includes. The archive may reach a point
+/// where it has all writes of a majority of the members up to this long after the backup, and still lack some of those ops. The
+/// agent then considers them lost, and discards the backup.
 const LOST_AFTER_MS: u64 = 60_000;
 
 type ChainDownload = Box<(BegunChain, BackupHead)>;
@@ -104,9 +105,9 @@ impl ChainMaker {
         }
     }
 
-    /// Call this before the agent skips ops that no node can supply, which leaves a gap in the archive. If a downloaded backup is
-    /// waiting for the agent to fetch its ops, this finishes the backup now, because the op files before the gap will never get
-    /// those ops. Returns whether the download of a new full backup may begin.
+    /// Call this before the agent skips ops that no node can supply, which leaves a gap in the archive. A downloaded backup normally
+    /// stays unfinished until the agent has fetched all ops that the backup includes. The agent will never fetch the skipped ops, so
+    /// this finishes such a backup now. Returns whether the download of a new full backup may begin.
     pub(super) fn prepare_gap(&mut self, archive: &mut ArchiveWriter) -> bool {
         match std::mem::take(&mut self.stage) {
             ChainStage::Downloaded(download) => self.finish(archive, download.0),

@@ -196,7 +196,8 @@ impl BackupSource<'_> {
     }
 }
 
-/// Passes the bytes of a file to `take`. Another thread reads them, so that a signal can end the wait for a pipe.
+/// Passes the bytes of a file to `take`. The file may be a pipe whose reads block, so another thread reads it. A signal can then
+/// still stop the command.
 async fn copy(path: &Path, mut take: impl FnMut(&[u8]) -> Result<(), BackupError>) -> Result<(), CliError> {
     let (sender, mut blocks) = tokio::sync::mpsc::channel(1);
     let path = input_path(path).to_owned();
@@ -239,8 +240,9 @@ fn list_files(directory: &Path) -> Result<(), CliError> {
     output::line(table)
 }
 
-/// Requests a backup, and returns the response as a stream. Even with `allow_behind`, the first request goes without that parameter.
-/// So if the node is catching up, it rejects the request, and this function warns the user before it retries.
+/// Requests a backup, and returns the response as a stream. A node that has not caught up with its peers rejects the request. With
+/// `allow_behind`, this function then warns the user, and repeats the request with that parameter. It omits the parameter at first,
+/// to learn whether the warning is needed.
 async fn request(client: &NodeClient, allow_behind: bool) -> Result<RawResponse, CliError> {
     let request = RawRequest::get("/backup").stream();
     let answer = client.send(&request).await?;

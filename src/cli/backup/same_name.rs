@@ -1,5 +1,6 @@
-//! Distinguishes clusters of the same name by their *first ops*: the earliest ops that a backup includes. Every node of the
-//! backup's cluster has one of these ops, unless it is empty. The name is not enough, because most clusters have the default name.
+//! Tells whether a node or a backup belongs to the same cluster as an earlier backup. The cluster's name is not enough, because most
+//! clusters have the default name. So this module uses the backup's *first ops*: the earliest ops that it includes. Every node of
+//! the backup's cluster has one of these ops, unless the node is empty.
 
 use std::path::Path;
 

@@ -21,8 +21,9 @@ const PREFIX: &str = "CAUSEWAY_";
 /// The variable that names the configuration file.
 const FILE_VARIABLE: &str = "CAUSEWAY_CONFIG";
 
-/// Commands and `deploy/` use these variables. A node ignores them, and those of the tests (`CAUSEWAY_TEST_…`), so that it can
-/// start from a shell that exports them.
+/// Environment variables that the CLI commands and the files in `deploy/` use, but that are not settings of a node. A node normally
+/// rejects an unknown `CAUSEWAY_…` variable. It ignores these, and those of the tests (`CAUSEWAY_TEST_…`), so that it can start from
+/// a shell that exports them.
 const IGNORED_VARIABLES: &[&str] = &[
     "CAUSEWAY_EDGE_NETWORK",
     "CAUSEWAY_IMAGE",
@@ -150,8 +151,8 @@ impl MergedValues {
         }
     }
 
-    /// Parses a number whose value is not needed to validate other settings. If the value is invalid, this records a problem and
-    /// returns 0, and [`Self::finish`] fails later.
+    /// Like [`Self::number`], but returns 0 for an invalid value. The problem is still recorded, so [`Self::finish`] fails later.
+    /// Don't use the result to validate other settings, because it may be that 0.
     pub(super) fn limit(&mut self, key: &str, range: RangeInclusive<u64>) -> u64 {
         self.number(key, range).unwrap_or(0)
     }

@@ -1,8 +1,8 @@
 //! The memory of a node, and the settings that derive from it. Their defaults in [`SETTINGS`](super::SETTINGS) are those for 1 GiB.
 //!
-//! The [memory pool](causeway_util::budget::MemoryPool) gets half of the memory. The caches, the write buffers and the executable take
-//! most of the other half. Each budget also lets one command, reply or push go beyond its limit. The allocator's overhead adds about
-//! 40 % if open transactions fill the budget for request bodies.
+//! The [memory pool](causeway_util::budget::MemoryPool) gets half of the memory. The caches, the write buffers and the executable
+//! take most of the other half. The pool's budgets are not exact limits: each budget lets one command, reply or push exceed it. And
+//! if open transactions fill the budget for request bodies, the allocator's overhead adds about 40 %.
 //!
 //! A table in docs/operating/limits.md lists the memory that a node needs in addition. Two of its figures are derived as follows:
 //!
@@ -80,8 +80,9 @@ impl Memory {
         Self(self.0.min(USUAL_BYTES))
     }
 
-    /// Reads the size limit for the write or the reply of a Redis command. The default is large enough for any write that a request
-    /// can ask for, unless the node has little memory.
+    /// Reads the size limit for the data that one Redis command writes, and for its reply. The default is five times the default
+    /// limit for a request, or five times `request_bytes` if that is higher. That fits any write that a request can cause. With less
+    /// than 1 GiB of memory and no raised request limit, the default shrinks in proportion to the memory.
     pub(super) fn result_bytes(self, values: &mut MergedValues, request_bytes: usize) -> usize {
         match values.optional_limit("max_result_bytes", 1 << 16..=640 << 20) {
             Some(configured) => configured as usize,

@@ -72,7 +72,7 @@ pub struct Config {
     pub sharding: Option<Arc<Sharding>>,
     /// The limit for the keys and values of all cache databases.
     pub redis_cache_max_bytes: u64,
-    /// The address of the port that is only a Sentinel, if there is one.
+    /// The address of the Sentinel port, if there is one. At that port, the node acts only as a Redis Sentinel.
     pub sentinel_listen: Option<SocketAddr>,
     /// The host and the port by which clients reach the Sentinel port.
     pub sentinel_advertise: Option<(String, u16)>,
@@ -98,7 +98,7 @@ pub struct Config {
     /// How many connections each HTTP listener may have.
     pub max_connections: usize,
     pub redis_max_connections: usize,
-    /// The largest write and the largest reply of a Redis command.
+    /// The size limit for the data that one Redis command writes, and for its reply.
     pub max_result_bytes: usize,
     pub max_script_ms: u64,
     pub max_script_bytes: usize,
@@ -187,8 +187,8 @@ pub struct DiskSettings {
 
 #[derive(Clone, Copy, Debug)]
 pub struct FindingSettings {
-    /// How long `GET /findings` lists an *incident* (a finding about past events) after its last event. An example is a queue
-    /// element that was delivered to two consumers.
+    /// How long `GET /findings` lists an *incident* after it last happened. An incident is a finding about past events, for example
+    /// that a queue element was delivered to two consumers.
     pub incident_ms: u64,
     /// If the continuous backup is older than this, the node reports a finding. `None` if no backup is expected.
     pub backup_max_age_ms: Option<u64>,
@@ -205,8 +205,8 @@ pub enum PeerListen {
         /// If set, the node drops connections whose local address is outside this subnet.
         subnet: Option<IpNet>,
     },
-    /// At the addresses of a host name. The node listens on all interfaces, but drops a connection unless the name resolves to the
-    /// connection's local address. So peers can use only the network of that name, even if the addresses change.
+    /// At the addresses that a host name resolves to. The node listens on all interfaces, but drops each connection that arrives at
+    /// another local address. This keeps peers on one network, even if the node's address in that network changes.
     Name { host: String, port: u16 },
 }
 

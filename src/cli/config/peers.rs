@@ -153,8 +153,8 @@ fn take_ports(values: &mut MergedValues, own_port: Option<u16>, tls: Option<&Tls
     Some(ports.into_iter().map(|port| PeerAddress { id: None, url: local_url(port, tls) }).collect())
 }
 
-/// Returns the URL for a port in `PEER_PORTS`, which has no schemes. If this node uses TLS, the other nodes on this machine are
-/// expected to use it, too.
+/// Returns the URL of the node at a port in `PEER_PORTS`. That list does not say `http` or `https`, so assume that the other nodes
+/// on this machine use TLS if this node does.
 fn local_url(port: u16, tls: Option<&TlsSettings>) -> String {
     let scheme = if tls.is_some_and(|(files, _)| files.identity.is_some()) { "https" } else { "http" };
     format!("{scheme}://127.0.0.1:{port}")

@@ -129,8 +129,8 @@ impl Protection {
         peers: Option<&PeerListen>,
         (files, _): &TlsSettings,
     ) {
-        // Peers don't authenticate with tokens. So tokens are enough to protect the clients' listener only if peers don't use it,
-        // too.
+        // Tokens protect only the routes for clients, and not those for peers. So if peers share the clients' listener, tokens alone
+        // don't protect that listener.
         let only_clients = !matches!(peers, Some(PeerListen::WithClients));
         let requires_peer_certificates = files.identity.is_some() && files.authorities.is_some();
         let is_protected = self.secrets.is_some() || (requires_peer_certificates && only_clients);

@@ -84,7 +84,8 @@ pub(super) fn take_ordered(
     if needs_majority && peers.is_some_and(|peers| peers.len() < 2) {
         return values.invalid(MAJORITY_KEY, "0 in a cluster of fewer than three nodes");
     }
-    // `causeway init` writes the default, `all`, explicitly. So don't warn about that value at a node that only serves HTTP.
+    // At a node without a Redis port, ignore the value `all` without a warning. It is the default, and `causeway init` writes it
+    // into the configuration file, so it does not show that the user wants ordered databases here.
     if named == u16::MAX && !needs_majority && !has_port {
         return None;
     }

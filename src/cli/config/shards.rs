@@ -19,8 +19,8 @@ pub(crate) fn parse_shard(entry: &str) -> Option<Shard> {
     Some(Shard { name: parse::name(name.trim()).ok()?, host: host.to_ascii_lowercase(), port, slots })
 }
 
-/// Returns `None` if there is no map. The map also applies to a node without a Redis port, because HTTP must reject the keys of
-/// other shards.
+/// Reads the shard map. Returns `None` if there is none. The map also applies to a node without a Redis port, because HTTP must
+/// reject the keys of other shards.
 pub(super) fn take(values: &mut MergedValues, cluster: Option<&str>) -> Option<Sharding> {
     let entries = values.optional_list(SHARDS_KEY, EXPECTED).filter(|entries| !entries.is_empty())?;
     let mut shards = Vec::new();

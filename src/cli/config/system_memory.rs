@@ -52,7 +52,7 @@ struct ControlGroup {
 }
 
 impl ControlGroup {
-    /// Returns `None` for an entry of `/proc/self/cgroup` that is about other resources.
+    /// Returns the control group that an entry of `/proc/self/cgroup` names, or `None` if that entry is not about memory.
     fn of_entry(root: &Path, entry: &ProcessCGroup) -> Option<Self> {
         let group = entry.pathname.strip_prefix('/')?;
         let (mount, files): (_, &[_]) = match &entry.controllers[..] {

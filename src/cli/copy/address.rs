@@ -15,7 +15,7 @@ const DEFAULT_PORT: u16 = 6379;
 
 #[derive(Clone, Default)]
 pub(super) struct ServerAddress {
-    /// `FROM` or `TO`.
+    /// The name of the command-line argument that has this address, for messages: `FROM` for the source, `TO` for the target.
     pub(super) argument: &'static str,
     /// A name or an IP address, without brackets.
     pub(super) host: String,

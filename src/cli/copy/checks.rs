@@ -33,9 +33,9 @@ impl Transfer {
         let mut info = ServerInfo::of(&mut self.source).await?;
         let moment = info.time_ms();
         let mut waited = Duration::ZERO;
-        // The node's *horizon* is the time up to which it has all writes of its peers. Wait until the horizon has reached the start
-        // of this call. The node's clock may jump forward or back, so that start is computed in two ways, and the horizon must
-        // reach both: `moment`, and the node's current time minus `waited`.
+        // The node's *horizon* is the time up to which it has all writes of its peers. Wait until the horizon has reached the time
+        // at which this call began, by the node's clock. That clock may jump forward or back meanwhile. So the horizon must reach
+        // two estimates of that time: the clock's reading at the start of the call, and its current reading minus the time waited.
         while let Some(horizon) = info.number("causeway_complete_ms").filter(|_| info.peers() > 0)
             && (Some(horizon) < moment || Some(horizon + waited.as_millis() as u64) < info.time_ms())
         {

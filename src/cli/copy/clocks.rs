@@ -10,7 +10,7 @@ const TOLERANCE_MS: u64 = 5_000;
 
 #[derive(Default)]
 pub(super) struct ClockSkew {
-    /// How far the target's clock is ahead.
+    /// How far the target's clock is ahead of the source's; negative if it is behind.
     lead_ms: i64,
     /// The source's time in Unix milliseconds at the last measurement, and when that measurement was made.
     source_time: Option<(u64, Instant)>,

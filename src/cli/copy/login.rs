@@ -25,8 +25,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The settings of TLS that both sides share.
 #[derive(Clone)]
 pub(super) struct SharedTls {
-    /// A file with CAs to trust in addition to the system's CAs. The file does not replace the system's CAs, because only one of
-    /// the two servers may have a certificate from a private CA.
+    /// A file with CAs to trust in addition to the system's CAs. Those stay trusted, because one server's certificate may come from
+    /// a private CA, and the other's from a public one.
     pub(super) ca_file: Option<PathBuf>,
     pub(super) identity: Option<Arc<CertifiedIdentity>>,
 }

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use super::connection::ReplyItem;
 use super::pages::number;
 
-/// No reply that the copy asks for is nested more deeply.
+/// The limit for the nesting of arrays in a reply. The replies to the copy's commands stay within it.
 const MAX_DEPTH: usize = 8;
 const UNEXPECTED: &str = "a reply has an unexpected form";
 

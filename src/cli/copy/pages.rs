@@ -87,7 +87,7 @@ impl PageRequest {
     }
 }
 
-/// Removes the cursor from the reply of a scan. Returns `None` after the last page.
+/// Removes the cursor from the reply of a scan, and returns it. Returns `None` if the reply is the last page.
 pub(super) fn take_cursor(words: &mut Vec<Vec<u8>>) -> Result<Option<u64>, String> {
     let cursor = words.drain(..words.len().min(1)).next().and_then(|word| number(&word));
     Ok(Some(cursor.ok_or("the reply of a scan has no cursor")?).filter(|cursor| *cursor != 0))
@@ -106,8 +106,8 @@ pub(super) fn number<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
 }
 
 impl Page {
-    /// Returns the sum of the hashes of the page's elements. `request` is the request that has read this page. For equal
-    /// values, the sum over all pages of a key is equal at all servers, wherever each server ends its pages.
+    /// Returns the sum of the hashes of the page's elements. `request` is the request that has read this page. If two servers have
+    /// the same value for a key, the sums over all its pages are equal, even if the servers split the value into different pages.
     pub(super) fn hash(&self, request: PageRequest) -> u128 {
         let hash_of = |(index, element): (u64, &[Vec<u8>])| match (self.key_type, element) {
             // Servers format scores differently, so the parsed number is hashed. Adding 0.0 turns -0.0 into 0.0.

@@ -67,11 +67,11 @@ async fn masters(
     Ok(masters)
 }
 
-/// Checks that `address`, which a server lists for itself in its slot map, really leads to that server or to its cluster. `named`
-/// is the `INFO` of that server.
+/// Checks that `address`, which a server lists for itself in its slot map, really leads to that server or to its cluster. `named` is
+/// the `INFO` of that server, read at the address that the user has given.
 ///
-/// Two separate sets of shards may have the same slot map. Without this check, the printed commands could write to the set that the
-/// user has not named.
+/// Two separate sets of shards may have identical slot maps, with the same addresses. An address in one set's map can then lead to
+/// the other set, and without this check the printed commands could write there.
 async fn check_leads_back(job: &CopyJob, address: &ServerAddress, named: &ServerInfo) -> Result<(), CliError> {
     let found = ServerInfo::of(&mut CopySide::connect(address.clone(), job.tls.clone()).await?).await?;
     if found.process() == named.process() || ServerRelation::of(named, &found) == ServerRelation::OneCluster {

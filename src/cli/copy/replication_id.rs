@@ -1,8 +1,9 @@
 //! Decides whether a server still has the data that the command has seen there.
 //!
 //! `INFO` has the id of the process (`run_id`), the *replication id* of its data (`master_replid`), and the server's replication
-//! offset (`master_repl_offset`). If a Redis has branched off from an earlier replication id, it also reports that id, and the first
-//! offset under that id that it lacks. For a Causeway node, the replication id identifies its log.
+//! offset (`master_repl_offset`). A Redis gets a new replication id when it is promoted to master, for example. It then also reports
+//! its previous id, and the offset at which it *left* that id: it has the old id's writes only below that offset. For a Causeway
+//! node, the replication id identifies its log.
 //!
 //! In this table, a and b are replication ids, the numbers are offsets, and the verdict is a [`Continuity`].
 //!
@@ -142,16 +143,17 @@ fn master_of(info: &ServerInfo) -> Option<String> {
     Some(format!("{}:{}", info.get("master_host")?, info.get("master_port")?))
 }
 
-/// Checks each new state of the source against the last accepted one. Clones share that state, so it survives a reconnect.
+/// Detects that the source may have lost data, by comparing each new `INFO` with the last one that passed this check. Clones share
+/// that last `INFO`, so it survives a reconnect.
 ///
-/// A replica can load other data at any moment without closing its connections. So a [client](super::connection::RedisClient) with
-/// a watch ends each pipeline with `INFO`, and returns the replies only if the watch accepts the state in that `INFO`. Replies
-/// that were read from other data therefore never reach the target.
+/// A Redis replica can replace all its data in a full sync at any moment, without closing its connections. So a
+/// [client](super::connection::RedisClient) with a watch ends each pipeline with `INFO`, and returns the replies only if that `INFO`
+/// passes the check. Replies that were read after a loss of data therefore never reach the target.
 #[derive(Clone)]
 pub(super) struct ReplicationIdWatch(Rc<RefCell<SourceState>>);
 
 impl ReplicationIdWatch {
-    /// Returns `None` if the source does not identify itself.
+    /// Returns `None` if the source's `INFO` has no process id (`run_id`).
     pub(super) fn new(info: &ServerInfo) -> Option<Self> {
         info.process().map(|_| Self(Rc::new(RefCell::new(SourceState { info: info.clone(), master: master_of(info) }))))
     }

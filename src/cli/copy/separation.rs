@@ -11,8 +11,11 @@
 //! peers 1=?,2=?             peers 0=v,2=w            undecided: the source may be v after a restart
 //! ```
 //!
-//! In the second row, restarts can't explain the different boots: each node would have had to start after the other. In the third row,
-//! the copy writes a test key at the target. If all peers of the target get that key and the source does not, there are two clusters.
+//! In the first row, some boot appears in both replies. In the second row, the source knows node 1 as x, not b, and the target knows
+//! node 0 as v, not a. In one cluster, a node remembers an outdated boot of a peer only if that peer has restarted since the node
+//! heard from it. So each of the two would have started after the other, which is impossible. In the third row, the source has heard
+//! from no peer yet, so the copy writes a test key at the target. If all peers of the target get that key and the source does not,
+//! there are two clusters.
 //!
 //! If `INFO` shows no relation, the copy writes a test key at the target, and waits half a second for it to appear at the source. That
 //! is the only check behind a proxy, and between nodes that don't list each other and have heard from no common peer.

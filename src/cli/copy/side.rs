@@ -35,7 +35,7 @@ impl CopySide {
         login::connect(&self.address, &self.tls).await
     }
 
-    /// Returns `FROM` or `TO`.
+    /// Returns the name of this side in messages: `FROM` for the source, `TO` for the target.
     pub(super) fn name(&self) -> &'static str {
         self.address.argument
     }
@@ -53,9 +53,10 @@ impl CopySide {
         self.database
     }
 
-    /// Sends a command that the server may lack. A proxy may reject a command by closing the connection. So if the connection closes,
-    /// this function repeats the command on a second connection. If that one closes, too, it reconnects and returns an error reply.
-    /// Any other loss of the connection is an error, because the server may have restarted.
+    /// Sends a command that the server may lack. A proxy may reject such a command by closing the connection. To detect that, this
+    /// function repeats the command on a second connection if the first one closes. If the second closes, too, the command counts as
+    /// rejected: the function reconnects, and returns an error reply. If the second stays open, the function fails, because the
+    /// first connection closed for another reason, such as a restart of the server.
     pub(super) async fn try_command(&mut self, words: &[&[u8]]) -> Result<Reply, CliError> {
         let loss = match self.client.probe(words).await {
             Err(loss @ CliError::Failed(_)) => loss,

@@ -200,8 +200,8 @@ impl CopySlots {
     }
 }
 
-/// Tells the user if this copy covers only some slots. The keys of the other slots are not reported as omissions, because the user
-/// must run the command once for each pair of a source master and a target master.
+/// Tells the user if this copy covers only some slots. Keys in the other slots are not reported as left out, because other runs of
+/// the command copy them: the user runs it once for each pair of a source master and a target master.
 pub(super) fn mention_other_pairs(source: &SlotMap, slots: &CopySlots) {
     match source {
         SlotMap::Hidden => {

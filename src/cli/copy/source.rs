@@ -9,7 +9,7 @@ use super::side::CopySide;
 use crate::failure::CliError;
 use crate::output::{self, counted};
 
-/// No Redis has a database with this number.
+/// A database number that is too high for any Redis. A server that accepts it ignores database numbers.
 const NO_DATABASE: u64 = i32::MAX as u64;
 
 /// Administrative commands, which replicas, monitors and operators send to any Redis. If the source has received one of these and a
@@ -66,12 +66,12 @@ pub(super) fn field_expiries(database: u64, hashes: u64) -> Option<(String, Stri
     (hashes > 0).then(|| (what, format!("copied {} without them", counted(hashes, "key"))))
 }
 
-/// Reads lines such as `db0:keys=7,expires=0,avg_ttl=0`.
+/// Returns the databases that `INFO` lists, in lines such as `db0:keys=7,expires=0,avg_ttl=0`.
 pub(super) fn listed(info: &ServerInfo) -> Vec<Database> {
     let database = |(name, value): (&str, &str)| {
         let index = name.strip_prefix("db")?.parse().ok()?;
         let count = |wanted: &str| pairs(value).find(|(name, _)| *name == wanted)?.1.parse::<u64>().ok();
-        // Redis uses the first field name, and Valkey the second.
+        // Redis calls this count `subexpiry`, and Valkey calls it `keys_with_volatile_items`.
         let with_field_expiry = count("subexpiry").or_else(|| count("keys_with_volatile_items")).unwrap_or(0);
         Some(Database { index, keys: Some(count("keys")?), with_field_expiry })
     };
@@ -141,7 +141,8 @@ fn eviction_policy(info: &ServerInfo) -> Option<&str> {
 
 fn missing_commands(counts: &ServerInfo, known: &[Vec<u8>]) -> BTreeSet<String> {
     let called = counts.fields().filter(|(_, value)| pairs(value).all(|pair| pair != ("calls", "0")));
-    // A subcommand has a name such as `client|pause`. Only the command is compared, so a missing subcommand gives no warning.
+    // `INFO` lists a subcommand under a name such as `client|pause`. Keep only the command, `client`. So the copy does not warn
+    // about a subcommand that a Causeway node lacks, if the node has the command.
     let names = called.filter_map(|(field, _)| field.strip_prefix("cmdstat_")?.split('|').next());
     let is_missing = |name: &&str| {
         !known.iter().any(|known| known == name.as_bytes()) && !ADMINISTRATION.split(' ').any(|other| other == *name)

@@ -27,7 +27,7 @@ pub(super) const ELEMENT_REPLY_BYTES: usize = (1 << 30) + REPLY_BYTES;
 /// next copy of a large key while that key keeps changing.
 const LARGE_BYTES: usize = 64 << 10;
 
-/// The error says why the key is left out of the copy.
+/// The result of a step in copying one key. An error concerns only that key: it says why the key is left out of the copy.
 pub(super) type KeyOutcome<T> = Result<T, String>;
 
 pub(super) struct Transfer {
@@ -59,7 +59,8 @@ impl<'a> CopiedKey<'a> {
         Self { key, outcome, took: None, skipping_groups: Vec::new() }
     }
 
-    /// Returns what is left out, and why.
+    /// Returns a description and a reason for each thing that the copy has left out: the key itself, or a stream's deliveries to one
+    /// of its consumer groups.
     pub(super) fn omissions(&self, database: u64) -> Vec<(String, String)> {
         let of_group = |group: &Vec<u8>| {
             let what =
@@ -107,7 +108,7 @@ impl KeyScan {
         Ok(None)
     }
 
-    /// Sets the number of keys in the next batch, after a batch whose replies had `bytes`.
+    /// Adapts the number of keys in the next batch to `bytes`, the total size of the last batch's replies.
     pub(super) fn resize(&mut self, bytes: usize) {
         self.count = resized(self.count, bytes).min(MAX_SCAN_COUNT);
     }

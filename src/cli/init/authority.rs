@@ -70,9 +70,9 @@ impl ClusterAuthority {
         Ok(IssuedCertificate { certificate: certificate.pem(), key: key.serialize_pem() })
     }
 
-    /// Returns the parameters of the CA's certificate. The CA's name is derived from its key. So the name differs between
-    /// clusters, and a renewal need not parse the certificate. Don't change the derivation: certificates of existing clusters
-    /// could then not be renewed.
+    /// Returns the parameters of the CA's certificate. The CA's name is derived from its key. So the name differs between clusters,
+    /// and a renewal of node certificates can compute their issuer's name without parsing the CA's certificate. Don't change the
+    /// derivation: certificates of existing clusters could then not be renewed.
     fn params(&self) -> CertificateParams {
         let fingerprint = blake3::hash(self.key.public_key_raw()).to_hex();
         let mut params = base_params(format!("Causeway authority {}", &fingerprint[..16]), AUTHORITY_DAYS);

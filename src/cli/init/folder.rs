@@ -102,8 +102,9 @@ impl MemberSettings {
             redis_cache: Value::from(init.cache.as_str()),
             redis_sessions: Value::from(init.sessions.as_str()),
             redis_cache_max_bytes: Some(Value::from(init.cache_max_bytes)),
-            // Treat these settings as if the user had added them. A host that joins later then inherits each one only if all
-            // existing hosts still have it.
+            // Store these two settings with the user-added ones, and not in the template. A host that joins later inherits a
+            // user-added setting only if all existing hosts have it. So if the operator deletes one of the two, a new host does not
+            // get it either.
             added: [("flush_needs_admin", "1"), ("resolve", "newest")]
                 .map(|(key, value)| (key.into(), value.into()))
                 .into(),
@@ -286,8 +287,8 @@ impl HostFolder {
         port_of(self.settings.own.get(setting)?)
     }
 
-    /// Returns the names for the node's certificate: its host, the loopback names for local clients, the setting `hosts`,
-    /// and the hosts in the map of the shards.
+    /// Returns the host names that the node's certificate must list: the node's own host, the loopback names for local clients, the
+    /// names in the setting `hosts`, and the hosts in the shard map.
     pub(super) fn names(&self) -> Vec<String> {
         let mut names = BTreeSet::from([self.host.to_string(), "localhost".to_owned(), "127.0.0.1".to_owned()]);
         for name in self.settings.hosts.iter().filter(|name| *name != "*") {

@@ -174,8 +174,8 @@ fn lists(databases: &str, number: &str) -> bool {
     databases == "all" || databases.split(',').any(|listed| listed == number)
 }
 
-/// Returns an example URL for each kind of database that the cluster has. If the cluster has no session database, `SESSIONS_URL`
-/// names an active-active database.
+/// Returns shell assignments such as `CACHE_URL=…`, with an example URL for each kind of database that the cluster has. If the
+/// cluster has no session database, `SESSIONS_URL` names an active-active database.
 fn redis_urls(init: &InitArgs, host: &SiteHost) -> String {
     let variable_for = |database: usize| match database.to_string() {
         number if lists(&init.cache, &number) => "CACHE_URL",

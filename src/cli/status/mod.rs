@@ -71,7 +71,7 @@ async fn fetch_findings(status: &StatusArgs, client: &NodeClient) -> Result<Find
     client.fetch(&request).await
 }
 
-/// Returns the findings, or why they are missing, and then the tables.
+/// Returns the text to print: first the findings, or the error that prevented fetching them, and then the tables about the cluster.
 fn report(findings: &Result<FindingsAnswer, CliError>, cluster: &StatusAnswer) -> String {
     let verdict = match findings {
         Ok(findings) => findings.shown(if output::is_terminal() { TERMINAL_COLUMNS } else { usize::MAX }),

@@ -15,7 +15,7 @@ use causeway_protocol::types::key_name::database_of;
 use causeway_protocol::types::{CreationDots, Entry, Key, KeyCause, SavingProgress, Value};
 use indexmap::IndexMap;
 
-/// The approximate memory of a key's state, without its name.
+/// The approximate memory for the state of one deleted key, in addition to the key's name.
 const KEY_BYTES: usize = 170;
 /// The approximate extra memory for the creation dots of a session.
 const CREATION_DOTS_BYTES: usize = 48;
@@ -30,8 +30,8 @@ pub(super) enum LaterOutcome {
     Deleted,
     /// Another flush, such as a concurrent `FLUSHDB` at another node, has deleted the same value.
     FlushedTwice,
-    /// The mistake is a flush whose op also contains another command, and that command has deleted the key. The delete may have
-    /// been intended, such as a logout.
+    /// The mistake is a flush, but the key was deleted by another command that shares the flush's op. A client may have intended
+    /// that delete, for example as a logout.
     DeletedBeside,
     /// An undo has restored the key, or has begun to restore it.
     Returned(KeyReturn),
@@ -65,11 +65,12 @@ pub(super) struct MistakenKey {
     creation_dots: CreationDots,
     /// Whether a client has given the key an expiry since the mistake.
     pub(super) may_expire: bool,
-    /// Whether a client's change was concurrent with the undo. Either the client had not seen all of the undo's writes to the key,
-    /// or the undo read the change only after it had begun to rebuild the old values.
+    /// Whether a client's change to the key was concurrent with the undo. That is so if the client's node had not yet seen all of
+    /// the undo's writes to the key. It is also so if the change is an [amendment](MistakenKeys::amendments) that the undo has read
+    /// too late to apply it to the old value.
     pub(super) is_mixed: bool,
-    /// Whether this run of the undo has found something to restore for the key in the [temporary store](super::saved): its whole
-    /// value, or the elements that an earlier run has not written.
+    /// Whether this run of the undo has found data to restore for the key in the [temporary store](super::saved). That is the key's
+    /// whole old value or, if an earlier run has restored a part of a collection, the remaining elements.
     pub(super) is_saved: bool,
     pub(super) had_siblings: bool,
     /// Whether the node has no value for the key after the undo, although the value from before the mistake has not expired.
@@ -82,11 +83,11 @@ pub(super) struct MistakenKeys {
     awaited: BTreeSet<Dot>,
     /// The ops that the user has asked to undo, but that have deleted no key.
     pub(super) harmless: Vec<Dot>,
-    /// For each origin, the flush that the user has asked to undo. A large flush consists of several ops, and the user names only
-    /// the first, so later ops of that origin may belong to it.
+    /// The flushes to undo, by the origin of their ops. A large flush consists of several ops, and the user names only the first. So
+    /// the undo checks whether later ops of the same origin continue that flush.
     flushes: BTreeMap<Origin, KeyDeletes>,
-    /// The first op of the next flush after the mistake. A flush does not count if the undo excludes all databases that it affects.
-    /// This flush may really be the rest of the mistaken flush, which has continued after a pause.
+    /// The first op of the next flush after the mistake, not counting flushes that affect only databases which the undo excludes.
+    /// The report tells the user about it, because it may be the rest of the mistaken flush, which has continued after a pause.
     pub(super) later_flush: Option<Dot>,
     /// The ops of other flushes that have deleted the same values as the mistake.
     pub(super) rivals: BTreeSet<Dot>,
@@ -97,19 +98,20 @@ pub(super) struct MistakenKeys {
     pub(super) deletes: BTreeSet<Dot>,
     /// For each database that the undo excludes, how many of its keys the mistake has deleted.
     pub(super) left_out: BTreeMap<usize, u64>,
-    /// The state of each deleted key. The states are boxed, because the map holds two copies of its entries while it grows.
+    /// The state of each deleted key. While the map grows, it briefly holds its entries twice. Boxing the states keeps those entries
+    /// small.
     pub(super) keys: IndexMap<Key, Box<MistakenKey>>,
     /// The approximate memory that `keys` needs until the end of the undo.
     pub(super) bytes: u64,
-    /// The *amendments*, each with the keys that it has changed. An amendment is an op from a node that had not received the
-    /// mistake yet, and so still had a deleted key. The op has deleted elements of that key, changed its expiry, or written to its
-    /// session. The undo applies the amendments to the old values before it sends those values to the cluster.
+    /// The *amendments*, each with the keys that it has changed. An amendment is an op that was concurrent with the mistake, and has
+    /// modified a value that the mistake deletes: it has deleted elements, changed the expiry, or written to the session. The undo
+    /// applies the amendments to the old values before it sends those values to the cluster.
     pub(super) amendments: BTreeMap<Dot, BTreeSet<Key>>,
     /// Whether the undo has begun to rebuild the old values in the [temporary store](super::saved). [Amendments](Self::amendments)
     /// that the undo reads after that can't be applied to those values.
     pub(super) is_sealed: bool,
-    /// For each origin, the ops that it is known to have seen: its own ops, their dependencies, and their parents (the last ops of
-    /// that node's earlier incarnations).
+    /// For each origin, the ops that this origin is known to have seen. They are collected from each of its ops: the op itself, the
+    /// op's dependencies, and the op's `parents` (the last ops of the same node's earlier incarnations).
     seen: BTreeMap<Origin, VersionVector>,
 }
 
@@ -128,8 +130,8 @@ impl MistakenKeys {
         self.flushes.clear();
     }
 
-    /// Processes the next op. `is_in_cluster` is false if the cluster has lost the op because it was restored from a backup. Such an
-    /// op is ignored, unless it is a part of the mistake.
+    /// Processes the next op. `is_in_cluster` is false if the cluster no longer has the op, because the cluster was restored from an
+    /// older backup. Such an op is ignored, unless it is a part of the mistake.
     pub(super) fn record(&mut self, op: &Op, is_in_cluster: bool) {
         let flush = KeyDeletes::of_flush(op);
         let flushed = flush.as_ref().map(|flush| flush.databases);
@@ -172,9 +174,9 @@ impl MistakenKeys {
         let is_beside = flushed.is_some_and(|bits| bits >> database & 1 == 1) && !entry.replaces.is_empty();
         let later_outcome = match entry.deletes_key() {
             true if flushed.is_none() || entry.is_of_flush() => LaterOutcome::Lost,
-            // Another command in the flush's op has deleted this key. Unlike `is_beside`, this arm does not require the database's
-            // bit in `flushed`, because that bit can be missing. It is set only if the flush itself deletes a key of the database,
-            // and other commands in the op may have changed all those keys.
+            // The key was deleted by another command that shares the flush's op. Don't check here that the flush covers the key's
+            // database, because the op does not always show that. `flushed` includes a database only if the flush itself has deleted
+            // a key there, and the op's other commands may have changed every key of that database.
             true => LaterOutcome::DeletedBeside,
             false if is_beside && !entry.is_delete() => LaterOutcome::Written,
             false => return self.record_later(dot, entry, false),
@@ -183,12 +185,13 @@ impl MistakenKeys {
             *count += 1;
             return;
         }
-        // The undo has already rebuilt the old values, but the flush is still running. This run of `causeway undo` has no old value
-        // for the keys that the flush deletes from now on. The next run restores those keys.
+        // The flush was still running when the undo rebuilt the old values, and this op is a later part of it. The undo has rebuilt
+        // no value for this key, so it skips the key. The next run of `causeway undo` restores it.
         if self.is_sealed {
             return;
         }
-        // If two nodes have deleted the key concurrently, keep the first op: the key still had its value only before that op.
+        // If two nodes have deleted the key concurrently, keep the delete that was read first. The undo restores the value from just
+        // before the recorded delete, and just before the second delete the key had no value.
         if later_outcome != LaterOutcome::Lost
             || self.keys.get(&entry.key).is_none_or(|known| known.later_outcome != LaterOutcome::Lost)
         {
@@ -219,8 +222,8 @@ impl MistakenKeys {
         // not count as a client's delete of the key.
         let removes_leftovers = match key.creation_dots.is_empty() {
             true => !entry.changes_elements() && (key.is_collection || entry.replaces.iter().all(is_amendment)),
-            // For a session, a real delete (a logout at a node that still had the session) removes the creation dots. A delete that
-            // only cleans up a stale write removes none.
+            // The key is a session. A logout at a node that still had the session removes the session's creation dots. So a delete
+            // that removes no creation dot only cleans up a stale write.
             false => !entry.ends_creation_dots(),
         };
         let removes_elements = changes_only_elements(entry) && !entry.adds_elements();

@@ -156,8 +156,8 @@ async fn bring_back(
     }
     sender.send().await?;
     report.refused = sender.refused.into_iter().collect();
-    // All peers have the restored keys, so their future writes can't be concurrent with the undo. Read their writes up to now,
-    // so that the report shows each conflict.
+    // All peers now have the restored keys, so only writes that they have already made can be concurrent with the undo. Read those
+    // writes, so that the report shows each key that a client has changed during the undo.
     reader.node.wait_for_peers().await?;
     reader.read_node().await?;
     audit::check(reader, before.records(), report).await

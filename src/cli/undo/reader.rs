@@ -113,7 +113,8 @@ impl UndoReader {
         Self { node, mistaken_keys, checked: VersionVector::new(), place, max_bytes }
     }
 
-    /// Fails if the keys need too much memory. Otherwise the kernel could kill this process, or a backup agent in the same container.
+    /// Fails if the undo needs too much memory to track the deleted keys. Without this check, the kernel could kill this process, or
+    /// a backup agent in the same container.
     fn check_memory(&self) -> Result<(), CliError> {
         if BASE_BYTES + self.mistaken_keys.bytes <= self.max_bytes {
             return Ok(());
@@ -160,8 +161,8 @@ impl UndoReader {
         Ok(())
     }
 
-    /// Reads the ops after `checked` from the node. Do not call `read_archive` afterwards: it would pass the same ops to
-    /// `mistaken_keys` again.
+    /// Fetches from the node the ops that the undo has not processed yet. Do not call `read_archive` afterwards: the archive has the
+    /// same ops, and the undo would process them twice.
     pub(super) async fn read_node(&mut self) -> Result<(), CliError> {
         let began = Instant::now();
         loop {

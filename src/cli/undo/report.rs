@@ -11,7 +11,8 @@ use super::mistaken_keys::{LaterOutcome, MistakenKey, MistakenKeys};
 use crate::failure::CliError;
 use crate::output::{self, counted, escaped_bytes};
 
-/// A warning after an undo. The undo's writes are not ordered by Raft, and it can't tell which keys are ids, locks or jobs.
+/// The warning that the command prints after an undo. The undo's writes bypass Raft, so they can break ids, locks and job queues.
+/// The undo can't tell which keys are used for those, so the user must check.
 const IDS_AND_LOCKS: &str = "check ids, locks and queues: a counter may be below the ids that clients have taken, \
     a restored lock may have no holder, and a restored job may run again";
 

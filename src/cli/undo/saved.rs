@@ -52,8 +52,8 @@ pub(super) fn restore(
     Ok(state)
 }
 
-/// Whether the temporary store has a value for a key, expired or not. The value is missing if a delete that was concurrent with the
-/// mistake precedes the mistake in the archive.
+/// Whether the temporary store has a value for a key, expired or not. It has none if another delete, concurrent with the mistake,
+/// comes first in the archive: the replay has then already deleted the value when it reaches the mistake.
 pub(super) fn has_value(saved: &dyn KeyStates, key: &str) -> Result<bool, CliError> {
     let presence = Keyspace::new(saved, KeyspaceLimits::NONE, WallMs(0)).presence(key);
     Ok(presence.map_err(unreadable)? != KeyPresence::Missing)
@@ -63,11 +63,12 @@ struct EntryFilter<'a> {
     mistaken_keys: &'a MistakenKeys,
     /// The ops to undo that the replay of the archive has not reached yet.
     pending: BTreeSet<Dot>,
-    /// A sample of the keys that flushes before the mistake have deleted. For each key and each such flush, the map has the flush's
-    /// dot and the dots of the deleted values.
+    /// Data for detecting *rivals* (see the top of this file). From each flush that precedes the mistake in the archive, the replay
+    /// samples some keys that the mistake deletes, too. For each such key, this lists pairs: the dot of a flush, and the dots of the
+    /// values that the flush has deleted. If the mistake deletes one of these values again, that flush is a rival.
     ///
-    /// If a later op in the archive replaces one of these values, that op was concurrent with the flush. The map then has the op's
-    /// dot in place of the value's dot.
+    /// A write that was concurrent with the flush may replace one of these values. The list then has the dot of that write instead,
+    /// because the mistake would delete the new value.
     samples: HashMap<Key, Vec<(Dot, Vec<Dot>)>>,
     /// The keys in `samples` whose last delete so far was a flush, each with the dot of that flush.
     last_flushes: HashMap<Key, Dot>,

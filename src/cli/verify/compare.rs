@@ -37,9 +37,9 @@ struct ListedKey {
 pub(super) enum Verdict {
     /// All have the same ops and the same state.
     Equal,
-    /// Some nodes have the same ops but different states. Each pair holds the indices of two fingerprints that disagree. Among the
-    /// fingerprints with the same ops, the first is paired with one fingerprint of each other state: the states A, B, B, C give (0,
-    /// 1) and (0, 3).
+    /// Some nodes have the same ops but different states. Each pair holds the indices of two fingerprints that disagree. Not all
+    /// such pairs are listed: among the nodes with the same ops, the first is paired with one node for each other state. For
+    /// example, four nodes with the states A, B, B and C give the pairs (0, 1) and (0, 3).
     Differ(Vec<(usize, usize)>),
     /// Not all nodes have the same ops, so the comparison is incomplete. Those that do have the same ops also have the same state.
     OtherOps,
@@ -97,8 +97,8 @@ pub(super) fn judge<'a>(fingerprints: impl IntoIterator<Item = &'a Fingerprint>)
 pub(super) fn keys_that_differ(one: &BucketAnswer, other: &BucketAnswer) -> (Vec<KeyDifference>, bool) {
     let end = |bucket: &BucketAnswer| match bucket.left_out {
         0 => None,
-        // The response is truncated, so compare only up to its last key. If it has no keys at all, the empty bound excludes every
-        // key.
+        // The response is truncated, so compare only the keys up to its last one. If it lists no key, the bound is the empty string,
+        // so no key is compared.
         _ => Some(bucket.keys.last().map(|last| last.key.clone()).unwrap_or_default()),
     };
     let ends = [end(one), end(other)];

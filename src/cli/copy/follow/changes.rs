@@ -31,7 +31,7 @@ pub(super) struct SourceChanges {
     names: RefCell<ChangedNames>,
     bytes: Cell<u64>,
     max_bytes: u64,
-    /// Why `names` is incomplete, if it is. Then any key may have changed.
+    /// Set if the names of some changed keys may have been missed, with the reason. Any key may then have changed.
     loss: Cell<Option<&'static str>>,
     answered: Notify,
 }
@@ -57,11 +57,11 @@ pub(super) async fn subscribe(
 }
 
 /// Opens another connection to the server process that has sent `info`. A load balancer may route each connection to a different
-/// server. Another server won't do: it would report a changed key when it gets the change itself, which may be before or after the
-/// source gets it.
+/// server. But announcements of changed keys must come from the server at which the copy reads these keys: another server may get a
+/// change earlier or later.
 async fn connect_to_same_process(source: &CopySide, info: &ServerInfo) -> Result<RedisClient, CliError> {
-    // A replica must not be behind an address that leads to several servers, because it may lag behind its master. So if the source
-    // is a replica, don't retry: fail as soon as a connection reaches another server.
+    // If the address leads to several servers and the source is a replica, the copy would follow a server that may lag behind its
+    // master. So don't retry for a replica: fail as soon as a connection reaches another server.
     let attempts = if info.is_replica() { 1 } else { CONNECT_ATTEMPTS };
     // Keep the connections that reach a wrong server open until the search ends. A load balancer may prefer the server with the
     // fewest connections, and would otherwise choose the same wrong server again.
@@ -114,9 +114,9 @@ impl SourceChanges {
         }
     }
 
-    /// Waits until the source has announced all writes so far, which takes three replies to `PING`. The first reply may belong to a
-    /// `PING` from before this call. Redis may send the second reply before the announcements, because it broadcasts them at the end
-    /// of an event loop iteration.
+    /// Waits until the source has announced all writes so far. [`Self::listen`] keeps sending `PING`, and this waits for three
+    /// replies. The first may answer a `PING` from before this call. The second may overtake the announcements, because Redis sends
+    /// those only at the end of an event loop iteration. The third comes after them.
     pub(super) async fn catch_up(&self) {
         for _ in 0..3 {
             self.answered.notified().await;

@@ -10,8 +10,8 @@ use super::compare::{ComparedKey, ask_each, differences, stream_states};
 use crate::copy::transfer::{CopiedKey, FIRST_BATCH_KEYS, MAX_SCAN_COUNT, Transfer, first_error, resized};
 use crate::failure::CliError;
 
-/// A changed large key is copied again only after it has stayed unchanged for this many times the duration of its last copy. So a
-/// key that keeps changing is not copied again until the command's final pass, which must copy it in any case.
+/// Delays the next copy of a large key that has changed. If its last copy took 1 s, the key must stay unchanged for 20 s before it
+/// is copied again. So a key that keeps changing waits for the command's final pass, which must copy it in any case.
 const REST_FACTOR: u32 = 20;
 const MIN_REST: Duration = Duration::from_secs(1);
 /// A key that could not be copied is tried again after this time, because the target may have rejected it only for a moment.
@@ -50,8 +50,8 @@ impl FollowedDatabase {
     /// Compares and copies the keys that the source has reported as changed. Large keys and streams are only scheduled for a later
     /// copy.
     pub(super) async fn update(&mut self, transfer: &mut Transfer, mut keys: Vec<Vec<u8>>) -> Result<(), CliError> {
-        // Schedule a new copy of each stream that the source reports as changed, even if the hash in `streams` still matches. That
-        // hash does not always include the expiry, so it can miss a change.
+        // Schedule a new copy of each stream that the source reports as changed, even if the stream's state hash is the same as at
+        // its last check. That hash does not always include the expiry, so it can miss a change.
         for key in
             Vec::from_iter(keys.extract_if(.., |key| self.large.contains_key(key) || self.streams.contains_key(key)))
         {

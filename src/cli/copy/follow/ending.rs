@@ -41,8 +41,8 @@ impl TargetMirror<'_> {
         while quiet_since.elapsed() < QUIET_TIME {
             self.transfer.pause().await?;
         }
-        // Clients must not have written to the source's peers or its master either. Wait until any such writes have been replicated
-        // to the source, so that `late_writes` finds them.
+        // A client may also have written to one of the source's peers, or to its master. Wait until such writes have been replicated
+        // to the source, so that `late_writes` finds them, too.
         if staleness.is_none() {
             staleness = self.transfer.wait_for_upstream().await?;
         }
@@ -68,8 +68,9 @@ impl TargetMirror<'_> {
         Ok(())
     }
 
-    /// Returns whether the target's peers get the whole copy in time. `WAIT` covers only the last write of its connection, so
-    /// this first writes a test key. That write causally depends on the whole copy.
+    /// Waits until the target's peers have all copied keys, and returns false after a timeout. `WAIT` covers only the last write of
+    /// its own connection, so this first writes a test key. That write causally depends on all copied keys, so a peer that has it
+    /// has them, too.
     async fn is_at_target_peers(&mut self) -> Result<bool, CliError> {
         if self.target_info.peers() > 0 {
             let key = probe_key(&self.slots.common);
@@ -88,9 +89,9 @@ impl TargetMirror<'_> {
         self.find_databases().await?;
         let mut written = Vec::from_iter(self.changes.take_loss().map(|why| format!("any key, because {why}")));
         // The source announces a key (reports that it has changed) when a client writes it, and also once when it expires. An
-        // announcement names no database, so expiries explain at most one announcement of a name for each database. If there were
-        // more, a client has written the key. That holds even if source and target are equal now, as after a lock was acquired and
-        // released.
+        // announcement does not say in which database the key is. So with N databases, expiries can explain up to N announcements of
+        // one name. More than N prove that a client has written the key, even if source and target are equal now, as after a lock
+        // was acquired and released.
         let is_repeated = |_: &Vec<u8>, count: &mut usize| *count > self.databases.len();
         let info = ServerInfo::of(&mut self.transfer.source).await?;
         if source::listed(&info).iter().all(|listed| self.databases.contains_key(&listed.index)) {

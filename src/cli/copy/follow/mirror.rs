@@ -15,8 +15,8 @@ use crate::copy::{CopyJob, CopyServers, source};
 use crate::failure::CliError;
 use crate::output::{self, counted};
 
-/// The minimum time that each call of [`TargetMirror::advance`] grants to the comparison of all keys. The copy of large keys gets
-/// the same time.
+/// The minimum time slice within one round ([`TargetMirror::advance`]). Each round has one slice for copying postponed keys, such as
+/// large ones, and one for the comparison of all keys.
 const TURN: Duration = Duration::from_millis(500);
 /// Limits how often [`TargetMirror::search`] polls for the changes that the source does not report. If a search takes 1 s, the next
 /// one starts no sooner than 10 s after its start. So searches use at most a tenth of the time.

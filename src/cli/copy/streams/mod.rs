@@ -85,7 +85,8 @@ impl Transfer {
         Ok(bytes)
     }
 
-    /// Returns the commands that write a stream, or `None` unless these replies contain the whole stream.
+    /// Returns the commands that write a short stream, from the source's replies with its first entries, its `XINFO` and its expiry.
+    /// Returns `None` if a reply is an error, or if the stream has further entries or any consumer group.
     fn short_stream(&self, key: &[u8], replies: &[KeyOutcome<NestedReply>]) -> Option<Commands> {
         let [Ok(entries), Ok(info), Ok(expiry)] = replies else { return None };
         let page = StreamPage::parse(entries, &[], FIRST_PAGE_ELEMENTS).ok()?;
@@ -98,8 +99,8 @@ impl Transfer {
         Some(writer.finish(&stream, &[]))
     }
 
-    /// Deletes the partial copy of a stream at the target. If the stream no longer exists at the source, it does
-    /// not count as left out.
+    /// Deletes the partial copy of a stream at the target, after the copy has failed for the reason `why`. Reports the stream as
+    /// left out for that reason, unless the source no longer has the stream.
     async fn abandon_stream(&mut self, key: &[u8], why: String) -> Result<KeyOutcome<bool>, CliError> {
         // Ignore an error reply: a target that rejects `DEL` has also rejected the first transaction, so it has no partial copy.
         self.target.call(Commands::of(&[b"DEL", key])).await?;

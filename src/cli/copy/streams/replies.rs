@@ -88,11 +88,12 @@ impl SourceGroup {
         }
     }
 
-    /// Whether the group has unread entries below its last delivered id. That happens only if the source is a Causeway node.
+    /// Whether the consumer group has unread entries with ids below its last delivered id. That happens only if the source is a
+    /// Causeway node, where an entry from another node can arrive late.
     ///
-    /// The sign is that the group's `lag` (its number of unread entries) exceeds the number of entries above that id. A trim of
-    /// unread entries can also cause such a lag. But that trim leaves no entry at or below the id, so `has_entries_behind` excludes
-    /// this case.
+    /// The group's `lag` (its number of unread entries) then exceeds the number of entries above the last delivered id. The lag can
+    /// also be that high because unread entries were trimmed. But such a trim also removes all entries up to the last delivered id.
+    /// So this returns true only if one of those entries still exists.
     pub(super) fn awaits_late_entries(&self) -> bool {
         self.has_entries_behind && self.lag.is_some_and(|lag| lag > self.entries_ahead)
     }
@@ -153,7 +154,8 @@ impl<'a> StreamPage<'a> {
     }
 }
 
-/// Returns the id up to which a reply of at most `count` items is complete.
+/// Returns the last id that a reply of `XRANGE` or `XPENDING` covers, given that the command asked for at most `count` items. For a
+/// full reply, that is the id of its last item. A shorter reply covers all remaining ids.
 fn end_of(reply: &NestedReply, count: usize) -> Result<SourceId, String> {
     let Some(last) = reply.items()?.get(count - 1) else { return Ok(SourceId::MAX) };
     let [id] = last.tuple()?;
