@@ -53,7 +53,8 @@ const REQUESTS_GRACE: Duration = Duration::from_secs(3);
 const NODE_GRACE: Duration = Duration::from_secs(1);
 const SPANS_GRACE: Duration = Duration::from_millis(750);
 
-/// The exit code after a change of the configuration: `EX_TEMPFAIL`. Many supervisors restart only a process that fails.
+/// The exit code after a change of the configuration: `EX_TEMPFAIL`. It is not 0, because the node wants to be restarted, and many
+/// supervisors restart only a process that has failed.
 const RESTART_CODE: u8 = 75;
 
 #[derive(Debug, thiserror::Error)]
@@ -238,8 +239,8 @@ fn start_role_thread() -> Result<ExpressThread, StartError> {
     Ok(ExpressThread { mark: causeway_replication::ROLE_MARK, workers: workers.into() })
 }
 
-/// Waits for a signal, for `reconfigured` or for the failure of a background task, then stops the node. The exit code is 0 only
-/// after a signal, and only if all work in progress was finished.
+/// Waits for a signal, a change of the configuration file (`reconfigured`) or the failure of a background task, then stops the
+/// node. The exit code is 0 only after a signal, and only if all work in progress was finished.
 async fn run_until_signal(
     mut signals: Signals,
     reconfigured: impl Future<Output = ()>,

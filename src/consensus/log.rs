@@ -7,11 +7,13 @@
 //!                                   '-- a new file --'
 //! ```
 //!
-//! The store has the ops of the applied entries, so a new journal file omits these entries. They stay in memory for a while, so that
-//! a lagging follower can get them instead of a snapshot. A snapshot lacks the batches' outcomes, which that follower's clients await.
+//! The store has the ops of the applied entries, so a new journal file omits these entries. They stay in memory for a while, so
+//! that a lagging follower can get them instead of a snapshot. Entries are better, because they contain the outcomes of the batches
+//! that the follower's clients are waiting for, and a snapshot does not.
 //!
-//! A lagging follower needs only the outcomes, because replication can bring it the ops. So the older applied entries drop their
-//! ops, and name them as dependencies instead. A follower accepts such an entry only when it has the ops on its disk.
+//! A lagging follower needs only the outcomes, because replication can bring it the ops. So, to save memory, the node removes the
+//! ops from its older applied entries, and lists these ops among each entry's dependencies instead. A follower accepts such an
+//! entry only when it has the ops on its disk.
 
 use std::collections::VecDeque;
 use std::io;
@@ -38,7 +40,7 @@ pub(crate) struct GroupLog {
     entries: VecDeque<GroupEntry>,
     /// For each entry, the total size of the entries before it. Only the differences between offsets have a meaning.
     offsets: VecDeque<usize>,
-    /// The bytes of the entries that were appended since the last snapshot.
+    /// The total size of the entries that were appended since the last snapshot.
     pub(crate) new_bytes: usize,
     /// The entries before this index were already passed to the journal file.
     written_before: u64,
@@ -120,7 +122,7 @@ impl GroupLog {
         id.index < next_index(self.purged) || self.get(id).is_some()
     }
 
-    /// Returns the writes of the last entry before `index` that has any.
+    /// Finds the last entry before `index` that carries writes, and returns these writes.
     pub(crate) fn writes_before(&self, index: u64) -> Option<&EntryWrites> {
         self.range(0..index).rev().find_map(GroupEntry::writes)
     }
@@ -170,7 +172,8 @@ impl GroupLog {
         }
     }
 
-    /// Whether the next record can be appended to the journal file. It can't if entries were purged before they were written.
+    /// Whether the next record can be appended to the current journal file. If entries were purged from memory before they were
+    /// written, that file would have a gap, so the journal must begin a new file.
     pub(crate) fn can_continue_file(&self) -> bool {
         self.written_before >= next_index(self.purged)
     }

@@ -32,7 +32,7 @@ const REDELIVERY: Duration = Duration::from_millis(500);
 pub(crate) struct StateMachine(pub(crate) Arc<MemberState>);
 
 /// Hands the ops of the entries to the replica, and retries until the replica has applied them. After each attempt, calls
-/// `record_taken` with whether the node has queued the ops for its replica.
+/// `record_taken`: with `true` if the ops are now in the replica's queue, and with `false` if the node could not accept them.
 async fn deliver(
     context: &GroupContext,
     entries: &[GroupEntry],
@@ -74,8 +74,8 @@ async fn deliver(
     }
 }
 
-/// Returns the encoded size of the largest op that this node still lacks. Skips the entries that this node has proposed, because
-/// the batches that produced their ops already hold the lock that allows one large command or op at a time.
+/// Returns the encoded size of the largest op that this node still lacks. The caller takes the lock for large work if that op is
+/// large. Skips the entries that this node has proposed, because the batches that produced their large ops already hold that lock.
 fn longest_op_of_peers(context: &GroupContext, entries: &[GroupEntry]) -> Option<usize> {
     let durable = context.durable();
     let of_peers =

@@ -86,8 +86,8 @@ impl RaftMember {
         })
     }
 
-    /// Returns Raft's metrics, or an error if `openraft` has shut down. After a panic, the last metrics still say that it runs;
-    /// only the closed channel shows the failure.
+    /// Returns Raft's metrics, or an error if `openraft` has shut down. If `openraft` has panicked, its last metrics still say that
+    /// it is running. So this also checks whether the channel that delivers the metrics is closed.
     pub(crate) fn metrics(&self) -> Result<RaftMetrics<RaftTypes>, RaftFailure> {
         let mut changes = self.raft.metrics();
         let metrics = changes.borrow_and_update().clone();

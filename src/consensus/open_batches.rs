@@ -76,8 +76,9 @@ impl OpenBatches {
         table.open.first_key_value().map_or(table.next_number, |(number, _)| *number)
     }
 
-    /// Resolves the open batches among `numbers` with an outcome that does not come from the Raft log. If some ops of a batch are
-    /// already committed, that batch gets the outcome `InDoubt` instead.
+    /// Sends `outcome` to the waiting clients of the batches with these numbers, and stops tracking the batches. Use it for an
+    /// outcome that the Raft log will not deliver, such as a rejection by the primary. If some ops of a batch are already
+    /// committed, its client gets `InDoubt` (the batch may or may not have run) instead.
     pub(crate) fn settle(&self, numbers: Range<u64>, outcome: &BatchOutcome) {
         self.settle_in(&mut self.table.lock(), numbers, outcome);
     }

@@ -20,7 +20,8 @@ pub struct GroupOptions {
     /// The time between two compactions of the Raft log. A compaction comes earlier if `log_bytes` of new entries were appended.
     /// Each compaction purges the entries from before the previous one.
     ///
-    /// Of the applied entries in the log, only the newest keep their ops, up to a quarter of `log_bytes`.
+    /// To save memory, the log also drops the ops of its older applied entries. The newest applied entries keep their ops, up to a
+    /// total size of a quarter of `log_bytes`.
     pub log_period: Duration,
     pub log_bytes: usize,
     /// The pool from which committed ops reserve their memory.

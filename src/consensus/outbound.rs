@@ -1,7 +1,8 @@
 //! Sends the calls of `openraft` to the other members.
 //!
-//! Appends are pipelined. Otherwise a new entry would wait for the response to the append that announces the last commit. Each
-//! append is a separate call, so appends may arrive out of order; the [receiver](crate::inbound) restores their order.
+//! Appends (Raft's AppendEntries calls) are pipelined. After each commit, the primary sends an append that announces the commit;
+//! without pipelining, the next entry would have to wait for the response to it. Each append is a separate call, so appends may
+//! arrive out of order; the [receiver](crate::inbound) restores their order.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -129,7 +130,7 @@ impl NetStreamAppend<RaftTypes> for RaftLink {
     {
         let link = &*self;
         let calls = requests.enumerate().map(move |(number, request)| link.append(request, number > 0).boxed());
-        // The stream ends after the first call that fails, or whose entries the follower has not all accepted.
+        // End the stream as soon as a call fails, or the follower does not accept all entries of a call.
         let results = stream::unfold(Some(calls.buffered(MAX_APPENDS_UNDER_WAY).boxed()), |calls| async {
             let mut calls = calls?;
             Some(match calls.next().await? {

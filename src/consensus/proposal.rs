@@ -9,7 +9,7 @@ use causeway_protocol::format::group::BatchId;
 use causeway_protocol::replica::TentativeEntry;
 use tokio::sync::{mpsc, oneshot};
 
-/// A callback that passes the return value of the closure `work` to the caller of [`Proposal::run`].
+/// A callback that sends a job's result to the task that waits for it in [`Proposal::run`].
 pub(crate) type JobCompletion = Box<dyn FnOnce() + Send>;
 type EntryWork = Box<dyn FnOnce(&mut TentativeEntry<'_>) -> (Option<BatchOutcome>, JobCompletion) + Send>;
 

@@ -4,7 +4,8 @@
 //! begins on a replica that has applied all earlier entries. The loop begins when the term's blank entry (Raft's no-op) is
 //! applied, and ends with the term.
 //!
-//! Even a batch that changes nothing needs an entry: only a commit proves that no other primary has written meanwhile.
+//! Even a batch that changes nothing needs an entry. Its replies could be stale if a newer primary has written meanwhile, and only
+//! a commit proves that there is no such primary.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -31,8 +32,8 @@ const ENTRY_TIME: Duration = Duration::from_millis(10);
 const MAX_LOGGED_REPLY_BYTES: usize = 64 << 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Proposes entries for the jobs of `queue`, the closures with which batches read and write keys. Returns only when the node stops
-/// or the term has ended.
+/// Runs the jobs from `queue`, and proposes their writes as Raft entries. A *job* is a closure with which a batch reads and writes
+/// keys. Returns only when the node stops or the term has ended.
 pub(crate) async fn keep_proposing(
     member: &RaftMember,
     term: u64,

@@ -52,13 +52,13 @@ pub(crate) fn config() -> Config {
         // another node. The pause must be long enough for an election: the followers campaign after at most twice the maximum
         // timeout, and the vote needs time, too.
         quorum_loss_probe_interval: Some(2 * election_timeout_max + 500),
-        // Otherwise a restarted primary would campaign at once, without a pre-vote, and so depose its successor.
+        // With this option on, a restarted primary would campaign at once, without a pre-vote, and so depose its successor.
         enable_leader_restore: Some(false),
         // The primary must not panic if a follower's data directory was replaced by an older copy.
         allow_log_reversion: Some(true),
         backoff: Some("50ms 100ms ...250ms".to_owned()),
         // `openraft` may send each committed entry to the state machine as a separate message, and blocks while the channel is
-        // full. So the channel can hold all unapplied entries. It allocates memory only as it fills.
+        // full. To prevent that, make the channel large enough for all unapplied entries. It allocates memory only as it fills.
         state_machine_channel_size: Some((MAX_UNAPPLIED_BYTES / size_of::<GroupEntry>()) as u64),
         // The module `compaction` decides when to take snapshots and purge entries.
         snapshot_policy: SnapshotPolicy::Never,

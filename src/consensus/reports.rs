@@ -20,8 +20,8 @@ pub(crate) const MAX_AGE: Duration = Duration::from_secs(2);
 
 /// The longest round trip for which the timeouts of elections and heartbeats work.
 pub(crate) const MAX_ROUND_TRIP: Duration = Duration::from_millis(350);
-/// After this many responses in a row that are slower than [`MAX_ROUND_TRIP`], the cause is the link's latency, and not a short
-/// overload.
+/// If this many responses of a peer in a row take longer than [`MAX_ROUND_TRIP`], the node concludes that the link has a high
+/// latency. Fewer slow responses could be due to a short overload.
 const SLOW_ANSWERS: u32 = 10;
 
 /// A peer's response to a request for its report.
@@ -53,7 +53,7 @@ struct HeardPeer {
     last: Option<PeerNews>,
     /// When this node sent the request to which `last` is the response. `None` if a later request got no response.
     asked: Option<Instant>,
-    /// The reports of other nodes that came with `last`, each with its age at `asked`.
+    /// The reports of other nodes that this peer relayed in its last response, each with its age when this node sent the request.
     relayed: Vec<(Arc<VoterReport>, Duration)>,
     /// How many of the last responses in a row took longer than [`MAX_ROUND_TRIP`].
     slow_answers: u32,
@@ -165,8 +165,8 @@ impl HeardPeers {
         last.or_else(|| peer.node.filter(is_http_only).map(PeerNews::HttpOnly))
     }
 
-    /// Returns the reports that have not expired. `own` is this node's last report. The result contains that report, with its
-    /// fields about the peers brought up to date.
+    /// Returns the peers' reports that have not expired, together with `own`, this node's last report about itself. First updates
+    /// the fields of `own` that say which peers this node knows and reaches.
     pub(crate) fn reports<'a>(&self, options: &'a GroupOptions, own: VoterReport) -> VoterReports<'a> {
         let mut reports = VoterReports {
             options,
@@ -259,9 +259,10 @@ impl VoterReports<'_> {
         node == self.options.node || self.listed.contains(&node)
     }
 
-    /// Whether a peer's [cluster time](causeway_protocol::replica::ClusterTime) (the time by which values expire) is confirmed by
-    /// the clocks of a majority, and this node's is not yet. A node adopts the confirmed time before it runs ordered writes, so it
-    /// can be the primary even if its own clock is wrong.
+    /// Whether this node has yet to adopt a confirmed [cluster time](causeway_protocol::replica::ClusterTime) that a peer already
+    /// has. The cluster time decides when values expire, and is *confirmed* once the clocks of a majority have agreed on it. A node
+    /// adopts the confirmed time before it accepts writes as the primary, so expiries are right even if the primary's own clock is
+    /// wrong.
     pub(crate) fn lacks_confirmed_time(&self) -> bool {
         !self.own.has_confirmed_time && self.peers().any(|peer| peer.has_confirmed_time)
     }

@@ -26,7 +26,8 @@ use crate::member::{RaftMember, WaitingBatch};
 use crate::open_batches::OutcomeSender;
 use crate::view::{LeaderId, WriteRoute};
 
-/// The limits on the number and the total size of the bundles in flight. The last bundle may exceed the size limit.
+/// The limits on the number and the total size of the bundles in flight. The bundle that was sent last may take the total over the
+/// size limit.
 const MAX_BUNDLES: usize = 48;
 const MAX_BYTES: usize = 48 << 20;
 /// No further batch is added to a bundle that has reached this size.

@@ -53,8 +53,8 @@ pub(crate) struct MemberTasks {
     journal_writer: JoinHandle<()>,
     bundle_sender: JoinHandle<()>,
     led: Option<LedTerm>,
-    /// When this node last began a leadership transfer, if the other voters had a quorum without it. The node then does not
-    /// campaign for a while, because it would be elected again at once if the transfer failed.
+    /// When this node last began a leadership transfer. For a while after that, the node does not campaign: if the transfer failed,
+    /// it would be elected again at once. `None` if the other voters have no quorum without this node.
     stepped_down: Option<Instant>,
     quorum: QuorumContact,
     follower: FollowerProgress,
@@ -201,7 +201,8 @@ impl MemberTasks {
     }
 }
 
-/// The last call that a quorum has acknowledged in time: when the leader sent it, and when the leader saw the acknowledgements.
+/// The leader's last call that a quorum has acknowledged within [`FRESH`]: when the leader sent it, and when the leader saw the
+/// acknowledgements.
 #[derive(Default)]
 struct QuorumContact(Option<(SentAt, Instant)>);
 

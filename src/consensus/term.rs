@@ -33,7 +33,7 @@ pub(crate) struct LedTerm {
     member: Arc<RaftMember>,
     pub(crate) term: u64,
     transfer_began: Option<Instant>,
-    /// The time since which another voter has had better connectivity than this node.
+    /// Since when this node has wanted to transfer the leadership because more voters can reach another node than this one.
     unreached_since: Option<Instant>,
     proposer: JoinSet<Option<()>>,
     member_change: JoinSet<()>,
@@ -113,8 +113,8 @@ impl LedTerm {
     }
 
     pub(crate) fn change_members(&mut self, membership: &Membership<'_>) {
-        // Compute `is_busy` before joining the finished task. If a change has just finished, `membership` may not include it yet,
-        // so this tick must not start another change.
+        // Check for a running membership change before removing its finished task, so that a change that has just finished still
+        // counts as running. The caller's list of members may predate that change, so this call must not start another one.
         let is_busy = !self.member_change.is_empty() || self.transfer_began.is_some();
         self.member_change.try_join_next();
         if !is_busy && let Some(change) = membership.next_change() {

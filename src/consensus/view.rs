@@ -11,8 +11,9 @@ pub struct GroupView {
     /// Whether the node has become a voter and caught up since its start, or has found that no primary will make it a voter. If the
     /// settings require no quorum, the node is ready after ten seconds at the latest.
     pub is_ready: bool,
-    /// Whether clients should use another node. That is the case if this node rejects ordered writes, or has lagged for five
-    /// seconds behind its primary or, without a primary, behind the peers that it still reaches.
+    /// Whether clients should use another node. That is the case if this node rejects ordered writes, or has been lagging for five
+    /// seconds. It lags if it is behind its primary. If it has no primary, it lags while it is catching up with the peers that it
+    /// still reaches.
     pub is_unavailable: bool,
 }
 

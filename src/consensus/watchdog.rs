@@ -3,8 +3,8 @@
 //!
 //! A node is *sick* if a write to its journal takes too long, or if a quorum acknowledges its heartbeats but not the entry that it
 //! has proposed. A sick node *rests*: it transfers the leadership, sends no heartbeats, and does not campaign. If the disk was the
-//! cause, the rest ends as soon as the disk works again. The reason is that nodes on one host share a disk, so they may all rest at
-//! the same time.
+//! cause, the node stops resting as soon as the disk works again. Nodes on one host share a disk and may all rest at once, so a
+//! longer rest would leave the group without a primary.
 //!
 //! A long script or a long wait for the store does not make a node sick. But the store may be waiting for a hung disk, so the
 //! watchdog probes the disk with a write to the journal.

@@ -1,7 +1,8 @@
 //! When nodes form a group, and when they leave one that can never have a quorum again.
 //!
 //! A group is *doomed* if at least half of its voters are dead: wiped, restored, removed, or restarted without ordered databases.
-//! The nodes wait until all listed nodes respond with the same list, and each of them is in a doomed group or in none. Then:
+//! Each node reports the list of nodes in its settings. A node waits until all nodes on its list report that same list, and each of
+//! them is in a doomed group or in none. Then:
 //!
 //! 1. The members of a doomed group leave it, except for the one with the most advanced log.
 //! 2. That member gets all ops of the others, applies the *rest* of its log, and leaves, too. The rest consists of the entries that the
@@ -12,8 +13,8 @@
 //! Several doomed groups take these steps one after the other, because the unapplied entries of their logs contradict each other.
 //! The members of a [superseded](super::rivalry) group leave first, and apply nothing.
 //!
-//! An operator can remove voters that still run. So a node does not leave its group while voters that it does not list
-//! could be a majority.
+//! A voter that an operator has taken out of this node's settings may still be running. So a node does not leave its group while
+//! the voters that are missing from its settings could form a majority, and keep the group working.
 
 use causeway_protocol::causality::VersionVector;
 use causeway_protocol::format::group::journal::JournalRecord;
@@ -81,7 +82,8 @@ pub(crate) fn is_inviter_lost(reports: &VoterReports<'_>, inviter: VoterId, grou
 /// that has lost its quorum permanently. The set is fixed when the wait begins. If the peers' later reports added to it, the node
 /// would wait for ever while clients keep writing.
 pub(crate) struct AwaitedOps {
-    /// The voters that reported these ops. If they change, the wait begins anew: a node with a new voter id may have lost its ops.
+    /// The voters that reported these ops. If this list changes, the node computes the awaited ops again. A node with a new voter
+    /// id may have lost its disk, and the ops that it had reported might then never arrive.
     voters: Vec<VoterId>,
     pub(crate) vector: VersionVector,
 }

@@ -15,12 +15,12 @@
 //! | is overdue | `WithoutQuorum` | run at the node itself |
 //! | otherwise | `WithoutQuorum` | wait |
 //!
-//! A node is *overdue* if for ten seconds no node has been available to run its writes, and it has received none of the ops that it
-//! lacks of its side. An overdue node runs its writes itself if nobody else does. So if no quorum is required and the node has caught
-//! up once, no network fault makes it reject a write, or delay a write for ever.
+//! A node is *overdue* if for ten seconds no node has been available to run its writes, and it has made no progress in catching up
+//! with the peers that it still reaches. An overdue node runs its writes itself if nobody else does. So if no quorum is required
+//! and the node has caught up once, no network fault makes it reject a write, or delay a write for ever.
 //!
-//! Only the time in which the process runs counts, because after a freeze the group may be healthy. If no quorum is required, the
-//! time in which the node's disk hangs does not count either.
+//! Only the time in which the process runs counts, because a process that was paused has heard from no primary even if the group is
+//! healthy. If no quorum is required, the time in which the node's disk hangs does not count either.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ const PARTITIONED_AFTER: Duration = Duration::from_secs(5);
 /// of a [side](super::side) choose no node to run their writes while one of them still searches.
 const OVERDUE_AFTER: Duration = PARTITIONED_AFTER.saturating_mul(2);
 
-/// The facts about this node that the rule needs, besides those in the report that the node sends to its peers.
+/// The facts about this node that [`GroupStateRule::update`] needs, besides those in the report that the node sends to its peers.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct OwnCondition {
     pub(crate) has_primary: bool,
@@ -71,17 +71,17 @@ impl GroupStateRule {
     ) -> GroupState {
         let knows_group = reports.all().any(|report| report.was_member);
         let reaches_order = reports.peers().any(|peer| matches!(peer.group_state, GroupState::Led | GroupState::Alone));
-        // If a peer has a primary and this node's disk is too full for ops, the disk is why this node has no primary, not the
-        // network. The node must then not write without a quorum. A pop from a queue is small enough to fit on its disk, and could
-        // return an element that the primary also delivers.
+        // A node whose disk is too full for its peers' ops can't follow the primary. If a peer still has a primary, this is no
+        // partition, so the node must not write without a quorum. Otherwise it could still run a small write, such as a pop from a
+        // queue, and return an element that the primary also gives to another client.
         let is_full_follower = condition.refuses_ops && reaches_order;
         self.without_primary += awake;
         self.without_route = match condition.side {
             _ if is_full_follower => Duration::ZERO,
             SideState::Backlog => Duration::ZERO,
-            // The side has chosen a node to run its writes. That resets the timer only if no peer has a primary. If a peer has one,
-            // this node uses the chosen node only while the timer is past `OVERDUE_AFTER`, so a reset would make its writes wait
-            // again.
+            // The partitioned nodes have chosen one of them to run their writes, so this node's wait is over. But keep the timer
+            // running if a peer has a primary. In that case this node may write without a quorum only after it has waited for
+            // `OVERDUE_AFTER`, and a reset would block its writes for that long again.
             SideState::Writer(_) if !reaches_order => Duration::ZERO,
             SideState::Writer(_) | SideState::NoWriter => self.without_route + awake,
         };

@@ -7,8 +7,8 @@
 //! 1. Each configured node that responds becomes a learner: it receives Raft's log, and forwards its writes to the primary.
 //! 2. Once a learner has caught up, it replaces the voter with the same node id. That voter's node was wiped or restored.
 //! 3. The nodes in the primary's list become the voters once a majority of the current voters, and all nodes to be added, have the
-//!    same list. Dead voters don't count toward that majority. So the group drops a removed voter that has left, before the restart
-//!    of another voter could cost the group its quorum.
+//!    same list. That majority is counted without the dead voters, so that the group can drop a removed voter early. While that
+//!    voter remains, the restart of one more voter could cost the group its quorum.
 //! 4. A learner is dropped if it is dead, or if no node lists it.
 //! 5. If the settings require no quorum, and one of only two voters is stopping, that voter first becomes a learner. The other voter
 //!    is then a quorum by itself, and accepts writes without a pause. When the learner has returned and is fit, rule 3 makes it a
@@ -101,11 +101,12 @@ impl Membership<'_> {
         others.any(|report| holds_for_majority(self.voters(), |voter| may_vote(voter) && may_reach(report, voter)))
     }
 
-    /// Whether this node's cluster time is reliable enough to decide which values have expired. That is true in two cases:
+    /// Whether this node's cluster time (the time by which values expire) is reliable enough for the node to accept writes as the
+    /// primary. That is true in two cases:
     ///
     /// - This node's time is *confirmed*: the clocks of a majority have agreed on it.
-    /// - A majority of the voters have sent a report, and no peer reports a confirmed time. A voter that is missing from this
-    ///   node's list counts toward that majority.
+    /// - No better time is available: a majority of the voters have sent a report, and no peer reports a confirmed time. This node
+    ///   never asks a voter that its settings don't name, so such a voter counts as if it had sent a report.
     pub(crate) fn has_best_time(&self) -> bool {
         let reports = self.reports;
         let is_unlisted = |voter: VoterId| reports.own.list.is_some() && !reports.lists(voter.node);
@@ -148,8 +149,8 @@ impl Membership<'_> {
         self.reports.all().filter(may_join)
     }
 
-    /// Returns the list of configured nodes on which a majority of the voters agree, not counting the voters that are permanently
-    /// gone. Returns `None` if there is no such list, or if its nodes are the voters already.
+    /// Each voter reports the list of nodes in its settings. Returns the list that a majority of the voters report, not counting
+    /// the voters that are permanently gone. Returns `None` if there is no such list, or if its nodes are the voters already.
     fn wanted_list(&self) -> Option<&[NodeId]> {
         let living = self.living_voters();
         let list_of = |voter| self.reports.report_of(voter)?.list.as_deref();
@@ -160,10 +161,10 @@ impl Membership<'_> {
 
     /// Whether the node that sent `report` may be the primary, judged by its list of configured nodes.
     ///
-    /// If most voters [agree on a new list](Self::wanted_list), only that list qualifies. Otherwise the list must contain all
-    /// voters, because a primary does not serve a voter that its settings name as removed. A list that lacks a voter still
-    /// qualifies if a majority of the voters are in it, and report no different list. Voters that are permanently gone don't count
-    /// here.
+    /// If most voters [agree on a new list](Self::wanted_list), the node must have exactly that list. Otherwise its list should
+    /// contain all voters, because a primary does not serve a voter that its settings name as removed. The list may omit a voter
+    /// only if a majority of the voters may share it: each of these voters is in the list, and has not reported a different one.
+    /// That majority is counted without the voters that are permanently gone.
     pub(crate) fn has_suitable_list(&self, report: &VoterReport) -> bool {
         if let Some(wanted) = self.wanted_list() {
             return report.list.as_deref() == Some(wanted);
@@ -208,8 +209,9 @@ impl Membership<'_> {
         is_one_of_two && has_stopping_voter && !own.is_stopping && !options.needs_majority
     }
 
-    /// Returns the voter id under which each of these nodes should vote: that of its learner if the learner may be promoted, or
-    /// else that of its current voter. Returns `None` if a node has neither.
+    /// Returns the voter id under which each of these nodes should vote. A wiped node can be in the group twice: as a voter under
+    /// its old id, and as a learner under its new one. The learner's id is chosen if the learner may be promoted. Returns `None` if
+    /// one of the nodes is neither a voter nor such a learner.
     fn voters_of(&self, nodes: &[NodeId]) -> Option<BTreeSet<VoterId>> {
         let voter_of = |node: &NodeId| {
             let ready = self.learners().filter(|learner| self.may_vote(*learner));

@@ -9,8 +9,8 @@
 //! ```
 //!
 //! Node 0 is a voter of both groups, and reports that it belongs to the new one. Group A is *superseded* by group B if, among the
-//! nodes that are voters of both, at least one reports B and none reports A. A voter of A that has only become a learner of B
-//! proves nothing, because a wiped node joins the first group that calls it.
+//! nodes that are voters of both, at least one reports B and none reports A. A voter of A that is only a learner in B does not
+//! count here: a wiped node becomes a learner of whichever group calls it first, so that does not show which group is newer.
 //!
 //! A member that *yields* is suspended: it neither votes nor leads. A group is *active* if it has a primary, or if a majority of its
 //! voters answer and are not suspended. The first row that applies counts:
@@ -22,8 +22,9 @@
 //! | the rival is active | yields |
 //! | its group is not active, and the rival has the higher id and a majority that answers | yields |
 //!
-//! A member starts suspended, so hosts that return don't stop a group that works. In the last two rows, a voter keeps its journal, and
-//! the operator decides which group ends. The committed ops of both groups merge by replication.
+//! Each member is suspended when it starts. So the group of the returning hosts is not active at first, and a working group does
+//! not yield to it. In the last two rows, a voter keeps its journal, and the operator decides which group ends. The committed ops
+//! of both groups merge by replication.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -114,9 +115,9 @@ pub(crate) struct RivalGroup {
 pub(crate) struct RivalryRule {
     /// The voters of this node's group at the last call of `update`; `None` before the first call.
     voters: Option<Vec<Vec<VoterId>>>,
-    /// For how much longer the peers' reports may predate the last change of `voters`. The node does not leave its group during
-    /// that time, because a stale report can show a new voter as still in its former group, and it would then seem that this group
-    /// has lost the voter to that group.
+    /// The time until all reports from before the last change of this group's voters have expired. The node does not leave its
+    /// group until then. An old report can show a newly added voter as still in its former group, and this node would wrongly
+    /// conclude that the voter has moved from this group to that one.
     stale_for: Duration,
 }
 

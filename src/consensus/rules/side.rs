@@ -8,8 +8,8 @@
 //! claim. A node prefers a claim under which writes have already run, and otherwise supports the claimant with the lowest node id.
 //!
 //! When a node stops supporting a claim, it waits until its running writes have finished, and then reports its version vector
-//! again. The next writer needs only the reported ops. They include the last ordered write, so that writer need not catch up with
-//! the ongoing writes to other databases.
+//! again. The next writer must have the ops of these reported vectors, which include the last ordered write. It need not have any
+//! later op, so clients that keep writing to other databases can't delay it.
 //!
 //! The reported ops that a node still lacks are its *backlog*. If a node finds no writer, and receives no backlog, the
 //! [rule for the group state](super::group_state) lets it write by itself.
@@ -43,7 +43,7 @@ pub(crate) enum SideState {
 /// The work that is in progress on this node.
 #[derive(Clone, Copy)]
 pub(crate) struct OwnActivity {
-    /// Whether this node has no ordered write in progress that runs without Raft, here or at a peer.
+    /// Whether all ordered writes that this node runs without a quorum, or has sent to a peer to run that way, have finished.
     pub(crate) is_idle: bool,
     pub(crate) is_receiving_state: bool,
 }
@@ -61,9 +61,9 @@ pub(crate) struct SideRule {
     since_partitioned: Option<Duration>,
     /// For how long the node has had a primary.
     led_for: Duration,
-    /// `last_vector` has the ops that the node had at the last call of `update`. The node's *backlog* is the ops that its peers
-    /// have reported and that it lacks. `backlog_arrives_for` is how much longer the node counts as receiving these ops, if no
-    /// further one arrives.
+    /// This node's version vector at the last call of `update`. A comparison with it shows whether the node is catching up with its
+    /// peers. Whenever it does, the node counts as catching up for [`MAX_AGE`] more; `backlog_arrives_for` is what remains of that
+    /// time.
     last_vector: VersionVector,
     backlog_arrives_for: Duration,
 }
@@ -98,7 +98,8 @@ impl SideRule {
     }
 
     /// Whether the node is making progress on its backlog: the ops that its peers have reported and that it lacks. That is the case
-    /// if, since the last call of `update`, it has received an op written by a node of which it still lacks a reported op.
+    /// if some node wrote an op of the backlog, and this node has received any op of that same node since the last call of
+    /// `update`.
     fn has_received_backlog(&self, durable: &View, reports: &VoterReports<'_>) -> bool {
         let has_advanced = |node: NodeId| !durable.vector.entries_of(node).eq(self.last_vector.entries_of(node));
         let mut wanted =
@@ -107,7 +108,8 @@ impl SideRule {
     }
 
     /// Whether this node, as a new primary, should wait for the last writes that it or its peers have run without a quorum. The
-    /// node waits for at most [`MAX_AGE`], because a group that has a quorum must not depend on any further node.
+    /// node waits for at most [`MAX_AGE`], because a peer with such writes may have failed, and a quorum must be able to write
+    /// without that peer.
     pub(crate) fn awaits_last_writes(&self, durable: &View, reports: &VoterReports<'_>) -> bool {
         let is_open = |side: &SideReport| side.has_written || !durable.includes(&side.needed);
         !reports.options.needs_majority
@@ -115,9 +117,10 @@ impl SideRule {
             && side_reports(reports).chain(&self.report).any(is_open)
     }
 
-    /// Maintains this node's [`SideReport`]: creates it when the node becomes partitioned, and drops it a while after the partition
-    /// ends. Also updates `needed` in the report: the ops that a node must have before it can become the writer, which runs the
-    /// side's ordered writes without a quorum.
+    /// Creates this node's [`SideReport`] when the node becomes partitioned, and drops it a while after the partition ends. The
+    /// report tells the peers which ops they must have before one of them may run ordered writes without a quorum (its field
+    /// `needed`). These are the ops that this node had when it became partitioned, or when it last finished writing without a
+    /// quorum.
     fn keep_report(&mut self, awake: Duration, durable: &View, is_idle: bool, group_state: GroupState) {
         if !matches!(group_state, GroupState::Partitioned | GroupState::WithoutQuorum) {
             let since = self.since_partitioned.unwrap_or_default() + awake;
@@ -181,8 +184,8 @@ fn peers_without_quorum<'a>(reports: &'a VoterReports<'_>) -> impl Iterator<Item
     linked_peers(reports).filter(|peer| peer.group_state == GroupState::WithoutQuorum)
 }
 
-/// Iterates over the [`SideReport`]s of all peers with a path in both directions. That includes peers that reject ordered writes
-/// because they require a quorum.
+/// Iterates over the [`SideReport`]s of the peers that this node reaches and that reach it, directly or through a relay. That
+/// includes peers that reject ordered writes because they require a quorum.
 fn side_reports<'a>(reports: &'a VoterReports<'_>) -> impl Iterator<Item = &'a SideReport> {
     linked_peers(reports).filter_map(|peer| peer.side.as_ref())
 }

@@ -13,8 +13,9 @@
 //! [watchdog](crate::watchdog) makes it rest, or while a peer has a confirmed cluster time that the node has not adopted yet. If
 //! all disks are full, the primary stays, and writes get `OOM` after a second.
 //!
-//! A stopping voter is never a successor. But a report from before this term, such as that of the last primary, may not show yet
-//! that its node is stopping. So only a sick primary, which can't wait, relies on such a report.
+//! A stopping voter is never a successor. But an old report may not show yet that its node is stopping. For example, the previous
+//! primary may have handed over its role just because it is stopping. So the primary chooses only a voter whose report shows an
+//! entry of the current term. A sick primary can't wait for that, and also uses older reports.
 
 use std::cmp::Reverse;
 

@@ -93,8 +93,8 @@ pub(super) async fn return_keys(State(state): SharedAdminState, request: Request
     KeyAccess::of(request.extensions()).require(Scope::Write)?;
     query::params(request.uri().query(), [])?;
     state.node.health().until_loaded().await?;
-    // `causeway undo` sends a large key in pages, and ends a page only after its size has reached `FULL_WEIGHT`. The last element
-    // of the page can be as large as a whole request. So this body may exceed the usual limit.
+    // This body may exceed the usual limit. `causeway undo` sends a large collection in several requests, and adds elements to each
+    // until it has `FULL_WEIGHT` bytes. The last element that it adds can by itself be as large as the usual limit.
     let limit = state.options.limits.request_bytes + 2 * SavedKey::FULL_WEIGHT;
     let body = body::bytes(&state.options, request, body::BodyLimit::Request(limit)).await?;
     let keys = UndoRequest::decode(body.as_bytes()).map_err(|error| Problem::new(Kind::BadBody, error.to_string()))?;
@@ -113,8 +113,8 @@ impl From<KeyspaceError> for Problem {
     fn from(error: KeyspaceError) -> Self {
         match error {
             KeyspaceError::Unreadable(why) => Unreadable(why).into(),
-            // `put_back`, which restores the keys, runs without size limits, and nothing can interrupt it. So the only other error
-            // is that two elements would be stored under the same name in the store (their *address*).
+            // The restore of the keys (`put_back`) has no size limits and can't be interrupted, so those errors don't occur here.
+            // The only remaining error is a collision: two elements of one collection map to the same storage key (*address*).
             _ => Problem::new(Kind::BadBody, "two elements of a key have the same address"),
         }
     }

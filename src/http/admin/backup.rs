@@ -31,7 +31,7 @@ use crate::common::{blocking, query, sse};
 /// The limit for concurrent backups. Each holds a snapshot, which keeps overwritten data on the disk until the backup ends.
 pub(super) const MAX_BACKUPS: usize = 2;
 
-/// The size of one chunk.
+/// The limits on the number of records and bytes in one chunk of a backup.
 const CHUNK: BatchLimit = BatchLimit { ops: 1 << 16, bytes: 256 << 10 };
 
 refusals!(Refusals: query::REFUSALS, problem::OF_STORE, &[Kind::BadParameter, Kind::CatchingUp]);

@@ -172,7 +172,7 @@ fn instant(state: &AdminState, snapshot: &dyn Snapshot) -> Result<FingerprintIns
     })
 }
 
-/// A scan of all keys of a snapshot. The scan fails early if the request handler has dropped the receiver of `gone`.
+/// A scan of all keys of a snapshot. The scan stops with an error if its request is cancelled, which closes the channel `gone`.
 struct FingerprintWalk<'a> {
     snapshot: &'a dyn Snapshot,
     gone: oneshot::Sender<()>,

@@ -119,9 +119,9 @@ pub(super) async fn strictly_ready(state: SharedAdminState, RawQuery(query): Raw
     }
     health.check_join().map_err(|stalled| Problem::new(Kind::CatchingUp, stalled.to_string()))?;
     health.check_loaded()?;
-    // The node may be waiting to catch up with its peers, or waiting for its Raft group, and the error message says which. Either
-    // wait can end at any moment. So this chooses the message before it checks the state: a message that was chosen afterwards
-    // could name the wrong wait.
+    // The error message says whether the node is waiting for its peers' writes or for its Raft group. Choose the message before
+    // checking whether the node is waiting at all. In the other order, the wait could end between the two steps, and the message
+    // could then give the wrong reason.
     let detail = if health.catch_up() != CatchUp::UnderWay && health.awaits_group() {
         "this node waits for the group of its ordered databases: it has no primary yet, does not vote yet, or lags"
     } else {

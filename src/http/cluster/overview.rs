@@ -301,7 +301,7 @@ async fn changed(
         let before = unreachable(&node.view());
         // A link that fails or recovers is shown at once.
         node.views().until(SHORTEST_PAUSE, |view| unreachable(view) != before).await;
-        // After the node has stopped, `until` returns at once, so this loop would spin.
+        // Once the node has stopped, the wait above returns at once. End the stream then, or this loop would spin.
         if node.views().has_ended() {
             return Err(StreamEnd::Stopping);
         }

@@ -26,7 +26,7 @@ use super::{RouteService, headers};
 pub(crate) struct KeyAccess(Option<(Arc<Grant>, HttpMetrics)>);
 
 impl KeyAccess {
-    /// Returns the access of an admitted request.
+    /// Returns the rights of the request's token, which the access check has stored in the request's extensions.
     pub(crate) fn of(extensions: &Extensions) -> Self {
         extensions.get().cloned().unwrap_or(Self(None))
     }
@@ -57,8 +57,9 @@ impl KeyAccess {
         self.check(key, "the key").map_err(|problem| problem.about(key))
     }
 
-    /// Rejects the request unless the token covers all keys that have this prefix and are in the prefix's database. A prefix such
-    /// as `db` also matches keys of other databases, so check [`may_read`](Self::may_read) before showing a key.
+    /// Rejects the request unless the token covers all keys with this prefix in one Redis database: the one to which the prefix
+    /// itself would belong as a key. For example, `db` belongs to database 0, but also matches `db1/cart` in database 1, which the
+    /// token may not cover. So check [`may_read`](Self::may_read) before showing a key.
     pub(crate) fn to_prefix(&self, prefix: &str) -> Result<(), Problem> {
         self.check(prefix, "all keys with the prefix").map_err(|problem| problem.with("prefix", shown(prefix)))
     }

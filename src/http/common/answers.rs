@@ -25,7 +25,7 @@ const SHORT_BYTES: usize = 64 << 10;
 /// The maximum number of responses that are built concurrently for requests that read many keys.
 const MAX_RUNNING: usize = 8;
 
-/// How many requests may wait while [`MAX_RUNNING`] others run, and for how long.
+/// How many requests may wait for their turn to build a large response. Each waits for at most [`PERMIT_TIMEOUT`].
 const MAX_WAITING: usize = 256;
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -33,8 +33,8 @@ const PERMIT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct AnswerMemory {
     budget: Arc<Budget>,
     making: Arc<Semaphore>,
-    /// Limits the waiting and the running requests together. A request holds a permit from the start of its wait until its response
-    /// is built.
+    /// Limits the total number of requests that are building a large response, or are waiting to build one. A request holds a
+    /// permit from the start of its wait until its response is built.
     places: Arc<Semaphore>,
     metrics: HttpMetrics,
 }

@@ -18,8 +18,8 @@ use super::problem::{Kind, Problem, shown};
 /// The memory overhead of one parsed entry (a key, or a key with its value), in addition to its bytes.
 const ENTRY_BYTES: usize = 96;
 
-/// For a body up to this size, the node does not check before the read whether it has capacity for the write. An early rejection
-/// would save little, because most of such a body arrives together with the headers.
+/// Before the node reads a body larger than this, it checks whether admission would accept the write. For a smaller body, an early
+/// rejection would save little, because most of the body arrives together with the headers.
 const SHORT_BYTES: usize = 32 << 10;
 
 /// While more than half of the budget for bodies is in use, at least `MIN_PROGRESS_BYTES` of each body must arrive in this time.

@@ -18,7 +18,8 @@ use super::problem::{Kind, Problem};
 pub(crate) const CAUSAL_CONTEXT: HeaderName = HeaderName::from_static("causal-context");
 pub(crate) const CAUSEWAY_SIBLINGS: HeaderName = HeaderName::from_static("causeway-siblings");
 pub(crate) const CAUSEWAY_EXPIRES: HeaderName = HeaderName::from_static("causeway-expires");
-/// Says that a response may lack older writes, because this node is catching up after its start, or is receiving a state transfer.
+/// The header that warns that a response may lack older writes, because this node is catching up after its start, or is receiving a
+/// state transfer.
 pub(crate) const CAUSEWAY_CATCHING_UP: HeaderName = HeaderName::from_static("causeway-catching-up");
 const BACKUP_HORIZON: HeaderName = HeaderName::from_static("causeway-backup-horizon");
 pub(crate) const MAX_HORIZON_DIGITS: usize = 15;
@@ -140,7 +141,7 @@ pub(crate) fn json_body(method: &Method, headers: &HeaderMap) -> Result<(), Prob
     Err(match *method {
         Method::PATCH => problem.with_header(ACCEPT_PATCH, JSON),
         Method::POST => problem.with_header(ACCEPT_POST, JSON),
-        // HTTP defines no header like `Accept-Patch` for the other methods.
+        // Only `PATCH` and `POST` have a response header that lists the accepted content types.
         _ => problem,
     })
 }

@@ -123,7 +123,7 @@ fn found(text: &str, line: usize, column: usize) -> String {
     let hint = if text.contains('\0') {
         "; it looks like UTF-16 without a byte order mark: send UTF-8"
     } else if at == 0 && !found.is_ascii() {
-        // `curl -d @FILE` drops the zero bytes of UTF-16, and the rest decodes as other characters.
+        // `curl -d @FILE` strips the zero bytes from a file in UTF-16. The remaining bytes then decode to the wrong characters.
         "; if this is a file in UTF-16, send it unchanged: curl --data-binary @FILE"
     } else if has_other_quotes {
         "; if a shell changed the quotes, send a file: curl --data-binary @FILE"
@@ -169,7 +169,8 @@ impl JsonFindings {
         });
     }
 
-    /// Returns the first violation, if any. Unknown fields go first, because a misspelt field explains a missing one.
+    /// Returns the first error that was found in the body, if any. Unknown fields take precedence: if a client misspells a field,
+    /// "unknown field" helps more than "missing field".
     fn check(&self, known: &[&str]) -> Result<(), Problem> {
         let unknown = self.unknown.take();
         if !unknown.is_empty() {

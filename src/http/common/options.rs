@@ -16,16 +16,16 @@ use super::view::Resolve;
 /// Limits of requests and responses.
 #[derive(Clone, Debug)]
 pub struct HttpLimits {
-    /// The maximum bytes of a key in a write. Reads have no such limit, because another node may have written a longer key.
+    /// The maximum size of a key in a write. Reads have no such limit, because another node may have written a longer key.
     pub key_bytes: usize,
-    /// The maximum bytes of a value in a write.
+    /// The maximum size of a value in a write.
     pub value_bytes: usize,
-    /// The maximum bytes of a request body.
+    /// The maximum size of a request body.
     pub request_bytes: usize,
     /// The maximum number of keys that one request writes or reads.
     pub entries: usize,
-    /// The maximum bytes of all values in a response with several values. The first value is always included. The response names
-    /// the keys whose values were left out. A collection over this limit can be read only page by page.
+    /// The maximum total size of the values in a response with several values. The first value is always included. The response
+    /// names the keys whose values were left out. A collection over this limit can be read only page by page.
     pub answer_bytes: usize,
     /// The maximum number of keys on a page of `/keys` or `/conflicts`, and of elements on a page of `/elements`.
     pub page_keys: usize,

@@ -7,7 +7,8 @@ use utoipa::openapi::{Ref, RefOr, Required, Schema};
 
 use super::headers::MAX_HORIZON_DIGITS;
 
-/// Makes `$name` a list of parameters, which an operation names in its `params(...)`.
+/// Implements `IntoParams` for the type `$name`. A handler can then document these parameters by naming the type in the
+/// `params(...)` of its `#[utoipa::path]`.
 macro_rules! parameters {
     ($name:ident, $($parameter:expr),+ $(,)?) => {
         impl utoipa::IntoParams for $name {

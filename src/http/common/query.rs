@@ -50,9 +50,8 @@ pub(crate) fn database(text: &str) -> Result<usize, Problem> {
 
 /// Parses the parameter `match`, and returns a valid Redis glob pattern.
 pub(crate) fn pattern(text: &str) -> Result<Vec<u8>, Problem> {
-    // A pattern escapes bytes in the same way as a stored key, so `name_of`, which turns a stored key into its Redis name, decodes
-    // it. The pattern gets the key prefix of database 1 (`db1/`), because keys of database 0 have further escapes, which a pattern
-    // does not need.
+    // Clients escape bytes that are not UTF-8 in a pattern just as in a key. So unescape the pattern with `name_of`, as if it were
+    // a key. Pretend that it is a key of database 1, because database 0 has extra escaping rules that don't apply to patterns.
     let pattern = name_of(&[DATABASES[1], text].concat()).into_owned();
     if Glob::new(&pattern).is_err() {
         let expected = format!("a pattern of at most {} bytes", Glob::MAX_BYTES);

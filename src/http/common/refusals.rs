@@ -35,7 +35,7 @@ pub(crate) use refusals;
 
 pub(crate) type AnswersByStatus = BTreeMap<String, RefOr<Response>>;
 
-/// Why any request can be rejected.
+/// The kinds of errors that every route can return.
 const ANY: &[Kind] =
     &[Kind::NotAuthenticated, Kind::NotAllowed, Kind::CrossOrigin, Kind::WrongHost, Kind::Internal, Kind::Overloaded];
 
@@ -114,7 +114,8 @@ fn schema(kind: Kind) -> Value {
         "detail": {"type": "string"},
     });
     let trace = status.is_server_error().then_some("trace_id");
-    // `Overloaded` has no fixed setting, but its responses name one, too: the setting of the limit that was reached.
+    // The JSON field `setting` names the configuration setting that caused the error. `Overloaded` has that field, too, although
+    // `setting()` returns `None` for it: the setting depends on which limit was reached.
     let setting = (kind == Kind::Overloaded || kind.setting().is_some()).then_some("setting");
     for member in members(kind).iter().copied().chain(setting).chain(trace) {
         properties[member] = member_schema(member);

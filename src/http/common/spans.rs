@@ -27,8 +27,8 @@ use super::routes::{self, PATHS};
 /// The header that names a client's trace.
 const TRACE_PARENT: &str = "traceparent";
 
-/// The routes that never get a span. Probes, scrapers and the console poll them, so their spans would flood the traces. The
-/// console marks its other reads as not sampled, and the `parentbased_` samplers respect that mark.
+/// The routes that never get a span. Probes, scrapers and the console poll them, so their spans would flood the traces. The console
+/// marks its other reads as not sampled, and OpenTelemetry's `parentbased_*` samplers then create no span for them either.
 const UNTRACED: [&str; 10] = [
     routes::LIVEZ,
     routes::READYZ,

@@ -20,8 +20,8 @@ pub(crate) struct ValueReader<'a> {
     now: WallMs,
     max_bytes: usize,
     budget: ValueBudget,
-    /// Whether a collection was too large. Detecting that costs as much as building a full response, so the reader then skips all
-    /// further collections.
+    /// Whether a collection was too large. To find that out, the reader may have to read as much as a whole response can hold. So
+    /// it skips all further collections, to limit the work of one request.
     has_met_too_large: bool,
 }
 

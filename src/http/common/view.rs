@@ -231,7 +231,7 @@ impl ValueDetails {
     }
 }
 
-/// The bytes of values that a response may still contain.
+/// Tracks how many more bytes of values fit into a response.
 pub(crate) struct ValueBudget {
     left: usize,
     empty: bool,
@@ -305,7 +305,7 @@ pub(crate) fn json_with_context(body: &impl Serialize, context: &str) -> Respons
     response
 }
 
-/// Returns a JSON response to a read of the node's state.
+/// Returns a JSON response to a read, with its causal context, and a header that warns if the node is still catching up.
 pub(crate) fn json_of_state(catching_up: CatchingUp, body: &impl Serialize, context: &str) -> Response {
     let mut response = json_with_context(body, context);
     catching_up.set_header(response.headers_mut());

@@ -195,7 +195,7 @@ impl DeleteBatch {
     /// Selects the keys for one request. Skips keys on which the delete would have no effect, so that a client that repeats the
     /// request eventually finishes. A key with only expired siblings is selected, because another node could concurrently extend
     /// their expiry, and so revive them. A key of a session database is also selected if the client has seen the write that created
-    /// the session.
+    /// the session, even if it has seen none of the current values: the delete still ends that session.
     fn select(
         state: &DataState,
         snapshot: &dyn Snapshot,

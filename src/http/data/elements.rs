@@ -307,8 +307,9 @@ fn type_of_parameter(text: &str) -> Result<CollectionType, Problem> {
     kind.ok_or_else(|| query::bad_value("type", text, "hash, set, zset, list or stream"))
 }
 
-/// Returns the cursor for the page after this element. The cursor is the base64 form of the element's address in the store; for a
-/// sorted set, that of its entry in the score index. It is short even for a long name, and includes the type of the collection.
+/// Returns the cursor for the page after this element. The cursor is the element's *address* in base64: the name under which the
+/// store keeps the element, or for a sorted set its entry in the score index. An address is short even if the element's own name is
+/// long, and includes the type of the collection.
 fn cursor(element: &Element) -> String {
     URL_SAFE_NO_PAD.encode(element.ranked_address().as_bytes())
 }

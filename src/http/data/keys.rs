@@ -59,7 +59,7 @@ impl KeyRange {
     }
 
     /// Returns the page's cursor (the JSON field `next`) for a scan that has stopped at `key`. If the token may not read `key`,
-    /// returns the end of the key's database instead, so that the response does not reveal the key.
+    /// returns a cursor that skips the rest of the key's database instead, so that the response does not reveal the key.
     fn next_after(&self, key: &str) -> String {
         skip_database(key).filter(|_| !self.access.may_read(key)).unwrap_or_else(|| key.to_owned())
     }
@@ -164,7 +164,8 @@ pub(super) async fn keys(State(state): SharedDataState, request: Request) -> Res
     let columns = KeyColumns::of(&state, [values, resolve, details])?;
     let search = KeySearch::of(database.as_deref(), pattern.as_deref())?;
     if let Some(search) = &search {
-        // The token must cover all keys that the search reads, because the cursor in the response (`next`) can name any of them.
+        // `KeyRange::of` checks the client's token against this prefix. The token must allow all keys that the search scans, not
+        // only those that match, because the cursor in the response (`next`) can reveal any scanned key.
         prefix = Some(search.narrow(prefix.as_deref().unwrap_or_default()).into());
     }
     let wanted = KeyRange::of(&state, [prefix, after, limit], request.headers(), access).await?;

@@ -67,8 +67,8 @@ impl RequestSession {
         Handle::current().block_on(self.state(state, scope))
     }
 
-    /// Returns a snapshot and its causal context, for a read of keys in `scope`. The node must have [reached](Self::reached) the
-    /// request's context.
+    /// Returns a snapshot and its causal context, for a read of keys in `scope`. First call [`reached`](Self::reached), which waits
+    /// until the node has the ops that the client has seen.
     pub(super) async fn state(&self, state: &DataState, scope: ReadScope<'_>) -> Result<SessionState, Problem> {
         let DataState { node, contexts, .. } = state;
         scope.check_loaded(node).await?;

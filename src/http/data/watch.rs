@@ -167,7 +167,8 @@ async fn cursor_at(state: &DataState, position: u64) -> Result<Cursor, Problem> 
     })
 }
 
-/// Returns the given cursor if the log continues after it without a gap, otherwise `None`.
+/// Returns the client's cursor if a watch can resume from it: it belongs to this log, and the log still has all ops after it.
+/// Otherwise returns `None`.
 async fn resumed(state: &DataState, given: Cursor) -> Result<Option<Cursor>, Problem> {
     let Some(has_start) = given.position().checked_sub(state.node.disk().log_start()) else { return Ok(None) };
     let log_id = state.node.disk().log_id();
@@ -268,7 +269,8 @@ impl WatchStream {
         Ok(events)
     }
 
-    /// Returns why the log no longer contains the next op.
+    /// Returns the reason for ending a watch whose next op is no longer in the log: either a state transfer has replaced the log,
+    /// or the client was so slow that the log was trimmed.
     fn lost(&self) -> StreamEnd {
         // A state transfer advances the log's positions by `LEAP`, so a gap that large means that a transfer has replaced the log.
         // The view's count of transfers can't tell this reliably, because the new view may not be published yet.

@@ -36,7 +36,7 @@ pub(super) fn join_inline(schema: &mut Value) {
     *schema = joined;
 }
 
-/// Returns whether a schema's `type` is `integer`, or a list with it.
+/// Returns whether a schema's `type` is `integer`, or is a list of types that includes `integer`.
 fn has_integer(kind: &Value) -> bool {
     kind == "integer" || kind.as_array().is_some_and(|kinds| kinds.iter().any(has_integer))
 }

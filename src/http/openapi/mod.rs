@@ -183,7 +183,8 @@ fn complete(operation: &mut Value) {
     }
 }
 
-/// Returns the OpenAPI links to the operations that can continue a causal session.
+/// Returns the OpenAPI `links` of a response. They tell clients which operations accept the response's `Causal-Context` header in
+/// the next request.
 fn links() -> Value {
     let to = |call: &str| {
         json!({

@@ -40,7 +40,8 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(100);
 
 impl LocalFilter {
-    /// Accepts connections on the addresses of `name`, which is first looked up when a connection comes in.
+    /// Returns a filter that accepts connections on the addresses of the host `name`. The DNS lookup is deferred until a connection
+    /// arrives.
     pub fn name(name: &str) -> Self {
         Self::Name(NameFilter { name: name.into(), cache: Arc::default() })
     }

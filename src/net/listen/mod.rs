@@ -51,8 +51,8 @@ pub struct ListenOptions {
     pub idle_timeout: Duration,
     /// How long the TLS handshake may take.
     pub handshake_timeout: Duration,
-    /// How long a client may read nothing, or almost nothing, of a response. This is longer than the time after which `GET /watch`
-    /// gives up on a slow client, so that its event stream can still tell the client why it ends.
+    /// How long a client may read nothing, or almost nothing, of a response. `GET /watch` has a shorter timeout for slow clients.
+    /// So the connection is still open when a watch gives up, and the watch can send a last event with the reason.
     pub write_timeout: Duration,
     /// How long requests in flight may take to finish after the listener stops.
     pub stop_grace: Duration,
@@ -202,8 +202,8 @@ impl<P: WireProtocol> Server<P> {
         tasks.spawn_on(connection, workers.next());
     }
 
-    /// Serves a connection on the [`ExpressThread`] if its first packet contains that thread's `mark`, and otherwise on an ordinary
-    /// thread.
+    /// Serves a connection on the [`ExpressThread`] if its first packet contains the marker text that asks for that thread, and
+    /// otherwise on an ordinary thread.
     async fn sort(mut self, stream: TcpStream, express: ExpressThread) {
         let is_express = tokio::select! {
             is_express = express.takes(&stream) => is_express,

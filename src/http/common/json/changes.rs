@@ -89,7 +89,7 @@ impl JsonShape for &mut SetBody<'_> {
     }
 }
 
-/// The kind of the values in an object that maps keys to values.
+/// How to parse the values of a JSON object in the body: as text, as base64, or as amounts to add to counters.
 #[derive(Clone, Copy, PartialEq)]
 enum EntryKind {
     Text,

@@ -37,7 +37,8 @@ impl KeySearch {
     }
 
     /// Returns the prefix to scan. For the pattern `user:*` in database 1, that is `db1/user:`: the pattern's text before its first
-    /// wildcard, as a stored key. If that text does not begin with `prefix`, returns `prefix`.
+    /// wildcard, as a stored key. If that text does not begin with the request's own parameter `prefix`, returns that parameter
+    /// instead.
     pub(super) fn narrow(&self, prefix: &str) -> String {
         let own = stored_prefix(self.database, &Glob::checked(&self.pattern).prefix());
         if own.starts_with(prefix) { own } else { prefix.to_owned() }

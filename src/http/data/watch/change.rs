@@ -51,8 +51,8 @@ pub(super) struct LoggedChange {
     notes: Vec<EntryNote>,
     /// The size of the op in the log.
     pub(super) bytes: usize,
-    /// Caches the encoded event with all entries of the op, unless the event shows a collection. Watches can share it, because
-    /// most watches that match one key of an op match all its keys.
+    /// Caches the encoded event for the watches that match all keys of the op. That is the usual case for a watch that matches any
+    /// of them. An event that shows a collection is not cached.
     whole: OnceLock<Bytes>,
 }
 
@@ -233,8 +233,8 @@ impl<'a> KeyEntries<'a> {
         Ok(())
     }
 
-    /// Appends the entries to `views`, the written value last. Appends nothing if the op only deletes elements that readers could
-    /// not see anyway, such as those left from an expired collection.
+    /// Appends this key's items of the event to `views`. The item with the value that the op wrote comes last. Appends nothing if
+    /// the op only deletes elements that readers could not see anyway, such as those left from an expired collection.
     fn finish(self, entry: &'a Entry, views: &mut Vec<EntryView<'a>>) {
         let Self { written, rests, replaces, is_ended, reveals: _ } = self;
         let is_delete = rests.is_empty() && (is_ended || !entry.changes_elements() || !replaces.is_empty());

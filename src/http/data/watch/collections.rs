@@ -13,8 +13,8 @@ use crate::common::problem::Problem;
 use crate::common::query;
 use crate::common::view::ValueBudget;
 
-/// Each element counts as at least this many bytes against the size limit, so that no event reads a very large number of
-/// elements.
+/// The minimum size that is assumed for an element. If a collection would exceed the size limit even with elements of this size,
+/// the event marks it as too large without reading it.
 const MIN_ELEMENT_BYTES: usize = 16;
 
 /// What an event shows of a collection.
@@ -39,8 +39,8 @@ pub(super) struct CollectionReader<'a> {
     snapshot: &'a dyn Snapshot,
     now: WallMs,
     pub(super) detail: CollectionDetail,
-    /// The size limit of one collection in an event. It equals the limit of one value, because every write to a collection sends
-    /// the whole collection.
+    /// The size limit of one collection in an event. It is as low as the size limit of a single value, because each write to a
+    /// collection, however small, causes an event with the whole collection.
     max_bytes: usize,
     max_event_bytes: usize,
     /// How many more bytes of collections the current event may contain.

@@ -1,8 +1,9 @@
 //! Cursors: where a watch can resume. A cursor names a log, a position in it, and the op at that position. Its text is
 //! opaque to clients.
 //!
-//! The op alone does not identify the log: other nodes may have it at the same position, after other ops. The log's id
-//! alone does not identify its content: a restored copy has the id of the original.
+//! A cursor needs the log's id, because another node's log may have the same op at the same position, but different ops before it.
+//! It also needs the op, because a log that was restored from a copy keeps its id, but may then get different ops at the same
+//! positions.
 //!
 //! Directly after a state transfer, or after the log was trimmed completely, the position has no op that a cursor could name. The
 //! cursor of such a position names the node's process instead, and is valid only until the node stops. That is safe, because

@@ -23,8 +23,8 @@ use crate::common::problem::{Kind, Problem};
 /// The limit for one read of the log.
 const BATCH: BatchLimit = BatchLimit { ops: 256, bytes: 256 << 10 };
 
-/// The limits of the cache: the number of ops, and their bytes in the log. The newest op always stays, whatever its size. The
-/// encoded event of an op may be cached as well, and does not count against the limit.
+/// The limits of the cache of recent ops: their number, and their total encoded size. The newest op always stays, whatever its
+/// size. The encoded event of an op may be cached as well, and does not count against the limit.
 const RECENT_OPS: usize = 1024;
 const RECENT_BYTES: usize = 4 << 20;
 
@@ -43,12 +43,13 @@ const READERS: usize = 4;
 /// Reads the log for all watchers of a node.
 pub(crate) struct WatchedLog {
     recent: RwLock<RecentChanges>,
-    /// Held by the watch that reads the next batch for all.
+    /// A watch holds this lock while it reads the next ops from the log into `recent`, so that the other watches don't read them,
+    /// too.
     reading: Mutex<()>,
     readers: Semaphore,
 }
 
-/// The cache of the newest ops, without a gap.
+/// A cache of the newest ops. They have consecutive positions in the log.
 #[derive(Default)]
 struct RecentChanges {
     changes: VecDeque<Arc<LoggedChange>>,

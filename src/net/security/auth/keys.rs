@@ -1,4 +1,4 @@
-//! Keys: derived from the secrets, one for each purpose.
+//! The cryptographic keys that a node derives from the cluster's secrets. Each purpose has a separate key.
 
 use std::fmt;
 use std::sync::Arc;

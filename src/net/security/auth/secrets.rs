@@ -14,8 +14,9 @@ const MAX_SECRETS: usize = 16;
 /// In the secrets file, this line allows unsigned requests.
 const NONE: &str = "none";
 
-/// The secrets of a cluster. The node signs with the first secret, and accepts all of them. `None` is the line `none`, which
-/// stands for unsigned requests. A byte order mark or quotes in the file remain part of the secret.
+/// The secrets of a cluster. The node signs with the first secret, and accepts all of them. An item that is `None` stands for the
+/// line `none` in the secrets file, which allows unsigned requests. A byte order mark or quotes in the file remain part of the
+/// secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secrets(Vec<Option<String>>);
 
