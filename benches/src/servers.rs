@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use causeway_testkit::redis::ordered::until_primary_among;
 use causeway_testkit::redis::{ACTIVE_ACTIVE, Client, RealRedis, RedisNode, with_all, with_port};
-use causeway_testkit::{Cluster, Launch, Process, free_port, free_ports};
+use causeway_testkit::{Cluster, Launch, Link, Process, free_port, free_ports};
 use tempfile::TempDir;
 
 use crate::bench::Bench;
@@ -63,6 +63,44 @@ pub(crate) fn valkey_target(valkey: &RealRedis) -> Target {
 
 pub(crate) fn durable_valkey() -> RealRedis {
     block_on(RealRedis::start_program(VALKEY, &DURABLE))
+}
+
+/// Valkey with two replicas. All three servers sync each write.
+pub(crate) struct ReplicatedValkey {
+    /// The first server is the primary.
+    servers: [RealRedis; NODES],
+    _link: Option<Link>,
+}
+
+impl ReplicatedValkey {
+    /// Runs each server under `wrapper`. `delay` applies each way between the primary and a replica.
+    pub(crate) fn start(wrapper: &[String], delay: Duration) -> Self {
+        let servers: [_; NODES] = std::array::from_fn(|_| block_on(RealRedis::start_under(wrapper, VALKEY, &DURABLE)));
+        let [primary, replicas @ ..] = &servers;
+        let link = (!delay.is_zero()).then(|| block_on(Link::distant(primary.port, delay)));
+        let port = link.as_ref().map_or(primary.port, |link| link.port);
+        primary.client().call("CONFIG SET repl-diskless-sync-delay 0");
+        for replica in replicas {
+            replica.client().call(&format!("REPLICAOF 127.0.0.1 {port}"));
+        }
+        let valkey = Self { servers, _link: link };
+        valkey.until_replicated();
+        valkey
+    }
+
+    /// Has only the primary's port, because a replica takes no writes.
+    pub(crate) fn target(&self) -> Target {
+        Target { processes: self.servers.iter().map(RealRedis::id).collect(), ..valkey_target(&self.servers[0]) }
+    }
+
+    /// Waits until all servers have all writes on their disks.
+    pub(crate) fn until_replicated(&self) {
+        let [primary, replicas @ ..] = &self.servers;
+        // `WAITAOF` concerns the last write of its connection.
+        let mut client = primary.client();
+        client.call("INCR mark");
+        assert_eq!(client.call(&format!("WAITAOF 1 {} 0", replicas.len()))[1], replicas.len());
+    }
 }
 
 /// Writes all keys of a shape over HTTP. Returns the seconds that this took.

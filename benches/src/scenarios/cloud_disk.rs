@@ -13,14 +13,19 @@ use crate::waiting::block_on;
 
 const READERS: usize = 48;
 const WRITERS: usize = 16;
-const SYNC_DELAY: Duration = Duration::from_millis(2);
+pub(super) const SYNC_DELAY: Duration = Duration::from_millis(2);
 const SYNCS: &str = "fsync,fdatasync";
 /// Each thread makes one of these calls when it starts. If they were not traced, [`strace`] would slow down all calls of the
 /// threads that never sync: a node's serving threads, but not Valkey's.
 const THREAD_STARTS: &str = "prctl,sigaltstack";
 
+/// Returns a wrapper under which each sync of a server takes [`SYNC_DELAY`] longer.
+pub(super) fn slow_disk() -> Vec<String> {
+    strace(&format!("{SYNCS},{THREAD_STARTS}"), SYNCS, SYNC_DELAY)
+}
+
 pub(super) fn run(bench: &Bench) {
-    let slow_disk = strace(&format!("{SYNCS},{THREAD_STARTS}"), SYNCS, SYNC_DELAY);
+    let slow_disk = slow_disk();
     let valkey = block_on(RealRedis::start_under(&slow_disk, VALKEY, &DURABLE));
     let servers = RespServers::start(bench, |launch| launch.under(slow_disk.clone()), Some(valkey));
     let shape = Shape::of(bench.size(100_000, 2_000));

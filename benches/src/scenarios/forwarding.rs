@@ -12,11 +12,11 @@ use crate::report::{Row, median, ms};
 use crate::servers::{NODES, RespCluster, durable_valkey, valkey_target};
 use crate::waiting::block_on;
 
-const DELAY: Duration = Duration::from_millis(20);
+pub(super) const DELAY: Duration = Duration::from_millis(20);
 const PIPELINE: usize = 16;
 const KEYS: u64 = 1_000;
 /// All clients use database 0.
-const ORDERED: &str = "CAUSEWAY_REDIS_ORDERED";
+pub(super) const ORDERED: &str = "CAUSEWAY_REDIS_ORDERED";
 
 pub(super) fn run(bench: &Bench) {
     with_delay(bench, Shape::of(KEYS));
@@ -63,7 +63,7 @@ fn ordered_targets(nodes: &RespCluster, primary: usize) -> [Target; 2] {
 }
 
 /// Measures the median round trip of one byte through an idle link.
-fn round_trip_ms() -> f64 {
+pub(super) fn round_trip_ms() -> f64 {
     let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
     let link = block_on(Link::distant(listener.local_addr().unwrap().port(), DELAY));
     let near = TcpStream::connect(("127.0.0.1", link.port)).unwrap();
@@ -102,8 +102,7 @@ impl Comparison<'_> {
             load.run(clients, Pace::For(self.time / 10));
             let outcome = load.measure(clients, self.time, row);
             if let Some(round_trip_ms) = self.round_trip_ms {
-                let mean_ms = outcome.latencies_ms.iter().sum::<f64>() / outcome.requests() as f64;
-                row.add("round trips", mean_ms / round_trip_ms);
+                row.add("round trips", outcome.mean_ms() / round_trip_ms);
             }
             self.bench.settle(&load.target);
         });

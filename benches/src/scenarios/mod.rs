@@ -11,6 +11,7 @@ mod forwarding;
 mod instructions;
 mod keys;
 mod links;
+mod ordered;
 mod reads;
 mod redis;
 mod rejoin;
@@ -28,6 +29,8 @@ use crate::servers::{KVROCKS, VALKEY};
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Scenario {
+    /// The default Redis writes at three nodes, beside Valkey that waits for two disks
+    Ordered,
     /// Strings, collections and scripts at one node, beside Valkey
     Redis,
     /// The CPU time of everyday uses of collections, beside Valkey and Kvrocks
@@ -83,7 +86,7 @@ impl Scenario {
             Self::Redis => &[VALKEY, GENERATOR],
             Self::Instructions => &[VALKEY, GENERATOR, "valgrind", "callgrind_control"],
             Self::Caches => &[VALKEY, GENERATOR, "strace"],
-            Self::CloudDisk => &[VALKEY, "strace"],
+            Self::Ordered | Self::CloudDisk => &[VALKEY, "strace"],
             Self::ColdReads => &[KVROCKS, "cc"],
             Self::Rejoin => &["cc"],
             Self::Failover => &[VALKEY, "unshare", "ip"],
@@ -93,6 +96,7 @@ impl Scenario {
 
     pub(crate) fn run(self, bench: &Bench) {
         match self {
+            Self::Ordered => ordered::run(bench),
             Self::Redis => redis::run(bench),
             Self::Collections => collections::run(bench),
             Self::Instructions => instructions::run(bench),

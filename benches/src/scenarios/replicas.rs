@@ -2,25 +2,22 @@
 
 use std::time::{Duration, Instant};
 
-use causeway_testkit::redis::RealRedis;
-
 use crate::bench::Bench;
 use crate::load::{Pace, Shape, Target, Workload};
 use crate::report::{Row, ms};
-use crate::servers::{NODES, RespCluster, durable_valkey, valkey_target};
+use crate::servers::{NODES, ReplicatedValkey, RespCluster};
 use crate::waiting::{total_cpu_time, until_replicated};
 
 #[derive(Clone, Copy)]
 enum Replicas<'a> {
     Nodes(&'a RespCluster),
-    /// The first server is the primary.
-    Valkey(&'a [RealRedis; NODES]),
+    Valkey(&'a ReplicatedValkey),
 }
 
 pub(super) fn run(bench: &Bench) {
     let shape = Shape::of(bench.size(100_000, 2_000));
     let clusters = Vec::from_iter(bench.builds().map(|build| RespCluster::start(&build, Duration::ZERO, &[])));
-    let valkey = start_valkey();
+    let valkey = ReplicatedValkey::start(&[], Duration::ZERO);
     let systems = Vec::from_iter(clusters.iter().map(Replicas::Nodes).chain([Replicas::Valkey(&valkey)]));
     for clients in [24, 192] {
         for (sites, place) in [(1, "one node"), (NODES, "each node")] {
@@ -36,25 +33,12 @@ pub(super) fn run(bench: &Bench) {
     }
 }
 
-fn start_valkey() -> [RealRedis; NODES] {
-    let servers = std::array::from_fn(|_| durable_valkey());
-    let [primary, replicas @ ..]: &[RealRedis; NODES] = &servers;
-    primary.client().call("CONFIG SET repl-diskless-sync-delay 0");
-    for replica in replicas {
-        replica.client().call(&format!("REPLICAOF 127.0.0.1 {}", primary.port));
-    }
-    Replicas::Valkey(&servers).until_replicated();
-    servers
-}
-
 impl Replicas<'_> {
     /// Spreads the clients over so many nodes. Valkey takes writes only at its primary.
     fn target(self, sites: usize) -> Target {
         match self {
             Self::Nodes(nodes) => Target { ports: nodes.target.ports[..sites].into(), ..nodes.target.clone() },
-            Self::Valkey(servers) => {
-                Target { processes: servers.iter().map(RealRedis::id).collect(), ..valkey_target(&servers[0]) }
-            }
+            Self::Valkey(valkey) => valkey.target(),
         }
     }
 
@@ -62,12 +46,7 @@ impl Replicas<'_> {
     fn until_replicated(self) {
         match self {
             Self::Nodes(nodes) => until_replicated(&nodes.cluster.nodes),
-            Self::Valkey([primary, replicas @ ..]) => {
-                // `WAITAOF` concerns the last write of its connection.
-                let mut client = primary.client();
-                client.call("INCR mark");
-                assert_eq!(client.call(&format!("WAITAOF 1 {} 0", replicas.len()))[1], replicas.len());
-            }
+            Self::Valkey(valkey) => valkey.until_replicated(),
         }
     }
 
